@@ -129,6 +129,7 @@ class GossipContext:
     settings: GossipSettings
     hooks: MeshHooks
     model: str  # id of the embedding model
+    model_tau: float | None  # lowest cosine of a wanted vector, if the model is calibrated
     dim: int  # components of its vectors
     diff_grace_h: int = 24  # hours that an expired diff is kept
     tombstones_kept_d: int = 90  # days after which tombstones may be collected
@@ -240,9 +241,15 @@ class GossipContext:
         """The newest profile that was published in a project."""
         return self.profiles.get(self.node.node_id, project)
 
+    def known_tau(self) -> float | None:
+        """The configured threshold, else that of the model; None where stored vectors tell it."""
+        if self.settings.tau is not None or self.model_tau is None:
+            return self.settings.tau
+        return max(self.model_tau, self.settings.tau_floor)
+
     def tau_ppm(self) -> int:
         """The lowest affinity in ppm from which this node wants a vector in one of its projects."""
-        fixed = self.settings.tau
+        fixed = self.known_tau()
         threshold = round((self.settings.tau_floor if fixed is None else fixed) * PPM)
         return min((each.profile.tau_ppm for each in self.published.values()), default=threshold)
 

@@ -136,7 +136,7 @@ async def _publish(mesh: GossipContext, project: ProjectId) -> bool:
         and not await mesh.db.read(tombstones.newer, project, own, old.version)
     ):
         return False
-    threshold = mesh.settings.tau
+    threshold = mesh.known_tau()
     if threshold is None:
         vectors = await mesh.hooks.sample(project)
         threshold = measure_tau(vectors, mesh.settings.tau_floor, mesh.rng)

@@ -22,6 +22,7 @@ from node.agent_registry import NameBeingErased
 from node.composition import compose, memory_settings
 from node.config.load import Config
 from node.config.reload import Reloader
+from node.embed.calibration import Calibration, stored_calibration
 from node.embed.choose import open_embedder
 from node.embed.embedder import Embedder
 from node.future_stamps import replace_future_stamps
@@ -90,7 +91,9 @@ async def open_node(
         await agent_ids.replace_old(db, node, workspace.agents)
         await _make_old_terms(db)
         hot = config.eviction.settings()
-        services = compose(workspace, reloader, db, node, embedder, clock_start, hot)
+        has_model = config.embedding.provider != "precomputed"
+        calibration = await stored_calibration(db, embedder) if has_model else Calibration()
+        services = compose(workspace, reloader, db, node, embedder, calibration, clock_start, hot)
         await load(services)
         reloader.add_check(services.retention.check_reload)
         reloader.on_change(partial(apply_config, services))
@@ -153,7 +156,7 @@ async def sync_roster(services: Services) -> None:
 def apply_config(services: Services, config: Config) -> None:
     """Put the reloadable part of a configuration in force; raises MnemeshError to refuse it."""
     services.memory.residency.set_limits(config.eviction.settings())
-    services.memory.settings = memory_settings(config, services.memory.embedder.model_id)
+    services.memory.settings = memory_settings(config, services.calibration)
     services.erasure.settings = config.erasure.settings()
     kept = config.retention
     services.mesh.configure(

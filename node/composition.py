@@ -23,7 +23,9 @@ from node.agent_directory import DEFAULT_AGENT, AgentDirectory
 from node.agent_registry import AgentRegistry
 from node.config.load import Config
 from node.config.reload import Reloader
-from node.embed.embedder import Embedder, weight_of_meaning
+from node.embed.calibration import Calibration
+from node.embed.embedder import Embedder
+from node.embed.prefixes import for_queries
 from node.erasure_tiers import build_tiers, drop_scope
 from node.interests import AgentInterests
 from node.knowledge.traversal import WalkReport
@@ -71,11 +73,12 @@ def compose(
     db: Database,
     node: LocalNode,
     embedder: Embedder,
+    calibration: Calibration,
     clock_start: ClockStart,
     hot: HotSettings,
 ) -> Services:
     """Make all parts of a node; reads nothing and starts nothing."""
-    parts = _Parts(workspace, reloader, db, node, embedder, hot)
+    parts = _Parts(workspace, reloader, db, node, embedder, calibration, hot)
     return Services(
         workspace=workspace,
         reloader=reloader,
@@ -127,6 +130,7 @@ def compose(
         summary=MemorySummary(parts.memory, parts.summary_file),
         recall_log=parts.recall_log,
         subjects=parts.subjects,
+        calibration=calibration,
         clock_start=clock_start,
         started_at=node.wall(),
     )
@@ -142,6 +146,7 @@ class _Parts:
         db: Database,
         node: LocalNode,
         embedder: Embedder,
+        calibration: Calibration,
         hot: HotSettings,
     ) -> None:
         self.workspace = workspace
@@ -150,6 +155,7 @@ class _Parts:
         self.db = db
         self.node = node
         self.embedder = embedder
+        self.calibration = calibration
         self.model = embedder.model_id
         self.schema = migrate.read_migrations()[-1].version
         self.metrics = build_metrics()
@@ -243,6 +249,7 @@ class _Parts:
                 find_subject=self._find_subject,
             ),
             model=self.model,
+            model_tau=self.calibration.tau,
             dim=self.embedder.dimension,
             diff_grace_h=self.config.retention.diff_grace_h,
             tombstones_kept_d=self.config.retention.tomb_min_retention_d,
@@ -271,11 +278,12 @@ class _Parts:
             queries=QueryBatcher(self.graph),
             cold=self.cold,
             embedder=self.embedder,
+            query_embedder=for_queries(self.embedder),
             agents=self.agents,
             registry=self.registry,
             access=self.access,
             deliveries=self.deliveries,
-            settings=memory_settings(self.config, self.model),
+            settings=memory_settings(self.config, self.calibration),
             walk_energy=self.mesh.walk_energy,
             notify_mesh=self.mesh.wake,
             epochs=self.epochs,
@@ -320,11 +328,11 @@ class _Parts:
         membership.announce_cards(self.mesh)
 
 
-def memory_settings(config: Config, model: str) -> MemorySettings:
+def memory_settings(config: Config, calibration: Calibration) -> MemorySettings:
     """The settings of the memory use cases with this embedding model."""
     alpha = config.search.alpha
     return MemorySettings(
-        alpha=weight_of_meaning(model) if alpha is None else alpha,
+        alpha=calibration.alpha if alpha is None else alpha,
         top_k=config.search.top_k,
         graph_weight=config.search.graph_weight,
         min_score=config.search.min_score,

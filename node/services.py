@@ -16,6 +16,7 @@ from node.access.authority import Authority
 from node.agent_directory import AgentDirectory
 from node.agent_registry import AgentRegistry
 from node.config.reload import Reloader, ReloadResult
+from node.embed.calibration import Calibration
 from node.interests import AgentInterests
 from node.memory.local_delivery import LocalDelivery
 from node.memory.memory_context import MemoryContext
@@ -72,6 +73,7 @@ class Services:
     summary: MemorySummary
     recall_log: RecallLog
     subjects: SubjectFinder
+    calibration: Calibration
     clock_start: ClockStart
     """The first stamp of this run, and the time of the last one."""
     started_at: datetime

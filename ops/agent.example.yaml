@@ -51,7 +51,7 @@ gossip:                             # a new memory is sent from peer to peer (a 
   skip: 32                          # [hot] peers listed in a copy because they have it, 0 to 32
   hop_max: 12                       # [hot] steps (hops) from the origin, 1 to 64
   ttl_s: 3600                       # [hot] age at which a walk ends, at most 86400
-  tau: auto                         # [hot] least cosine of a wanted memory, -1 to 1; auto: measured
+  tau: auto                         # [hot] least cosine of a wanted memory, -1 to 1; auto: measured for the model
   tau_floor: 0.30                   # [hot] lowest cosine that auto chooses
   relay_cache_s: 600                # [hot] how long copies are kept for forwarding
   relay_cache_mib: 64               # [hot] memory for these copies
@@ -134,9 +134,11 @@ embedding:                          # [cold] another model needs `mnemesh reembe
   api_key_env: null                 # remote: name of the variable that holds the key
   batch_size: 64                    # texts per call, 1 to 1024
   timeout: 30s                      # remote: per try, at most 10m
+  query_prefix: ""                  # text before each question; e5 models: "query: "
+  document_prefix: ""               # text before each memory; e5 models: "passage: "
 
 search:                             # [hot]
-  alpha: null                       # weight of vectors beside words, 0 to 1; null: bundled 0.5, else 0.6
+  alpha: null                       # weight of vectors beside words, 0 to 1; null: measured for the model
   top_k: 20                         # least hits of each internal search, 1 to 1000
   min_score: 0.1                    # least score of a hit; 0.3 if only alpha is set
   graph_weight: 0.3                 # weight of importance in the score of claims from the graph, 0 to 1; 0: off

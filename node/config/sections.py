@@ -306,6 +306,8 @@ class EmbeddingSection(Section):
     api_key_env: Name | None = None  # `remote`: environment variable with the key
     batch_size: Annotated[int, Field(ge=1, le=1024)] = 64  # texts
     timeout: Annotated[PositiveDuration, Field(le=10 * MINUTE_MS)] = 30_000  # of one request
+    query_prefix: Text = ""  # before each question
+    document_prefix: Text = ""  # before the text of each memory
 
     def settings(self) -> EmbeddingSettings:
         """The settings of `open_embedder`."""
@@ -317,6 +319,8 @@ class EmbeddingSection(Section):
             api_key_env=self.api_key_env,
             batch_size=self.batch_size,
             timeout_ms=self.timeout,
+            query_prefix=self.query_prefix,
+            document_prefix=self.document_prefix,
         )
 
 

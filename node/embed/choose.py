@@ -13,6 +13,7 @@ import trio
 
 from node.embed.embedder import Embedder, Vectors, load_bundled, make_model_id
 from node.embed.onnx import load_onnx
+from node.embed.prefixes import with_prefixes
 from node.embed.remote import open_remote
 from node.embed.settings import EmbeddingSettings
 from storage.errors import InvalidInput, StartRefused
@@ -38,7 +39,7 @@ async def open_embedder(
             batch_size=settings.batch_size,
             timeout_ms=settings.timeout_ms,
         ) as remote:
-            yield remote
+            yield with_prefixes(remote, settings.document_prefix, settings.query_prefix)
         return
     embedder: Embedder
     if settings.provider == "precomputed":
@@ -60,7 +61,7 @@ async def open_embedder(
             f"embedding.dimensions is {settings.dimensions},"
             f" the {settings.provider} model has {embedder.dimension}"
         )
-    yield embedder
+    yield with_prefixes(embedder, settings.document_prefix, settings.query_prefix)
 
 
 def _needed(value: T | None, key: str, settings: EmbeddingSettings) -> T:

@@ -91,15 +91,6 @@ def make_model_id(name: str, dimension: int, digest: str) -> str:
     return f"{name}@{dimension}#{digest}"
 
 
-def weight_of_meaning(model_id: str) -> float:
-    """The weight of the cosine beside words that ranks best with a model, 0 to 1.
-
-    Measured by `ops/dev bench text`: with all-MiniLM-L6-v2 questions in other words gain up to 0.7,
-    and above 0.65 questions in the words of the text lose to a search by words alone.
-    """
-    return 0.5 if model_id.startswith(f"{BUNDLED}@") else 0.6
-
-
 def check_dimension(dimension: int, field: str) -> int:
     """`dimension` unchanged. Raises StartRefused outside 1..4000."""
     if not 1 <= dimension <= MAX_DIMENSION:

@@ -27,3 +27,7 @@ class EmbeddingSettings:
     """Texts in one call of the model."""
     timeout_ms: int = 30_000
     """For one request to a `remote` server."""
+    query_prefix: str = ""
+    """Before each question, for a model that was trained with one."""
+    document_prefix: str = ""
+    """Before the text of each memory."""

@@ -44,6 +44,8 @@ class MemoryContext:
     queries: QueryBatcher
     cold: ColdTier
     embedder: Embedder
+    query_embedder: Embedder
+    """The same model, for questions."""
     agents: AgentDirectory
     registry: AgentRegistry
     access: LiveAccess

@@ -121,10 +121,10 @@ async def prepare_queries(
 
 
 async def embed_queries(context: MemoryContext, texts: Sequence[str]) -> NDArray[np.float32]:
-    """A vector for each text, as a memory with this text has; raises what the embedder raises."""
+    """A vector for each question, spaced as memories are; raises what the embedder raises."""
     if context.settings.collapse_storage_whitespace:
         texts = [collapse_space(text) for text in texts]
-    return await context.embedder.embed(texts)
+    return await context.query_embedder.embed(texts)
 
 
 def prepare_query(

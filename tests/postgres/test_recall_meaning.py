@@ -56,7 +56,7 @@ async def test_vectors_of_another_model_are_never_compared(
     old: World = await make_world(db, tmp_path, embedder=FakeEmbedder())
     agent = await old.agent("a1")
     await old.store(agent, NOTES[0])
-    old.context.embedder = bundled
+    old.context.embedder = old.context.query_embedder = bundled
     graph = HotGraph(bundled.dimension, HotSettings(ceiling=100), old.ms)
     old.context.residency = Residency(graph, old.node, bundled.model_id)
     old.context.queries = QueryBatcher(graph)

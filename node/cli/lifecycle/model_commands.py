@@ -47,6 +47,7 @@ def get_model(name: str, path: str | None, as_json: bool) -> None:
         f"{folder} has {name}: {embedder.dimension} numbers a vector. To use it, write into "
         "agent.yaml:\n\n"
         f"embedding:\n  provider: onnx\n  model: {folder}\n\n"
+        "If its page asks for prefixes, add `query_prefix` and `document_prefix`.\n"
         "Then stop the node, run `mnemesh reembed`, and start it."
     )
 

@@ -1,0 +1,94 @@
+"""What the cosines of a model mean, measured once on 80 sentences about ten subjects.
+
+Models differ in scale: unrelated texts have a cosine of about 0 with one, and of 0.75 with another.
+"""
+
+from __future__ import annotations
+
+import logging
+from importlib.resources import files
+from typing import Final
+
+import msgspec
+import numpy as np
+import trio
+
+from node.embed.embedder import Embedder, EmbeddingFailed, EmbeddingUnavailable, Vectors
+from node.embed.prefixes import for_queries
+from storage.postgres.pool import Database
+from storage.rows import node_state
+
+log = logging.getLogger(__name__)
+
+TEXTS: Final = "sample_texts.txt"
+"""A paragraph for each subject; a line has a text, and may have ` | ` and a question about it."""
+WORD_WEIGHT: Final = 47.0
+"""The weight of the word score on the scale of `weight_of_meaning`; from `ops/dev bench text`."""
+ALPHAS: Final = (0.3, 0.9)
+"""Bounds of the weight of the cosine, so that neither search is without effect."""
+WANTED: Final = 0.7
+"""Share of the texts of a subject that reach the threshold of an interest in it."""
+TIMEOUT_S: Final = 20.0
+
+
+class Calibration(msgspec.Struct, frozen=True):
+    """The defaults of `search.alpha` and `gossip.tau` for one model."""
+
+    alpha: float = 0.6  # weight of the cosine beside words, 0 to 1
+    tau: float | None = None  # least cosine of a wanted memory; None: measured on stored vectors
+
+
+async def stored_calibration(db: Database, embedder: Embedder) -> Calibration:
+    """The calibration of a model, measured and stored at its first use.
+
+    The defaults while the model does not answer; the next start tries again.
+    """
+    key = f"calibration {embedder.model_id}"
+    if kept := await db.read(node_state.get, key):
+        return msgspec.json.decode(kept, type=Calibration)
+    try:
+        with trio.fail_after(TIMEOUT_S):
+            made = await calibrate(embedder)
+    except (EmbeddingFailed, EmbeddingUnavailable, trio.TooSlowError) as error:
+        log.warning("the model is calibrated at the next start: %s", str(error) or "it is slow")
+        return Calibration()
+    await db.transact(node_state.put, key, msgspec.json.encode(made))
+    log.info("the model is calibrated: alpha %.2f, tau %.2f", made.alpha, made.tau)
+    return made
+
+
+async def calibrate(embedder: Embedder) -> Calibration:
+    """Measure a model with 120 short texts. Raises what the embedder raises."""
+    paragraphs = files("node.embed").joinpath(TEXTS).read_text("utf-8").split("\n\n")
+    lines = [line.partition(" | ") for each in paragraphs for line in each.splitlines()]
+    asked = {place: question for place, (_, _, question) in enumerate(lines) if question}
+    texts = await embedder.embed([text for text, _, _ in lines])
+    questions = await for_queries(embedder).embed([*asked.values()])
+    return Calibration(
+        round(weight_of_meaning(questions @ texts.T, [*asked]), 2),
+        round(threshold(texts.reshape(len(paragraphs), -1, embedder.dimension)), 2),
+    )
+
+
+def weight_of_meaning(cosines: Vectors, answers: list[int]) -> float:
+    """The weight of the cosine beside words, from cosines of shape (questions, texts).
+
+    As in Fisher's linear discriminant, a feature counts by the distance between the means of
+    answers and other texts, divided by its variance.
+    """
+    is_answer = np.zeros(cosines.shape, np.bool_)
+    is_answer[np.arange(len(answers)), answers] = True
+    others = cosines[~is_answer]
+    gap = max(float(cosines[is_answer].mean() - others.mean()), 0.0)
+    weight = gap / max(float(others.var()), 1e-9)
+    return float(np.clip(weight / (weight + WORD_WEIGHT), *ALPHAS))
+
+
+def threshold(subjects: Vectors) -> float:
+    """The cosine to the mean of the other texts of their subject that WANTED of all texts reach.
+
+    `subjects` has the shape (subjects, texts, dimension).
+    """
+    means = subjects.sum(axis=1, keepdims=True) - subjects
+    cosines = (means * subjects).sum(axis=2) / np.maximum(np.linalg.norm(means, axis=2), 1e-9)
+    return float(np.quantile(cosines, 1 - WANTED))

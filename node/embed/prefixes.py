@@ -1,0 +1,42 @@
+"""Prefixes for models that were trained with one for questions and another for documents."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from hashlib import blake2b
+
+from node.embed.embedder import Embedder, Vectors, check_texts
+
+
+class PrefixedEmbedder:
+    """Embeds texts after `prefix`; `queries` embeds questions.
+
+    The prefix is part of the model id, since it changes the stored vectors.
+    """
+
+    def __init__(self, model: Embedder, prefix: str, queries: Embedder | None = None) -> None:
+        self._model = model
+        self._prefix = prefix
+        self.queries = queries or self
+        self.dimension = model.dimension
+        self.model_id = model.model_id
+        if prefix:
+            name, _, digest = model.model_id.rpartition("#")
+            state = blake2b(f"{digest} {prefix}".encode(), digest_size=8)
+            self.model_id = f"{name}#{state.hexdigest()}"
+
+    async def embed(self, texts: Sequence[str]) -> Vectors:
+        """See `Embedder`."""
+        return await self._model.embed([self._prefix + text for text in check_texts(texts)])
+
+
+def with_prefixes(model: Embedder, document: str, query: str) -> Embedder:
+    """A model with these prefixes; the model itself when both are empty."""
+    if not (document or query):
+        return model
+    return PrefixedEmbedder(model, document, PrefixedEmbedder(model, query))
+
+
+def for_queries(embedder: Embedder) -> Embedder:
+    """The embedder of questions about the texts of this one."""
+    return embedder.queries if isinstance(embedder, PrefixedEmbedder) else embedder

@@ -1,0 +1,82 @@
+"""A model is measured once, and gets its prefixes."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from node.embed.calibration import Calibration, calibrate, stored_calibration
+from node.embed.choose import open_embedder
+from node.embed.embedder import EmbeddingUnavailable, Vectors
+from node.embed.prefixes import with_prefixes
+from node.embed.settings import EmbeddingSettings
+from storage.postgres.pool import Database
+from tests.support.memory import FakeEmbedder, World, make_world
+from tests.support.services import bundled
+
+pytestmark = pytest.mark.postgres
+
+
+class Narrow:
+    """The bundled model, with cosines of 0.75 between unrelated texts."""
+
+    dimension = 257
+    model_id = "narrow@257#0"
+
+    async def embed(self, texts: Sequence[str]) -> Vectors:
+        shared = np.full((len(texts), 1), 0.75**0.5, np.float32)
+        return np.hstack((0.5 * await bundled().embed(texts), shared))
+
+
+class Recorded(FakeEmbedder):
+    def __init__(self, *, is_down: bool = False) -> None:
+        self.texts: list[str] = []
+        self.is_down = is_down
+
+    async def embed(self, texts: Sequence[str]) -> Vectors:
+        if self.is_down:
+            raise EmbeddingUnavailable("the embedding server could not be reached")
+        self.texts += texts
+        return await super().embed(texts)
+
+
+async def test_weight_and_threshold_follow_the_scale_of_a_model() -> None:
+    assert await calibrate(bundled()) == Calibration(alpha=0.5, tau=0.25)
+    narrow = await calibrate(Narrow())
+    assert (narrow.alpha, narrow.tau) == (0.8, pytest.approx(0.87, abs=0.02))
+
+
+async def test_a_model_is_measured_at_the_first_start_at_which_it_answers(db: Database) -> None:
+    assert await stored_calibration(db, Recorded(is_down=True)) == Calibration()
+    measured = await stored_calibration(db, Recorded())
+    assert await stored_calibration(db, Recorded(is_down=True)) == measured != Calibration()
+    assert await stored_calibration(db, Narrow()) != measured
+
+
+@pytest.mark.parametrize(("measured", "ppm"), [(0.87, 870_000), (0.1, 300_000)])
+async def test_the_threshold_is_that_of_the_model_above_the_floor(
+    world: World, measured: float, ppm: int
+) -> None:
+    world.services.mesh.model_tau = measured
+    assert world.services.mesh.tau_ppm() == ppm
+
+
+async def test_questions_and_memories_have_their_own_prefixes(db: Database, tmp_path: Path) -> None:
+    model = Recorded()
+    world = await make_world(db, tmp_path, embedder=with_prefixes(model, "passage: ", "query: "))
+    agent = await world.agent("a1")
+    await world.store(agent, "the harbour opens")
+    (hit,) = (await world.recall(agent, "harbour")).hits
+    assert model.texts == ["passage: the harbour opens", "query: harbour"]
+    assert hit.memory.content == "the harbour opens"
+
+
+async def test_only_the_prefix_of_documents_makes_another_model() -> None:
+    async with (
+        open_embedder(EmbeddingSettings(query_prefix="query: "), {}) as same,
+        open_embedder(EmbeddingSettings(document_prefix="passage: "), {}) as other,
+    ):
+        assert same.model_id == bundled().model_id != other.model_id

@@ -14,7 +14,6 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-import msgspec
 import trio
 
 from node.access.authority import NO_CREDENTIAL, TRUSTED_LOCAL, Authority, Credential
@@ -234,7 +233,7 @@ class AgentSession:
             elif (
                 isinstance(request, messages.Recall)
                 and request.fast
-                and not (request.filters or request.reach)
+                and not (request.filters or request.reach or request.around)
             ):
                 (by_text if request.vector is None else by_vector).append(request)
             elif isinstance(request, messages.Recall) and self._is_in_memory(agent, request):
@@ -393,7 +392,9 @@ class AgentSession:
         """Whether an answer by vector and words needs no database."""
         context = self._services.memory
         is_local = (request.reach or context.settings.reach) == "local"
-        is_plain = is_local and not request.filters and not reads_graph(context, agent)
+        is_plain = is_local and not (
+            request.filters or request.around or reads_graph(context, agent)
+        )
         return is_plain and context.residency.is_whole and not self._services.recall_log.is_on()
 
     async def _answer_group(self, agent: AgentProfile, requests: Sequence[messages.Recall]) -> None:
@@ -453,10 +454,7 @@ class AgentSession:
             return encode(reply)
         except FrameTooLarge as error:
             if isinstance(reply, messages.Answer) and len(reply.hits) > 1:
-                kept = reply.hits[: len(reply.hits) // 2]
-                rest = tuple(one for one in reply.degraded if one != "size")
-                cut = msgspec.structs.replace(reply, hits=kept, degraded=(*rest, "size"))
-                return self._encode_reply(request_id, cut)
+                return self._encode_reply(request_id, views.first_half(reply))
             return encode(views.failed(request_id, error))
 
     async def _send(self, data: bytes) -> None:

@@ -95,7 +95,7 @@ class AnswerEncoder:
     ) -> tuple[list[bytes], list[int]]:
         """As `frames`, for recalls by vector and words while every memory is resident."""
         context = self._services.memory
-        results = [recall_residents(context, search) for _, search in requests]
+        results = list(recall_residents(context, [search for _, search in requests]))
         hits = [hit for result in results for hit in result.hits]
         records = iter(self._encoded.records([hit.memory for hit in hits]))
         frames = []

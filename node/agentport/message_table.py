@@ -170,6 +170,7 @@ def _recall(services: Services, request: messages.Recall) -> RecallInput:
         filters=_filters(request.filters),
         vector=read_vector(request.vector),
         reach=request.reach,
+        around=request.around,
     )
 
 

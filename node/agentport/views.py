@@ -8,6 +8,8 @@ from collections.abc import Sequence
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final
 
+import msgspec
+
 from node.client.exceptions import ProtocolError
 from node.client.wire import messages, values
 from node.knowledge.remember_facts import WithFacts
@@ -110,10 +112,24 @@ def answer(services: Services, request: messages.Recall, result: RecallResult) -
     found = request.id, hits, result.degraded, result.weak
     mesh = None if request.reach in (None, "local") else mesh_report(result)
     claims = tuple(each.claim for each in result.hits)
-    if result.constraints or any(claims):
-        rules = [values.Constraint(each.entity, each.content or "") for each in result.constraints]
-        return messages.GraphAnswer(*found, tuple(rules), claims, mesh)
+    rules = tuple(values.Constraint(each.entity, each.content or "") for each in result.constraints)
+    if request.around:
+        around = tuple(tuple(memory(services, row) for row in each.around) for each in result.hits)
+        return messages.AroundAnswer(*found, rules, claims, mesh, around)
+    if rules or any(claims):
+        return messages.GraphAnswer(*found, rules, claims, mesh)
     return messages.Answer(*found) if mesh is None else messages.MeshAnswer(*found, mesh)
+
+
+def first_half(whole: messages.Answer) -> messages.Answer:
+    """An answer with half of its hits, and `size` in `degraded`."""
+    kept = {
+        name: getattr(whole, name)[: len(whole.hits) // 2]
+        for name in ("hits", "claims", "around")
+        if name in whole.__struct_fields__
+    }
+    degraded = tuple(dict.fromkeys((*whole.degraded, "size")))
+    return msgspec.structs.replace(whole, degraded=degraded, **kept)
 
 
 def mesh_report(result: RecallResult) -> values.MeshReport:

@@ -35,6 +35,11 @@ ADVICE: Final = {
     show_default=True,
     help="Number of results at most.",
 )
+@click.option(
+    "--around",
+    type=click.IntRange(0, 3),
+    help="Also so many turns of a conversation, or pieces of a file, before and after each result.",
+)
 @click.option("--superseded", is_flag=True, help="Include memories that newer ones replace.")
 @click.option(
     "--fast",
@@ -71,6 +76,7 @@ def recall(
     agent: str | None,
     by: str | None,
     limit: int,
+    around: int | None,
     superseded: bool,
     fast: bool,
     reach: str | None,
@@ -93,6 +99,7 @@ def recall(
       mnemesh recall "when do we deploy?"
       mnemesh recall "deploy" --agent bob --limit 3 --explain
       mnemesh recall "deploy" --tag ops --since 7d
+      mnemesh recall "what is the dog called?" --around 1
       mnemesh recall "deploy" --reach mesh --explain
       mnemesh recall "deploy" --json | jq -r '.results[].content'
     """
@@ -104,6 +111,7 @@ def recall(
             "agent_id": agent or by,
             "about": by,
             "limit": limit,
+            "around": around,
             "include_superseded": superseded or None,
             "fast": fast or None,
             "reach": reach,
@@ -118,8 +126,12 @@ def recall(
     hits = answer["results"]
     words = word_pattern(query)
     for hit in hits:
-        text = hit["content"] if full else excerpt(hit["content"], words)
-        hit["content"] = highlighted(text, words)
+        for each in (hit, *hit.get("around", ())):
+            text = each["content"] if full else excerpt(each["content"], words)
+            each["content"] = highlighted(text, words)
+        for each in hit.get("around", ()):
+            side = "before" if each["position"] < hit["position"] else "after"
+            hit["content"].append(f"\n{side}: ", "dim").append(each["content"])
         if "claim" in hit:
             hit["content"].append(f"\n{safe(hit['claim'])}", "dim")
         elif hit["source_id"] is not None:

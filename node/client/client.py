@@ -234,6 +234,7 @@ class Client(ItemCalls):
         filters: RecallFilters | None = None,
         deadline_ms: int | None = None,
         reach: Literal["local", "auto", "mesh"] | None = None,
+        around: int = 0,
     ) -> Answer:
         """Search memories by text or vector, best match first.
 
@@ -242,17 +243,19 @@ class Client(ItemCalls):
         `deadline_ms`: 1 to 60000, then the hits found so far; `Answer.degraded` names the searches
         that are missing. `reach`: `local`; `mesh` asks members of the project, too; `auto` does so
         when the own hits are weak; None is what the node has configured. `Answer.mesh` names them.
+        `around`: 0 to 3 positions before and after each hit in its sequence, for `Answer.around`.
         """
         raw = vector_bytes(vector)
         reply = await self._connection.request(
             lambda number: messages.Recall(
-                number, query, raw, limit, fast, superseded, filters, deadline_ms, reach
+                number, query, raw, limit, fast, superseded, filters, deadline_ms, reach, around
             ),
             messages.Answer,
         )
         found = reply.hits, reply.degraded, reply.weak
         if isinstance(reply, messages.GraphAnswer):
-            return Answer(*found, reply.mesh, reply.constraints, reply.claims)
+            neighbours = reply.around if isinstance(reply, messages.AroundAnswer) else ()
+            return Answer(*found, reply.mesh, reply.constraints, reply.claims, neighbours)
         return Answer(*found, reply.mesh if isinstance(reply, messages.MeshAnswer) else None)
 
     async def get(self, memory_id: str | bytes) -> MemoryRecord:

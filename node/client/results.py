@@ -39,6 +39,7 @@ class Answer(msgspec.Struct, frozen=True):
     mesh: MeshReport | None = None  # with `reach`: the asked members, and the source of each hit
     constraints: tuple[Constraint, ...] = ()  # rules of the knowledge graph, whatever the hits are
     claims: tuple[str, ...] = ()  # of each hit: entity, aspect and claim in the graph, or empty
+    around: tuple[tuple[MemoryRecord, ...], ...] = ()  # of each hit: its neighbours by position
 
     @property
     def partial(self) -> bool:

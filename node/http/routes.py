@@ -90,7 +90,7 @@ from node.operations.projects import (
     REVOKE_NODE,
     SET_ADDRESS,
 )
-from node.operations.search import RECALL, HitFilters, RecallInput
+from node.operations.search import RECALL, Around, HitFilters, RecallInput
 from node.operations.status import (
     HEALTH,
     METRICS,
@@ -123,6 +123,7 @@ class SearchQuery(HitFilters):
     explain: Flag = False
     deadline_ms: DeadlineMs = None
     reach: RecallReach | None = None
+    around: Around = 0
 
 
 @dataclass(slots=True, kw_only=True)
@@ -154,6 +155,7 @@ def recall_input(given: SearchQuery, headers: Mapping[str, str]) -> RecallInput:
         explain=given.explain,
         deadline_ms=given.deadline_ms,
         reach=given.reach,
+        around=given.around,
         filters=HitFilters(**{each.name: getattr(given, each.name) for each in fields(HitFilters)}),
     )
 

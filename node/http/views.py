@@ -241,6 +241,8 @@ def hit_view(services: Services, hit: RecallHit) -> dict[str, Any]:
     }
     if hit.claim:
         scores["claim"] = hit.claim
+    if hit.around:
+        scores["around"] = [memory_view(services, row) for row in hit.around]
     if origin is not None:
         scores["home"] = origin.home.hex()
         scores["via"] = [each.hex() for each in origin.via]

@@ -134,6 +134,7 @@ TOOLS: Final = (
         {
             "query": _text("A question or some words"),
             "limit": _number(1, 50, 10),
+            "around": _number(0, 3, 0, "Turns or pieces before and after each hit"),
             "max_tokens": _number(100, 100_000, 4_000, "About the size of the answer"),
             **_FILTERS,
             "until": _text(f"Created before; {_TIME}"),

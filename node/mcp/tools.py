@@ -42,6 +42,8 @@ PAGE_TOKENS: Final = 8_000
 DAY_S: Final = 86_400
 MAX_ITEMS: Final = 100
 """Memories of one call."""
+SIDES: Final = ("before", "after")
+"""Fields of a hit with the texts of its neighbours."""
 SHOWN: Final = (
     *(
         "id",
@@ -216,7 +218,7 @@ async def _recall(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     names = ("tags", "type", "since", "until", "project", "metadata")
     filters = {name: given.pop(name) for name in names if name in given}
     found: RecallResult = await call.run(RECALL, given | {"filters": filters})
-    hits = [_shown(views.hit_view(call.services, hit)) for hit in found.hits]
+    hits = [_with_around(views.hit_view(call.services, hit)) for hit in found.hits]
     kept = _fitting(hits, tokens)
     fields: dict[str, Any] = {
         "memories": kept,
@@ -303,6 +305,15 @@ def _shown(memory: Mapping[str, Any]) -> dict[str, Any]:
     return _without_empty({name: memory[name] for name in SHOWN if name in memory})
 
 
+def _with_around(hit: Mapping[str, Any]) -> dict[str, Any]:
+    """A hit with the texts `before` and `after` it."""
+    shown = _shown(hit)
+    for each in hit.get("around", ()):
+        side = "before" if each["position"] < hit["position"] else "after"
+        shown.setdefault(side, []).append(each["content"])
+    return shown
+
+
 def _without_empty(fields: Mapping[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in fields.items() if value not in (None, "", [], {}, False)}
 
@@ -319,6 +330,7 @@ def _fitting(memories: Sequence[dict[str, Any]], tokens: int) -> list[dict[str, 
         if left < 0 and kept:
             break
         if left < 0:
+            memory = {name: value for name, value in memory.items() if name not in SIDES}
             text: str = memory["content"]
             room = tokens * BYTES_PER_TOKEN
             cut = text.encode("utf-8", "replace")[:room].decode("utf-8", "ignore")
@@ -341,4 +353,5 @@ def _line(memory: Mapping[str, Any]) -> str:
         facts.append(f"said by {memory['who']}")
     if "characters" in memory:
         facts.append(f"cut, {memory['characters']} characters; get_memory has all")
-    return f"{memory['content']}\n   ({', '.join(facts)}; id {memory['id']})"
+    around = "".join(f"\n   {side}: {text}" for side in SIDES for text in memory.get(side, ()))
+    return f"{memory['content']}\n   ({', '.join(facts)}; id {memory['id']}){around}"

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple, TypeAlias
 import numpy as np
 from numpy.typing import NDArray
 
-from storage.model import AgentId, NodeId, Resident
+from storage.model import AgentId, Memory, NodeId, Resident
 from storage.words.terms import text_terms
 
 LIFTS: Final = {1: 1.0, 2: 0.5}
@@ -71,6 +71,8 @@ class RecallHit:
     """In an answer over the mesh."""
     claim: str = ""
     """Entity, aspect, group and key of a claim in the graph of the agent that asks."""
+    around: tuple[Memory, ...] = ()
+    """Its neighbours in a sequence by position, where a recall asked for them."""
 
 
 class Scored(NamedTuple):
@@ -112,6 +114,18 @@ def fuse(
         for place, score in zip(best, scores[best].tolist(), strict=True)
         if score >= min_score
     ]
+
+
+def best_matches(
+    cosines: NDArray[np.float32], ranks: NDArray[np.float32], alpha: float, count: int
+) -> NDArray[np.intp]:
+    """The places of the `count` matches of words that `fuse` will rank best, in their order.
+
+    `ranks` fall. The first match is always among them, since it is the scale of word scores.
+    """
+    scores = alpha * np.maximum(cosines, 0) + (1 - alpha) * ranks / ranks[0]
+    scores[0] = np.inf
+    return np.sort(np.argsort(-scores, kind="stable")[:count])
 
 
 def lifts(scores: Sequence[float], positions: Mapping[int, SequencePosition]) -> dict[int, float]:

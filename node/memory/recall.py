@@ -38,9 +38,9 @@ from node.memory.resident_search import (
 )
 from storage.errors import MnemeshError
 from storage.hot.reports import HotHit
-from storage.model import Resident
+from storage.model import AgentProfile, Resident
 from storage.postgres.pool import CALLER
-from storage.rows import full_text
+from storage.rows import full_text, memory_lists
 from storage.rows.knowledge.graph_walk import WalkedClaim
 from storage.rows.memories import FoundRow
 
@@ -143,6 +143,23 @@ async def recall(context: MemoryContext, query: RecallQuery) -> RecallResult:
     return RecallResult(hits, found.degraded, weak, tuple(found.graph), stages=stages)
 
 
+async def with_neighbours(
+    context: MemoryContext, agent: AgentProfile, found: RecallResult, distance: int
+) -> RecallResult:
+    """An answer with the memories up to `distance` positions before and after each hit.
+
+    They are rows of this node that the agent may see, whatever the filters of the recall are.
+    """
+    memories = [hit.memory for hit in found.hits]
+    if not sequence_positions(memories):
+        return found
+    neighbours = await context.db.read(
+        memory_lists.around, memories, distance, context.agents.reader(agent), context.now()
+    )
+    pairs = zip(found.hits, neighbours, strict=True)
+    return replace(found, hits=tuple(replace(hit, around=tuple(rows)) for hit, rows in pairs))
+
+
 async def recall_fast(
     context: MemoryContext, queries: Sequence[RecallQuery]
 ) -> list[RecallResult | MnemeshError]:
@@ -172,17 +189,19 @@ async def recall_fast(
     return results
 
 
-def recall_residents(context: MemoryContext, search: PreparedQuery) -> RecallResult:
-    """The answer of `recall` while `Residency.is_whole`, for a query without filters.
+def recall_residents(
+    context: MemoryContext, searches: Sequence[PreparedQuery]
+) -> Iterator[RecallResult]:
+    """The answers of `recall` while `Residency.is_whole`, for queries without filters.
 
-    Blocks for about 1 ms. Counts no access.
+    Blocks for about 1 ms each. Counts no access.
     """
-    wide = _widened(context, search)
-    near = search_vectors_blocking(context, wide)
-    found = _Found(near, search_words_blocking(context, wide))
-    hits = tuple(_rank(context, wide, search.wanted, found))
-    weak = not hits and bool(len(near.labels) or len(found.words.labels))
-    return RecallResult(hits, weak=weak)
+    widened = [_widened(context, search) for search in searches]
+    nearest = search_vectors_blocking(context, widened)
+    for search, wide, near in zip(searches, widened, nearest, strict=True):
+        found = _Found(near, search_words_blocking(context, wide))
+        hits = tuple(_rank(context, wide, search.wanted, found))
+        yield RecallResult(hits, weak=not hits and any(map(found.count, ("hot", "words"))))
 
 
 def _widened(context: MemoryContext, search: PreparedQuery) -> PreparedQuery:
@@ -251,6 +270,7 @@ async def _search(
             search.reader,
             context.now(),
             limit=search.wanted,
+            alpha=context.settings.alpha,
             cap=context.settings.word_candidates,
             filters=search.filters,
             superseded=search.superseded,
@@ -366,8 +386,8 @@ def _candidates(context: MemoryContext, search: PreparedQuery, found: _Found) ->
     lookup, index = context.residency.graph.lookup, context.residency.words
     near = found.hot.labels.tolist()
     ranks = dict(zip(found.words.labels.tolist(), found.words.ranks.tolist(), strict=True))
-    others = [label for label in ranks if label not in set(near)]
-    labels = near + others
+    labels = [*dict.fromkeys((*near, *ranks))]
+    others = labels[len(near) :]
     memories = lookup.records(np.array(labels, np.int64))
     estimated = lookup.near_cosines(np.array(others, np.int64), search.vector)
     cosines = [*found.hot.cosines.tolist(), *estimated.tolist()]

@@ -5,17 +5,27 @@ Works on the graph's integer labels; records of memories are read only for filte
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
+from itertools import groupby
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
 import trio
 from numpy.typing import NDArray
 
-from node.memory.recall_query import PreparedQuery, ResidentFilter, now_ms, search_hot, vector_query
+from node.memory.ranking import best_matches
+from node.memory.recall_query import (
+    PreparedQuery,
+    ResidentFilter,
+    now_ms,
+    rights_of,
+    search_hot,
+    vector_query,
+)
 from storage.hot.access_mask import AccessMask
 from storage.hot.reports import HotHit
+from storage.rows.full_text import WORD_POOL
 from storage.words.terms import query_words
 
 if TYPE_CHECKING:
@@ -45,25 +55,34 @@ class Matches(NamedTuple):
 
 async def search_vectors(context: MemoryContext, search: PreparedQuery) -> Near:
     """The `wanted` nearest residents, all visible to the reader."""
-    found = None if context.residency.graph.is_busy else _by_class(context, search)
+    found = None if context.residency.graph.is_busy else _by_class(context, [search])[0]
     return found or _near(context, await search_hot(context, search))
 
 
-def search_vectors_blocking(context: MemoryContext, search: PreparedQuery) -> Near:
-    """As `search_vectors`, for a query without filters beyond agents."""
+def search_vectors_blocking(
+    context: MemoryContext, searches: Sequence[PreparedQuery]
+) -> Iterator[Near]:
+    """As `search_vectors`, for queries without filters beyond agents; on several threads."""
     graph = context.residency.graph
-    found = _by_class(context, search)
-    return found or _near(context, graph.search_many([vector_query(context, search)])[0])
+    for _, group in groupby(searches, lambda each: (rights_of(each), each.wanted)):
+        alike = list(group)
+        for search, found in zip(alike, _by_class(context, alike), strict=True):
+            yield found or _near(context, graph.search_many([vector_query(context, search)])[0])
 
 
-def _by_class(context: MemoryContext, search: PreparedQuery) -> Near | None:
-    """The nearest by access class; None when a filter needs the records of memories."""
-    if _needs_records(context, search):
-        return None
+def _by_class(context: MemoryContext, alike: Sequence[PreparedQuery]) -> list[Near | None]:
+    """The nearest by access class, for queries that differ in text and vector alone.
+
+    None when a filter needs the records of memories.
+    """
+    first = alike[0]
+    if _needs_records(context, first):
+        return [None] * len(alike)
+    units = np.array([each.vector for each in alike])
     found = context.residency.graph.lookup.nearest(
-        search.vector, search.wanted, context.masks.of(search), now_ms(context)
+        units, first.wanted, context.masks.of(first), now_ms(context)
     )
-    return None if found is None else Near(*found)
+    return [each and Near(*each) for each in found]
 
 
 def _near(context: MemoryContext, hits: Sequence[HotHit]) -> Near:
@@ -87,7 +106,7 @@ async def search_words(context: MemoryContext, search: PreparedQuery) -> Matches
 def search_words_blocking(
     context: MemoryContext, search: PreparedQuery, accept: ResidentFilter | None = None
 ) -> Matches:
-    """The `wanted` best residents for the words of the text, all visible to the reader.
+    """The `wanted` best residents with words of the text, all visible to the reader.
 
     A filter is applied before the limit, however few memories pass it. No weights without words.
     """
@@ -99,17 +118,18 @@ def search_words_blocking(
     visible = lookup.count_visible(mask)
     # Most readers see nearly all, and the few others among the best are left out below.
     allowed = None if 2 * visible >= len(lookup) else partial(lookup.readable, mask=mask)
-    count = search.wanted
+    count = search.wanted * WORD_POOL
     while True:
         found = residency.words.search(words, count, visible, allowed)
         passed = _passing(context, search, mask, found.labels, accept)
         if passed.sum() >= search.wanted or len(found.labels) < count:
             weights = {term: weight for term, weight in found.weights.items() if weight > 0}
-            return Matches(
-                found.labels[passed][: search.wanted],
-                found.scores[passed][: search.wanted],
-                weights,
-            )
+            labels, ranks = found.labels[passed], found.scores[passed]
+            if len(labels) <= search.wanted:
+                return Matches(labels, ranks, weights)
+            cosines = lookup.near_cosines(labels, search.vector)
+            best = best_matches(cosines, ranks, context.settings.alpha, search.wanted)
+            return Matches(labels[best], ranks[best], weights)
         count *= GROWTH
 
 

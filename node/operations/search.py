@@ -11,7 +11,7 @@ from typing import Annotated, Any, ClassVar, Final
 from pydantic import Field
 
 from node.access.tokens import Permission
-from node.memory.recall import RecallResult, recall
+from node.memory.recall import RecallResult, recall, with_neighbours
 from node.memory.recall_query import MAX_QUERY_CHARACTERS, RecallQuery
 from node.memory.settings import RecallReach
 from node.operations.inputs import (
@@ -40,6 +40,8 @@ from storage.model import AgentProfile, MemoryKind, Visibility
 from storage.rows.knowledge.graph_walk import MAX_FOCAL
 
 KINDS: Final = frozenset(MemoryKind) - {MemoryKind.AGENT}
+
+Around = Annotated[int, clamped(0, 0, 3)]
 
 
 @dataclass(slots=True, kw_only=True)
@@ -78,7 +80,8 @@ class RecallInput(Input):
     `about`, `project` and `scope` are short for `agent`, `project` and `scope` in `filters`. The
     `reach` mesh asks members of the agent's project, too; auto does so if the own hits are weak.
     `entities` are ids in the knowledge graph, and `folder` is where the agent works: what is known
-    about them is searched instead of what the query names.
+    about them is searched instead of what the query names. With `around` each hit has the memories
+    up to so many positions before and after it in its sequence.
     """
 
     RULES: ClassVar[Mapping[str, Any]] = {
@@ -101,6 +104,7 @@ class RecallInput(Input):
     project: Name | None = None
     scope: Name | None = None
     limit: Annotated[int, clamped(10, 1, 50)] = 10
+    around: Around = 0
     include_superseded: bool = False
     fast: bool = False
     explain: bool = False
@@ -137,6 +141,8 @@ async def recall_memories(call: Call, given: RecallInput) -> RecallResult:
         found = await recall(context, query)
     else:
         found = await recall_mesh(context, call.services.mesh, query, auto=reach == "auto")
+    if given.around:
+        found = await with_neighbours(context, agent, found, given.around)
     recalls = call.services.recall_log
     if recalls.is_on():
         recalls.add(agent, given.query, found, time.perf_counter() - started)

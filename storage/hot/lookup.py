@@ -116,23 +116,25 @@ class ResidentLookup:
         return frozenset(each.agent_id for each, _ in readable)
 
     def nearest(
-        self, unit: NDArray[np.float32], count: int, mask: AccessMask, now_ms: int
-    ) -> tuple[Labels, NDArray[np.float32]] | None:
-        """Labels and cosines of the residents among the `count` nearest that the reader may see.
+        self, units: NDArray[np.float32], count: int, mask: AccessMask, now_ms: int
+    ) -> list[tuple[Labels, NDArray[np.float32]] | None]:
+        """For unit vectors of shape (n, dim): labels and cosines of the visible among the nearest.
 
-        None where a search by records is needed, because less than half of them are visible.
+        None where a search by records is needed, because less than half of `count` are visible.
         """
         state = self._state
         with state.lock:
             few = len(state.residents) <= state.settings.exact_limit
             ef = FEW_CANDIDATES if few else round(THOROUGH * state.ef)
-            found = state.index.nearest(unit[None], count, ef)
+            found = state.index.nearest(units, count, ef, state.settings.threads)
             if found is None:
-                return None
-            state.searches += 1
-            labels, cosines = found[0][0], found[1][0]
-            passed = self._visible(labels, mask, now_ms)
-        return (labels[passed], cosines[passed]) if 2 * passed.sum() >= len(labels) else None
+                return [None] * len(units)
+            state.searches += len(units)
+            visible = self._visible(found[0].ravel(), mask, now_ms).reshape(found[0].shape)
+        return [
+            (labels[passed], cosines[passed]) if 2 * passed.sum() >= len(labels) else None
+            for labels, cosines, passed in zip(*found, visible, strict=True)
+        ]
 
     def near_cosines(self, labels: Labels, unit: NDArray[np.float32]) -> NDArray[np.float32]:
         """Cosines to a unit vector by int8 codes, off by less than 0.01; any for one that left."""

@@ -27,8 +27,9 @@ PENDING = "rows_without_words"
 OLD_ROWS = 500
 """Rows whose terms are computed again in one transaction."""
 
-SPARE_FACTOR = 4
-"""`SPARE_FACTOR * limit` ids are ranked, because some are resident or hidden from the reader."""
+WORD_POOL = 8
+"""Matches of words whose cosines are compared, for each that is wanted. Hundreds of texts with the
+same word have nearly the same word score, and their meaning decides."""
 
 
 async def search(
@@ -40,6 +41,7 @@ async def search(
     now: datetime,
     *,
     limit: int,
+    alpha: float = 0.0,
     cap: int = 1_000,
     filters: Filters = NO_FILTERS,
     superseded: bool,
@@ -47,7 +49,8 @@ async def search(
 ) -> list[FoundRow]:
     """The rows that match terms best, without those in `resident`; at most `limit`, best first.
 
-    `terms` have weights above 0. Each contributes at most `cap` rows.
+    `terms` have weights above 0. Each contributes at most `cap` rows. The cosine has the weight
+    `alpha` in the choice among them.
     """
     seen = reader_arguments(reader, now, superseded)
     best = await tx.fetch(
@@ -55,7 +58,7 @@ async def search(
         terms=list(terms),
         weights=list(terms.values()),
         cap=cap,
-        limit=limit * SPARE_FACTOR,
+        limit=limit * WORD_POOL,
         **arguments(filters),
         **seen,
     )
@@ -68,6 +71,8 @@ async def search(
         ranks=[row["rank"] for row in unknown],
         vector=vector,
         model=model,
+        alpha=alpha,
+        best=best[0]["rank"],
         limit=limit,
         **seen,
     )

@@ -11,7 +11,16 @@ import numpy as np
 from numpy.typing import NDArray
 
 from storage.filters import NO_FILTERS, Filters, arguments
-from storage.model import AgentId, Memory, MemoryId, Place, Reader, position_at
+from storage.model import (
+    NO_DETAILS,
+    AgentId,
+    Memory,
+    MemoryId,
+    Place,
+    Reader,
+    Resident,
+    position_at,
+)
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows import memories
@@ -21,6 +30,8 @@ SQL = load("memory_lists")
 
 LABEL: Final = 200
 """Characters of a text beside its place on a map."""
+NEIGHBOUR_BYTES: Final = 16 << 10
+"""Longest text that is context of a hit; an answer has up to 300 of them."""
 NEWEST: Final = 5_000
 """Memories among which the important ones are looked for."""
 
@@ -50,6 +61,31 @@ async def visible_by_ids(
         SQL.visible_by_ids, ids=list(ids), **reader_arguments(reader, now, superseded)
     )
     return [from_row(row) for row in rows]
+
+
+async def around(
+    tx: Tx, found: Sequence[Resident], distance: int, reader: Reader, now: datetime
+) -> list[list[Memory]]:
+    """For each memory its visible neighbours up to `distance` positions away, in their order.
+
+    Neighbours have the same agent, project, scope and sequence, and at most 16 KiB of text.
+    """
+    details = [each.details or NO_DETAILS for each in found]
+    rows = await tx.fetch(
+        SQL.around,
+        agents=[each.agent_id for each in found],
+        in_projects=[each.project_id for each in found],
+        labels=[each.scope_label for each in details],
+        sequences=[each.sequence for each in details],
+        positions=[each.position for each in details],
+        distance=distance,
+        longest=NEIGHBOUR_BYTES,
+        **reader_arguments(reader, now, superseded=False),
+    )
+    neighbours: list[list[Memory]] = [[] for _ in found]
+    for row in rows:
+        neighbours[row["place"] - 1].append(from_row(row))
+    return neighbours
 
 
 async def page(

@@ -14,6 +14,7 @@ from node.memory.ranking import BELOW_NEIGHBOUR
 from storage.filters import Filters
 from storage.model import AgentProfile, Memory
 from storage.rows import full_text, node_state
+from storage.words.terms import key_of
 from storage.words.word_index import WordIndex
 from tests.support.erasure_nodes import agent as erased_agent
 from tests.support.erasure_nodes import predicate, request
@@ -122,7 +123,7 @@ async def test_an_erasure_clears_the_words_and_names_the_place(world: World) -> 
     tier = predicate(done.certificate)["tiers"]["mem.words"]
     assert (tier["found"], tier["removed"], tier["after"]) == (3, 3, 0)
     assert words.holds([each.id for each in (*erased, kept)]) == {kept.id}
-    key = np.array([hash("quagga")], np.int64)
+    key = np.array([key_of("quagga")], np.int64)
     assert all(part.counts(key) == 0 for part in (*words._parts, words._buffer))
 
 
@@ -152,6 +153,22 @@ async def test_a_resident_beyond_the_nearest_answers_by_its_words_and_its_own_co
     assert own is not None
     assert (hit.words, hit.tier) == (1.0, "hot")
     assert hit.cosine == pytest.approx(max(float(own @ vector), 0.0), abs=1e-5)
+
+
+@pytest.mark.parametrize("is_cold", [False, True])
+async def test_meaning_decides_among_many_matches_of_a_word(world: World, is_cold: bool) -> None:
+    agent = await world.agent("a1")
+    world.configure(top_k=1, alpha=0.5)
+    asked, other = np.eye(2, world.context.embedder.dimension, dtype=np.float32)
+    stored = [
+        await world.store(agent, f"{text} {number}", vector=vector)
+        for number in range(8)
+        for text, vector in (("a zebra in the zoo", other), ("nothing", 9 * asked + other))
+    ]
+    wanted = await world.store(agent, "a zebra in the large zoo 9", vector=asked + other)
+    if is_cold:
+        world.context.residency.evict([each.id for each in (*stored, wanted)])
+    assert await world.found(agent, "zebra", vector=asked, limit=1) == {wanted.id}
 
 
 async def test_an_expired_resident_takes_no_part_in_the_scale_of_words(world: World) -> None:

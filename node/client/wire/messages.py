@@ -100,6 +100,8 @@ class Recall(Message, tag=4, frozen=True):
     # `local`; `mesh`: ask members of the project, too; `auto`: only if the own hits are weak. The
     # reply is `MeshAnswer` then. None: as the node is configured
     reach: Literal["local", "auto", "mesh"] | None = None
+    # positions before and after each hit in its sequence; above 0 the reply is `AroundAnswer`
+    around: Annotated[int, Meta(ge=0, le=3)] = 0
 
 
 class Get(Message, tag=5, frozen=True):
@@ -432,6 +434,12 @@ class GraphAnswer(Answer, tag=20, frozen=True):
     mesh: MeshReport | None = None  # with a `reach`
 
 
+class AroundAnswer(GraphAnswer, tag=21, frozen=True):
+    """The hits of a recall with `around`."""
+
+    around: tuple[tuple[MemoryRecord, ...], ...] = ()  # of each hit: its neighbours by position
+
+
 Reply: TypeAlias = (
     Welcome
     | Remembered
@@ -453,4 +461,5 @@ Reply: TypeAlias = (
     | Namespaces
     | MeshAnswer
     | GraphAnswer
+    | AroundAnswer
 )

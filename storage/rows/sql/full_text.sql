@@ -43,13 +43,24 @@ FROM matches m CROSS JOIN typical t
 GROUP BY m.id ORDER BY rank DESC, m.id LIMIT :limit;
 
 -- name: visible_rows
--- Those of some ranked rows that the reader may see, with their cosine similarity.
-SELECT m.*, r.rank, -(e.vector <#> :vector) AS score
-FROM unnest(:ids::bytea[], :ranks::float8[]) AS r (id, rank) JOIN live_rows m ON m.id = r.id
-LEFT JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
-WHERE memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded)
-ORDER BY r.rank DESC, m.id
-LIMIT :limit;
+-- Of some ranked rows the first, and the best by cosine and rank, as far as the reader may see them.
+SELECT m.*, b.rank, b.score FROM (
+    SELECT r.id, r.rank, e.score
+    FROM unnest(:ids::bytea[], :ranks::float8[]) WITH ORDINALITY AS r (id, rank, place)
+    LEFT JOIN LATERAL (
+        SELECT -(e.vector <#> :vector) AS score FROM embeddings e
+        WHERE e.memory_id = r.id AND e.model = :model OFFSET 0
+    ) e ON true
+    ORDER BY r.place > 1,
+             :alpha::float8 * greatest(e.score, 0) + (1 - :alpha::float8) * r.rank / :best::float8 DESC, r.id
+    LIMIT :limit
+) b CROSS JOIN LATERAL (
+    SELECT m.* FROM live_rows m
+    WHERE m.id = b.id
+      AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded)
+    OFFSET 0
+) m
+ORDER BY b.rank DESC, m.id;
 
 -- name: old_rows
 -- Texts after an id that full-text search covers.

@@ -30,6 +30,23 @@ WHERE memory_visible(m, :reader, :policy, :group, :projects, :project, :confined
 ORDER BY coalesce(m.position, 2147483647), m.first_hlc, m.id
 LIMIT :limit OFFSET :offset;
 
+-- name: around
+-- For each place in a sequence, the visible memories of the same agent, project and scope beside it: the first of
+-- each position. `place` counts from 1.
+SELECT p.place, n.*
+FROM unnest(:agents::bytea[], :in_projects::bytea[], :labels::text[], :sequences::text[], :positions::bigint[])
+     WITH ORDINALITY AS p (agent_id, project_id, scope_label, sequence, position, place)
+CROSS JOIN LATERAL (
+    SELECT DISTINCT ON (m.position) m.* FROM live_rows m
+    WHERE m.sequence = p.sequence AND m.position <> p.position
+      AND m.position BETWEEN p.position - :distance::integer AND p.position + :distance::integer
+      AND m.agent_id = p.agent_id AND m.project_id IS NOT DISTINCT FROM p.project_id
+      AND m.scope_label IS NOT DISTINCT FROM p.scope_label AND octet_length(m.content) <= :longest
+      AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded)
+    ORDER BY m.position, m.first_hlc, m.id
+) n
+ORDER BY p.place, n.position;
+
 -- name: export_page
 -- Visible memories of an agent after a (created_at, first_hlc, id) cursor, oldest first.
 SELECT m.* FROM live_rows m

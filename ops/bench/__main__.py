@@ -24,8 +24,7 @@ NAMES: Final = {
     "pipeline": "batches with and without the comparison of new memories (1 minute)",
     "ask": "questions to simulated members by their digests, next to one store (3 minutes)",
     "ask-nodes": "questions to 12 real nodes: answers, times, members that do not help (3 minutes)",
-    "million": "what a node needs and answers, hot and cold, up to --rows (100,000 in 4 minutes)",
-    "fill": "a node filled from empty: rate, pauses, memory, recall by size, stops (3 minutes)",
+    "million": "a node filled up to --rows: pauses, memory, recalls hot and cold (6 minutes)",
     "floor": "the hot graph next to hnswlib alone: time, threads, memory (3 minutes)",
     "filter": "filtered searches next to a comparison with all that pass (2 minutes)",
     "churn": "half of the hot graph replaced 20 times: recall, memory, file (10 minutes)",
@@ -35,8 +34,8 @@ NAMES: Final = {
     "hostile": "latency with and without 100 clients that break the protocols (4 minutes)",
     "cold": "a corpus ten times the ceiling next to a pgvector HNSW index (about six minutes)",
 }
-MODULES: Final = {"import": "import_files", "ask-nodes": "ask_nodes"}
-"""Modules of benchmarks whose names are words of Python."""
+MODULES: Final = {"import": "import_files", "ask-nodes": "ask_nodes", "million": "million.growth"}
+"""Modules of benchmarks that have another name."""
 WIDTH: Final = 120  # columns of the output
 
 

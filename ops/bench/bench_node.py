@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import resource
 import shutil
 import tempfile
 from collections.abc import Callable
@@ -49,3 +50,10 @@ def on_a_node(
     result.check("processes_left", "processes of the node after its end", len(left), "==", 0)
     result.show(console, peer)
     return 0 if result.ok else 1
+
+
+def resident_mib(node: Node) -> float:
+    """Memory of the node's process now, without its PostgreSQL."""
+    assert node.process is not None
+    pages = int(Path(f"/proc/{node.process.pid}/statm").read_text(encoding="ascii").split()[1])
+    return pages * resource.getpagesize() / 2**20

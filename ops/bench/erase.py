@@ -25,8 +25,8 @@ from rich.console import Console
 from node.client import Client, MemoryDraft
 from ops.bench import synthetic
 from ops.bench.ask_nodes import await_links
-from ops.bench.fill import resident_mib
-from ops.bench.million import notes
+from ops.bench.bench_node import resident_mib
+from ops.bench.million.notes import notes
 from ops.bench.port_clients import drive, in_flight
 from ops.bench.request_load import HttpFailed, over_http
 from ops.bench.restart import cpu_s

@@ -24,11 +24,12 @@ CREATE TABLE bench_documents (
     embedding vector({dimension}) NOT NULL,
     words tsvector GENERATED ALWAYS AS (to_tsvector('simple', content)) STORED
 );
-CREATE INDEX ON bench_documents USING gin (words);
 """
 _CREATE_INDEX: Final = """
+SET maintenance_work_mem = '1GB';
+CREATE INDEX ON bench_documents USING gin (words);
 CREATE INDEX ON bench_documents USING hnsw (embedding vector_ip_ops)
-WITH (m = 16, ef_construction = 100);
+WITH (m = 16, ef_construction = 64);
 ANALYZE bench_documents;
 """
 _SEARCH: Final = """
@@ -46,9 +47,10 @@ LEFT JOIN near n ON n.id = d.id
 LEFT JOIN said s ON s.id = d.id
 CROSS JOIN best b
 WHERE d.id IN (SELECT id FROM near UNION SELECT id FROM said)
-ORDER BY 0.7 * coalesce(n.cosine, -(d.embedding <#> $1)) + 0.3 * coalesce(s.rank, 0) / b.rank DESC
+ORDER BY 0.5 * coalesce(n.cosine, -(d.embedding <#> $1)) + 0.5 * coalesce(s.rank, 0) / b.rank DESC
 LIMIT 10
 """
+NEAREST: Final = "SELECT id, content FROM bench_documents ORDER BY embedding <#> $1 LIMIT 10"
 _WORD: Final = re.compile(r"\w+")
 
 
@@ -81,9 +83,10 @@ async def open_fused(
         server_settings={"hnsw.ef_search": "64"},
     ) as pool:
         await pool.execute(_CREATE_TABLE.format(dimension=vectors.shape[1]))
-        await pool.executemany(
-            "INSERT INTO bench_documents (id, content, embedding) VALUES ($1, $2, $3)",
-            [(place, text, vectors[place]) for place, text in enumerate(texts)],
+        await pool.copy_records_to_table(
+            TABLE,
+            records=[(place, text, vectors[place]) for place, text in enumerate(texts)],
+            columns=["id", "content", "embedding"],
         )
         await pool.execute(_CREATE_INDEX)
         yield FusedSql(pool)

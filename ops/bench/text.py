@@ -37,6 +37,7 @@ from ops.bench.text_tasks import (
     changed_words,
     conversations,
     docstrings,
+    least_gain,
     ndcg,
     rank_of,
     within,
@@ -87,7 +88,7 @@ def _measure(size: int, model: Path | None, node: Node, result: Result, console:
     _words_alone(node)
     for each, agent in ((task, "docs"), (others, "docs"), (plain, "plain")):
         quality[each.name]["words"] = drive(node.workspace, partial(_ranks, each, False), agent)
-    gains = []
+    pairs = []
     for name, found in quality.items():
         key = name.replace(" ", "_")
         scores = {way: ndcg(ranks) for way, ranks in found.items()}
@@ -95,10 +96,12 @@ def _measure(size: int, model: Path | None, node: Node, result: Result, console:
         listed = "  ".join(f"{way} {score:.3f}" for way, score in scores.items())
         result.notes.append(f"nDCG@10 {name:14} {listed}  R@5 {within(found['both'], 5):.3f}")
         best = max(scores["bm25s"], scores["meaning"])
-        gains.append(scores["both"] - best)
+        pairs.append((found["both"], max(found["bm25s"], found["meaning"], key=ndcg)))
         result.check(f"{key}_both", "the better of BM25 and meaning", scores["both"], ">=", best)
-    del gains[2]  # the turns without their order are those of the last task
-    result.check("mean_gain", "over the better of BM25 and meaning", sum(gains) / 3, ">=", 0.02)
+    del pairs[2]  # the turns without their order are those of the last task
+    gain = sum(ndcg(own) - ndcg(other) for own, other in pairs) / len(pairs)
+    result.check("mean_gain", "over the better of BM25 and meaning", gain, ">=", 0.02)
+    result.check("least_gain", "lower end of its 95 % interval", least_gain(pairs), ">=", 0.001)
     lift = ndcg(quality[talks.name]["both"]) - ndcg(quality[plain.name]["both"])
     result.check("lift", "what the order of turns adds", lift, ">=", 0.05)
 

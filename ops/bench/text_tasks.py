@@ -14,6 +14,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+import numpy as np
 from Stemmer import Stemmer
 
 from ops.conversations import make_conversations
@@ -121,6 +122,18 @@ def rank_of(place: int, hits: Sequence[int]) -> int | None:
 def ndcg(ranks: Ranks) -> float:
     """nDCG at 10, with one relevant document for each query."""
     return sum(1 / math.log2(rank + 1) for rank in ranks if rank) / len(ranks)
+
+
+def least_gain(pairs: Sequence[tuple[Ranks, Ranks]]) -> float:
+    """The lower end of the 95 % bootstrap interval of the mean gain in nDCG over some tasks.
+
+    Each pair has two rankings for the same questions; the gain is that of the first.
+    """
+    rng, means = np.random.default_rng(0), []
+    for pair in pairs:
+        gains = [ndcg([one]) - ndcg([other]) for one, other in zip(*pair, strict=True)]
+        means.append(rng.choice(gains, (2_000, len(gains))).mean(axis=1))
+    return float(np.quantile(np.mean(means, axis=0), 0.025))
 
 
 def within(ranks: Ranks, top: int) -> float:

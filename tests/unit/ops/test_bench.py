@@ -13,7 +13,7 @@ from rich.console import Console
 from ops.bench.__main__ import main
 from ops.bench.ask_mesh import Library, SimulatedMesh
 from ops.bench.ingest import Turns, parts_of
-from ops.bench.million import notes
+from ops.bench.million.notes import NoteCorpus, notes, recall_of
 from ops.bench.request_load import by_tasks
 from ops.bench.result import Result, Timing
 from ops.bench.smoke import TOTAL, make_texts, nearest, probes
@@ -124,6 +124,13 @@ def test_notes_are_distinct_and_their_words_follow_zipf() -> None:
     counts = Counter(word for text in texts for word in set(text.split()[5:]))
     most, *_, least = counts.most_common()
     assert most[1] > 200 > 1 == least[1]
+
+
+def test_the_exact_answer_has_the_note_with_all_words_of_its_question() -> None:
+    corpus = NoteCorpus(notes(500), np.full((500, 4), 0.5, np.float32))
+    for question, best in zip(corpus.checked, corpus.fused, strict=True):
+        assert any(set(question.text.split()) <= set(corpus.texts[at].split()) for at in best)
+    assert recall_of([sorted(best)[:3] for best in corpus.fused], corpus.fused) == 0.3
 
 
 def test_a_simulated_node_finds_over_the_mesh_what_one_store_finds() -> None:

@@ -14,8 +14,8 @@ from storage.errors import InvalidInput
 class EmbeddedSettings:
     """The PostgreSQL server that the node runs itself."""
 
-    shared_buffers_mb: int = 64
-    """PostgreSQL's page cache, MB."""
+    shared_buffers_mb: int = 256
+    """PostgreSQL's page cache, MB; a smaller database takes only its own size."""
     max_wal_mb: int = 1_024
     """`max_wal_size`. The first change of a page after a checkpoint writes the whole page to the
     WAL: with 64 MB a busy node checkpointed each second, and a new memory wrote 18 to 46 kB of WAL

@@ -8,6 +8,7 @@ cluster yet.
 from __future__ import annotations
 
 import logging
+import math
 import random
 from collections import Counter, deque
 from collections.abc import Collection, Mapping, Sequence
@@ -32,6 +33,8 @@ EXACT_ROWS: Final = 8_000
 """Rows that are compared without routing, which takes about as long."""
 FIRST_BUDGET: Final = 4_096
 """Rows that a search may read at first."""
+BUDGET_ROWS: Final = 100_000
+"""Rows above which the budget follows their number, since a pass has few self-tests then."""
 COUNTED_ROWS: Final = 32_000
 """Up to so many rows are counted at every refresh, within milliseconds."""
 MIN_BUDGET: Final = 128
@@ -77,6 +80,11 @@ class ColdTier:
     def measured_recall(self) -> float | None:
         """Mean recall at 10 of the last 32 self-tests; None before the first."""
         return sum(self._recalls) / len(self._recalls) if self._recalls else None
+
+    @property
+    def row_budget(self) -> int:
+        """Rows that a search may read: `budget`, and more with the root of many rows."""
+        return round(self.budget * math.sqrt(max(self._total / BUDGET_ROWS, 1)))
 
     @property
     def is_measured(self) -> bool:
@@ -250,7 +258,7 @@ class ColdTier:
         routes = self.routes
         return await tx.fetch(
             cluster_rows.SQL.probe_routed,
-            clusters=routes.near(vector, None, self.budget),
+            clusters=routes.near(vector, None, self.row_budget),
             newest=routes.newest,
             vector=vector,
             model=model,
@@ -269,7 +277,7 @@ class ColdTier:
         scope = self._total if agents is None else sum(rows.get(agent, 0) for agent in agents)
         if scope <= self.exact_rows or not len(routes):
             return None
-        budget = self.budget * self._total // scope
+        budget = self.row_budget * self._total // scope
         return None if budget >= scope else routes.near(vector, reader.projects, budget)
 
 

@@ -147,7 +147,9 @@ class Residency:
         """Fill graph and words; those not in the image are missing until the next `index_words`."""
         self.graph.restore(image)
         self.words.restore(image.words)
-        missing = np.setdiff1d(self.graph.lookup.all_labels(), self.words.labels())
+        missing = np.setdiff1d(
+            self.graph.lookup.all_labels(), self.words.labels(), assume_unique=True
+        )
         self._unindexed = missing if len(missing) else None
 
     def index_words(self, check: Callable[[], object] = lambda: None) -> None:

@@ -11,7 +11,7 @@ import logging
 import math
 import random
 from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Final
@@ -149,7 +149,7 @@ class Consolidation:
                 recall = await self._cold.measure(self._db, self._model, self._rng, most=most)
             if self._metrics is not None:
                 self._metrics.measured_recall.set(math.nan if recall is None else recall)
-                self._metrics.row_budget.set(self._cold.budget)
+                self._metrics.row_budget.set(self._cold.row_budget)
         done = Pass(recomputed, placed, split, moved, texts, parents, beacons)
         if done != Pass():
             log.info("consolidation", extra={"data": asdict(done)})
@@ -199,7 +199,7 @@ class Consolidation:
         self._whole = {each.id: self._whole.get(each.id, 0) for each in clusters}
         large = [
             each
-            for each in clusters
+            for each in sorted(clusters, key=lambda each: -counts[each.id])
             if counts.get(each.id, 0)
             > max(cluster_plan.MAX_CLUSTER_SIZE, (1 + DRIFT) * self._whole[each.id])
         ][:MAX_SPLITS]
@@ -209,8 +209,9 @@ class Consolidation:
             await self._recompute_dirty()
             fresh = await self._cold.clusters(self._db, self._model)
             by_id = {each.id: each for each in fresh}
-            for parts in new:
-                moved += await self._reassign(parts, by_id)
+            regions = await trio.to_thread.run_sync(_regions, new, by_id, limiter=self._limiter)
+            for near in regions:
+                moved += await self._reassign(near)
             await self._recompute_dirty()
         drifted = [
             each.id
@@ -246,13 +247,8 @@ class Consolidation:
         )
         return [cluster.id, *made] if made else []
 
-    async def _reassign(self, parts: Sequence[int], by_id: dict[int, Cluster]) -> int:
-        """Move rows in and around new parts to their nearest cluster; how many."""
-        fresh = [by_id[each] for each in parts if each in by_id]
-        if not fresh:
-            return 0
-        group = [each for each in by_id.values() if each.project_id == fresh[0].project_id]
-        near = _with_neighbours(fresh, group)
+    async def _reassign(self, near: Sequence[Cluster]) -> int:
+        """Move the rows of these clusters to the nearest of them; how many."""
         rows = await self._db.read(cluster_rows.members, [each.id for each in near])
         if not rows:
             return 0
@@ -275,28 +271,24 @@ class Consolidation:
         if not fresh:
             return 0
         clusters = await self._cold.clusters(self._db, self._model)
-        groups: dict[ProjectId | None, list[Cluster]] = defaultdict(list)
-        for cluster in clusters:
-            groups[cluster.project_id].append(cluster)
+        neighbours = await trio.to_thread.run_sync(_Neighbours, clusters, limiter=self._limiter)
         by_id = {each.id: each for each in clusters}
         changed = [by_id[cluster_id] for _, cluster_id in fresh if cluster_id in by_id]
         moved = 0
         for start in range(0, len(changed), SPLITS_PER_MOVE):
             part = changed[start : start + SPLITS_PER_MOVE]
-            moved += await self._refine_some(part, groups)
+            moved += await self._refine_some(part, neighbours)
             await self._recompute_dirty()
         self._refined = fresh[-1]
         return moved
 
-    async def _refine_some(
-        self, part: Sequence[Cluster], groups: Mapping[ProjectId | None, Sequence[Cluster]]
-    ) -> int:
+    async def _refine_some(self, part: Sequence[Cluster], neighbours: _Neighbours) -> int:
         rows = await self._db.read(cluster_rows.members, [each.id for each in part])
         members: dict[int, list[ClusterMember]] = defaultdict(list)
         for row in rows:
             members[row.cluster_id or 0].append(row)
         moves = await trio.to_thread.run_sync(
-            _plan_refining, part, groups, members, limiter=self._limiter
+            _plan_refining, part, neighbours, members, limiter=self._limiter
         )
         return await self._db.transact(_move_members, self._model, moves)
 
@@ -443,22 +435,17 @@ def _plan_placing(
 
 def _plan_refining(
     part: Sequence[Cluster],
-    groups: Mapping[ProjectId | None, Sequence[Cluster]],
+    neighbours: _Neighbours,
     members: Mapping[int, Sequence[ClusterMember]],
 ) -> list[tuple[MemoryId, int, int]]:
     """Moves of members as (memory, old cluster, new cluster)."""
     moves: list[tuple[MemoryId, int, int]] = []
-    matrices = {
-        each: cluster_plan.units(np.stack([one.centroid for one in groups[each]]))
-        for each in {one.project_id for one in part}
-    }
     for cluster in part:
-        rows, group = members.get(cluster.id, ()), groups[cluster.project_id]
-        if not rows or len(group) < 2:
+        rows = members.get(cluster.id, ())
+        if not rows:
             continue
-        order = np.argsort(-(matrices[cluster.project_id] @ cluster.centroid))[:REFINE_NEIGHBOURS]
-        near = {group[place].id: group[place].centroid for place in order.tolist()}
-        near[cluster.id] = cluster.centroid
+        around = neighbours.of(cluster, REFINE_NEIGHBOURS)
+        near = {each.id: each.centroid for each in around.values()}
         targets = cluster_plan.plan_moves(
             _vectors(rows), [cluster.id] * len(rows), near, gain=MIN_GAIN, fewest=MIN_MOVES
         )
@@ -466,15 +453,37 @@ def _plan_refining(
     return moves
 
 
-def _with_neighbours(fresh: Sequence[Cluster], group: Sequence[Cluster]) -> list[Cluster]:
-    """These clusters and their nearest neighbours."""
-    matrix = cluster_plan.units(np.stack([each.centroid for each in group]))
-    chosen = {each.id: each for each in fresh}
-    for cluster in fresh:
-        scores = matrix @ cluster.centroid
-        for place in np.argsort(-scores)[: SPLIT_NEIGHBOURS + 1]:
-            chosen[group[int(place)].id] = group[int(place)]
-    return list(chosen.values())
+class _Neighbours:
+    """Finds the nearest clusters of the same project. For a worker thread."""
+
+    def __init__(self, clusters: Iterable[Cluster]) -> None:
+        self._groups: dict[ProjectId | None, list[Cluster]] = defaultdict(list)
+        for cluster in clusters:
+            self._groups[cluster.project_id].append(cluster)
+        self._units = {
+            project_id: cluster_plan.units(np.array([each.centroid for each in group]))
+            for project_id, group in self._groups.items()
+        }
+
+    def of(self, cluster: Cluster, count: int) -> dict[int, Cluster]:
+        """A cluster and the `count` nearest ones, of which it is one, by id."""
+        group = self._groups[cluster.project_id]
+        distances = -(self._units[cluster.project_id] @ cluster.centroid)
+        places = np.argpartition(distances, min(count, len(group) - 1))[:count].tolist()
+        return {cluster.id: cluster} | {group[place].id: group[place] for place in sorted(places)}
+
+
+def _regions(splits: Sequence[Sequence[int]], by_id: Mapping[int, Cluster]) -> list[list[Cluster]]:
+    """The parts of each split that exist, with their neighbours."""
+    neighbours = _Neighbours(by_id.values())
+    regions = []
+    for parts in splits:
+        near: dict[int, Cluster] = {}
+        for part in sorted(by_id.keys() & parts):
+            near |= neighbours.of(by_id[part], SPLIT_NEIGHBOURS + 1)
+        if near:
+            regions.append(list(near.values()))
+    return regions
 
 
 def _vectors(rows: Sequence[ClusterMember]) -> cluster_plan.Floats:

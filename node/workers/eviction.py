@@ -40,16 +40,23 @@ class Eviction:
         self._metrics = metrics
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Call `tick` every minute until cancelled."""
-        await every(lambda: INTERVAL_S, self.tick, name="eviction", task_status=task_status)
+        """Call `tick` every minute, and within 5 s of a lower ceiling, until cancelled."""
+        await every(self._interval, self.tick, name="eviction", task_status=task_status)
+
+    def _interval(self) -> float:
+        stats = self._residency.graph.stats()
+        return 1.0 if stats.resident > stats.ceiling else INTERVAL_S
 
     async def tick(self) -> int:
-        """Evict one batch, write accesses, and rebuild if needed; how many were evicted."""
+        """Evict down to the ceiling and one batch of idle memories; the number of these.
+
+        Then writes accesses, and rebuilds the index if needed.
+        """
         started = trio.current_time()
         if len(self._residency.graph) <= INLINE_RESIDENTS:
-            evicted = self._evict()
+            evicted = self._evict(lambda: None)
         else:
-            evicted = await trio.to_thread.run_sync(self._evict)
+            evicted = await trio.to_thread.run_sync(self._evict, trio.from_thread.check_cancelled)
         if self._metrics is not None:
             self._metrics.seconds.observe(trio.current_time() - started)
             self._metrics.evicted_total.labels("idle").inc(evicted)
@@ -59,7 +66,9 @@ class Eviction:
             await trio.to_thread.run_sync(self._residency.graph.rebuild, check)
         return evicted
 
-    def _evict(self) -> int:
+    def _evict(self, check: Callable[[], object]) -> int:
+        while self._residency.graph.evict_excess():
+            check()
         return self._residency.evict(self._residency.graph.plan_eviction(wall_ms(self._wall)))
 
     async def _write_accesses(self) -> None:

@@ -20,7 +20,7 @@ import trio
 from node.memory.residency import Residency
 from node.telemetry.metrics import HotMetrics
 from node.workers.periodic import every
-from storage.errors import MnemeshError
+from storage.errors import MnemeshError, first_error
 from storage.hot.image import BadImage, Image
 from storage.hot.snapshot import (
     TIMEOUT_S,
@@ -45,13 +45,15 @@ BUSY_INTERVAL_S: Final = 60.0
 MAX_INTERVAL_S: Final = 900.0
 """Seconds after which any change makes a snapshot due, so that the file loses forgotten vectors."""
 CHANGES: Final = 1_000
-"""Changes after which the short interval applies, or a tenth of the residents if that is more."""
+"""Changes after which the short interval applies; while more come, a tenth of the residents."""
 MAX_SHARE: Final = 0.05
 """Share of the time in which snapshots are written, unless MAX_INTERVAL_S have passed."""
 STOP_S: Final = 4.0
 """Seconds for the snapshot at a graceful stop; a graph that takes longer gets none."""
 MAX_RELOADED: Final = 10_000
 """Rows that a start reads before the node serves; `run` reads the others."""
+RELOAD_S: Final = 2.0
+"""Seconds after which a start from a snapshot leaves the other changed rows to `run`."""
 RETRY_S: Final = 5.0
 PAGE: Final = 2_000
 """Changed rows that the start reads at once."""
@@ -107,6 +109,8 @@ class Snapshots:
         """Rows that `run` has still to make resident again."""
         self._mark = _Mark(0, 0, 0.0)
         self._is_missing = False
+        self._ticked = 0
+        """Changes of the graph at the last `tick`."""
 
     async def load(self) -> Start:
         """Fill the empty graph at the start of the node.
@@ -149,7 +153,9 @@ class Snapshots:
         """
         await self._fill()
         await self._stamp()
-        if not self._is_due():
+        changes = self._now().changes
+        is_quiet, self._ticked = changes == self._ticked, changes
+        if not self._is_due(is_quiet):
             return False
         await self.write()
         return True
@@ -245,15 +251,22 @@ class Snapshots:
     async def _restore(self, image: Image, stamp: SnapshotStamp) -> Start:
         """Load a snapshot, drop residents without a live row, and read changed rows again."""
         residency, graph = self._residency, self._residency.graph
-        await trio.to_thread.run_sync(residency.restore, image)
-        present, changed = await self._db.read(
-            _changes, residency.model, stamp.xid, self._node.wall()
-        )
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(trio.to_thread.run_sync, residency.restore, image)
+                present, changed = await self._db.read(
+                    _changes, residency.model, stamp.xid, self._node.wall()
+                )
+        except* MnemeshError as errors:
+            raise first_error(errors) from None
         gone = [resident.id for resident in image.residents if resident.id not in present]
         await trio.to_thread.run_sync(residency.forget_now, gone)
-        for begin in range(0, min(len(changed), MAX_RELOADED), PAGE):
-            await residency.refresh(self._db, changed[begin : begin + PAGE], only_changed=True)
-        self._changed = changed[MAX_RELOADED:]
+        done, until = 0, time.monotonic() + RELOAD_S
+        while done < min(len(changed), MAX_RELOADED) and time.monotonic() < until:
+            page = changed[done : min(done + PAGE, MAX_RELOADED)]
+            await residency.refresh(self._db, page, only_changed=True)
+            done += len(page)
+        self._changed = changed[done:]
         if self._changed:  # a file written before they are resident must count them as changed
             self._stamps = deque([(time.monotonic(), stamp)])
         await trio.to_thread.run_sync(graph.hide, self._changed)  # their rows may differ
@@ -284,14 +297,15 @@ class Snapshots:
             self._stamps.popleft()
         return self._stamps[0][1]
 
-    def _is_due(self) -> bool:
+    def _is_due(self, is_quiet: bool) -> bool:
         if self._residency.degraded or not self._has_changed():
             return False
         if self._is_missing:
             return True
         now = self._now()
         age = now.at - self._mark.at
-        many = now.changes - self._mark.changes >= max(CHANGES, len(self._residency.graph) // 10)
+        least = CHANGES if is_quiet else max(CHANGES, len(self._residency.graph) // 10)
+        many = now.changes - self._mark.changes >= least
         took = self.last.seconds if self.last is not None else 0.0
         return age >= MAX_INTERVAL_S or (many and age >= max(BUSY_INTERVAL_S, took / MAX_SHARE))
 

@@ -59,6 +59,7 @@ class HotGraph:
         self.forget = writer.forget
         self.reuses_slots = writer.reuses_slots
         self.set_limits = writer.set_limits
+        self.evict_excess = writer.evict_excess
         purger = Purger(self._state, writer, rebuilder)
         self.purge = purger.purge
         self.occupants = purger.occupants

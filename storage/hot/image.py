@@ -99,7 +99,7 @@ class Image:
             raise BadImage("a memory appears twice")
         if count and int(self.labels.max()) >> ROW_BITS >= self.next_serial:
             raise BadImage("a label is newer than the next serial number")
-        if len(np.unique(self.labels & ROW_MASK)) != count:
+        if not np.diff(np.sort(self.labels & ROW_MASK)).all():
             raise BadImage("labels share a row")
         if count and int(self.labels.min()) >> ROW_BITS < 1:
             raise BadImage("a label has no serial number")

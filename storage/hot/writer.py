@@ -148,11 +148,13 @@ class Writer:
         state = self._state
         with state.lock:
             used, settings = state.rows.used, state.settings
+            excess = len(state.residents) - settings.ceiling
+            if excess <= 0 and settings.idle_ms is None:
+                return []
             heats = state.rows.heat[:used].copy()
             last_ms = state.rows.last_ms[:used].copy()
             evictable = state.rows.evictable[:used].copy()
             labels = state.rows.labels[:used].copy()
-            excess = len(state.residents) - settings.ceiling
         rows = plan_eviction(
             heats,
             last_ms,
@@ -214,36 +216,37 @@ class Writer:
         return forgotten
 
     def set_limits(self, settings: HotSettings) -> LimitsReport:
-        """Apply the RELOADABLE settings, and evict down to a lower ceiling.
+        """Apply the RELOADABLE settings, and evict up to one `batch` for a lower ceiling.
 
         The others are refused. Raises InvalidInput, with nothing changed, when residents of
         EXEMPT_KINDS fill more than half of the new ceiling.
         """
         state = self._state
-        evicted: list[bytes] = []
-        with state.write_lock:
-            with state.lock:
-                old = state.settings
-                changed = {
-                    f.name
-                    for f in fields(HotSettings)
-                    if getattr(old, f.name) != getattr(settings, f.name)
-                }
-                refused = changed - RELOADABLE
-                applied = changed - refused
-                new = replace(old, **{name: getattr(settings, name) for name in applied})
-                exempt = state.residents.exempt
-                if exempt > new.ceiling // 2:
-                    raise InvalidInput(
-                        f"ceiling {new.ceiling} leaves no half for {exempt} exempt memories"
-                    )
-                state.settings = new
-                state.index.limit = new.ceiling
-            while len(state.residents) > new.ceiling:
-                with state.lock:
-                    excess = len(state.residents) - new.ceiling
-                    evicted += state.evict_coldest(min(excess, new.batch))
-        return LimitsReport(frozenset(applied), frozenset(refused), tuple(evicted))
+        with state.write_lock, state.lock:
+            old = state.settings
+            changed = {
+                f.name
+                for f in fields(HotSettings)
+                if getattr(old, f.name) != getattr(settings, f.name)
+            }
+            refused = changed - RELOADABLE
+            applied = changed - refused
+            new = replace(old, **{name: getattr(settings, name) for name in applied})
+            exempt = state.residents.exempt
+            if exempt > new.ceiling // 2:
+                raise InvalidInput(
+                    f"ceiling {new.ceiling} leaves no half for {exempt} exempt memories"
+                )
+            state.settings = new
+            state.index.limit = new.ceiling
+        return LimitsReport(frozenset(applied), frozenset(refused), self.evict_excess(new.batch))
+
+    def evict_excess(self, most: int = 4 * REMOVE_ROWS) -> tuple[bytes, ...]:
+        """Evict up to `most` of the residents above a ceiling that was lowered; their ids."""
+        state = self._state
+        with state.lock:
+            excess = len(state.residents) - state.settings.ceiling
+            return tuple(state.evict_coldest(min(excess, most))) if excess > 0 else ()
 
     def _insert_rows(self) -> int:
         """Rows of the next slice; at most the half of the ceiling that is never exempt."""
@@ -278,7 +281,7 @@ class Writer:
             each.kind not in EXEMPT_KINDS and each.id not in state.residents
             for each, _ in following
         )
-        excess = len(state.residents) + len(residents) + coming - state.settings.ceiling
+        excess = len(residents) + coming - max(state.settings.ceiling - len(state.residents), 0)
         if excess > 0:
             tally.evicted += state.evict_coldest(excess + state.settings.ceiling // SPARE_DIVISOR)
         if residents:

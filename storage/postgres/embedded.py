@@ -153,7 +153,7 @@ def server_options(settings: EmbeddedSettings) -> dict[str, str]:
         "wal_level": "minimal",
         "autovacuum_max_workers": "1",
         "autovacuum_worker_slots": "1",
-        "wal_buffers": "256kB",
+        "wal_buffers": "4MB",
         "work_mem": "2MB",
         "maintenance_work_mem": "16MB",
         "max_wal_size": f"{settings.max_wal_mb}MB",

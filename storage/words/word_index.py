@@ -255,8 +255,10 @@ class WordIndex:
     def saved(self, residents: Labels) -> SavedWords:
         """The documents with these labels. For a forked child: the others are erased here."""
         segments = [part.as_segment() for part in (*self._parts, self._buffer) if part.size]
+        known = np.sort(np.append(residents, 0))  # 0: erased already
         for each in segments:
-            each.erase_documents(np.flatnonzero(~np.isin(each.labels, residents)))
+            found = known.take(np.searchsorted(known, each.labels), mode="clip")
+            each.erase_documents(np.flatnonzero(found != each.labels))
         return SavedWords(segments, self._words, self._documents, self._languages)
 
     def restore(self, saved: SavedWords) -> None:

@@ -20,10 +20,12 @@ async def test_only_rows_written_since_the_stamp_are_changed(world: World) -> No
     stamp = await world.db.read(resident_rows.stamp, 0)
     assert await changed(world, stamp.xid) == set()
     await world.change(f"UPDATE memories SET who = 'x' WHERE id = {lit(old[1].id)}")
-    await world.change(f"UPDATE embeddings SET vector = vector WHERE memory_id = {lit(old[2].id)}")
+    await world.change(
+        f"UPDATE embeddings SET cluster_id = NULL WHERE memory_id = {lit(old[2].id)}"
+    )
     new = await world.store(agent, "another")
-    assert await changed(world, stamp.xid) >= {old[1].id, old[2].id, new.id}
-    assert not await changed(world, stamp.xid) & {old[0].id, old[3].id, old[4].id}
+    assert await changed(world, stamp.xid) >= {old[1].id, new.id}
+    assert not await changed(world, stamp.xid) & {old[0].id, old[2].id, old[3].id, old[4].id}
 
 
 async def test_a_stamp_of_long_ago_makes_every_row_count(world: World) -> None:

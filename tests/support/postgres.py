@@ -90,7 +90,7 @@ async def drop_database(
 def postgres_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EmbeddedServer]:
     """The running server of the session."""
     folder = tmp_path_factory.mktemp("postgres")
-    settings = EmbeddedSettings(durable=False, max_connections=80)
+    settings = EmbeddedSettings(shared_buffers_mb=64, durable=False, max_connections=80)
     with run_embedded(folder / "pg", folder / "postgres.log", settings) as server:
         yield server
 

@@ -14,13 +14,15 @@ FROM live_rows m JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
 WHERE m.expires_at IS NULL OR m.expires_at > :now;
 
 -- name: changed
--- Live rows whose memory or vector was written by a transaction that had not ended at `xid`. Beyond
--- 2 * 10^9 transactions the comparison would wrap around, so all rows are returned.
-SELECT m.id FROM live_rows m
-JOIN memories w ON w.id = m.id AND w.agent_id = m.agent_id
-JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
+-- Live rows that were written by a transaction that had not ended at `xid`. A vector changes only with its
+-- memory; its own row also changes with its cluster. Beyond 2 * 10^9 transactions the comparison would wrap
+-- around, so all rows are returned.
+SELECT m.id FROM memories w CROSS JOIN LATERAL (
+    SELECT m.id FROM live_rows m JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
+    WHERE m.id = w.id OFFSET 0
+) m
 WHERE pg_snapshot_xmax(pg_current_snapshot())::text::bigint - :xid::bigint > 2000000000
-   OR least(age(w.xmin), age(e.xmin)) <= age((:xid::bigint & 4294967295)::text::xid);
+   OR age(w.xmin) <= age((:xid::bigint & 4294967295)::text::xid);
 
 -- name: live_page
 -- Live rows with their vectors after an id.

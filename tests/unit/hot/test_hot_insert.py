@@ -258,6 +258,15 @@ def test_a_lower_ceiling_evicts_and_a_higher_one_makes_room(graph, resident, rng
     assert (len(hot), hot.stats().ceiling) == (50, 50)
 
 
+def test_a_much_lower_ceiling_is_reached_in_steps(graph, resident, rng):
+    hot = graph(ceiling=20)
+    hot.insert([resident(n) for n in range(20)], rng.normal(size=(20, 8)))
+    hot.set_limits(HotSettings(ceiling=5, batch=2, threads=1))
+    hot.insert([resident(20)], rng.normal(size=(1, 8)))
+    assert len(hot) == 18
+    assert [len(hot.evict_excess(10)) for _ in range(3)] == [10, 3, 0]
+
+
 def test_a_ceiling_too_low_for_the_exempt_kinds_changes_nothing(graph, resident, rng):
     hot = graph(ceiling=20)
     kept = [resident(n, kind=MemoryKind.L2) for n in range(8)]

@@ -157,9 +157,12 @@ class Segment:
         )
         spans = np.stack((self.offsets[terms], self.offsets[terms + 1]), axis=1).ravel()
         is_left = np.append(self.documents != self.size, False)  # a span may end at the last one
-        for term in terms[~np.logical_or.reduceat(is_left, spans)[::2]].tolist():
+        gone = terms[~np.logical_or.reduceat(is_left, spans)[::2]]
+        ends = np.searchsorted(self.keys, self.keys[gone], side="right")
+        for term, end in zip(gone.tolist(), ends.tolist(), strict=True):
             # The key of its neighbour keeps the order, and `find` takes the first of equals.
-            self.keys[term] = self.keys[term - 1] if term else np.iinfo(np.int64).min
+            # Terms that were erased before have this one's key, up to `end`.
+            self.keys[term:end] = self.keys[term - 1] if term else np.iinfo(np.int64).min
 
     def _spans(self, keys: NDArray[np.int64]) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
         """Where the postings of each term begin and end."""

@@ -257,3 +257,14 @@ def test_only_what_a_reader_may_see_is_counted_and_found() -> None:
 
     found = store.index.search(query_words("harbour"), 200, 11, own)
     assert set(found.labels.tolist()) == set(range(141, 152))
+
+
+def test_words_that_are_erased_one_after_the_other_leave_no_key() -> None:
+    """The place of an erased key gets that of its neighbour, which is erased later."""
+    store = Store(*WORDS)
+    (part,) = store.index.saved(store.index.labels()).segments
+    left = dict(enumerate(WORDS, 1))
+    for label in random.Random(1).sample([*left], len(left)):
+        part.erase([memory_id(label)])
+        assert key_of(left.pop(label)) not in part.keys
+        assert part.counts(np.array([*map(key_of, left.values())], np.int64)).all()

@@ -187,7 +187,7 @@ def start_view(exchange: Exchange[Nothing], _: float) -> Reply:
 
 
 def whoami_view(exchange: Exchange[Nothing], caller: Caller) -> dict[str, Any]:
-    """The caller with its permissions and claims."""
+    """The caller with its permissions and claims; with a credential also the node that answers."""
     credential = caller.credential
     claims = credential.claims
     access = {"role": credential.role, "permissions": sorted(credential.permissions)}
@@ -197,6 +197,7 @@ def whoami_view(exchange: Exchange[Nothing], caller: Caller) -> dict[str, Any]:
         "effectiveAccess": access,
         "claims": claims.as_dict() if claims else None,
         "mode": caller.mode,
+        "node_id": exchange.services.local.node_id.hex() if credential.permissions else None,
     }
 
 

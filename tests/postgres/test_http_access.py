@@ -186,6 +186,7 @@ async def test_whoami_tells_a_trusted_caller(edge: Edge) -> None:
     edge.configure(auth=TEAM)
     stranger = (await edge.get("/api/auth/whoami")).json()
     assert (stranger["trustedLocal"], stranger["effectiveAccess"]["permissions"]) == (False, [])
+    assert (len(who["node_id"]), stranger["node_id"]) == (32, None)
 
 
 @pytest.mark.parametrize("host", ["evil.test", "evil.test:3850", "", "a b", "127.0.0.1@evil.test"])

@@ -16,7 +16,7 @@ import click
 from node.cli.command_group import ERASURE_USAGE, CommandGroup, Failure, json_option
 from node.cli.erasures import CERTIFIED, checked, find_erasure, print_erasure, state_of
 from node.cli.node_api import LONG_TIMEOUT_S, Node, read_json, with_node
-from node.cli.privacy.subject_list import read_list
+from node.cli.privacy.subject_list import list_at
 from node.cli.terminal import safe
 from node.cli.times import past_day
 from storage.identity.records import MAX_SELECTED
@@ -173,7 +173,7 @@ def erase_selection(
       mnemesh erase selection ann.jsonl --dry-run
       mnemesh erase selection ann.jsonl --basis gdpr-17-1-b --by "ticket 4711"
     """
-    listed = read_list(file)
+    listed = list_at(node, file)
     if not dry_run:
         _confirm(f"{len(listed.found)} memories", str(len(listed.found)), yes)
     code = 0

@@ -100,7 +100,7 @@ def hold_selection(node: Node, file: Path, as_json: bool, **given: Any) -> None:
       mnemesh subject search "Ann Example" -o kept.jsonl
       mnemesh hold selection kept.jsonl --ground gdpr-17-3-e --by "file 12/26"
     """
-    ids = memories_here(file)
+    ids = memories_here(node, file)
     for start in range(0, len(ids), MAX_HELD):
         body = {"memories": ids[start : start + MAX_HELD], **given}
         _print_hold(node.post("/api/holds", body), as_json)

@@ -85,7 +85,7 @@ def restriction_list(node: Node, cursor: str | None, as_json: bool) -> None:
 
 
 def _send(node: Node, path: str, what: str, file: Path, as_json: bool) -> None:
-    ids, done = memories_here(file), []
+    ids, done = memories_here(node, file), []
     elsewhere: dict[str, str] = {}
     for start in range(0, len(ids), AT_ONCE):
         body = {"memories": ids[start : start + AT_ONCE]}

@@ -203,7 +203,7 @@ def _add_to_list(node: Node, file: Path) -> SubjectList:
         raise Failure(f"{file} does not say what was searched for; make it anew with -o")
     before = len(listed.found)
     with new_file(file, force=True) as written, shown_progress("found") as advance:
-        written.write(file.read_bytes())
+        written.write(file.read_bytes().rstrip() + b"\n")
         for each in _new_lines(node, listed.conditions, listed, PAGE):
             written.write(f"{_text(each)}\n".encode())
             advance(each["kind"] != "node")
@@ -217,6 +217,8 @@ def _new_lines(
     """The lines that a list lacks, which it gets, too: memories, and one about each node."""
     if listed.nodes:  # the first of them is the asked node
         page = node.post("/api/subjects/search", wanted | {"limit": 1}, timeout=LONG_TIMEOUT_S)
+        if listed.is_of_another(page["node_id"]):
+            raise Failure("the list is of another node; go on with it there")
         members = page["not_searched"]
     else:
         members = yield from _lines_of(node, wanted, listed, limit)
@@ -238,7 +240,8 @@ def _lines_of(
     try:
         for page in _pages(node, wanted, node_id, listed.last.get(node_id), limit):
             for memory in page["memories"]:
-                if memory["id"] not in listed.found:  # else a copy that the asked node has
+                # What another member listed is listed again, since that one may have lied.
+                if {None, node_id}.isdisjoint(listed.found.get(memory["id"], ())):
                     listed.read(_text(memory).encode())
                     yield memory
             members = page["not_searched"]

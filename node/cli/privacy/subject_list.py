@@ -17,6 +17,7 @@ from typing import Any
 import click
 
 from node.cli.command_group import ERASURE_USAGE, Failure
+from node.cli.node_api import Node
 from node.cli.terminal import safe
 from storage.errors import InvalidInput
 from storage.model import id_text, parse_id
@@ -29,8 +30,10 @@ class SubjectList:
 
     def __init__(self) -> None:
         self.conditions: dict[str, Any] = {}
-        self.found: dict[str, str | None] = {}
-        """By id the other node that has it; None for what the asked node has itself."""
+        self.found: dict[str, set[str | None]] = {}
+        """By id the other nodes that say they have it; None for what the asked node has itself."""
+        self.homes: dict[str, str] = {}
+        """The home of each memory that the asked node has itself."""
         self.questions: set[str] = set()
         self.nodes: dict[str, dict[str, Any]] = {}
         """The newest line about each node."""
@@ -48,10 +51,23 @@ class SubjectList:
         else:
             memory_id = id_text(parse_id(entry["id"], "id"))
             place = str(entry["node_id"]) if entry.get("elsewhere") else None
-            self.found.setdefault(memory_id, place)
+            self.found.setdefault(memory_id, set()).add(place)
+            if place is None and "node_id" in entry:
+                self.homes[memory_id] = str(entry["node_id"])
             self.last[place] = memory_id
             if kind == QUESTION:
                 self.questions.add(memory_id)
+
+    def is_of_another(self, node_id: str) -> bool:
+        """Whether the list was made by asking another node than this one."""
+        asked = next(iter(self.nodes), node_id)
+        return asked != node_id or any(node_id in places for places in self.found.values())
+
+    def move_to(self, node_id: str) -> None:
+        """Make another node the asked one; each memory is at its home then."""
+        for memory_id, places in self.found.items():
+            homes = {place or self.homes.get(memory_id) for place in places}
+            self.found[memory_id] = {None} if node_id in homes else homes
 
     @property
     def not_searched(self) -> dict[str, str]:
@@ -68,23 +84,36 @@ class SubjectList:
         while part := [*islice(ids, size)]:
             elsewhere: dict[str, list[str]] = {}
             for each in part:
-                if (place := self.found[each]) is not None:
+                for place in filter(None, self.found[each]):
                     elsewhere.setdefault(place, []).append(each)
-            yield [each for each in part if self.found[each] is None], elsewhere
+            yield [each for each in part if None in self.found[each]], elsewhere
 
 
-def memories_here(file: Path) -> list[str]:
-    """The memories in a list that the asked node has itself, sorted; no logged questions.
+def memories_here(node: Node, file: Path) -> list[str]:
+    """The memories in a list that a node has itself, sorted; no logged questions.
 
-    Says how many others there are. Raises Failure as `read_list`.
+    Says how many others there are. Raises Failure as `read_list`, and if all are elsewhere.
     """
-    found = read_list(file)
-    others = Counter(place for place in found.found.values() if place is not None)
+    listed = list_at(node, file)
+    others = Counter(place for places in listed.found.values() for place in places if place)
     for place, number in others.items():
         click.echo(f"left out: {number} memories of node {safe(place)}; run it there", err=True)
-    return sorted(
-        each for each, place in found.found.items() if place is None and each not in found.questions
-    )
+    here = {each for each, places in listed.found.items() if None in places}
+    if not here:
+        raise Failure(
+            f"{file} lists no memory of this node; a search here finds its copies", ERASURE_USAGE
+        )
+    return sorted(here - listed.questions)
+
+
+def list_at(node: Node, file: Path) -> SubjectList:
+    """The list in a file for use at a node, whichever made it. Raises as `read_list`."""
+    listed = read_list(file)
+    node_id = node.get("/api/auth/whoami").get("node_id")
+    if node_id is not None and listed.is_of_another(node_id):
+        click.echo("the list is of another node, and does not say which copies are here", err=True)
+        listed.move_to(node_id)
+    return listed
 
 
 def read_list(file: Path, *, needs_memories: bool = True) -> SubjectList:

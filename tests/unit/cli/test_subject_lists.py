@@ -12,7 +12,7 @@ from node.cli.privacy.subject_list import read_list
 from storage.model import id_text
 from tests.unit.cli.test_watch_resumes import a_node_that_says
 
-HERE, THERE = "a" * 32, "b" * 32
+HERE, THERE, LIAR = "a" * 32, "b" * 32, "c" * 32
 COPY, OWN, FOREIGN = (id_text(bytes([n]) * 16) for n in (1, 2, 3))
 
 
@@ -41,9 +41,38 @@ def test_a_node_that_was_away_is_added_to_the_reviewed_list(tmp_path: Path) -> N
         assert list(read_list(file).not_searched) == [THERE]
 
         reviewed = [line for line in file.read_text().splitlines(True) if OWN not in line]
-        file.write_text("".join(reviewed))
+        file.write_text("".join(reviewed).rstrip())  # as some editors save it
         added = CliRunner().invoke(cli, [*search, "--add", str(file)])
     assert (added.exit_code, "not searched" in added.stderr) == (0, False), added.output
     found = read_list(file)
-    assert (found.found, found.not_searched) == ({COPY: None, FOREIGN: THERE}, {})
+    assert (found.found, found.not_searched) == ({COPY: {None}, FOREIGN: {THERE}}, {})
     assert [*found.parts(2)] == [([COPY], {THERE: [FOREIGN]})]
+
+
+def test_a_member_cannot_keep_a_memory_from_its_erasure_by_listing_it_first(tmp_path: Path) -> None:
+    file = tmp_path / "ann.jsonl"
+    script = [answer(HERE, members=(LIAR, THERE)), answer(LIAR, FOREIGN), answer(THERE, FOREIGN)]
+    with a_node_that_says(script) as (url, _):
+        CliRunner().invoke(cli, ["subject", "search", "--url", url, "ann", "-o", str(file)])
+    assert [*read_list(file).parts(2)] == [([], {LIAR: [FOREIGN], THERE: [FOREIGN]})]
+
+
+def test_a_list_means_the_same_memories_at_another_node(tmp_path: Path) -> None:
+    file = tmp_path / "ann.jsonl"
+    script = [
+        answer(HERE, OWN, members=(THERE,)),
+        answer(THERE, FOREIGN),
+        (200, [{"node_id": THERE}]),
+        (200, [{"restricted": [FOREIGN]}]),
+        answer(THERE),
+    ]
+    with a_node_that_says(script) as (url, _):
+        search = ["subject", "search", "--url", url]
+        CliRunner().invoke(cli, [*search, "ann", "-o", str(file)])
+        placed = CliRunner().invoke(cli, ["restriction", "place", str(file), "--url", url])
+        added = CliRunner().invoke(cli, [*search, "--add", str(file)])
+    assert f"left out: 1 memories of node {HERE}" in placed.stderr
+    assert "go on with it there" in added.stderr
+    listed = read_list(file)
+    listed.move_to(THERE)
+    assert [*listed.parts(2)] == [([FOREIGN], {HERE: [OWN]})]

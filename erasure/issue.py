@@ -371,6 +371,10 @@ def _summary(ctx: ErasureContext, row: ErasureRow, entry: LedgerRef) -> RunSumma
                 f"node {one}, which was not searched completely"
                 for one in row.config.get("not_searched", ())
             ),
+            *(
+                f"{number} of the listed memories, which node {one} did not find"
+                for one, number in row.config.get("not_found", {}).items()
+            ),
         ),
         mode=str(row.config["mode"]),
     )

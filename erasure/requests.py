@@ -391,11 +391,17 @@ async def _insert_intent(
 
 def _stated(node: LocalNode, request: EraseRequest) -> dict[str, object]:
     """The scope that a selection was made in, whose officers may read about its erasure, and the
-    nodes that were not searched for it."""
+    nodes that were not searched for it or did not find all of it."""
     if request.scope.kind is not ScopeKind.SELECTION:
         return {}
     within = {"within": node.handle(request.bound).hex()} if request.bound else {}
-    return {**within, "not_searched": sorted(each.hex() for each in request.not_searched)}
+    return {
+        **within,
+        "not_searched": sorted(each.hex() for each in request.not_searched),
+        "not_found": {
+            each.node_id.hex(): each.not_found for each in request.consents if each.not_found
+        },
+    }
 
 
 async def _insert_fence(

@@ -45,6 +45,7 @@ class Consent:
     node_id: NodeId
     found: int  # memories and logged questions
     tombstones: tuple[SignedTombstone, ...]  # of the shared ones
+    not_found: int = 0  # of those that it was asked for: gone, moved, or out of this node's reach
 
 
 async def give_consent(
@@ -89,7 +90,7 @@ def read_consent(
     signed = _verified(ctx, given.tombstones)
     if any(each.body.target not in ids for each in signed):
         raise Void("the node was not asked for this memory")
-    return Consent(node_id, given.found, tuple(signed))
+    return Consent(node_id, given.found, tuple(signed), max(len(ids) - given.found, 0))
 
 
 async def insert_fence(

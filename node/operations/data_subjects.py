@@ -6,7 +6,7 @@ An officer asks one node after the other through this one, and erases a reviewed
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Annotated, Any, ClassVar, Final, Generic, TypeVar
 
@@ -156,7 +156,9 @@ async def erase_selection(call: Call, given: EraseSelectionInput) -> ErasureStat
     if not 0 < len(ids) <= MAX_SELECTED:
         raise InvalidInput(f"memories and elsewhere must have 1 to {MAX_SELECTED} ids together")
     scope = selection_of(ids)
-    is_known = await call.services.db.read(_check_selected, call, scope, ids, {*elsewhere})
+    own = call.services.local.node_id
+    foreign = {one for each in given.elsewhere if each.node_id != own for one in each.memories}
+    is_known = await call.services.db.read(_check_selected, call, scope, ids, foreign)
     request = replace(
         await read_request(call, given, scope),
         memories=ids,
@@ -171,11 +173,12 @@ async def _ask_homes(
 ) -> tuple[Consent, ...]:
     """The consent of the nodes whose agents have some of the memories.
 
-    Raises NotAnswered for a node without which some could not be erased, NotFound for one that is
-    no member.
+    All count first, so that none has agreed when another is away. Raises as `_consents`, and
+    NotFound for a node that is no member.
     """
     own, members = call.services.local.node_id, {each.node_id for each in _others(call)}
     here = await call.services.db.read(data_subjects.homes, ids)
+    here |= dict.fromkeys(await call.services.db.read(logged_recalls.owners, ids), own)
     homes: defaultdict[NodeId, set[MemoryId]] = defaultdict(set)
     for each in given.elsewhere:
         if each.node_id not in {own, *members}:
@@ -187,14 +190,39 @@ async def _ask_homes(
     for one, home in here.items():
         homes[home].add(one)
     homes.pop(own, None)
+    counted = await _consents(call, scope, homes, here.keys(), only_count=True)
+    if given.dry_run:
+        return counted
+    present = {each.node_id: homes[each.node_id] for each in counted}
+    return await _consents(call, scope, present, here.keys(), only_count=False)
+
+
+async def _consents(
+    call: Call,
+    scope: Scope,
+    homes: Mapping[NodeId, set[MemoryId]],
+    here: Collection[MemoryId],
+    *,
+    only_count: bool,
+) -> tuple[Consent, ...]:
+    """The answers of these homes about their memories, of which this node has those in `here`.
+
+    Raises NotAnswered for a node without which some could not be erased, and NotFound if one does
+    not find all in the project of the credential.
+    """
     answers = await _officer(call).ask_consent(
-        scope, {home: sorted(theirs) for home, theirs in homes.items()}, only_count=given.dry_run
+        scope, {home: sorted(theirs) for home, theirs in homes.items()}, only_count=only_count
     )
     for home, answer in answers.items():
-        missing = len(homes[home] - here.keys())
-        if isinstance(answer, NotAnswered) and missing:
+        if not (missing := len(homes[home].difference(here))):
+            continue
+        if isinstance(answer, NotAnswered):
             raise NotAnswered(
                 f"nothing was erased: node {home.hex()} has {missing} of the memories, and {answer}"
+            )
+        if answer.not_found and call.credential.bound is not None:
+            raise NotFound(
+                f"{answer.not_found} memories not found at node {home.hex()}; search again"
             )
     return tuple(each for each in answers.values() if isinstance(each, Consent))
 
@@ -205,7 +233,7 @@ async def _check_selected(
     """Whether the selection was erased before.
 
     Raises NotFound unless each memory is, or was, in the scope of the credential; of those that are
-    `elsewhere` alone their home decides.
+    `elsewhere` alone their home decides, which is asked for a new erasure only.
     """
     known = await erasures.get(tx, erasure_of(call.services.erasure, scope))
     bound = call.credential.bound
@@ -214,7 +242,7 @@ async def _check_selected(
     handle = call.services.local.handle(bound)
     if known is not None and known.config.get("within") == handle.hex():
         return True  # the same list again, whose questions left no trace
-    reached = dict.fromkeys(elsewhere if bound.project_id else (), True)
+    reached = dict.fromkeys(elsewhere if bound.project_id and known is None else (), True)
     reached |= {
         memory_id: handle == agent if bound.agent_id else bound.id == project
         for memory_id, agent, project in await tombstones.of_memories(tx, ids)
@@ -268,7 +296,7 @@ def _others(call: Call) -> list[MemberView]:
     if bound is None:
         return members
     project = call.services.access.current.projects.get(bound.project_id or b"")
-    return [each for each in members if project is not None and project.name in each.projects]
+    return [each for each in members if project is not None and each.node_id in project.nodes]
 
 
 SEARCH_SUBJECT: Final = Operation(

@@ -8,7 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from functools import partial
+from itertools import pairwise
 from typing import Final, TypeVar
 
 import msgspec
@@ -52,15 +54,20 @@ class Officer:
         """
         asked = self._question(given, after=after or b"", limit=limit, whole=whole)
         page = _read(await ask_member(self.mesh, member, asked), SubjectPage)
-        for row in page.rows:
-            if row.origin_node not in (None, member) or row.id <= (after or b""):
-                raise NotAnswered(UNREADABLE)
+        ids = [row.id for row in page.rows]
+        ascend = all(one < following for one, following in pairwise([after or b"", *ids]))
+        goes_on = ascend and page.next in (None, *ids[-1:])
+        if not goes_on or any(row.origin_node not in (None, member) for row in page.rows):
+            raise NotAnswered(UNREADABLE)
         return page
 
     async def report(self, member: NodeId, given: Conditions) -> SubjectHoldings:
         """What a member has about the person, as counts. Raises as `search`."""
         asked = self._question(given, counted=True)
-        return _read(await ask_member(self.mesh, member, asked), SubjectHoldings)
+        held = _read(await ask_member(self.mesh, member, asked), SubjectHoldings)
+        if any(not each.keys() >= {"category", "kept", "rule"} for each in held.retention):
+            raise NotAnswered(UNREADABLE)
+        return held
 
     async def ask_consent(
         self, scope: Scope, homes: Mapping[NodeId, Sequence[MemoryId]], *, only_count: bool
@@ -117,14 +124,23 @@ class Officer:
 
 
 def _read(data: bytes, kind: type[T]) -> T:
-    """The answer in msgpack, with ids that are ids. Raises NotAnswered."""
+    """The answer in msgpack, with ids that are ids and times in UTC. Raises NotAnswered."""
     try:
         found = msgspec.msgpack.decode(data, type=kind)
-    except (msgspec.MsgspecError, ValueError, RecursionError) as error:
+    except (msgspec.MsgspecError, ValueError, OverflowError, RecursionError) as error:
         raise NotAnswered(UNREADABLE) from error
     if any(len(each) != ID_BYTES for each in _ids(found) if each is not None):
         raise NotAnswered(UNREADABLE)
+    if any(each.tzinfo != UTC for each in _times(found)):
+        raise NotAnswered(UNREADABLE)
     return found
+
+
+def _times(found: SubjectPage | SubjectHoldings) -> list[datetime]:
+    if isinstance(found, SubjectPage):
+        return [row.created_at for row in found.rows]
+    groups = [one for each in found.found.groups for one in (each.oldest, each.newest)]
+    return [found.at, *groups, *(each.placed_at for each in found.found.holds)]
 
 
 def _ids(found: SubjectPage | SubjectHoldings) -> list[bytes | None]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from dataclasses import replace
+from datetime import datetime
 from typing import Any
 
 import msgspec
@@ -15,7 +16,7 @@ from gossip import service
 from gossip.drivers.officer_exchange import NotAnswered
 from gossip.wire.hello import ANSWERS_OFFICERS
 from gossip.wire.messages import SubjectAsk
-from node.access.authority import TRUSTED_LOCAL
+from node.access.authority import TRUSTED_LOCAL, Credential
 from node.operations.data_subjects import (
     ERASE_SELECTION,
     REPORT_SUBJECT,
@@ -26,10 +27,13 @@ from node.operations.data_subjects import (
     SubjectSearchInput,
 )
 from node.operations.operation import Call, Operation
-from node.subjects.finder import SubjectPage
-from storage.errors import InvalidInput
-from storage.model import Memory, ProjectId, Visibility
+from node.subjects.finder import SubjectHoldings, SubjectPage
+from storage.errors import InvalidInput, NotFound
+from storage.model import Memory, ProjectId, Scope, ScopeKind, Visibility
 from storage.rows.data_subjects import SubjectMatch
+from storage.rows.holdings import HeldMemories
+from storage.rows.maintenance import logged_recalls
+from storage.rows.maintenance.logged_recalls import LoggedRecall
 from tests.support.erasure_nodes import counts, predicate
 from tests.support.mesh import MeshNode, Town, until
 
@@ -37,8 +41,10 @@ SHIPS = "ships harbour crane"
 ANN = "Ann Example"
 
 
-async def run(node: MeshNode, operation: Operation[Any, Any], given: Any) -> Any:
-    return await Call(node.services, node.services.authority, TRUSTED_LOCAL, operation).run(given)
+async def run(
+    node: MeshNode, operation: Operation[Any, Any], given: Any, by: Credential = TRUSTED_LOCAL
+) -> Any:
+    return await Call(node.services, node.services.authority, by, operation).run(given)
 
 
 async def search(node: MeshNode, at: MeshNode) -> SubjectPage:
@@ -145,3 +151,101 @@ async def test_a_member_cannot_name_memories_of_others(town: Town) -> None:
     await service._refresh(port.mesh)
     await office.linked(port)
     assert ANSWERS_OFFICERS not in office.mesh.links.live(port.id)[0].hello.features
+
+
+async def office_and_port(town: Town) -> tuple[MeshNode, MeshNode, ProjectId]:
+    """Two linked members of a project; officers of the first may search the second."""
+    office, port = [await town.node(name) for name in ("office", "port")]
+    allow(port, office)
+    project = await town.join("p", port, office)
+    await office.linked(port)
+    return office, port, project
+
+
+async def test_a_member_cannot_name_a_logged_question_of_the_officers_node(town: Town) -> None:
+    office, port, project = await office_and_port(town)
+    clerk = await office.agent("clerk", SHIPS, project)
+    asked = LoggedRecall(
+        agent_id=clerk.id,
+        project_id=project,
+        query="who pays?",
+        memory_ids=[],
+        scores=[],
+        duration_ms=1,
+        created_at=office.services.local.wall(),
+    )
+    await office.services.db.transact(logged_recalls.insert, [asked])
+    ids = [row["question_id"] for row in await office.rows("SELECT question_id FROM recall_log")]
+    given = EraseSelectionInput(elsewhere=[MemoriesElsewhere(node_id=port.id, memories=ids)])
+    with pytest.raises(InvalidInput, match="is not of node"):
+        await run(office, ERASE_SELECTION, given)
+
+
+async def test_an_answer_that_cannot_be_shown_or_continued_is_none(town: Town) -> None:
+    """Else one member would stop the search of all that are asked after it."""
+    office, port, _ = await office_and_port(town)
+    now, never = office.services.local.wall(), datetime.fromisoformat("0001-01-01T00:00:00")
+    row = SubjectMatch(b"m" * 16, b"a" * 16, None, port.id, now, ANN, ("who",))
+    lies: list[SubjectPage | SubjectHoldings] = [
+        SubjectPage([], row.id, {}),
+        SubjectPage([row], bytes(16), {}),
+        SubjectPage([row, row], None, {}),
+        SubjectPage([replace(row, created_at=never)], None, {}),
+        SubjectHoldings(never, {}, HeldMemories(), (), []),
+        SubjectHoldings(now, {}, HeldMemories(), (), [{}]),
+    ]
+
+    async def lie(_: SubjectAsk, __: Collection[ProjectId | None]) -> bytes:
+        return msgspec.msgpack.encode(lies.pop())
+
+    port.mesh.hooks = replace(port.mesh.hooks, find_subject=lie)
+    while lies:
+        operation = SEARCH_SUBJECT if isinstance(lies[-1], SubjectPage) else REPORT_SUBJECT
+        with pytest.raises(NotAnswered, match="its answer is not valid"):
+            await run(office, operation, SubjectSearchInput(words=[ANN], node_id=port.id))
+
+
+async def test_an_officer_of_a_project_cannot_certify_a_list_that_reaches_further(
+    town: Town,
+) -> None:
+    """Whoever erased the list later would get that certificate, and the rest would stay."""
+    office, port, project = await office_and_port(town)
+    docker = await port.agent("docker", SHIPS, project)
+    singer = await port.agent("singer", SHIPS, await town.join("choir", port))
+    inside = await port.remember(docker, f"{ANN} is ill", visibility=Visibility.PRIVATE)
+    outside = await port.remember(singer, f"{ANN} sings", visibility=Visibility.PRIVATE)
+    officer = replace(TRUSTED_LOCAL, scope=Scope(ScopeKind.PROJECT, project))
+    theirs = MemoriesElsewhere(node_id=port.id, memories=[inside.id])
+    for node in (port, office):
+        more = MemoriesElsewhere(node_id=node.id, memories=[outside.id])
+        with pytest.raises(NotFound):
+            await run(
+                office, ERASE_SELECTION, EraseSelectionInput(elsewhere=[theirs, more]), officer
+            )
+    assert not await port.rows("SELECT 1 FROM selected_memories")
+
+    begun = await erase(office, port, inside, outside)  # the office is no member of the choir
+    await driver.drive(office.mesh.erasure, begun.erasure_id or "")
+    documents = await bundle.collect(office.mesh.erasure, begun.erasure_id or "")
+    stated = predicate(documents["certificate"])["not_covered"]
+    assert f"1 of the listed memories, which node {port.id.hex()} did not find" in stated
+    both = MemoriesElsewhere(node_id=port.id, memories=[inside.id, outside.id])
+    with pytest.raises(NotFound):  # nor does the officer get the erasure of others
+        await run(office, ERASE_SELECTION, EraseSelectionInput(elsewhere=[both]), officer)
+    await run(office, ERASE_SELECTION, EraseSelectionInput(elsewhere=[theirs]), officer)
+
+
+async def test_no_home_stays_agreed_to_an_erasure_that_another_refused(town: Town) -> None:
+    office, port, ferry = [await town.node(name) for name in ("office", "port", "ferry")]
+    allow(port, office)
+    project = await town.join("p", port, office, ferry)
+    await office.linked(port, ferry)
+    docker = await port.agent("docker", SHIPS, project)
+    private = await port.remember(docker, f"{ANN} is ill", visibility=Visibility.PRIVATE)
+    elsewhere = [
+        MemoriesElsewhere(node_id=port.id, memories=[private.id]),
+        MemoriesElsewhere(node_id=ferry.id, memories=[b"m" * 16]),
+    ]
+    with pytest.raises(NotAnswered, match="nothing was erased"):
+        await run(office, ERASE_SELECTION, EraseSelectionInput(elsewhere=elsewhere))
+    assert not await port.rows("SELECT 1 FROM selected_memories")

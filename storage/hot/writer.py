@@ -28,6 +28,9 @@ SPARE_DIVISOR: Final = 1_024
 """At the ceiling 1/1024 of it is evicted in advance, so that not every insert has to evict."""
 MAX_SLICE: Final = 64
 """Rows written in one hold of the lock."""
+MIN_INSERTED: Final = 16
+"""Least rows for new slots while no search runs. hnswlib uses one thread for 8 and fewer, and a
+hold that waits for the GIL takes as long with one row."""
 IDLE_S: Final = 0.004
 """Seconds of a hold while no search runs."""
 BUSY_S: Final = 0.001
@@ -48,11 +51,11 @@ class SliceSize:
         self._last_rows = 1
         self._row_s = IDLE_S
 
-    def rows(self, searches: int) -> int:
+    def rows(self, searches: int, least_idle: int = 1) -> int:
         """Rows of the next slice; `searches` is the graph's counter."""
         idle, self._searches = searches == self._searches, searches
         fitting = int((IDLE_S if idle else BUSY_S) / self._row_s)
-        return max(1, min(fitting, 2 * self._last_rows, MAX_SLICE))
+        return max(least_idle if idle else 1, min(fitting, 2 * self._last_rows, MAX_SLICE))
 
     @contextmanager
     def timed(self, rows: int) -> Iterator[None]:
@@ -251,7 +254,8 @@ class Writer:
     def _insert_rows(self) -> int:
         """Rows of the next slice; at most the half of the ceiling that is never exempt."""
         ceiling = self._state.settings.ceiling
-        return min(self._slice.rows(self._state.searches), ceiling - ceiling // 2)
+        least = MIN_INSERTED if self._state.index.has_slots(MIN_INSERTED) else 1
+        return min(self._slice.rows(self._state.searches, least), ceiling - ceiling // 2)
 
     def _insert_slice(self, part: _Batch, following: _Batch, tally: _Tally) -> None:
         """Insert `part`; an eviction makes room for `following` too, which it then cannot evict."""

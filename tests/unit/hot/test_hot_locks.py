@@ -100,3 +100,8 @@ def test_a_slice_takes_1_ms_beside_searches_and_4_ms_without(monkeypatch):
     assert [write(searches, 0.95e-3) for searches in (1, 2)] == [1, 1]
     assert write(2, 0.01) == 2
     assert write(2, 0.01) == 1
+
+
+def test_the_least_size_of_a_slice_holds_only_without_searches():
+    size = SliceSize()
+    assert [size.rows(searches, least_idle=16) for searches in (0, 1, 1)] == [16, 1, 16]

@@ -1,6 +1,6 @@
 """Takes the pictures of the web page in `ops/pictures/`: `ops/dev pictures`.
 
-Two real nodes get the documentation of Python's standard library, and Chromium shows each view.
+Three real nodes get the documentation of Python's standard library, and Chromium shows each view.
 """
 
 from __future__ import annotations
@@ -32,13 +32,13 @@ VIEWS: Final = {
     "mesh": "#/mesh",
     "erasures": "#/erasures",
 }
-SETTLE_S: Final = {"now": 16.0, "graph": 4.0, "map": 4.0}
+SETTLE_S: Final = {"now": 16.0}
 """Seconds until a view has drawn; rates need three samples."""
 
 
 def fill(nodes: Sequence[Node], documents: Sequence[Document]) -> None:
-    """Memories and a knowledge graph of one agent, one on the other node, and an erasure."""
-    home, other = nodes
+    """Memories and a knowledge graph of one agent, one on another node, and an erasure."""
+    home, other, *_ = nodes
     for node, name in ((home, AGENT), (home, "guest"), (other, "bob")):
         agent = {"name": name, "project": PROJECT, "read_policy": "shared"}
         node.api.post("/api/agents", agent | {"description": "archives and compression"})
@@ -74,6 +74,9 @@ def take(home: Node) -> None:
         page.wait_for_selector("h1")
         for name, place in VIEWS.items():
             page.evaluate("place => { location.hash = place }", place)
+            if name in ("graph", "map"):
+                page.get_by_role("heading", level=1, name=name).wait_for()
+                page.wait_for_selector(".drawing canvas")
             until = time.monotonic() + SETTLE_S.get(name, 2.0)
             while time.monotonic() < until:
                 home.api.recall(AGENT, f"archive {time.monotonic():.0f}")
@@ -90,12 +93,12 @@ def main() -> int:
     FOLDER.mkdir(exist_ok=True)
     root = Path(tempfile.mkdtemp(prefix="mnp-"))
     root.chmod(0o755)
-    nodes = create_nodes(root, "AB", 10_000)
+    nodes = create_nodes(root, "ABC", 10_000)
     try:
         for node in nodes:
             node.start()
         create_project(nodes, PROJECT)
-        wait_until(lambda: nodes[0].api.get("/api/status")["mesh"]["linked"] == 1, 60, "the link")
+        wait_until(lambda: nodes[0].api.get("/api/status")["mesh"]["linked"] == 2, 60, "the links")
         fill(nodes, random.Random(1).sample(load_default(), TEXTS))
         take(nodes[0])
     finally:

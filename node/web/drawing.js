@@ -1,13 +1,13 @@
 /** Drawings of many points and lines by sigma, and the colours of their groups. */
 import { html, useEffect, useRef, useState } from "./vendor/preact.js";
-import { colour, library } from "./parts.js";
+import { colour, library, useDark } from "./parts.js";
 import { T } from "./texts.js";
 
 export const COLOURS = [
-  "#2a7f78", "#c2611f", "#6d5bb5", "#b23a6f", "#5a7d1e", "#2467a8", "#a8810f", "#8a5a44", "#5f6f7a", "#d0443e",
+  "#2a7f78", "#c2611f", "#6d5bb5", "#b23a6f", "#5a7d1e", "#2467a8", "#a8810f", "#8a5a44", "#d0443e", "#8d9aa1",
 ];
 
-/** Values with their colours, the most frequent first; what is beyond the palette shares one. */
+/** Values with their colours, the most frequent first; what is beyond the palette is grey. */
 export function palette(values) {
   const counts = new Map();
   for (const value of values) counts.set(value, (counts.get(value) || 0) + 1);
@@ -28,6 +28,7 @@ export const Legend = ({ of }) =>
 const NO_EDGES = [];
 const FEW = 50; // nodes that all have their label
 const MANY = 1000; // nodes, or links, from which drawings are simpler
+const LABELLED = 7; // radius in pixels
 const CLOSE = 0.1; // share of a large drawing that is shown around a marked node
 const MOVES = {
   ArrowLeft: ({ x, ratio }) => ({ x: x - ratio / 8 }),
@@ -37,6 +38,20 @@ const MOVES = {
   "+": ({ ratio }) => ({ ratio: ratio / 1.5 }),
   "-": ({ ratio }) => ({ ratio: ratio * 1.5 }),
 };
+
+/** The size from which nodes have a label; in a small graph the largest ones always have. */
+function labelledSize(nodes, edges) {
+  if (nodes.length < FEW) return 0;
+  if (!edges.length || nodes.length > MANY) return LABELLED;
+  return Math.min(LABELLED, Math.floor(Math.max(...nodes.map(({ size }) => size))));
+}
+
+/** The settings of sigma that differ between light and dark pages. */
+const colours = (edges) => ({
+  defaultEdgeColor: colour(edges.length < MANY ? "--edge" : "--thin"),
+  labelColor: { color: colour("--text") },
+  edgeLabelColor: { color: colour("--quiet") },
+});
 
 /**
  * `nodes` are `{ id, x, y, size, color, label }`, `edges` are `{ source, target, label }`. `chosen` is
@@ -48,6 +63,7 @@ export function Drawing({ name, nodes, edges = NO_EDGES, chosen, marked, ready =
   const choose = useRef(chosen);
   choose.current = chosen;
   const [renderer, show] = useState(null);
+  const dark = useDark();
   useEffect(() => {
     let made = null;
     let gone = false;
@@ -62,12 +78,10 @@ export function Drawing({ name, nodes, edges = NO_EDGES, chosen, marked, ready =
         nodeProgramClasses: { circle: NodePointProgram },
         edgeProgramClasses: { line: EdgeLineProgram, arrow: EdgeArrowProgram },
         allowInvalidContainer: true,
-        defaultEdgeColor: colour(edges.length < MANY ? "--line" : "--thin"),
+        ...colours(edges),
         defaultEdgeType: edges.length < MANY ? "arrow" : "line",
         hideEdgesOnMove: edges.length > MANY,
-        labelColor: { color: colour("--text") },
-        edgeLabelColor: { color: colour("--quiet") },
-        labelRenderedSizeThreshold: nodes.length < FEW ? 0 : 7,
+        labelRenderedSizeThreshold: labelledSize(nodes, edges),
         renderEdgeLabels: edges.length > 0 && edges.length < 400,
         defaultDrawNodeHover: drawHover,
       });
@@ -83,6 +97,9 @@ export function Drawing({ name, nodes, edges = NO_EDGES, chosen, marked, ready =
     };
   }, [nodes, edges]);
   useEffect(() => {
+    renderer?.setSettings(colours(edges));
+  }, [dark]);
+  useEffect(() => {
     const graph = renderer?.getGraph();
     if (!graph?.hasNode(marked)) return undefined;
     graph.setNodeAttribute(marked, "highlighted", true);
@@ -94,7 +111,7 @@ export function Drawing({ name, nodes, edges = NO_EDGES, chosen, marked, ready =
       graph.removeNodeAttribute(marked, "highlighted");
       for (const edge of edges) graph.removeEdgeAttribute(edge, "color");
     };
-  }, [renderer, marked]);
+  }, [renderer, marked, dark]);
   const move = (event) => {
     const next = MOVES[event.key];
     if (!next || !renderer || event.ctrlKey || event.metaKey || event.altKey) return;

@@ -42,6 +42,9 @@ export const Marked = ({ text }) =>
 
 export const Fault = ({ fault }) => html`<p class="fault" role="alert"><${Marked} text=${fault.message} /></p>`;
 
+/** Whether an answer has a fault and no earlier data. */
+export const failed = (answer) => Boolean(answer.fault && !answer.data);
+
 /** The children with the data of an answer; after a fault, which is shown, with that of before. */
 export function Answer({ of, children }) {
   return html`<div>
@@ -99,6 +102,19 @@ export function colour(name) {
   const found = getComputedStyle(probe).color;
   probe.remove();
   return found;
+}
+
+const DARK = matchMedia("(prefers-color-scheme: dark)");
+
+/** Whether the page is dark. A canvas keeps its colours until it is drawn again. */
+export function useDark() {
+  const [dark, change] = useState(DARK.matches);
+  useEffect(() => {
+    const changed = (event) => change(event.matches);
+    DARK.addEventListener("change", changed);
+    return () => DARK.removeEventListener("change", changed);
+  }, []);
+  return dark;
 }
 
 /** Go to a view with these parameters; empty ones are left out. */

@@ -54,13 +54,13 @@ def pair() -> Iterator[tuple[Node, Node]]:
         yield one, two
 
 
-def join(first: Node, other: Node) -> None:
+def join(first: Node, other: Node, project: str = "team") -> None:
     """Admit another node to the project, and start it; officers of the first may search there."""
     configure(other, officer_nodes=[first.node_id])
     certificate = other.workspace.parent / "node.pem"
     certificate.write_text(say(other, "node", "certificate"), encoding="ascii")
     invitation = other.workspace.parent / "invitation.json"
-    admitted = say(first, "project", "admit", "team", str(certificate), "--address", other.address)
+    admitted = say(first, "project", "admit", project, str(certificate), "--address", other.address)
     invitation.write_text(admitted, encoding="ascii")
     say(other, "init", "--join", str(invitation))
     other.start()

@@ -1,7 +1,7 @@
 /** Erasures with their evidence, requests of persons, legal holds, and how long data is kept. */
 import { html, useState } from "../vendor/preact.js";
 import { download, get } from "../api.js";
-import { Answer, Fault, Marked, Table, When, go, isWhole, short, useAnswer } from "../parts.js";
+import { Answer, Fault, Marked, Table, When, failed, go, isWhole, short, useAnswer } from "../parts.js";
 import { T } from "../texts.js";
 
 const EVERY_S = 5;
@@ -83,5 +83,5 @@ export default function Erasures({ query, me }) {
         onClick=${() => go("erasures", { id: row.erasure_id })}>${E.details}</button>`],
     ]} />`}<//>
     ${chosen && html`<${Erasure} id=${chosen} />`}
-    ${isWhole(me) && html`<${Registers} />`}</div>`;
+    ${isWhole(me) && !failed(erasures) && html`<${Registers} />`}</div>`;
 }

@@ -166,8 +166,8 @@ export default function GraphView({ query, me }) {
   const all = query.get("show") === "all";
   const found = useAnswer(async () => agent && get("/api/knowledge/network", { agent_id: agent }), [agent]);
   const count = found.data?.entities.length || 0;
+  if (agents.fault) return html`<div><h1>${T.graph.title}</h1><${Fault} fault=${agents.fault} /></div>`;
   return html`<div><h1>${T.graph.title}</h1>
-    ${agents.fault && html`<${Fault} fault=${agents.fault} />`}
     ${agents.data && !names.length && html`<p class="quiet">${T.noAgents}</p>`}
     <div class="row"><${Choice} label=${T.agent} value=${agent} options=${names.map((name) => [name, name])}
         change=${(name) => go("graph", { agent: name })} />

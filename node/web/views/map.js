@@ -15,6 +15,7 @@ const age = (at) => {
   const days = (Date.now() - new Date(at)) / 86_400_000;
   return T.map.ages[DAYS.findIndex((limit) => days < limit)] || T.map.ages.at(-1);
 };
+const labelOf = ({ content }) => (content.length > LABEL ? `${content.slice(0, LABEL)}…` : content);
 const groupOf = (node, kind) => (kind === "age" ? age(node.createdAt) : node[kind] || T.map.empty);
 
 /** Whether a point is inside a polygon: a ray from it crosses the border an odd number of times. */
@@ -71,7 +72,7 @@ function Points({ found, kind, agent, me, reload }) {
         y: each.y,
         size: 3 + 3 * each.importance,
         color: colours.get(groupOf(each, kind)),
-        label: each.content.slice(0, LABEL),
+        label: labelOf(each),
       })),
     [found, kind, colours],
   );
@@ -92,7 +93,7 @@ function Points({ found, kind, agent, me, reload }) {
         <p class="quiet">${T.map.help} ${T.map.shown(found.nodes.length, found.total)}.</p>
         ${chosen.length > 0 && html`<h2>${T.map.selected(chosen.length)}</h2>`}
         <ul class="list">${(chosen.length ? chosen : found.nodes).slice(0, LISTED).map(
-          (each) => html`<li><button class="link" onClick=${() => open(each.id)}>${each.content.slice(0, LABEL)}</button></li>`,
+          (each) => html`<li><button class="link" onClick=${() => open(each.id)}>${labelOf(each)}</button></li>`,
         )}</ul>
       </aside>
     </div>
@@ -117,8 +118,8 @@ export default function MapView({ query, me }) {
     const timer = setTimeout(found.reload, AGAIN_S * 1000);
     return () => clearTimeout(timer);
   }, [found.data]);
+  if (agents.fault) return html`<div><h1>${T.map.title}</h1><${Fault} fault=${agents.fault} /></div>`;
   return html`<div><h1>${T.map.title}</h1>
-    ${agents.fault && html`<${Fault} fault=${agents.fault} />`}
     ${agents.data && !names.length && html`<p class="quiet">${T.noAgents}</p>`}
     <div class="row">
       <${Choice} label=${T.agent} value=${agent} options=${names.map((name) => [name, name])}

@@ -2,7 +2,7 @@
 import { html } from "../vendor/preact.js";
 import { get, getMetrics } from "../api.js";
 import { readMetrics } from "../metrics.js";
-import { Answer, Table, When, number, short, useAnswer } from "../parts.js";
+import { Answer, Table, When, failed, number, short, useAnswer } from "../parts.js";
 import { T } from "../texts.js";
 
 const EVERY_S = 5;
@@ -35,7 +35,7 @@ export default function Mesh() {
         [T.mesh.clock, (row) => row.clock_ahead_s],
         [T.mesh.skipped, (row) => Object.entries(row.skipped).map((each) => each.join(" ")).join(", ") || "–"],
       ]} />`}<//>
-    <h2>${T.mesh.traffic}</h2>
+    ${!failed(members) && html`<h2>${T.mesh.traffic}</h2>
     <${Answer} of=${counted}>${(rows) => html`<${Table}
       name=${T.mesh.traffic}
       rows=${rows}
@@ -44,5 +44,5 @@ export default function Mesh() {
         [T.mesh.what, (row) => row.what],
         [T.mesh.kind, (row) => row.kind.replaceAll("_", " ")],
         [T.mesh.count, (row) => number(row.value)],
-      ]} />`}<//></div>`;
+      ]} />`}<//>`}</div>`;
 }

@@ -2,7 +2,7 @@
 import { html, useEffect, useRef, useState } from "../vendor/preact.js";
 import { get, getMetrics } from "../api.js";
 import { readMetrics, sum } from "../metrics.js";
-import { Answer, Facts, Marked, When, colour, library, number, useAnswer } from "../parts.js";
+import { Answer, Facts, Marked, When, colour, library, number, useAnswer, useDark } from "../parts.js";
 import { T } from "../texts.js";
 
 const EVERY_S = 5;
@@ -49,6 +49,7 @@ function series() {
 function Chart({ title, times, rows }) {
   const place = useRef();
   const chart = useRef();
+  const dark = useDark();
   useEffect(() => {
     const box = place.current;
     const axis = { stroke: colour("--quiet"), grid: { stroke: colour("--line") }, ticks: { show: false } };
@@ -61,10 +62,11 @@ function Chart({ title, times, rows }) {
       const options = {
         width: box.clientWidth,
         height: 180,
-        axes: [axis, { ...axis, size: 56 }],
+        padding: [10, 30, 0, 0],
+        axes: [{ ...axis, space: 70, size: 30, values: "{HH}:{mm}:{ss}" }, { ...axis, size: 56 }],
         scales: {
           x: { range: (_, first, last) => [Math.min(first, last - LEAST_S), last] },
-          y: { range: (_, low, high) => [0, Math.max(high, 1)] },
+          y: { range: (_, low, high) => [0, 1.1 * Math.max(high, 1)] },
         },
         series: [
           {},
@@ -83,8 +85,9 @@ function Chart({ title, times, rows }) {
       gone = true;
       resized.disconnect();
       chart.current?.destroy();
+      chart.current = null;
     };
-  }, []);
+  }, [dark]);
   useEffect(() => chart.current?.setData([times, ...rows]), [times.length, times.at(-1)]);
   return html`<figure><figcaption>${title}</figcaption><div ref=${place}></div></figure>`;
 }

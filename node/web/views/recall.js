@@ -87,8 +87,8 @@ export default function Recall({ query, me }) {
     if (["agent", "q", "reach"].every((name) => (query.get(name) || "") === next[name])) found.reload();
     else go("recall", next);
   };
+  if (agents.fault) return html`<div><h1>${T.views.recall}</h1><${Fault} fault=${agents.fault} /></div>`;
   return html`<div><h1>${T.views.recall}</h1>
-    ${agents.fault && html`<${Fault} fault=${agents.fault} />`}
     ${agents.data && !names.length && html`<p class="quiet">${T.noAgents}</p>`}
     <form class="ask" onSubmit=${submit}>
       <label class="grow">${T.recall.question}

@@ -1,0 +1,81 @@
+"""The web page in Chromium on one of three real nodes, with real text."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator
+
+import pytest
+from playwright.sync_api import expect
+
+from ops.corpus import load_default
+from ops.mesh.mesh_run import PROJECT, wait_until
+from ops.mesh.nodes import Node
+from ops.pictures import VIEWS, fill
+from tests.e2e.programs import programs, say
+from tests.e2e.test_two_nodes import ARRIVAL_S, join
+from tests.postgres.test_browser_page import WAIT_MS, faults, needs_browser, opened
+
+pytestmark = [pytest.mark.e2e, needs_browser]
+
+SHOWN = {
+    "now": "2 of 2 alive",
+    "recall": "nodes answered.",
+    "graph": "module ",
+    "map": "40 of 40 memories",
+    "mesh": "Questions asked",
+    "erasures": "closed",
+}
+"""A text of each view."""
+LIGHT_LABELS = """() => {
+    const canvas = document.querySelector(".sigma-labels");
+    const { data } = canvas.getContext("2d").getImageData(0, 0, canvas.width, canvas.height);
+    return data.some((red, at) => at % 4 === 0 && red > 200 && data[at + 3] > 200);
+}"""
+
+
+@pytest.fixture
+def home() -> Iterator[Node]:
+    """The first of three linked nodes, with memories, a graph and an erasure."""
+    with programs("1", "2", "3") as nodes:
+        first, *others = nodes
+        first.start()
+        say(first, "project", "create", PROJECT)
+        for other in others:
+            join(first, other, PROJECT)
+        wait_until(lambda: first.api.get("/api/status")["mesh"]["linked"] == 2, ARRIVAL_S, "links")
+        fill(nodes, random.Random(1).sample(load_default(), 40))
+        others[0].api.remember("bob", PROJECT, "To read a compressed archive, use tarfile.open")
+        yield first
+
+
+def test_each_view_shows_the_mesh_on_a_phone_and_one_fault_without_the_node(home: Node) -> None:
+    expect.set_options(timeout=WAIT_MS)
+    key = (home.workspace / ".daemon" / "credential").read_text("ascii").strip()
+    with opened(home.api.url, key) as page:
+
+        def view(name: str) -> None:
+            place = VIEWS[name] + ("&reach=mesh" if name == "recall" else "")
+            page.goto(f"{home.api.url}/ui/{place}")
+            expect(page).to_have_title(f"{name.title()} · mnemesh")
+
+        expect(page.get_by_role("navigation")).to_be_visible()
+        page.set_viewport_size({"width": 420, "height": 900})
+        for name in VIEWS:
+            view(name)
+            expect(page.get_by_role("main")).to_contain_text(SHOWN[name])
+            if name in ("graph", "map"):
+                expect(page.locator(".drawing canvas").first).to_be_visible()
+            if name == "graph":
+                page.emulate_media(color_scheme="dark")
+                wait_until(lambda: page.evaluate(LIGHT_LABELS), ARRIVAL_S, "light labels")
+            assert page.evaluate("document.documentElement.scrollWidth") == 420
+            assert faults(page) == []
+        page.get_by_role("button", name="Details").click()
+        expect(page.get_by_text("2 of 2 nodes confirmed it.")).to_be_visible()
+
+        page.evaluate("() => { window.fetch = () => Promise.reject(new TypeError()) }")
+        for name in VIEWS:
+            view(name)
+            expect(page.get_by_role("status")).to_have_count(0)
+            expect(page.get_by_role("alert")).to_contain_text("The node cannot be reached.")

@@ -34,6 +34,14 @@ def resigned(name: str, key: str, **changed: Any) -> bytes:
     return signed_json.seal(statement, example.key(key)).to_bytes()
 
 
+def stated(name: str) -> Any:
+    return json.loads(Envelope.from_bytes(GOOD[name]).payload)["predicate"]
+
+
+def forged(name: str, key: str, **changed: Any) -> Callable[[Folder], object]:
+    return lambda folder: folder.files.update({name: resigned(name, key, **changed)})
+
+
 def without(*names: str) -> Callable[[Folder], object]:
     return lambda folder: [folder.files.pop(name) for name in names]
 
@@ -60,6 +68,11 @@ def overclaim(folder: Folder) -> None:
 LINES = GOOD["log.jsonl"].splitlines(keepends=True)
 MIXED = {"erasure_id": hashes.erasure_id(example.MESH, bytes(32), 1)}
 CLOSED = {"physical": [], "backups": {"stance": "none", "clear_after": None}}
+NODES = EXAMPLE["nodes"]
+OTHER = "ab" * 32
+LATE = {"kind": "late_receipt", "levels": {}, "evidence": []}
+ACKED, NEVER_HAD, EXPELLED = stated("closure.json")["recipients"]
+(WITNESS,) = stated("closure.json")["witnesses"]
 
 ATTACKS: dict[str, tuple[int, str, Callable[[Folder], object]]] = {
     "rewritten log": (5, "entries are not those under the head of size 5", rewrite),
@@ -111,6 +124,86 @@ ATTACKS: dict[str, tuple[int, str, Callable[[Folder], object]]] = {
         3,
         "has role erasure at node",
         with_files(addenda__1_json=resigned("addenda/1.json", "erasure_peer_b")),
+    ),
+    "receipt by the origin": (
+        1,
+        "node of the certificate itself",
+        forged("receipts/b.json", "erasure_origin", node_id=NODES["a"]),
+    ),
+    "receipt replaced": (
+        1,
+        "the receipt is another one",
+        forged("receipts/b.json", "erasure_peer_b", notice_sha256=OTHER),
+    ),
+    "notice by a peer": (
+        1,
+        "is not by the node",
+        forged("receipts/notice.json", "erasure_peer_b", node_id=NODES["b"]),
+    ),
+    "notice of another certificate": (
+        1,
+        "refers to another certificate",
+        forged("receipts/notice.json", "erasure_origin", certificate_sha256=OTHER),
+    ),
+    "notice of another scope": (
+        1,
+        "scope is not that",
+        forged(
+            "receipts/notice.json",
+            "erasure_origin",
+            scope=stated("cert.json")["scope"] | {"kind": "project"},
+        ),
+    ),
+    "closure by a peer": (
+        1,
+        "is not by the node",
+        forged("closure.json", "erasure_peer_b", node_id=NODES["b"]),
+    ),
+    "silent recipient left out": (
+        1,
+        "recipients are not those",
+        forged("closure.json", "erasure_origin", recipients=[ACKED, NEVER_HAD], recipients_n=2),
+    ),
+    "status of a recipient changed": (
+        1,
+        "the receipt states",
+        forged(
+            "closure.json",
+            "erasure_origin",
+            recipients=[ACKED, NEVER_HAD | {"status": "acked"}, EXPELLED],
+        ),
+    ),
+    "addendum of a peer claimed by another": (
+        1,
+        "is about another document",
+        forged("addenda/b1.json", "erasure_peer_c", node_id=NODES["c"]),
+    ),
+    "late receipt of a stranger": (
+        1,
+        "is not in the closure",
+        forged(
+            "addenda/2.json", "erasure_origin", **LATE, recipients=[ACKED | {"node_id": OTHER[:32]}]
+        ),
+    ),
+    "second answer of a recipient": (
+        1,
+        "had answered before",
+        forged("addenda/2.json", "erasure_origin", **LATE, recipients=[ACKED]),
+    ),
+    "witness under another name": (
+        3,
+        "is not a witness's key",
+        forged("closure.json", "erasure_origin", witnesses=[WITNESS | {"node_id": NODES["c"]}]),
+    ),
+    "addendum replaced": (
+        5,
+        "is not in the ledger at its entry",
+        forged("addenda/2.json", "erasure_origin", cause="another"),
+    ),
+    "head from before the certificate": (
+        5,
+        "is smaller than",
+        with_files(head_json=files.head(files.entries()[:2]).to_bytes()),
     ),
 }
 """Exit code, a part of what the verifier says, and the change of the complete files."""

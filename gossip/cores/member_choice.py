@@ -204,9 +204,9 @@ class KnownDigests:
         dimension = question.vector.size
         if not len(groups) or not any(profiles):
             return np.zeros((len(profiles), len(groups)), np.float32)
-        if self._wanted is None or not self._wanted.is_of(profiles, dimension):
+        if self._wanted is None or not self._wanted.is_built_from(profiles, dimension):
             self._wanted = WantedCopies(profiles, dimension)
-        wanting = self._wanted.wanting(index.signs(groups))
+        wanting = self._wanted.probabilities(index.signs(groups))
         return wanting * index.is_single[groups].astype(np.float32) * np.float32(COPIED)
 
     def _trust(self, members: Sequence[NodeId]) -> Scores:

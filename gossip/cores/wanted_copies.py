@@ -1,7 +1,7 @@
-"""Which members have copies of the memories of others, by the interests in their profiles. No IO.
+"""Estimates which members have a replica of a memory. No IO.
 
-A node stores what its profile wants (`gossip/cores/profile.py`), so members can be asked for the
-memories of others, too: one of them may have all that is near a question.
+A node replicates the memories near its interests, the vectors that it publishes in its profile
+(`gossip/cores/profile.py`). So one member may answer a query for several others.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from gossip.cores.profile import Profile
 from gossip.settings import PPM
 
 RAMP: Final = 0.2
-"""Width of the range around the threshold in which a cosine from signs does not decide."""
+"""Range of estimated cosines around the threshold in which the probability rises from 0 to 1."""
 
 
 class WantedCopies:
@@ -41,16 +41,16 @@ class WantedCopies:
         owners = np.array([place for place, _, _ in found], np.int64)
         self._owners, self._firsts = np.unique(owners, return_index=True)
 
-    def is_of(self, profiles: Sequence[Profile | None], dimension: int) -> bool:
-        """Whether these are the same profiles."""
+    def is_built_from(self, profiles: Sequence[Profile | None], dimension: int) -> bool:
+        """Whether the matrix was built from these profiles."""
         return (
             dimension == self._dimension
             and len(profiles) == len(self._profiles)
             and all(map(operator.is_, profiles, self._profiles))
         )
 
-    def wanting(self, signs: NDArray[np.float32]) -> NDArray[np.float32]:
-        """How likely each member wants each memory, shape (members, n).
+    def probabilities(self, signs: NDArray[np.float32]) -> NDArray[np.float32]:
+        """The probability that each member replicates each memory, shape (members, n).
 
         `signs` are those of the memories' vectors, 1 and -1, shape (n, dimension).
         """

@@ -1,4 +1,4 @@
-"""The route of maps of memories."""
+"""The route of maps: the vectors of memories, projected to 2 or 3 dimensions."""
 
 from __future__ import annotations
 

@@ -52,7 +52,7 @@ def export_reply(exchange: Exchange[ExportInput], pages: AsyncIterator[ExportedP
 def _exported(
     exchange: Exchange[ExportInput], row: Memory, source: SourceState | None
 ) -> dict[str, Any]:
-    """A row with the ids of agent and project, since names can be given again."""
+    """A row with the ids of agent and project, since names can be reused."""
     view = memory_view(exchange.services, row)
     if source is not None:
         view["source_digest"] = source.digest.hex()
@@ -98,7 +98,7 @@ def move_reply(
 
 
 def taken_view(exchange: Exchange[AdoptInput], taken: TakenAgent) -> dict[str, Any]:
-    """The agent, null while only memories were stored, and their counts."""
+    """Counts of stored and refused memories, and the agent: null until it is adopted."""
     agent = None if taken.agent is None else agent_view(exchange.services, taken.agent)
     return {"agent": agent, "stored": taken.stored, "refused": taken.refused}
 
@@ -125,7 +125,7 @@ def import_view(exchange: Exchange[ImportInput], outcomes: Mapping[int, Outcome]
 
 
 def check_view(exchange: Exchange[CheckImportInput], checked: CheckedImport) -> dict[str, Any]:
-    """One result for each line, and the amounts that the check of further lines starts from."""
+    """One result for each line, and the quota usage that the next check starts from."""
     results: list[dict[str, Any]] = []
     for outcome in checked.outcomes:
         if isinstance(outcome, RememberResult):

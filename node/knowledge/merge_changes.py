@@ -24,7 +24,7 @@ MERGED = "Merged into"
 
 
 class MergeEntities(Payload, kw_only=True):
-    """`sources` end in `entity`; `force` merges pinned ones and other types."""
+    """`sources` are merged into `entity`; `force` merges pinned ones and other types."""
 
     entity: str
     sources: Names
@@ -38,7 +38,7 @@ class UndoMerge(Payload, kw_only=True):
 
 
 async def merge_entities(change: OntologyChange, given: MergeEntities) -> dict[str, Any]:
-    """Move aspects, claims, links and names of some entities to another one."""
+    """Move claims, their groups (aspects), links and aliases of some entities to another one."""
     target = await change.entity(given.entity)
     sources, already = await _sources(change, target, given.sources)
     if not sources and not already:
@@ -84,7 +84,7 @@ async def _sources(
 
 
 async def _merge(change: OntologyChange, target: Entity, source: Entity) -> dict[str, Any]:
-    """Move what belongs to one entity; the moved rows."""
+    """Move the rows of `source` to `target`; returns their ids."""
     tx = change.tx
     known = {each.canonical_name: each for each in await change.aspects(target)}
     moved: list[str] = []
@@ -147,7 +147,7 @@ async def _move_link(change: OntologyChange, link: EntityLink, old: bytes, new: 
 
 
 async def undo_merge(change: OntologyChange, given: UndoMerge) -> dict[str, Any]:
-    """Bring merged entities back with what still belongs to the target."""
+    """Restore merged entities, with those of their rows that the target still has."""
     merge_id = find_id(given.proposal_id)
     merge = merge_id and await proposals.by_id(change.tx, change.graphs.readable, merge_id)
     if not merge:
@@ -157,7 +157,7 @@ async def undo_merge(change: OntologyChange, given: UndoMerge) -> dict[str, Any]
     target = await change.entity(merge.result["targetEntityId"])
     restored = []
     for record in merge.result["mergedEntities"]:
-        await _bring_back(change, target, record)
+        await _restore(change, target, record)
         restored.append(record["entityId"])
     if not restored:
         raise Conflict("the merge moved nothing")
@@ -165,7 +165,7 @@ async def undo_merge(change: OntologyChange, given: UndoMerge) -> dict[str, Any]
     return {"restoredEntityIds": restored}
 
 
-async def _bring_back(change: OntologyChange, target: Entity, record: Mapping[str, Any]) -> None:
+async def _restore(change: OntologyChange, target: Entity, record: Mapping[str, Any]) -> None:
     tx, readable = change.tx, change.graphs.readable
     source = await entities.by_id(tx, readable, _raw(record["entityId"]))
     if source is None or source.archive_reason != f"{MERGED} {id_text(target.id)}":

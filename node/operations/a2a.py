@@ -32,8 +32,8 @@ from storage.postgres.pool import Tx
 from storage.rows.maintenance import a2a_tasks
 from storage.rows.maintenance.a2a_tasks import MAX_OPEN, StoredTask, TaskFilter, TaskPlace
 
-TRIMMING: Final = "00"
-"""How the ids of tasks end, one in 256 by chance, after which an agent's surplus is deleted."""
+TRIM_SUFFIX: Final = "00"
+"""A new task whose id ends so, 1 in 256, deletes its agent's ended tasks above the limit."""
 _CURSOR: Final = re.compile(r"([0-9]{1,17})-([0-9a-f-]{36})")
 
 
@@ -47,7 +47,7 @@ def _read_cursor(text: str) -> TaskPlace:
 TaskCursor: TypeAlias = Annotated[
     TaskPlace, converted(Annotated[str, described(pattern=f"^{_CURSOR.pattern}$")], _read_cursor)
 ]
-"""The cursor of a page of tasks: the place of the last one before it."""
+"""The cursor of a page of tasks: the sort key of the last task of the previous page."""
 
 
 def write_task_cursor(task: StoredTask) -> str:
@@ -93,8 +93,11 @@ async def get_task(call: Call, given: TaskInput) -> StoredTask:
 
 
 def _is_readable(call: Call, task: StoredTask) -> bool:
-    """Whether the credential reaches the agent. One for a project reads only what was done with
-    such a credential, since the ids of others may be of memories that it does not reach."""
+    """Whether the credential may read the task.
+
+    A credential for one project reads only tasks that such a credential created, since others can
+    have ids of memories outside the project.
+    """
     try:
         agent = call.reader(id_text(task.agent_id))
     except AccessDenied:
@@ -106,7 +109,7 @@ def _is_readable(call: Call, task: StoredTask) -> bool:
 def check_control(call: Call, task: StoredTask) -> None:
     """Raise AccessDenied unless the caller made the task, or may modify what its agent has.
 
-    Who follows a subscription moves the place at which its maker goes on.
+    Reading a subscription advances its cursor, also for its creator.
     """
     is_maker = task.payload.get("made_by") == call.credential.actor
     if not is_maker and Permission.MODIFY not in call.credential.permissions:
@@ -164,12 +167,12 @@ async def _insert(tx: Tx, node: LocalNode, task: StoredTask) -> None:
     await node.scopes.epochs_for_write(tx, task.agent_id, task.project_id)
     if not await a2a_tasks.insert(tx, task):
         raise Conflict(f"the agent has {MAX_OPEN} open tasks; cancel some")
-    if task.task_id.endswith(TRIMMING):
+    if task.task_id.endswith(TRIM_SUFFIX):
         await a2a_tasks.drop_surplus(tx, task.agent_id)
 
 
 async def note_delivery(call: Call, task_id: str, after: int) -> bool:
-    """Note up to which delivery a subscription was read; False when its task has ended."""
+    """Store the cursor of a subscription; False when its task has ended."""
     now: datetime = call.services.local.wall()
     return await call.services.db.transact(a2a_tasks.note_delivery, task_id, after, now)
 

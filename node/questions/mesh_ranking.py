@@ -1,4 +1,7 @@
-"""Own hits and those that members told, ranked as one list by the measure of a local recall."""
+"""Local and remote hits, ranked as one list with the score of a local recall.
+
+Remote hits (`Told`, `ToldRecord`) are those in the TELL replies of members.
+"""
 
 from __future__ import annotations
 
@@ -31,14 +34,13 @@ class MeshRanking:
     scored: Sequence[Scored]
     """By falling score."""
     contested: Collection[ToldRecord]
-    """Forms of memories of which members told several, or a newer one than is here."""
+    """Remote hits of which members sent different versions, or a newer one than the local row."""
 
     def deciding(self, limit: int) -> set[ToldRecord]:
-        """The told hits among the first `limit`, and those on which their scores depend.
+        """The remote hits among the first `limit`, and those on which their scores depend.
 
-        These are the best one by words, others of the same sequences, and those that hide another
-        form of the memory. The best hit of each member is one of them, too, since the member is
-        judged by it.
+        These are the best one by BM25, others of the same document or conversation, those that
+        replace another version, and the best hit of each member, by which the member is rated.
         """
         first = [each.place for each in self.scored[:limit]]
         positions = sequence_positions(self.memories)
@@ -55,12 +57,12 @@ class MeshRanking:
         return {*self.contested, *(each for each in records if isinstance(each, ToldRecord))}
 
     def best_of(self, member: NodeId) -> float:
-        """The score of the best hit that a member told of; 0 without one."""
+        """The score of the best hit that a member sent; 0 without one."""
         via = self.merged.via
         return next((score for place, score, _ in self.scored if member in via[place]), 0.0)
 
     def hit(self, scored: Scored, home: NodeId) -> RecallHit:
-        """A hit as callers get it; `home` is that of the agent of a memory that is here."""
+        """A hit as callers get it; `home` is the owning node, used for a local hit."""
         place, score, lift = scored
         found, memory = self.merged.hits[place], self.memories[place]
         cosine, words = float(self.merged.cosines[place]), float(self.merged.words[place])
@@ -85,11 +87,10 @@ async def rank_checked(
     outdated: Callable[[Collection[ToldRecord]], Awaitable[set[ToldRecord]]],
     forged: Callable[[Collection[ToldRecord]], Awaitable[set[ToldRecord]]],
 ) -> MeshRanking:
-    """`rank` whose first `limit` hits are those that it has without outdated and forged hits.
+    """`rank`, with no outdated or forged hit among or affecting the first `limit`.
 
-    All are looked up, while they are ranked. Most come later than the first and are not checked for
-    forgery, unless an earlier one is left out, since others take its place then. Raises what
-    `outdated` raises.
+    `outdated` checks all remote hits, concurrently with the ranking. `forged` checks the deciding
+    ones, and the others only if one of these is dropped. Raises what `outdated` raises.
     """
     every = records_of(told)
     ranked: list[tuple[MeshRanking, set[ToldRecord], set[ToldRecord]]] = []

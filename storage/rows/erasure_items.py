@@ -1,6 +1,7 @@
 """Records of an erasure: those that it removes, in batches, and those that a legal hold keeps.
 
 A leaf is the keyed hash of a record's id, 32 bytes, in the Merkle tree of the erasure's plan.
+A tier is a table, file or cache with records (`erasure/tier_registry.py`).
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from storage.postgres.queries import load
 
 SQL = load("erasure_items")
 HELD: Final = "retain"
-"""The plan for a record under a legal hold."""
+"""The planned action for a record under a legal hold."""
 LEAF_BYTES: Final = 32
 
 
@@ -84,7 +85,7 @@ async def discard(tx: Tx, erasure_id: str) -> None:
 
 
 async def forget_held(tx: Tx, erasure_id: str) -> None:
-    """Delete the records under a hold, before a plan finds those that still are."""
+    """Clear the list of held records; the next plan lists those that are still held."""
     await tx.execute(SQL.forget_held, erasure_id=erasure_id)
 
 
@@ -163,7 +164,7 @@ async def keep_leaves(tx: Tx, erasure_id: str, by_tier: Mapping[str, bytes]) -> 
 
 
 async def drop_held(tx: Tx, erasure_id: str, tier: str, leaves: Sequence[bytes]) -> None:
-    """Delete records that were under a hold and are removed now."""
+    """Take records off the list of held ones, after their removal."""
     await tx.execute(SQL.drop_held, erasure_id=erasure_id, tier=tier, leaves=list(leaves))
 
 

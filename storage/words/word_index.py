@@ -1,5 +1,6 @@
-"""The word index of the residents of a hot graph: BM25 over stems and exact forms, in memory.
+"""An inverted index in memory: BM25 over stems and exact forms.
 
+Its documents are the residents: the memories in the hot graph, the HNSW index in RAM.
 New documents are found at once, in a buffer. `merge` turns full buffers into segments and joins
 segments of similar size, as a log-structured merge tree does (O'Neil et al., 1996). A memory that
 left the graph is known by its label, which is never used twice, so nothing is done when it leaves.
@@ -45,7 +46,7 @@ COMMON_SHARE: Final = 0.1
 EXACT: Final = 0.5
 """Weight of the exact form of a word that has another stem."""
 LANGUAGE_SHARE: Final = 0.01
-"""Share of the documents in a language from which on its stems are searched."""
+"""Minimum share of the documents in a language for its stems to be searched."""
 
 SAMPLE: Final = 1_024
 """Postings of a term that are checked, to estimate how many of all a reader may see."""
@@ -182,7 +183,7 @@ class WordIndex:
     def add(self, documents: Iterable[Document]) -> None:
         """Add residents; a search that starts afterwards finds them.
 
-        A worker thread calls `erase_gone` then, since they may have left the graph meanwhile.
+        A worker thread calls `erase_gone` afterwards, since they may have left the graph meanwhile.
         """
         for label, memory_id, text in documents:
             found = terms.text_terms(text)
@@ -212,7 +213,7 @@ class WordIndex:
         """The `count` best documents for the words of `query_words`; some may have left the graph.
 
         `allowed` tells which labels the reader may see, `total` how many there are: only those
-        count for the rarity of words. All labels without it.
+        count for the document frequencies. All labels without it.
         """
         every = [term for word in words for term in word]
         keys = np.array([terms.key_of(term) for term in every], np.int64)
@@ -402,7 +403,7 @@ def _count(part: IndexPart, keys: NDArray[np.int64], allowed: Allowed | None) ->
 def term_weights(
     words: Sequence[tuple[str, ...]], counts: Sequence[int], total: int
 ) -> NDArray[np.float32]:
-    """The weight of each term: the rarity of its word, 0 for a common one beside a rarer one.
+    """The weight of each term: the IDF of its word, 0 for a common one beside a rarer one.
 
     `counts` has the rows with each term of each word, `total` is the number of rows.
     """

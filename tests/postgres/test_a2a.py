@@ -283,7 +283,7 @@ async def test_what_would_stop_all_requests_is_refused_before_it_is_read(
 async def test_an_agent_keeps_a_limited_number_of_ended_tasks(
     edge: Edge, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(operations, "TRIMMING", "")  # each time
+    monkeypatch.setattr(operations, "TRIM_SUFFIX", "")  # each time
     monkeypatch.setattr(a2a_tasks, "MAX_ENDED", 2)
     watched = await task(edge, "watch", {})
     made = []

@@ -1,6 +1,6 @@
 """`mnemesh subject`: find what nodes have about a person, as a list to review or as a report.
 
-One node is asked for all: first for what it has, then for what each other member has.
+All requests go to one node, which searches its own rows and forwards the search to each member.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 PAGE: Final = 1_000  # memories of one request for a file
 SHOWN: Final = 50  # memories of a table
 
-_TRACES: Final = (
+_CONDITIONS: Final = (
     click.argument("words", nargs=-1, metavar="[NAME]..."),
     click.option("--who", multiple=True, metavar="WHO", help="What this person said."),
     click.option(
@@ -46,9 +46,9 @@ _TRACES: Final = (
 )
 
 
-def trace_options(command: F) -> F:
-    """Adds what leads to a person, as the fields of a request."""
-    for option in reversed(_TRACES):
+def condition_options(command: F) -> F:
+    """Add the search conditions as options, named like the fields of the request."""
+    for option in reversed(_CONDITIONS):
         command = option(command)
     return command
 
@@ -63,7 +63,7 @@ def subject() -> None:
 
 
 @subject.command("search")
-@trace_options
+@condition_options
 @click.option(
     "--whole",
     is_flag=True,
@@ -79,7 +79,7 @@ def subject() -> None:
 @json_option
 @with_node
 def subject_search(
-    node: Node, add: Path | None, output: Path | None, force: bool, as_json: bool, **traces: Any
+    node: Node, add: Path | None, output: Path | None, force: bool, as_json: bool, **conditions: Any
 ) -> None:
     """List the memories and logged questions that may be about a person, and why each was found.
 
@@ -98,22 +98,22 @@ def subject_search(
       mnemesh subject search --add ann.jsonl
     """
     if add is not None:
-        if output is not None or any(traces.values()):
+        if output is not None or any(conditions.values()):
             raise click.UsageError("--add takes no other conditions, and writes to its own file")
         listed = _add_to_list(node, add)
     elif output is not None:
-        listed = _write_list(node, _given(traces), output, force=force)
+        listed = _write_list(node, _given(conditions), output, force=force)
     else:
-        listed = _show(node, _given(traces), as_json)
+        listed = _show(node, _given(conditions), as_json)
     for line in _left_out(listed):
         click.echo(safe(line), err=True)
 
 
 @subject.command("report")
-@trace_options
+@condition_options
 @json_option
 @with_node
-def subject_report(node: Node, as_json: bool, **traces: Any) -> None:
+def subject_report(node: Node, as_json: bool, **conditions: Any) -> None:
     """Show what each node has about a person, for a request for information.
 
     Counts, agents, dates, readers, copies at other nodes, legal holds, and how long data is kept;
@@ -123,7 +123,7 @@ def subject_report(node: Node, as_json: bool, **traces: Any) -> None:
     Example:
       mnemesh subject report "Ann Example" --who ann
     """
-    wanted, listed = _given(traces), SubjectList()
+    wanted, listed = _given(conditions), SubjectList()
     own = node.post("/api/subjects/report", wanted, timeout=LONG_TIMEOUT_S)
     reports = [own]
     for member in own.pop("not_searched"):
@@ -144,8 +144,8 @@ def subject_report(node: Node, as_json: bool, **traces: Any) -> None:
         click.echo(safe(line))
 
 
-def _given(traces: dict[str, Any]) -> dict[str, Any]:
-    found = {name: value for name, value in traces.items() if value}
+def _given(conditions: dict[str, Any]) -> dict[str, Any]:
+    found = {name: value for name, value in conditions.items() if value}
     if not found.keys() - {"whole"}:
         raise click.UsageError("give a NAME, --who, --near, --entity or --metadata")
     return {
@@ -154,7 +154,7 @@ def _given(traces: dict[str, Any]) -> dict[str, Any]:
 
 
 def _show(node: Node, wanted: dict[str, Any], as_json: bool) -> SubjectList:
-    """Print the first memories; the nodes that were asked for them."""
+    """Print the first 50 memories; returns the nodes that were searched."""
     listed = SubjectList()
     found = [*islice(_new_lines(node, wanted, listed, SHOWN), SHOWN + 1)]
     rows = [each for each in found if each["kind"] != "node"][:SHOWN]
@@ -214,7 +214,7 @@ def _add_to_list(node: Node, file: Path) -> SubjectList:
 def _new_lines(
     node: Node, wanted: dict[str, Any], listed: SubjectList, limit: int
 ) -> Iterator[dict[str, Any]]:
-    """The lines that a list lacks, which it gets, too: memories, and one about each node."""
+    """Yield the lines that `listed` lacks and add them to it: memories, and one for each node."""
     if listed.nodes:  # the first of them is the asked node
         page = node.post("/api/subjects/search", wanted | {"limit": 1}, timeout=LONG_TIMEOUT_S)
         members = page["not_searched"]

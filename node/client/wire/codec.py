@@ -96,7 +96,7 @@ def read_request(body: bytes) -> Request:
 
 
 def check_request(body: bytes) -> None:
-    """Validate an own request. Raises msgspec.ValidationError with the field."""
+    """Validate a request before it is sent. Raises msgspec.ValidationError with the field."""
     _requests.decode(body)
 
 

@@ -106,7 +106,7 @@ class Library:
         words = query_words(text, self.words.languages)
         cosines = self.vectors @ vector
         near = np.argsort(-np.where(held, cosines, -2.0), kind="stable")[:CANDIDATES]
-        labels, scores, _ = self.words.search(
+        labels, scores, *_ = self.words.search(
             words, CANDIDATES, int(held.sum()), lambda labels: held[labels - 1] & (labels > 0)
         )
         by_words = dict(zip((labels - 1).tolist(), scores.tolist(), strict=True))

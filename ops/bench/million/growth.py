@@ -126,7 +126,7 @@ class _Size:
 
     def _ask_residents(self, node: Node) -> tuple[Timing, float]:
         """The timing of 16 fast recalls in flight, and their recall."""
-        corpus, compare = self.corpus, self.result.compare
+        corpus = self.corpus
         _await_pause(node)
         fast_one, near = _ask(node, corpus.checked, 1, fast=True)
         one, fused = _ask(node, corpus.checked, 1)
@@ -134,16 +134,15 @@ class _Size:
         many, _ = _ask(node, corpus.questions, 16)
         words = " ".join(map(word_of, range(3)))
         common, _ = _ask(node, [each._replace(text=words) for each in corpus.checked[:50]], 1)
-        for tasks, by_vector, hybrid in ((1, fast_one, one), (16, fast, many)):
-            compare(f"{self.rows:,} fast", tasks, by_vector, None)
-            compare(f"{self.rows:,} hybrid", tasks, hybrid, self.sql.fused[tasks])
-        compare(f"{self.rows:,} hybrid, SQL without common words", 16, many, self.sql.rare)
+        for tasks, timing in ((1, fast_one), (16, fast)):
+            self.result.compare(f"{self.rows:,} fast", tasks, timing, None)
+        self._compare_hybrid(f"{self.rows:,}", one, many)
         recall = recall_of(near, corpus.nearest)
         self._check("recall", "of the ten nearest, found", recall, ">=", 0.97)
         self.result.figures[f"hybrid_recall_{self.rows}"] = round(recall_of(fused, corpus.fused), 3)
         least = 0.25 if self.rows <= ROWS else 0.2
         self._check("hybrid_by_fast", "rate, 16 in flight", many.rate / fast.rate, ">=", least)
-        by_sql = many.rate / self.sql.fused[16].rate
+        by_sql = many.rate / self.sql.fused.rate
         self._check("hybrid_by_sql", f"rate, by SQL over {self.sql.rows:,}", by_sql, ">=", 10)
         slower = common.percentile(50) / one.percentile(50)
         self._check("common_words", "their time by that of others", slower, "<=", 10)
@@ -173,15 +172,19 @@ class _Size:
         recall = recall_of(near, corpus.nearest[:half])
         other = self.sql.nearest_at(recall)
         self.result.compare(f"{name} meaning", 1, by_vector, other)
-        for tasks, timing in ((1, one), (16, many)):
-            self.result.compare(f"{name} hybrid", tasks, timing, self.sql.fused[tasks])
+        self._compare_hybrid(name, one, many)
         exact = recall_of(fused, corpus.fused[half:])
         self._check("cold_recall", "of the ten best by cosine and BM25, found", exact, ">=", 0.95)
         what = f"p95 by pgvector over {self.sql.rows:,} at recall {recall:.3f}"
         self._check("cold_meaning", what, by_vector.percentile(95) / other.percentile(95), "<=", 2)
-        slower = one.percentile(95) / self.sql.fused[1].percentile(95)
+        slower = many.percentile(95) / self.sql.fused.percentile(95)
         self._check("cold_hybrid", f"p95 by SQL over {self.sql.rows:,}", slower, "<=", 1)
         self.result.figures[f"cold_memory_mib_{self.rows}"] = round(resident_mib(node))
+
+    def _compare_hybrid(self, name: str, one: Timing, many: Timing) -> None:
+        self.result.compare(f"{name} hybrid", 1, one, None)
+        self.result.compare(f"{name} hybrid", 16, many, self.sql.fused)
+        self.result.compare(f"{name} hybrid, SQL of rare words", 16, many, self.sql.rare)
 
     def _check(self, name: str, what: str, value: float, relation: Relation, limit: float) -> None:
         self.console.print(f"  {name} {value:.3f}: {what}", highlight=False)
@@ -189,12 +192,13 @@ class _Size:
 
 
 def _await_pause(node: Node) -> None:
-    """Wait until no worker of the node is in a pass."""
+    """Wait until no worker of the node is in a pass; after a fast load they follow each other."""
+    until = time.monotonic() + PASSES_S
 
     def is_idle() -> bool:
         before = cpu_s(node)
         time.sleep(2)
-        return cpu_s(node) - before < 0.3
+        return cpu_s(node) - before < 0.3 or time.monotonic() > until
 
     wait_until(is_idle, TIMEOUT_S, "a pause of the workers")
 

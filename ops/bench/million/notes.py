@@ -11,14 +11,14 @@ import numpy as np
 from ops.bench import synthetic
 from ops.bench.synthetic import Vectors
 from storage.words.segment import K1
-from storage.words.word_index import rarity_of
+from storage.words.word_index import term_weights
 
 WORDS: Final = 25
 """Words of a note beside its number and subject."""
 VOCABULARY: Final = 50_000  # words
 SEED: Final = 5
 TOP: Final = 10  # hits of a recall
-ASKED: Final = 4_000  # questions
+ASKED: Final = 3_000  # questions
 CHECKED: Final = 300  # of them are compared with an exact search
 ALPHA: Final = 0.5  # weight of the cosine beside words
 
@@ -46,7 +46,7 @@ class NoteCorpus:
         self.checked = self.questions[:CHECKED]
         self.nearest = synthetic.nearest(vectors, self.asked[:CHECKED], TOP)
         self.fused = self._fused()
-        """By cosine and BM25 over all notes and all words, the common ones too."""
+        """By cosine and BM25 over all notes; common words weigh nothing, as in the node."""
 
     def _fused(self) -> list[set[int]]:
         wanted = {word for each in self.checked for word in each.text.split()}
@@ -58,9 +58,10 @@ class NoteCorpus:
         best = []
         for each, cosines in zip(self.checked, self.asked[:CHECKED] @ self.vectors.T, strict=True):
             words = np.zeros(len(self.texts), np.float32)
-            for rows, counts in map(postings.__getitem__, each.text.split()):
-                # All notes have the same length.
-                words[rows] += rarity_of(len(rows), len(words)) * counts / (counts + K1)
+            asked = {(word,): postings[word] for word in each.text.split()}
+            weights = term_weights([*asked], [len(rows) for rows, _ in asked.values()], len(words))
+            for weight, (rows, counts) in zip(weights, asked.values(), strict=True):
+                words[rows] += weight * counts / (counts + K1)  # all notes have the same length
             scores = ALPHA * np.maximum(cosines, 0) + (1 - ALPHA) * words / words.max()
             best.append(set(np.argpartition(-scores, TOP)[:TOP].tolist()))
         return best

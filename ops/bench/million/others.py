@@ -22,7 +22,9 @@ from storage.hot.settings import HotSettings
 
 EFS: Final = (40, 60, 80, 100, 130, 160, 200, 250, 300, 400, 600, 1_000)
 """Candidates of a search, of which the first with the recall of the node is timed."""
-FUSED: Final = 32
+ENOUGH: Final = 0.98
+"""Recall of pgvector above which no more candidates are tried."""
+FUSED: Final = 16
 """Questions for the statement with all words, which ranks most of the rows."""
 
 
@@ -31,8 +33,8 @@ class SqlTimings:
     """The answers of PostgreSQL over `rows` notes."""
 
     rows: int
-    fused: dict[int, Timing]
-    """By the number of clients."""
+    fused: Timing
+    """Of 16 clients."""
     rare: Timing
     """Of 16 clients that leave the common words out of their questions, as the node does."""
     nearest: list[tuple[float, Timing]]
@@ -57,11 +59,9 @@ async def _ask_sql(sockets: Path, corpus: NoteCorpus) -> SqlTimings:
         async def fuse(question: NoteQuestion) -> None:
             await table.search(*question)
 
-        fused = {
-            clients: await by_tasks(fuse, corpus.checked[:FUSED], clients) for clients in (16, 1)
-        }
+        fused = await by_tasks(fuse, corpus.checked[:FUSED], 16)
         short = [each._replace(text=each.text.split(maxsplit=2)[2]) for each in corpus.checked]
-        rare = await by_tasks(fuse, short * 3, 16)
+        rare = await by_tasks(fuse, short, 16)
         found: list[list[int]] = []
         nearest: list[tuple[float, Timing]] = []
         async with table.pool.acquire() as connection:
@@ -75,6 +75,8 @@ async def _ask_sql(sockets: Path, corpus: NoteCorpus) -> SqlTimings:
                 await connection.execute(f"SET hnsw.ef_search = {ef}")
                 timing = await by_tasks(near, corpus.checked, 1)
                 nearest.append((recall_of(found[-CHECKED:], corpus.nearest), timing))
+                if nearest[-1][0] >= ENOUGH:
+                    break
     return SqlTimings(len(corpus.texts), fused, rare, nearest)
 
 

@@ -126,10 +126,10 @@ def test_notes_are_distinct_and_their_words_follow_zipf() -> None:
     assert most[1] > 200 > 1 == least[1]
 
 
-def test_the_exact_answer_has_the_note_with_all_words_of_its_question() -> None:
+def test_the_exact_answer_has_the_note_with_the_rare_words_of_its_question() -> None:
     corpus = NoteCorpus(notes(500), np.full((500, 4), 0.5, np.float32))
     for question, best in zip(corpus.checked, corpus.fused, strict=True):
-        assert any(set(question.text.split()) <= set(corpus.texts[at].split()) for at in best)
+        assert any(set(question.text.split()[2:]) <= set(corpus.texts[at].split()) for at in best)
     assert recall_of([sorted(best)[:3] for best in corpus.fused], corpus.fused) == 0.3
 
 

@@ -24,7 +24,7 @@ from node.composition import compose
 from node.config.load import Config, load_config, parse_config
 from node.config.reload import Reloader
 from node.embed.calibration import Calibration
-from node.embed.embedder import Embedder
+from node.embed.embedder import BundledEmbedder, Embedder
 from node.memory.drafts import Draft
 from node.memory.memory_context import MemoryContext
 from node.memory.memory_writer import RememberResult
@@ -267,7 +267,8 @@ async def open_services(
     await db.transact(node_state.put, "mesh_id", b"test-mesh")
     node, clock_start = await app.open_local_node(db, workspace, wall)
     reloader = Reloader(settings, lambda: load_config(workspace.root, {}))
-    services = compose(workspace, reloader, db, node, embedder, Calibration(), clock_start, hot)
+    calibration = Calibration(alpha=0.5) if isinstance(embedder, BundledEmbedder) else Calibration()
+    services = compose(workspace, reloader, db, node, embedder, calibration, clock_start, hot)
     await app.load(services)
     services.not_ready = None
     return services

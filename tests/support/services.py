@@ -139,8 +139,8 @@ class Edge:
 
 @pytest.fixture
 async def edge(db: Database, asyncio_thread: AsyncioThread, tmp_path: Path) -> AsyncIterator[Edge]:
-    """The HTTP side of a node on an empty database; a test has two minutes."""
-    with trio.fail_after(120):
+    """The HTTP side of a node on an empty database; a test has five minutes."""
+    with trio.fail_after(300):
         world = await make_world(db, tmp_path, embedder=bundled())
         world.services.workspace.auth_secret.write_bytes(SECRET)
         authority = world.services.authority

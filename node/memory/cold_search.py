@@ -31,7 +31,7 @@ log = logging.getLogger(__name__)
 
 EXACT_ROWS: Final = 8_000
 """Rows that are compared without routing, which takes about as long."""
-FIRST_BUDGET: Final = 4_096
+FIRST_BUDGET: Final = 8_192
 """Rows that a search may read at first."""
 BUDGET_ROWS: Final = 100_000
 """Rows above which the budget follows their number, since a pass has few self-tests then."""
@@ -132,6 +132,10 @@ class ColdTier:
         self._total += 1
         self.count_placed([cluster])
         return cluster
+
+    def count_rows(self, agents: Collection[AgentId] | None) -> int:
+        """About how many rows these agents have, resident or not; all agents for None."""
+        return self._total if agents is None else sum(self._agents[each] for each in agents)
 
     def count_placed(self, clusters: Collection[int | None]) -> None:
         """Count rows that got these clusters."""
@@ -273,8 +277,7 @@ class ColdTier:
         agents: frozenset[AgentId] | None,
     ) -> list[int] | None:
         """The clusters to read; None to compare all rows in scope."""
-        rows = self._agents
-        scope = self._total if agents is None else sum(rows.get(agent, 0) for agent in agents)
+        scope = self.count_rows(agents)
         if scope <= self.exact_rows or not len(routes):
             return None
         budget = self.row_budget * self._total // scope

@@ -35,6 +35,7 @@ from node.memory.resident_search import (
     search_vectors_blocking,
     search_words,
     search_words_blocking,
+    with_row_counts,
 )
 from storage.errors import MnemeshError
 from storage.hot.reports import HotHit
@@ -262,7 +263,7 @@ async def _search(
     async def text() -> None:
         if not found.words.weights:
             return
-        found.text = await context.db.read_committed(
+        found.text, counts = await context.db.read_committed(
             full_text.search,
             found.words.weights,
             search.vector,
@@ -276,6 +277,8 @@ async def _search(
             superseded=search.superseded,
             resident=residency.graph if residency.has_words else (),
         )
+        if counts and not search.filters.beyond_agents:
+            found.words = with_row_counts(context, search, found.words, counts)
 
     async def graph() -> None:
         if walk is not None:

@@ -10,6 +10,7 @@ from functools import partial
 from itertools import groupby
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+import msgspec
 import numpy as np
 import trio
 from numpy.typing import NDArray
@@ -23,10 +24,12 @@ from node.memory.recall_query import (
     search_hot,
     vector_query,
 )
+from storage.filters import readable_agents
 from storage.hot.access_mask import AccessMask
 from storage.hot.reports import HotHit
 from storage.rows.full_text import WORD_POOL
 from storage.words.terms import query_words
+from storage.words.word_index import term_weights
 
 if TYPE_CHECKING:
     from node.memory.memory_context import MemoryContext
@@ -51,6 +54,9 @@ class Matches(NamedTuple):
     labels: Labels = np.empty(0, np.int64)
     ranks: Scores = np.empty(0, np.float32)
     weights: Mapping[str, float] = {}
+    words: Sequence[tuple[str, ...]] = ()
+    shares: Sequence[float] = ()
+    """Of the reader's residents, with each term of each word."""
 
 
 async def search_vectors(context: MemoryContext, search: PreparedQuery) -> Near:
@@ -104,11 +110,15 @@ async def search_words(context: MemoryContext, search: PreparedQuery) -> Matches
 
 
 def search_words_blocking(
-    context: MemoryContext, search: PreparedQuery, accept: ResidentFilter | None = None
+    context: MemoryContext,
+    search: PreparedQuery,
+    accept: ResidentFilter | None = None,
+    given: Scores | None = None,
 ) -> Matches:
     """The `wanted` best residents with words of the text, all visible to the reader.
 
     A filter is applied before the limit, however few memories pass it. No weights without words.
+    `given` as in `WordIndex.search`.
     """
     words = search.words or query_words(search.text, context.residency.words.languages)
     if not words:
@@ -120,17 +130,39 @@ def search_words_blocking(
     allowed = None if 2 * visible >= len(lookup) else partial(lookup.readable, mask=mask)
     count = search.wanted * WORD_POOL
     while True:
-        found = residency.words.search(words, count, visible, allowed)
+        found = residency.words.search(words, count, visible, allowed, given)
         passed = _passing(context, search, mask, found.labels, accept)
         if passed.sum() >= search.wanted or len(found.labels) < count:
             weights = {term: weight for term, weight in found.weights.items() if weight > 0}
             labels, ranks = found.labels[passed], found.scores[passed]
-            if len(labels) <= search.wanted:
-                return Matches(labels, ranks, weights)
-            cosines = lookup.near_cosines(labels, search.vector)
-            best = best_matches(cosines, ranks, context.settings.alpha, search.wanted)
-            return Matches(labels[best], ranks[best], weights)
+            if len(labels) > search.wanted:
+                cosines = lookup.near_cosines(labels, search.vector)
+                best = best_matches(cosines, ranks, context.settings.alpha, search.wanted)
+                labels, ranks = labels[best], ranks[best]
+            shares = [rows / max(visible, 1) for rows in found.rows]
+            return Matches(labels, ranks, weights, words, shares)
         count *= GROWTH
+
+
+def with_row_counts(
+    context: MemoryContext, search: PreparedQuery, found: Matches, counts: Mapping[str, int]
+) -> Matches:
+    """The matches again, with the rarity that their words have among all rows of the reader.
+
+    `counts` are those of `full_text.search`. Residents tell little about a word of few rows; for
+    the others, which were not counted to the end, they are a good sample.
+    """
+    cap = context.settings.word_candidates
+    total = context.cold.count_rows(readable_agents(search.reader, search.filters.agents))
+    search = msgspec.structs.replace(search, words=tuple(found.words))
+    terms = [term for word in found.words for term in word]
+    rows = [
+        counts[term]
+        if counts.get(term, cap) < cap
+        else max(counts.get(term, 0), int(share * total))
+        for term, share in zip(terms, found.shares, strict=True)
+    ]
+    return search_words_blocking(context, search, given=term_weights(found.words, rows, total))
 
 
 def _passing(

@@ -6,8 +6,9 @@ the caller scores the texts of the best again, so that a score does not depend o
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping
+from collections.abc import Container, Mapping, Sequence
 from datetime import datetime
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -32,6 +33,13 @@ WORD_POOL = 8
 same word have nearly the same word score, and their meaning decides."""
 
 
+class TextMatches(NamedTuple):
+    """Rows by falling rank, and how many memories have each term, residents too, up to `cap`."""
+
+    rows: Sequence[FoundRow]
+    counts: Mapping[str, int]
+
+
 async def search(
     tx: Tx,
     terms: Mapping[str, float],
@@ -46,7 +54,7 @@ async def search(
     filters: Filters = NO_FILTERS,
     superseded: bool,
     resident: Container[MemoryId] = (),
-) -> list[FoundRow]:
+) -> TextMatches:
     """The rows that match terms best, without those in `resident`; at most `limit`, best first.
 
     `terms` have weights above 0. Each contributes at most `cap` rows. The cosine has the weight
@@ -62,9 +70,10 @@ async def search(
         **arguments(filters),
         **seen,
     )
+    counts = dict(zip(terms, best[0]["counts"], strict=True)) if best else {}
     unknown = [row for row in best if row["id"] not in resident]
     if not unknown:
-        return []
+        return TextMatches((), counts)
     rows = await tx.fetch(
         SQL.visible_rows,
         ids=[row["id"] for row in unknown],
@@ -76,7 +85,7 @@ async def search(
         limit=limit,
         **seen,
     )
-    return [FoundRow(from_row(row), row["score"], row["rank"]) for row in rows]
+    return TextMatches([FoundRow(from_row(row), row["score"], row["rank"]) for row in rows], counts)
 
 
 async def make_old_terms(tx: Tx) -> int:

@@ -110,18 +110,17 @@ class Segment:
 
     def counts(self, keys: NDArray[np.int64]) -> NDArray[np.int64]:
         """How many postings each term has."""
-        starts, stops = self._spans(keys)
-        return stops - starts
+        return np.array([stop - start for start, stop in self._spans(keys)], np.int64)
 
     def find(self, keys: NDArray[np.int64], most: int | None = None) -> Postings:
         """The postings of these terms; of a term with more than `most` about so many, spread."""
         spans = [
             slice(start, stop, max((stop - start) // most, 1) if most else 1)
-            for start, stop in zip(*(each.tolist() for each in self._spans(keys)), strict=True)
+            for start, stop in self._spans(keys)
         ]
         documents = [self.documents[span] for span in spans]
         return Postings(
-            np.repeat(np.arange(len(spans)), [len(each) for each in documents]),
+            np.arange(len(spans)).repeat([len(each) for each in documents]),
             np.concatenate(documents, dtype=np.intp),
             np.concatenate([self.impacts[span] for span in spans]),
         )
@@ -164,14 +163,13 @@ class Segment:
             # Terms that were erased before have this one's key, up to `end`.
             self.keys[term:end] = self.keys[term - 1] if term else np.iinfo(np.int64).min
 
-    def _spans(self, keys: NDArray[np.int64]) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
+    def _spans(self, keys: NDArray[np.int64]) -> list[tuple[int, int]]:
         """Where the postings of each term begin and end."""
-        places = np.searchsorted(self.keys, keys)
-        known = places < len(self.keys)
-        known[known] = self.keys[places[known]] == keys[known]
-        places[~known] = 0
-        starts = self.offsets[places]
-        return starts, np.where(known, self.offsets[places + known], starts)
+        key_at, offset_at, count = self.keys.item, self.offsets.item, len(self.keys)
+        return [
+            (offset_at(at), offset_at(at + 1)) if at < count and key_at(at) == key else (0, 0)
+            for at, key in zip(self.keys.searchsorted(keys).tolist(), keys.tolist(), strict=True)
+        ]
 
     def _numbers(self, ids: Collection[bytes]) -> NDArray[np.intp]:
         wanted = _halves(ids)

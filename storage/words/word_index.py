@@ -70,6 +70,8 @@ class WordHits(NamedTuple):
     labels: Labels
     scores: NDArray[np.float32]
     weights: dict[str, float]
+    rows: list[int]
+    """Documents with each term of each word."""
 
 
 class Buffer:
@@ -209,30 +211,36 @@ class WordIndex:
         count: int,
         total: int,
         allowed: Allowed | None = None,
+        given: NDArray[np.float32] | None = None,
     ) -> WordHits:
         """The `count` best documents for the words of `query_words`; some may have left the graph.
 
         `allowed` tells which labels the reader may see, `total` how many there are: only those
-        count for the document frequencies. All labels without it.
+        count for the document frequencies. All labels without it. `given` are weights of the terms
+        from other counts.
         """
         every = [term for word in words for term in word]
         keys = np.array([terms.key_of(term) for term in every], np.int64)
         with self._lock:
             parts = [part for part in (*self._parts, self._buffer) if part.size]
-            rows = sum(
-                (_count(part, keys, allowed) for part in parts), start=np.zeros(len(keys), np.int64)
-            )
-            weights = term_weights(words, rows.tolist(), total)
-            counted = np.flatnonzero(weights)
+            by_part = np.zeros((len(parts), len(keys)), np.int64)
+            for at, part in enumerate(parts):
+                by_part[at] = _count(part, keys, allowed)
+            rows = by_part.sum(axis=0).tolist()
+            weights = term_weights(words, rows, total) if given is None else given
+            counted = weights.nonzero()[0]
+            asked = keys[counted], weights[counted] / np.float32(SCALE)
             found = [
-                self._best(part, keys[counted], weights[counted], count, allowed) for part in parts
+                self._best(part, *asked, count, allowed)
+                for part, has_any in zip(parts, (by_part @ weights).tolist(), strict=True)
+                if has_any or allowed  # with `allowed` the counts are estimates
             ]
         labels = np.concatenate([np.empty(0, np.int64), *(each[0] for each in found)])
         scores = np.concatenate([np.empty(0, np.float32), *(each[1] for each in found)])
-        order = _largest(scores, count)
-        return WordHits(
-            labels[order], scores[order], dict(zip(every, weights.tolist(), strict=True))
-        )
+        labels, first = np.unique(labels, return_index=True)
+        order = _largest(scores[first], count)
+        by_term = dict(zip(every, weights.tolist(), strict=True))
+        return WordHits(labels[order], scores[first[order]], by_term, rows)
 
     def score(self, text: str, weights: Mapping[str, float]) -> float:
         """The score of a text that is not in the index, with the weights of a search."""
@@ -367,9 +375,9 @@ class WordIndex:
         count: int,
         allowed: Allowed | None,
     ) -> tuple[Labels, NDArray[np.float32]]:
-        """Labels and scores of the `count` best documents with any of the terms, unordered."""
+        """Labels and scores of at least the `count` best documents, unordered and repeated."""
         terms, documents, impacts = part.find(keys)
-        steps = impacts * (weights / np.float32(SCALE))[terms]
+        steps = impacts * weights[terms]
         if allowed is not None:
             passed = allowed(part.labels.take(documents, mode="clip"))
             documents, steps = documents[passed], steps[passed]
@@ -384,10 +392,8 @@ class WordIndex:
         if len(scores) > most:
             best = np.argpartition(scores, len(scores) - most)[-most:]
             documents, scores = documents[best], scores[best]
-        documents, first = np.unique(documents, return_index=True)
-        scores = scores[first]
-        chosen = _largest(scores, count)
-        return part.labels[documents[chosen]], scores[chosen]
+        is_left = scores > 0
+        return part.labels[documents[is_left]], scores[is_left]
 
 
 def _count(part: IndexPart, keys: NDArray[np.int64], allowed: Allowed | None) -> NDArray[np.int64]:

@@ -76,7 +76,7 @@ async def by_words(world: World, agent: AgentProfile, memory_id: MemoryId) -> se
         limit=10,
         superseded=False,
     )
-    return {found.memory.id for found in matches}
+    return {found.memory.id for found in matches.rows}
 
 
 async def by_reload(world: World, agent: AgentProfile, memory_id: MemoryId) -> set[MemoryId]:

@@ -196,7 +196,7 @@ async def test_both_searches_of_rows_and_the_twin_agree_on_random_filters(
             superseded=False,
         )
         assert {found.memory.id for found in by_vector} == expected
-        assert {found.memory.id for found in by_word} == expected
+        assert {found.memory.id for found in by_word.rows} == expected
         matched += len(expected)
     assert matched > 200
 

@@ -171,6 +171,21 @@ async def test_meaning_decides_among_many_matches_of_a_word(world: World, is_col
     assert await world.found(agent, "zebra", vector=asked, limit=1) == {wanted.id}
 
 
+async def test_the_rarity_of_words_does_not_depend_on_which_rows_are_cold(world: World) -> None:
+    agent = await world.agent("a1")
+    world.configure(min_score=0.0)
+    zebras = [await world.store(agent, f"zebra {number}") for number in range(8)]
+    await world.store(agent, "quagga 0")
+
+    async def scores() -> dict[str, float]:
+        hits = (await world.recall(agent, "zebra quagga")).hits
+        return {hit.memory.content: hit.words for hit in hits}
+
+    hot = await scores()
+    world.context.residency.evict([each.id for each in zebras[1:]])
+    assert await scores() == pytest.approx(hot, abs=0.02)
+
+
 async def test_an_expired_resident_takes_no_part_in_the_scale_of_words(world: World) -> None:
     agent = await world.agent("a1")
     soon = world.context.now() + timedelta(minutes=1)

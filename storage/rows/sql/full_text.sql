@@ -1,8 +1,8 @@
 -- name: ranked
 -- Memory ids by BM25 over the presence of terms with the given weights, k1 = 1.2 and b = 0.75. Each
--- term contributes at most `cap` rows.
+-- term contributes at most `cap` rows; `counts` has how many, in the order of the terms.
 WITH matches AS MATERIALIZED (
-    SELECT t.weight, h.id, h.size
+    SELECT t.term, t.weight, h.id, h.size
     FROM unnest(:terms::text[], :weights::float8[]) AS t (term, weight) CROSS JOIN LATERAL (
         SELECT w.id, w.indexed_chars::float8 AS size
         FROM memories w
@@ -38,7 +38,10 @@ WITH matches AS MATERIALIZED (
 ), typical AS MATERIALIZED (
     SELECT greatest(avg(size), 1) AS size FROM matches
 )
-SELECT m.id, sum(m.weight * 2.2 / (1 + 1.2 * (0.25 + 0.75 * m.size / t.size))) AS rank
+SELECT m.id, sum(m.weight * 2.2 / (1 + 1.2 * (0.25 + 0.75 * m.size / t.size))) AS rank,
+       ARRAY(SELECT coalesce(c.n, 0) FROM unnest(:terms::text[]) WITH ORDINALITY AS a (term, place)
+             LEFT JOIN (SELECT term, count(*) AS n FROM matches GROUP BY term) c USING (term)
+             ORDER BY a.place) AS counts
 FROM matches m CROSS JOIN typical t
 GROUP BY m.id ORDER BY rank DESC, m.id LIMIT :limit;
 

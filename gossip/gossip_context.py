@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 
 from erasure.erasure_context import Count, ErasureContext
 from gossip.cores import energy
-from gossip.cores.affinity import from_q8
+from gossip.cores.affinity import from_q8, tau_range
 from gossip.cores.limits import (
     AgentLimits,
     PeerEvent,
@@ -241,16 +241,9 @@ class GossipContext:
         """The newest profile that was published in a project."""
         return self.profiles.get(self.node.node_id, project)
 
-    def known_tau(self) -> float | None:
-        """The configured threshold, else that of the model; None where stored vectors tell it."""
-        if self.settings.tau is not None or self.model_tau is None:
-            return self.settings.tau
-        return max(self.model_tau, self.settings.tau_floor)
-
     def tau_ppm(self) -> int:
         """The lowest affinity in ppm from which this node wants a vector in one of its projects."""
-        fixed = self.known_tau()
-        threshold = round((self.settings.tau_floor if fixed is None else fixed) * PPM)
+        threshold = round(tau_range(self.settings, self.model_tau)[0] * PPM)
         return min((each.profile.tau_ppm for each in self.published.values()), default=threshold)
 
     def named_projects(self, peer: NodeId) -> list[ProjectId]:

@@ -15,7 +15,7 @@ from functools import partial
 import trio
 
 from gossip.cores import profile
-from gossip.cores.affinity import measure_tau
+from gossip.cores.affinity import measure_tau, tau_range
 from gossip.cores.liveness import LivenessTick, PeerState
 from gossip.cores.moment import Moment
 from gossip.cores.profile import Profile, ProfileCandidate
@@ -136,10 +136,10 @@ async def _publish(mesh: GossipContext, project: ProjectId) -> bool:
         and not await mesh.db.read(tombstones.newer, project, own, old.version)
     ):
         return False
-    threshold = mesh.known_tau()
-    if threshold is None:
+    threshold, highest = tau_range(mesh.settings, mesh.model_tau)
+    if threshold < highest:
         vectors = await mesh.hooks.sample(project)
-        threshold = measure_tau(vectors, mesh.settings.tau_floor, mesh.rng)
+        threshold = min(measure_tau(vectors, threshold, mesh.rng), highest)
     fresh = Profile(
         node_id=own,
         entries=entries,

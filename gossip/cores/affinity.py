@@ -17,7 +17,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from gossip.settings import PPM
+from gossip.settings import PPM, GossipSettings
 from storage.errors import InvalidInput
 
 INT8_MAX = 127
@@ -30,6 +30,9 @@ TAU_MIN_VECTORS = 256
 """Vectors below which the threshold is the configured one."""
 TAU_DEVIATIONS = 2.5
 """Standard deviations between the mean cosine and the threshold."""
+TAU_RISE = 0.25
+"""Share of the way to 1 by which local vectors may raise the threshold of their model. A node whose
+memories have one subject would else want hardly any more of it."""
 
 _WIRE: dict[str, np.dtype[Any]] = {"f16": np.dtype("<f2"), "f32": np.dtype("<f4")}
 
@@ -151,6 +154,16 @@ def wants(interests: Directions, q: Quantised, tau_ppm: int) -> bool:
 
 def _cosine_ppm(dot: int, norm2_a: int, norm2_b: int) -> int:
     return PPM * dot // isqrt(norm2_a * norm2_b)
+
+
+def tau_range(settings: GossipSettings, of_model: float | None) -> tuple[float, float]:
+    """The lowest and highest threshold of a node; `of_model` is None without a calibration."""
+    if settings.tau is not None:
+        return settings.tau, settings.tau
+    if of_model is None:
+        return settings.tau_floor, 1.0
+    lowest = max(of_model, settings.tau_floor)
+    return lowest, max(of_model + TAU_RISE * (1 - of_model), lowest)
 
 
 def measure_tau(vectors: Sequence[NDArray[np.floating]], floor: float, rng: random.Random) -> float:

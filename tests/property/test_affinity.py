@@ -15,8 +15,10 @@ from gossip.cores.affinity import (
     measure_tau,
     quantise,
     quantise_wire,
+    tau_range,
     wants,
 )
+from gossip.settings import GossipSettings
 from storage.errors import InvalidInput
 
 component = st.integers(-127, 127)
@@ -122,3 +124,16 @@ def test_tau_with_one_seed_is_one_number():
     vectors = list(np.random.default_rng(3).normal(size=(300, 8)).astype(np.float32))
     first, second = (measure_tau(vectors, 0.0, random.Random(5)) for _ in range(2))
     assert first == second
+
+
+@pytest.mark.parametrize(
+    ("configured", "of_model", "expected"),
+    [
+        (0.6, 0.8, (0.6, 0.6)),
+        (None, None, (0.3, 1)),
+        (None, 0.2, (0.3, 0.4)),
+        (None, 0.8, (0.8, 0.85)),
+    ],
+)
+def test_tau_stays_near_that_of_its_model(configured, of_model, expected):
+    assert tau_range(GossipSettings(tau=configured), of_model) == pytest.approx(expected)

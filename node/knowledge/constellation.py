@@ -12,6 +12,7 @@ from datetime import timedelta
 from typing import Final, Self
 
 from node.memory.memory_context import MemoryContext
+from storage.errors import NotFound
 from storage.model import AgentId, AgentProfile, Reader, ReadPolicy
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import drawn_rows, graphs, outlines, proposals
@@ -98,7 +99,10 @@ class Sight:
 async def draw(
     context: MemoryContext, agent: AgentProfile, frame: Frame, *, is_operator: bool
 ) -> Constellation:
-    """The graph of an agent with those that others share; an operator sees all of these."""
+    """The graph of an agent with those that others share; an operator sees all of these.
+
+    Raises NotFound when the entity of the frame is in none of them.
+    """
     sight = Sight.of(context, agent, is_operator=is_operator)
     seen = reader_arguments(sight.reader, context.now(), superseded=False)
 
@@ -114,6 +118,8 @@ async def draw(
             )
         else:
             ids = await drawn_rows.one_entity(tx, [*own, *others], frame.entity)
+            if not ids:
+                raise NotFound("Entity not found")
         aspects = await drawn_rows.aspects(tx, ids, frame.aspects)
         return Constellation(
             await drawn_rows.entities(tx, ids),

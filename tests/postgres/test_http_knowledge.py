@@ -346,8 +346,8 @@ async def test_the_constellation_has_the_graphs_that_agents_share(edge: Edge) ->
     bound = (await edge.get("/api/knowledge/network", token=token)).json()
     assert {each["agent"] for each in bound["entities"]} == {"ann"}
     foreign = {"entity": named["bob", "Mnemesh"]["id"]}
-    bound = (await edge.get("/api/knowledge/constellation", token=token, params=foreign)).json()
-    assert bound["entities"] == []
+    refused = await edge.get("/api/knowledge/constellation", token=token, params=foreign)
+    assert (refused.status_code, refused.json()["error"]) == (404, "Entity not found")
     few = await read(edge, "constellation", agent_id="ann", types="project")
     assert ({each["name"] for each in few["entities"]}, few["dependencies"]) == ({"Mnemesh"}, [])
     known = await read(edge, "constellation", agent_id="ann", min_mentions="1")
@@ -433,6 +433,8 @@ async def test_the_command_line_builds_and_shows_a_graph(served: Edge) -> None:
     assert "  runtime\n    general\n      db: Postgres 17\n" in shown.stdout
     for verb in (["entity", "Mnemesh"], ["groups", "Mnemesh", "runtime"], ["hygiene"]):
         assert (await run(served, "knowledge", *verb)).exit_code == 0
+    report = await served.get("/api/knowledge/hygiene", token=served.token("admin"))
+    assert await done(served, "knowledge", "hygiene") == report.json()
     told = await run(served, "knowledge", "claims", "Mnemesh", "runtime", "general")
     assert "Postgres 17" in told.stdout
 

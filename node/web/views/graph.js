@@ -65,7 +65,7 @@ function Entity({ id, agent, network, choose }) {
         entity: id,
         max_aspects_per_entity: 25,
         max_attributes_per_aspect: 250,
-      }),
+      }).catch((fault) => (fault.status === 404 ? { entities: [] } : Promise.reject(fault))),
     [id, agent],
   );
   const near = links.filter(([source, target]) => source === place || target === place);

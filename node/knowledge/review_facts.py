@@ -29,6 +29,8 @@ MAX_TEXTS: Final = 100
 """Memories of one source that are read, the newest."""
 EXCERPT: Final = 1_200
 """Characters around a quote."""
+REFERENCES: Final = ("artifact:", "source:")
+"""Prefixes that a source may have. Both name stored texts; no file is opened."""
 CLAIMS: Final = ("add_claim_value", "set_claim_value")
 
 
@@ -81,7 +83,7 @@ async def extract(
     actor: str,
     propose: bool,
 ) -> Extracted:
-    """Facts in the agent's memory with an id, or in those of a source.
+    """Facts in the agent's memory with an id, or in those of a source; see `REFERENCES`.
 
     A fact that was proposed from its text before is not proposed again. Raises NotFound, also when
     a text is deleted meanwhile; then nothing is proposed.
@@ -99,6 +101,17 @@ async def extract(
 
 
 async def _texts(context: MemoryContext, agent: AgentProfile, source: str) -> list[Memory]:
+    """The texts of a source as it is written, else of what follows its prefix."""
+    try:
+        return await _stored_as(context, agent, source)
+    except NotFound:
+        path = source.partition(":")[2]
+        if not (path and source.startswith(REFERENCES)):
+            raise
+    return await _stored_as(context, agent, path)
+
+
+async def _stored_as(context: MemoryContext, agent: AgentProfile, source: str) -> list[Memory]:
     memory_id = find_id(source)
     if memory_id is not None:
         found = [await reads.get(context, agent, memory_id)]

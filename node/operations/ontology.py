@@ -141,8 +141,8 @@ class RejectionInput(ProposalInput):
 
 @dataclass(slots=True, kw_only=True)
 class ExtractInput(GraphInput):
-    """The id of a memory, a source id, or a sequence such as an imported file; `propose` stores the
-    facts for a decision."""
+    """The id of a memory, a source id, or a sequence such as an imported file, also after
+    `artifact:` or `source:`; `propose` stores the facts for a decision."""
 
     source: Annotated[str, Field(min_length=1, max_length=1_024)]
     propose: Flag = False

@@ -46,12 +46,12 @@ SHOWN: Final = {
     "stdio_client": "tool: 1. Deploys run on Friday at noon",
     "MnemeshStore": "answer: Deploys run on Friday at noon",
     "api/memory/search": '"content":"Deploys run on Friday at noon"',
-    "mnemesh ontology stream apply": "applied  2 operations",
-    "mnemesh knowledge tree": "day: Friday",
-    'mnemesh recall "on which': "Website / deploys / day",
+    "mnemesh ontology stream apply": "Mappings are mutable objects.",
+    "mnemesh knowledge tree": "order: as inserted",
+    'mnemesh recall "order of': "Dictionaries / keys / order",
     "mnemesh ontology proposals list": "merge_entities",
-    "navigation/tree": '"preview":"Friday"',
-    '"knowledge": {': "Website uses PostgreSQL",
+    "navigation/tree": '"preview":"as inserted"',
+    '"knowledge": {': "Mappings are mutable objects.",
     "httpx": " hot Deploys run on Friday at noon",
     "mnemesh agent report": "Memories: 2",
     "mnemesh verify": "valid, with something pending",
@@ -155,7 +155,7 @@ def test_the_commands_run_when_they_are_pasted_in_order(home: Path) -> None:
 
 
 def test_programs_have_at_most_10_lines() -> None:
-    programs = [block for block in blocks() if block.startswith("python")]
+    programs = [block for block in blocks() if block.startswith("python - ")]
     assert len(programs) == 5
     lengths = [sum(map(bool, block.split("\n"))) - 2 for block in programs]  # with `python`, `END`
     assert max(lengths) <= 10

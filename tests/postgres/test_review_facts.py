@@ -6,6 +6,9 @@ from typing import Any, Final
 
 import pytest
 
+from node.knowledge import review_facts
+from node.memory.forget import forget
+from storage.model import Memory
 from tests.postgres.test_http_knowledge import apply, read
 from tests.support.services import Edge, edge
 
@@ -44,6 +47,38 @@ async def test_facts_of_a_text_are_proposed_once_and_forgotten_with_it(edge: Edg
     for source in (memory["id"], "notes/plan.md", "agent.yaml"):
         gone = await edge.post("/api/ontology/extract", {"source": source, "propose": True})
         assert gone.status_code == 404
+
+
+async def test_a_reference_names_stored_texts_and_never_a_file(edge: Edge) -> None:
+    for fields in (
+        {"content": PLAN, "sequence": "plan.md", "position": 0},
+        {"content": "See [[Pier]].", "source_type": "mail", "source_id": "7"},
+        {"content": "See [[Quay]] and [[Dock]].", "source_type": "mail", "source_id": "source:7"},
+    ):
+        assert (await edge.post("/api/memory/remember", fields)).is_success
+    facts = {"artifact:plan.md": 3, "source:plan.md": 3, "artifact:7": 1, "source:7": 2}
+    for source, count in facts.items():
+        assert len((await ask(edge, "extract", source=source))["items"]) == count, source
+    for source in ("artifact:", "session:7", "source:../plan.md", f"artifact:{__file__}"):
+        assert (await edge.post("/api/ontology/extract", {"source": source})).status_code == 404
+
+
+async def test_a_text_that_is_forgotten_while_it_is_read_gives_no_proposal(
+    edge: Edge, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    texts = review_facts._texts
+
+    async def read_and_forget(context: Any, agent: Any, source: str) -> list[Memory]:
+        found = await texts(context, agent, source)
+        await forget(context, agent, [each.id for each in found])
+        return found
+
+    monkeypatch.setattr(review_facts, "_texts", read_and_forget)
+    memory = (await edge.post("/api/memory/remember", {"content": PLAN})).json()
+    answer = await edge.post("/api/ontology/extract", {"source": memory["id"], "propose": True})
+    assert answer.status_code == 404
+    assert answer.json()["error"] == "the text that the facts are made of was deleted"
+    assert await edge.world.value("SELECT count(*) FROM ontology_proposals") == 0
 
 
 async def test_another_agents_text_gives_no_facts(edge: Edge) -> None:

@@ -338,7 +338,8 @@ def extract(
     """Find names, claims and links in an imported file, or in other memories.
 
     Fixed rules for English read [[names]], "Name uses Name." and "Name is ...". SOURCE is the file,
-    the id of a memory, or a source id that memories were stored with.
+    the id of a memory, or a source id that memories were stored with; `artifact:` or `source:`
+    may come before it.
 
     \b
     Examples:
@@ -347,8 +348,10 @@ def extract(
     """
     if propose and lines:
         raise click.UsageError("--propose and --lines exclude each other")
-    if Path(source).is_file():
-        source = origin_of(Path(source))
+    for path in (source, source.removeprefix("artifact:"), source.removeprefix("source:")):
+        if Path(path).is_file():
+            source = origin_of(Path(path))
+            break
     body = {"source": source, "propose": propose or None, "limit": limit, "agent_id": agent}
     answer = node.post("/api/ontology/extract", body)
     if as_json:

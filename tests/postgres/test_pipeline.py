@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import pytest
 
 from node.memory.forget import forget
 from node.pipeline import judge_jobs
 from storage.errors import MnemeshError
 from storage.model import id_text
+from storage.postgres import pool
+from storage.postgres.queries import Query
 from storage.rows import history
 from tests.support.memory import World
 from tests.support.services import Edge, edge
@@ -22,6 +26,29 @@ JOBS = "SELECT status, payload->>'action', payload->>'error' FROM memory_jobs OR
 
 async def jobs(world: World) -> list[tuple[str, str | None, str | None]]:
     return [tuple(row) for row in await world.rows(JOBS)]  # type: ignore[misc]
+
+
+async def test_the_pipeline_costs_no_statement_while_it_is_off(
+    edge: Edge, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A new memory is one statement, also while it is on; then the worker has its own."""
+    sent: list[str] = []
+    bind = vars(pool)["bind"]
+
+    def note(query: Query, params: Any) -> Any:
+        sent.append(query.name)
+        return bind(query, params)
+
+    await edge.post("/api/memory/remember", {"content": "the first one opens the scope"})
+    monkeypatch.setattr(pool, "bind", note)
+    for enabled, text in ((False, OLD), (True, NEW)):
+        edge.configure(pipeline={"enabled": enabled})
+        sent.clear()
+        assert (await edge.post("/api/memory/remember", {"content": text})).is_success
+        assert len(sent) == 1, sent
+        await edge.services.pipeline.tick()
+        assert (len(sent) > 1) is enabled, sent
+        assert enabled or await jobs(edge.world) == []
 
 
 async def test_a_person_decides_whether_a_new_memory_replaces_an_earlier_one(edge: Edge) -> None:

@@ -356,6 +356,7 @@ def test_retention_clamps_with_a_warning() -> None:
     ("text", "key"),
     [
         ("retention: {soft_deleted_ttl: 30}", "retention.soft_deleted_ttl"),
+        ("retention: {interval: .nan}", "retention.interval"),
         ("retention: {interval: 1:30}", "retention.interval"),
         ("erasure: {due: 30}", "erasure.due"),
         ("eviction: {idle: 7}", "eviction.idle"),

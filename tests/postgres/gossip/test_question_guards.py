@@ -1,0 +1,120 @@
+"""The gates of an asked node: before the search, inside it, in the read and before the frame.
+
+Each case holds for the product and fails for a mutant without one guard. The guards of the node
+that asks are in `tests/simulation/test_ask_guards.py`.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import Any, Final
+
+import pytest
+
+from gossip.questions import question_server
+from gossip.questions.question_server import access_of, answer_question
+from gossip.wire.messages import Ask
+from node.questions.shared_search import member_of, search_shared
+from storage.model import MemoryId, Visibility
+from storage.rows.mesh import shared_rows
+from tests.postgres.gossip.test_questions import WORDS, two_nodes, words_of
+from tests.support.guards import replace_guard
+from tests.support.memory import lit
+from tests.support.mesh import Town
+
+ANNOUNCED: Final = r"memory_announced\([^)]*\)", r"(\g<0> OR true)"
+ROW_GUARDS: Final = {
+    "visibility = 'private'": ANNOUNCED,
+    "expires_at = '2001-01-01Z'": ANNOUNCED,
+    "announced_at = NULL": (r"m\.announced_at IS NOT NULL", "true"),
+    "deleted_at = now()": (
+        r"(?s)live_rows m(.*)\(m,",
+        r"memory_rows m\1(jsonb_populate_record(NULL::live_rows, to_jsonb(m)),",
+    ),
+}
+"""What happens to a row after the search, with the guard in the statement and its mutant."""
+
+
+async def test_each_guard_of_access_is_needed_before_the_search_and_the_frame(town: Town) -> None:
+    here, _, there, docker, project = await two_nodes(town)
+    memory = await there.remember(docker, WORDS)
+    mesh = there.mesh
+    (channel,) = mesh.links.live(here.id)
+    losses: dict[str, tuple[object, str, object]] = {
+        "not mesh.ask.serve": (mesh, "ask", replace(mesh.ask, serve=False)),
+        "channel.tombstones_only": (channel, "tombstones_only", True),
+        "project not in channel.shared_projects": (channel, "_allowed", frozenset),
+        "peer in mesh.quarantined_peers": (mesh, "quarantined_peers", {here.id}),
+        "not mesh.quarantines.may_send_to(project, peer)": (
+            type(mesh.quarantines),
+            "may_send_to",
+            lambda *_: False,
+        ),
+    }
+
+    async def leaks(loss: str, mutant: Sequence[Any] = (), *, early: bool = False) -> bool:
+        """Whether a peer without access causes a search, or one that loses it then gets hits."""
+        searched = []
+        with pytest.MonkeyPatch.context() as patch:
+
+            async def search(asked: Ask) -> list[MemoryId]:
+                searched.append(asked)
+                patch.setattr(*losses[loss])
+                return [memory.id]
+
+            patch.setattr(mesh, "hooks", replace(mesh.hooks, search=search))
+            if mutant:
+                replace_guard(patch, *mutant)
+            if early:
+                patch.setattr(*losses[loss])
+            told = await answer_question(mesh, channel, words_of(project))
+        assert early or searched
+        return bool(searched if early else told.hits)
+
+    for guard in losses:
+        assert not await leaks(guard, early=True), guard
+        assert not await leaks(guard), guard
+        assert await leaks(guard, (access_of, guard, "False")), guard
+    gates: list[tuple[Callable[..., Any], str, str]] = [
+        (answer_question, "status is TellStatus.OK", "True"),
+        (question_server._answer, "access_of(mesh, channel, asked.project)", "TellStatus.OK"),
+        (question_server._answer, "status is TellStatus.OK", "True"),
+    ]
+    for gate in gates:
+        assert await leaks("not mesh.ask.serve", gate, early=gate[0] is answer_question), gate
+
+
+async def test_each_guard_of_rows_is_needed_in_the_search_and_the_read(
+    town: Town, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    here, _, there, docker, project = await two_nodes(town)
+    mesh, asked = there.mesh, words_of(project)
+    (channel,) = mesh.links.live(here.id)
+    memory = await there.remember(docker, WORDS)
+    await there.remember(docker, f"{WORDS}, says the diary", visibility=Visibility.PRIVATE)
+    await there.remember(replace(docker, project_id=None), f"{WORDS} at home")
+    assert await search_shared(there.context, asked) == [memory.id]
+    for guard, other in (
+        ("project=project", "project=None"),
+        ("NOBODY", repr(docker.id)),
+    ):
+        with monkeypatch.context() as patch:
+            replace_guard(patch, member_of, guard, other)
+            assert {*await search_shared(there.context, asked)} - {memory.id}, guard
+
+    async def stale(_: Ask) -> list[MemoryId]:
+        return [memory.id]
+
+    monkeypatch.setattr(mesh, "hooks", replace(mesh.hooks, search=stale))
+    query = shared_rows.SQL.told
+    for change, (guard, other) in ROW_GUARDS.items():
+        memory = await there.remember(docker, f"{WORDS} until {change}")
+        await there.change(f"UPDATE memories SET {change} WHERE id = {lit(memory.id)}")
+        told = await answer_question(mesh, channel, asked)
+        assert (told.status.name, told.hits) == ("OK", ()), change
+        with monkeypatch.context() as patch:
+            mutant = replace(query, text=re.sub(guard, other, query.text))
+            patch.setattr(shared_rows.SQL, "told", mutant)
+            assert (await answer_question(mesh, channel, asked)).hits, change

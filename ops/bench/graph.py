@@ -2,11 +2,13 @@
 
 An entity has five claims in two aspects and two links; ten memories name it. Recalls are measured
 with and without the graph, on the same node and questions. Then other agents get graphs, one for 50
-memories, which must slow down neither changes nor reads.
+memories, which must slow down neither changes nor reads. Last, the list and the numbers of a graph
+with six times the entities and ten times the links are read.
 """
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
@@ -16,6 +18,7 @@ from rich.console import Console
 
 from node.client import Client, MemoryDraft
 from ops.bench.bench_node import on_a_node
+from ops.bench.erase import connect
 from ops.bench.port_clients import drive, in_flight
 from ops.bench.request_load import over_http
 from ops.bench.result import Result, Timing
@@ -27,6 +30,22 @@ ALONE: Final = 60
 """Single changes and reads before and after there are graphs of other agents."""
 GRAPH_WEIGHT: Final = 0.3
 APPLY: Final = "/api/ontology/operations/batch"
+GROWN: Final = """
+INSERT INTO entities
+    (id, graph_id, name, canonical_name, entity_type, proposal_id, created_at, updated_at)
+SELECT decode(md5(id || int4send(n)), 'hex'), graph_id, name || '/' || n,
+       canonical_name || '/' || n, entity_type, proposal_id, now(), now()
+FROM entities, generate_series(0, 4) n;
+INSERT INTO entity_dependencies (id, graph_id, source_entity_id, target_entity_id,
+    dependency_type, strength, confidence, proposal_id, created_at, updated_at)
+SELECT decode(md5(id || int4send(n)), 'hex'), graph_id,
+       decode(md5(source_entity_id || int4send(n / 2)), 'hex'),
+       decode(md5(target_entity_id || int4send(n % 5)), 'hex'),
+       dependency_type, strength, confidence, proposal_id, now(), now()
+FROM entity_dependencies, generate_series(0, 8) n;
+ANALYZE entities, entity_dependencies;
+"""
+"""Copies of entities and links, which operations would take minutes to make."""
 WORDS: Final = [
     "amber",
     "birch",
@@ -108,6 +127,16 @@ def _measure(size: int, node: Node, result: Result, console: Console) -> None:
     for what, limit in (("tree", 30), ("constellation", 150), ("entities", 300)):
         found = reads[what].percentile(95)
         result.check(f"{what}_ms", f"p95 of {what}, ms", found, "<=", limit)
+    asyncio.run(_grow(node))
+    for what in ("entities", "stats"):
+        found = _timed(partial(lambda path, _: _get(node, path), what), 20).percentile(95)
+        result.check(f"large_{what}_ms", f"p95 with {6 * entities:,} entities", found, "<=", 300)
+
+
+async def _grow(node: Node) -> None:
+    connection = await connect(node)
+    await connection.execute(GROWN)
+    await connection.close()
 
 
 def _operation(operation: str, **payload: Any) -> dict[str, Any]:

@@ -52,7 +52,7 @@ TIERS: Final[Mapping[str, str]] = MappingProxyType(
         "mem.words": "words in the search index in RAM",
         "mem.maps": "maps of memories, in RAM",
         "file.snapshot": "saved files of the search index",
-        "file.agent": "files of agents: identity, signing key, MEMORY.md",
+        "file.agent": "files of agents: identity, key, MEMORY.md",
     }
 )
 """What one record of a tier is; at most 40 characters."""

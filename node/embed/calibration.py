@@ -50,10 +50,10 @@ async def stored_calibration(db: Database, embedder: Embedder) -> Calibration:
         with trio.fail_after(TIMEOUT_S):
             made = await calibrate(embedder)
     except (EmbeddingFailed, EmbeddingUnavailable, trio.TooSlowError) as error:
-        log.warning("the model is calibrated at the next start: %s", str(error) or "it is slow")
+        log.warning("the model is calibrated at the next start: %s", error)
         return Calibration()
     await db.transact(node_state.put, key, msgspec.json.encode(made))
-    log.info("the model is calibrated: alpha %.2f, tau %.2f", made.alpha, made.tau)
+    log.info("the model is calibrated", extra={"data": {"alpha": made.alpha, "tau": made.tau}})
     return made
 
 

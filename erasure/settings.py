@@ -19,6 +19,7 @@ RELOADABLE: Final = frozenset(
         "backup_window_ms",
         "max_offline_ms",
         "due_ms",
+        "audit_until_ms",
         "keep_names_ms",
         "officer_nodes",
     }
@@ -37,6 +38,7 @@ class ErasureSettings:
     backup_window_ms: int | None = None  # age at which backups are deleted; None: not stated
     max_offline_ms: int = 30 * DAY_MS  # an unreachable recipient is expelled after this time
     due_ms: int = 30 * DAY_MS  # from the request to the closure
+    audit_until_ms: int = 6 * YEAR_MS  # from an erasure to the end of its leaves and their key
     keep_names_ms: int = YEAR_MS  # how long the list of erasures has names; 0: not at all
     # whose officers may find and erase what this node has about a person
     officer_nodes: frozenset[NodeId] = frozenset()
@@ -49,6 +51,7 @@ class ErasureSettings:
             _within("backup_window", self.backup_window_ms, 0, 10 * YEAR_MS, "0d", "10y")
         _within("max_offline", self.max_offline_ms, DAY_MS, 1000 * YEAR_MS, "1d", "1000y")
         _within("due", self.due_ms, DAY_MS, 90 * DAY_MS, "1d", "90d")
+        _within("audit_until", self.audit_until_ms, YEAR_MS, 100 * YEAR_MS, "1y", "100y")
         _within("keep_names", self.keep_names_ms, 0, 10 * YEAR_MS, "0d", "10y")
         if self.graph not in ("rebuild", "overwrite"):
             raise InvalidInput("erasure.graph: expected rebuild or overwrite")

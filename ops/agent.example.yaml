@@ -92,6 +92,7 @@ erasure:                            # a running erasure keeps its values
   backup_window: null               # [hot] how long your backups are kept, 0d to 10y
   max_offline: 30d                  # [hot] a peer silent for longer is reported absent
   due: 30d                          # [hot] latest end of an erasure, 1d to 90d
+  audit_until: 6y                   # [hot] keyed hashes of erased ids and their key, 1y to 100y
   keep_names: 1y                    # [hot] names in the node's list of erasures, 0d to 10y
   officer_nodes: []                 # [hot] ids of nodes whose officers may search and erase here
   mode: clear                       # [cold] contents are stored unencrypted

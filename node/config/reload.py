@@ -24,6 +24,7 @@ HOT_KEYS: Final = frozenset(
         "agents.roster",
         "ask",
         "auth.rate_limits",
+        "erasure.audit_until",
         "erasure.backup_window",
         "erasure.batch_rows",
         "erasure.due",

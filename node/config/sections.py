@@ -140,6 +140,7 @@ class ErasureSection(Section):
     max_offline: Duration = 30 * DAY_MS  # a peer that is silent for longer is reported absent
     due: Duration = 30 * DAY_MS  # promised end after the request
     keep_names: Duration = YEAR_MS  # how long the list of erasures has names; 0: never
+    audit_until: Duration = 6 * YEAR_MS  # how long the leaves of an erasure and their key are kept
     # nodes whose officers may find and erase what this node has about a person
     officer_nodes: Annotated[tuple[NodeIdText, ...], BeforeValidator(as_tuple)] = ()
     mode: Literal["clear"] = "clear"  # contents are stored unencrypted, as certificates state
@@ -153,6 +154,7 @@ class ErasureSection(Section):
             backup_window_ms=self.backup_window,
             max_offline_ms=self.max_offline,
             due_ms=self.due,
+            audit_until_ms=self.audit_until,
             keep_names_ms=self.keep_names,
             officer_nodes=frozenset(map(bytes.fromhex, self.officer_nodes)),
             mode=self.mode,

@@ -23,6 +23,7 @@ from node.workers.periodic import every
 from node.workers.settings import RetentionSettings
 from storage.errors import MnemeshError
 from storage.identity import clock
+from storage.identity.keyring import KeyStoreError
 from storage.local_node import LocalNode
 from storage.model import MemoryId
 from storage.postgres.pool import Database, Tx
@@ -52,6 +53,7 @@ LIFECYCLE: Final = (
     "jobs_completed",
     "jobs_dead",
     "erasure_names",
+    "erasure_leaves",
     "registers",
 )
 MESH: Final = ("diffs", "deliveries", "a2a_tasks", "recall_log", "tombstone_records", "outbox")
@@ -67,6 +69,7 @@ RESULT_NAMES: Final = {
     "jobs_completed": "completedJobsPurged",
     "jobs_dead": "deadJobsPurged",
     "erasure_names": "erasureNamesPurged",
+    "erasure_leaves": "erasureLeavesPurged",
     "registers": "registersPurged",
     EXPIRED: "memoriesExpired",
     "diffs": "diffsPurged",
@@ -92,6 +95,7 @@ CATEGORIES: Final = {
     "tombstones": "tombstone_records",
     "sent messages": "outbox",
     "names of erased agents": "erasure_names",
+    "hashes of erased ids": "erasure_leaves",
     "requests of persons, holds": "registers",
 }
 """The step that deletes each category of `settings.retention_periods`, after those it needs."""
@@ -107,6 +111,7 @@ class Cutoffs:
     completed_jobs: datetime
     dead_jobs: datetime
     registers: datetime
+    leaves: datetime
     deliveries: datetime
     a2a_tasks: datetime
     recalls: datetime
@@ -127,6 +132,7 @@ def cutoffs(settings: RetentionSettings, now: datetime) -> Cutoffs:
         completed_jobs=ago(settings.completed_job_ttl_ms),
         dead_jobs=ago(settings.dead_job_ttl_ms),
         registers=ago(settings.register_ttl_ms),
+        leaves=ago(settings.leaves_ttl_ms),
         deliveries=ago(settings.delivery_ttl_ms),
         a2a_tasks=ago(settings.a2a_task_ttl_ms),
         recalls=ago(settings.recall_log_ttl_ms),
@@ -225,6 +231,7 @@ class Retention:
             ),
             "jobs_dead": lambda at: self._run(retention.drop_dead_jobs, at.dead_jobs),
             "erasure_names": lambda at: self._run(retention.drop_erasure_names, at.now),
+            "erasure_leaves": self._drop_leaves,
             "registers": lambda at: self._run(retention.drop_registers, at.registers),
             "diffs": lambda at: self._run(retention.drop_diffs, at.now),
             "deliveries": lambda at: self._run(retention.compact_deliveries, at.deliveries),
@@ -402,6 +409,21 @@ class Retention:
         """Delete old tasks of other agents; one that nobody follows any more ends first."""
         await self._run(retention.end_idle_a2a_tasks, at.now)
         return await self._run(retention.drop_a2a_tasks, at.a2a_tasks)
+
+    async def _drop_leaves(self, at: Cutoffs) -> int:
+        """Destroy leaves and leaf keys of old erasures; the number of erasures.
+
+        A key without leaves, as after a crash or a repeated request, is found by its file.
+        """
+        keys = self._node.keys
+        try:
+            keyed = await trio.to_thread.run_sync(keys.leaf_key_ids)
+            ended = await self._db.transact(retention.drop_leaves, keyed, at.leaves, self._limit)
+            for erasure_id in ended:
+                await trio.to_thread.run_sync(keys.remove_leaf_key, erasure_id)
+        except OSError as error:
+            raise KeyStoreError(f"a leaf key cannot be removed: {error.strerror}") from error
+        return len(ended)
 
     async def _unlink(self, at: Cutoffs) -> int:
         self._unlinked = await self._db.transact(retention.unlink, self._due_ids, at.soft_deleted)

@@ -24,6 +24,7 @@ class RetentionSettings:
     completed_job_ttl_ms: int = 14 * DAY_MS
     dead_job_ttl_ms: int = 30 * DAY_MS
     register_ttl_ms: int = 1095 * DAY_MS
+    leaves_ttl_ms: int = 6 * 365 * DAY_MS
     delivery_ttl_ms: int = 30 * DAY_MS
     a2a_task_ttl_ms: int = 30 * DAY_MS
     recall_log_ttl_ms: int = 90 * DAY_MS
@@ -129,6 +130,13 @@ def retention_periods(config: Config) -> list[dict[str, str]]:
             "erasure.keep_names",
         ),
         (
+            "hashes of erased ids",
+            "audits of erasures",
+            format_duration(erased.audit_until),
+            "with their key",
+            "erasure.audit_until",
+        ),
+        (
             "requests of persons, holds",
             "proof of answers",
             format_duration(kept.register_ttl),
@@ -162,6 +170,7 @@ def retention_settings(config: Config) -> RetentionSettings:
         completed_job_ttl_ms=section.completed_job_ttl,
         dead_job_ttl_ms=section.dead_job_ttl,
         register_ttl_ms=section.register_ttl,
+        leaves_ttl_ms=config.erasure.settings().audit_until_ms,
         delivery_ttl_ms=section.delivery_retention_d * DAY_MS,
         a2a_task_ttl_ms=config.a2a.task_retention_days * DAY_MS,
         recall_log_ttl_ms=config.telemetry.retention_days * DAY_MS,

@@ -365,3 +365,25 @@ async def test_the_ledger_is_read_proven_and_checked(edge: Edge) -> None:
     assert (await edge.get("/api/ledger/consistency", params={"old": "99"})).status_code == 400
     report = (await edge.post("/api/ledger/check", {})).json()
     assert (report["size"], report["fault"], report["forks"]) == (size, None, [])
+
+
+async def test_leaves_and_their_key_end_with_the_audit_period_unless_held(edge: Edge) -> None:
+    await filled(edge, "bob")
+    await filled(edge, "eve")
+    kept = await edge.post("/api/memory/remember", {"content": "a claim", "agent_id": "eve"})
+    await edge.post("/api/holds", {"ground": "law", "memories": [kept.json()["id"]]})
+    free, held = await erased(edge, "bob"), await erased(edge, "eve")
+    certificate = (await edge.get(f"/api/erasures/{free}/certificate")).content
+    keys, retention = edge.world.node.keys, edge.world.retention()
+    edge.world.pass_time(days=6 * 365 - 1)
+    assert (await retention.sweep())["erasureLeavesPurged"] == 0
+    edge.world.pass_time(days=2)
+    state = (await retention.states())["hashes of erased ids"]
+    assert (state.due, state.held) == (2, 1)
+    assert (await retention.sweep())["erasureLeavesPurged"] == 1
+    left = await edge.world.value("SELECT array_agg(DISTINCT erasure_id) FROM erasure_leaves")
+    assert left == keys.leaf_key_ids() == [held]
+    keys.create_leaf_key(free)  # as after a crash between the commit and the removal
+    assert [(await retention.sweep())["erasureLeavesPurged"] for _ in range(2)] == [1, 0]
+    assert keys.leaf_key_ids() == [held]
+    assert (await edge.get(f"/api/erasures/{free}/certificate")).content == certificate

@@ -109,6 +109,16 @@ async def drop_erasure_names(tx: Tx, before: datetime, limit: int) -> int:
     return await tx.execute(SQL.delete_erasure_names, before=before, limit=limit)
 
 
+async def drop_leaves(tx: Tx, keyed: Sequence[str], before: datetime, limit: int) -> list[str]:
+    """Delete leaves and sealed names of erasures completed before a time; their ids.
+
+    `keyed` are the erasures with a leaf key, which the caller destroys after the commit.
+    """
+    await holds.block_holds(tx)
+    rows = await tx.fetch(SQL.delete_leaves, keyed=list(keyed), before=before, limit=limit)
+    return [row["erasure_id"] for row in rows]
+
+
 async def drop_registers(tx: Tx, before: datetime, limit: int) -> int:
     """Delete persons' requests answered, and holds released, before a time; their number."""
     requests = await tx.execute(SQL.delete_requests, before=before, limit=limit)

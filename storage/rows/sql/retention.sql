@@ -86,6 +86,21 @@ UPDATE erasures SET sealed_name = NULL, name_until = NULL WHERE erasure_id IN (
     ORDER BY name_until LIMIT :limit FOR UPDATE SKIP LOCKED
 );
 
+-- name: delete_leaves
+-- Delete what the leaf keys of old erasures open, unless the erasure waits for receipts or a legal hold.
+WITH ended AS (
+    SELECT e.erasure_id FROM erasures e
+    WHERE e.completed_at < :before AND (e.state = 'closed' OR (e.state = 'certified' AND e.role = 'peer'))
+      AND (e.erasure_id = ANY (:keyed::text[]) OR EXISTS (SELECT FROM erasure_leaves l WHERE l.erasure_id = e.erasure_id))
+      AND NOT EXISTS (SELECT FROM erasure_items i WHERE i.erasure_id = e.erasure_id)
+      AND NOT EXISTS (SELECT FROM erasure_holds h WHERE h.scope_id = e.scope_id AND h.released_at IS NULL)
+    ORDER BY e.completed_at LIMIT :limit FOR UPDATE SKIP LOCKED
+), gone AS (
+    DELETE FROM erasure_leaves WHERE erasure_id IN (SELECT erasure_id FROM ended)
+)
+UPDATE erasures SET sealed_name = NULL, name_until = NULL WHERE erasure_id IN (SELECT erasure_id FROM ended)
+RETURNING erasure_id;
+
 -- name: delete_requests
 -- Delete requests of persons that were answered long ago.
 DELETE FROM subject_requests WHERE number IN (
@@ -271,6 +286,12 @@ WITH exempt AS MATERIALIZED (SELECT memory_id, kind, ext_id FROM retention_exemp
     SELECT 'jobs_dead', false FROM memory_jobs WHERE status = 'dead' AND failed_at < :dead_jobs
     UNION ALL
     SELECT 'erasure_names', false FROM erasures WHERE name_until < :now
+    UNION ALL
+    SELECT 'erasure_leaves', NOT (e.state = 'closed' OR (e.state = 'certified' AND e.role = 'peer'))
+               OR EXISTS (SELECT FROM erasure_items i WHERE i.erasure_id = e.erasure_id)
+               OR EXISTS (SELECT FROM erasure_holds h WHERE h.scope_id = e.scope_id AND h.released_at IS NULL)
+    FROM erasures e
+    WHERE e.completed_at < :leaves AND EXISTS (SELECT FROM erasure_leaves l WHERE l.erasure_id = e.erasure_id)
     UNION ALL
     SELECT 'registers', false FROM subject_requests WHERE decided_at < :registers
     UNION ALL

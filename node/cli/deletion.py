@@ -8,8 +8,10 @@ from typing import Any
 import click
 
 from node.cli.command_group import Failure, agent_option, json_option
+from node.cli.erasures import print_erasure
 from node.cli.filter_options import filter_options, given_filters
 from node.cli.node_api import LONG_TIMEOUT_S, Node, print_json, with_node
+from node.cli.privacy.erase_commands import WAIT_S, request_erasure
 from node.cli.terminal import MEMORY_HEADS, memory_rows, safe, table
 
 
@@ -37,7 +39,13 @@ def _removal(command: Any) -> Any:
 
 
 @_removal
-def forget(node: Node, **given: Any) -> None:
+@click.option(
+    "--evidence",
+    is_flag=True,
+    help="Erase the ids with a signed certificate. Needs the role admin or officer; the exit codes "
+    "are those of `mnemesh erase`.",
+)
+def forget(node: Node, evidence: bool, **given: Any) -> None:
     """Delete memories for ever, here and at every peer.
 
     They cannot be recovered. `mnemesh delete` can be undone for 30 days; `mnemesh erase` deletes
@@ -49,11 +57,15 @@ def forget(node: Node, **given: Any) -> None:
     \b
     Examples:
       mnemesh forget 1b4e28ba-2fa1-11d2-883f-0016d3cca427
+      mnemesh forget 1b4e28ba-2fa1-11d2-883f-0016d3cca427 --evidence
       mnemesh forget --like "the old deploy day"
       mnemesh forget --tag scratch --until 2026-01-01T00:00:00Z --dry-run
       mnemesh forget --tag scratch --until 2026-01-01T00:00:00Z --yes
     """
-    _remove(node, "forget", "forgotten", given)
+    if evidence:
+        _erase(node, **given)
+    else:
+        _remove(node, "forget", "forgotten", given)
 
 
 @_removal
@@ -93,6 +105,18 @@ def recover(
         print_json(row)
     else:
         click.echo(safe(f"recovered  {row['id']}"))
+
+
+def _erase(
+    node: Node, ids: tuple[str, ...], dry_run: bool, yes: bool, as_json: bool, **others: Any
+) -> None:
+    if not ids or given_filters(others):
+        raise click.UsageError("--evidence takes ids, and no --agent, --reason, --like or filters")
+    request = {"memories": list(ids), "dry_run": dry_run}
+    answer = request_erasure(
+        node, "/api/erasures/selection", request, "certified", WAIT_S, quiet=as_json
+    )
+    click.get_current_context().exit(print_erasure(node, answer, as_json))
 
 
 def _remove(node: Node, command: str, key: str, given: dict[str, Any]) -> None:

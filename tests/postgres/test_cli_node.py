@@ -530,3 +530,15 @@ async def test_an_unknown_scope_or_erasure_ends_with_6(served: Edge) -> None:
     unnamed = await run(served, "erase", "agent", "nope", "--yes")
     text = "Error: agent not found: no name on this node, and not an id\n"
     assert (unnamed.exit_code, unnamed.stderr) == (6, text)
+
+
+async def test_an_officer_forgets_one_memory_with_a_certificate(served: Edge) -> None:
+    gone, stays = [(await done(served, "remember", text))["id"] for text in ("tea", "a bicycle")]
+    forget = ("forget", gone, "--evidence")
+    assert (await run(served, *forget, "--token", served.token("operator"))).exit_code == 3
+    assert (await run(served, *forget, "--tag", "x")).exit_code == 4
+    assert (await done(served, *forget, "--dry-run"))["state"] == "planned"
+    erased = await run(served, *forget, "--json", "--token", served.token("officer"))
+    assert erased.exit_code == 2, erased.output
+    assert json.loads(erased.stdout)["certificate"]
+    assert [one["id"] for one in (await done(served, "list"))["memories"]] == [stays]

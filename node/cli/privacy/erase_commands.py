@@ -23,6 +23,7 @@ from storage.identity.records import MAX_SELECTED
 
 F = TypeVar("F", bound=Callable[..., Any])
 
+WAIT_S: Final = 600.0
 POLL_S: Final = 0.5
 MAX_POLL_S: Final = 5.0
 BASES: Final = (*(f"gdpr-17-1-{letter}" for letter in "abcdef"), "contract", "retention", "other")
@@ -64,7 +65,7 @@ _OPTIONS: Final = (
     click.option(
         "--timeout",
         type=click.FloatRange(min=0),
-        default=600.0,
+        default=WAIT_S,
         show_default=True,
         help="Seconds to wait; the erasure continues after them.",
     ),
@@ -125,7 +126,7 @@ def _erase_command(kind: str) -> click.Command:
         if not dry_run:
             _confirm(f"{kind} {scope}", scope, yes)
         request |= {"scope": {"kind": kind, "id": scope}, "dry_run": dry_run}
-        answer = _request(node, "/api/erasures", request, wait, timeout, quiet=as_json)
+        answer = request_erasure(node, "/api/erasures", request, wait, timeout, quiet=as_json)
         click.get_current_context().exit(print_erasure(node, answer, as_json))
 
     command.help = f"""Erase everything of {kind} NAME_OR_ID for ever.
@@ -185,7 +186,9 @@ def erase_selection(
             "not_searched": [*listed.not_searched] or None,
             "dry_run": dry_run,
         }
-        answer = _request(node, "/api/erasures/selection", part, wait, timeout, quiet=as_json)
+        answer = request_erasure(
+            node, "/api/erasures/selection", part, wait, timeout, quiet=as_json
+        )
         code = max(code, print_erasure(node, answer, as_json))
     click.get_current_context().exit(code)
 
@@ -234,7 +237,7 @@ def _confirm(what: str, word: str, yes: bool) -> None:
         raise Failure("the texts differ; nothing was done", ERASURE_USAGE)
 
 
-def _request(
+def request_erasure(
     node: Node, path: str, request: dict[str, Any], wait: str, timeout: float, *, quiet: bool
 ) -> dict[str, Any]:
     """Request an erasure, without the options that are not given, and wait for it; its state."""

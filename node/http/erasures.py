@@ -15,6 +15,7 @@ from node.http.views import iso_time
 from node.operations.erasures import (
     CLEAN_FILES,
     ERASE,
+    ERASE_SELF,
     GET_DOCUMENTS,
     GET_ERASURE,
     LIST_ERASURES,
@@ -113,6 +114,7 @@ def _parsed(data: bytes) -> Any:
 
 ERASURE_ROUTES: Final[tuple[Route[Any, Any], ...]] = (
     Route("POST", "/api/erasures", ERASE, begun_erasure, statuses=(200, 202)),
+    Route("POST", "/api/erasures/self", ERASE_SELF, begun_erasure, statuses=(200, 202)),
     Route("GET", "/api/erasures", LIST_ERASURES, erasures_view),
     Route("GET", "/api/erasures/{id}", GET_ERASURE, erasure_view),
     Route("POST", "/api/erasures/{id}/physical", CLEAN_FILES, erasure_view),

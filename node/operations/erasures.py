@@ -45,7 +45,7 @@ from storage.model import (
 )
 from storage.postgres.pool import Tx
 from storage.rows import erasures, scopes
-from storage.rows.privacy import subject_requests
+from storage.rows.privacy import restrictions, subject_requests
 from storage.rows.privacy.subject_requests import SubjectRequest
 
 READERS: Final = (Permission.ERASE, Permission.AUDIT)
@@ -98,6 +98,13 @@ class EraseInput(RequestInput):
 
 
 @dataclass(slots=True, kw_only=True)
+class EraseSelfInput(Input):
+    """The agent of the token; it is named, so that an empty request erases nothing."""
+
+    scope: ScopeInput
+
+
+@dataclass(slots=True, kw_only=True)
 class ReopenInput(Input):
     """The erased scope to reopen."""
 
@@ -147,6 +154,31 @@ async def erase(call: Call, given: EraseInput) -> ErasureStatus:
         assert_absent=given.assert_absent,
     )
     return await start_erasure(call, request, given)
+
+
+async def erase_self(call: Call, given: EraseSelfInput) -> ErasureStatus:
+    """Erase the agent that the token is for, or return its running or finished erasure."""
+    own, context = call.credential.bound, call.services.erasure
+    if own is None or own.agent_id is None:
+        raise AccessDenied("the operation needs a token for one agent")
+    await find_scope(call, given.scope)  # refuses all others
+    agent = call.services.agents.get(own.id)
+    if agent is None:  # erased, removed, or at another home: the token begins nothing
+        known = await context.db.read(_newest_erasure, call.services.local.handle(own))
+        return await requests.status(context, known)
+    if await context.db.read(restrictions.page, after=b"", limit=1, agent=own.id):
+        raise Conflict("only an admin or officer can erase this agent now")
+    stated = RequestInput()
+    request = replace(await read_request(call, stated, own), name=agent.name)
+    return await start_erasure(call, request, stated)
+
+
+async def _newest_erasure(tx: Tx, agent: Handle) -> str:
+    row = await scopes.by_handle(tx, ScopeKind.AGENT, agent)
+    newest = await erasures.newest_of_scope(tx, row.scope_id, row.closed_epoch) if row else None
+    if newest is None:
+        raise NotFound("agent not found")
+    return newest.erasure_id
 
 
 async def read_request(call: Call, given: RequestInput, scope: Scope) -> EraseRequest:
@@ -321,6 +353,9 @@ def _write_cursor(row: dict[str, Any]) -> str:
 
 ERASE: Final = Operation(
     "erase", Permission.ERASE, EraseInput, erase, rate="forceDelete", reach="exact"
+)
+ERASE_SELF: Final = Operation(
+    "erase_self", Permission.FORGET, EraseSelfInput, erase_self, rate="forceDelete", reach="exact"
 )
 LIST_ERASURES: Final = Operation(
     "list_erasures", READERS, ErasureListInput, list_erasures, reach="exact"

@@ -387,3 +387,36 @@ async def test_leaves_and_their_key_end_with_the_audit_period_unless_held(edge: 
     assert [(await retention.sweep())["erasureLeavesPurged"] for _ in range(2)] == [1, 0]
     assert keys.leaf_key_ids() == [held]
     assert (await edge.get(f"/api/erasures/{free}/certificate")).content == certificate
+
+
+async def test_an_agent_erases_itself_and_no_other(edge: Edge) -> None:
+    await edge.world.agent("eve", project_id=await edge.world.project("red"))
+    bob = await filled(edge)
+    edge.configure(auth={"mode": "team", "rate_limits": {"forceDelete": {"max": 100}}})
+    own, place = edge.token("agent", {"agent": "bob"}), "/api/erasures/self"
+    for token, kind, name in (
+        (own, "agent", "eve"),
+        (own, "agent", "unknown"),
+        (edge.token("readonly", {"agent": "bob"}), "agent", "bob"),
+        (edge.token("operator"), "agent", "bob"),
+        (edge.token("agent", {"agent": "eve"}), "project", "red"),
+        (edge.token("agent", {"project": "red"}), "project", "red"),
+        (edge.token("agent", {"project": "red"}), "agent", "eve"),
+    ):
+        refused = await edge.post(place, {"scope": {"kind": kind, "id": name}}, token=token)
+        assert refused.status_code == 403, (kind, name)
+    body = {"scope": {"kind": "agent", "id": "bob"}}
+    assert (await edge.post(place, body | {"by": "a court"}, token=own)).status_code == 400
+    memory = await edge.world.value("SELECT id FROM memories WHERE kind = 'cell'")
+    disputed, officer = {"memories": [memory.hex()]}, edge.token("officer")
+    await edge.post("/api/restrictions", disputed, token=officer)
+    assert (await edge.post(place, body, token=own)).status_code == 409
+    await edge.post("/api/restrictions/lift", disputed, token=officer)
+    assert await edge.world.value("SELECT count(*) FROM erasures") == 0
+    begun = await edge.post(place, body, token=own)
+    assert begun.status_code == 202, begun.text
+    await driver.drive(edge.services.erasure, begun.json()["erasure_id"])
+    for name in ("bob", bob):
+        again = await edge.post(place, {"scope": {"kind": "agent", "id": name}}, token=own)
+        assert again.json().get("certificate"), again.text
+    assert await edge.world.value("SELECT count(*) FROM memories WHERE kind = 'cell'") == 0

@@ -126,6 +126,7 @@ admit_node       yes   403     403      403      403   403     403    401     40
 revoke_node      yes   403     403      403      403   403     403    401     401     401
 set_address      yes   403     403      403      403   403     403    401     401     401
 erase            yes   yes     403      403      403   403     yes    401     401     401
+erase_self       yes   403     yes      403      yes   yes     403    401     401     401
 erase_selection  yes   yes     403      403      403   403     yes    401     401     401
 clean_files      yes   yes     403      403      403   403     403    401     401     401
 reopen           yes   yes     403      403      403   403     yes    401     401     401

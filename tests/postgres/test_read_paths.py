@@ -260,7 +260,7 @@ TELLING_NOTHING: Final = {
     "POST /api/projects", "POST /api/projects/join", "POST /api/projects/{name}/admit",
     "POST /api/projects/{name}/revoke", "POST /api/projects/{name}/address",
     "POST /api/agents/adopt",
-    "POST /api/erasures/selection", "POST /api/subjects/report",
+    "POST /api/erasures/selection", "POST /api/erasures/self", "POST /api/subjects/report",
     "POST /api/requests", "GET /api/requests", "GET /api/requests/{id}", "POST /api/requests/{id}",
     "GET /api/requests/{id}/letter",
     "POST /api/restrictions", "GET /api/restrictions", "POST /api/restrictions/lift",

@@ -148,6 +148,7 @@ REQUIRED: Final[dict[str, dict[str, Any]]] = {
 WITHOUT_TARGET: Final = {
     *("list_agents", "list_projects", "list_erasures", "describe"),
     *("search_subject", "report_subject"),  # see `test_data_subjects.py`
+    "erase_self",  # see `test_http_erasures.py`
 }
 OF_AN_ERASURE: Final = {"get_erasure", "get_documents", "erasure_log"}
 """Judged by the scope of the erasure; see `test_http_erasures.py`."""

@@ -24,6 +24,7 @@ from storage.model import name_key
 
 PENDING: Final = 2
 REFUSED: Final = 3
+INCONSISTENT: Final = 5
 NOT_FOUND: Final = 6
 NO_DOCUMENT: Final = 404
 CERTIFIED: Final = frozenset({"certified", "closed"})

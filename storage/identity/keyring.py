@@ -198,6 +198,10 @@ class KeyStore:
         """Signs tree heads of the ledger."""
         return self._signing_key(self.folder / "ledger.key", create=True)
 
+    def witness_key(self) -> Ed25519PrivateKey:
+        """Cosigns tree heads, in the folder of a witness that is no node."""
+        return self._signing_key(self.folder / "witness.key", create=True)
+
     def operator_key(self) -> Ed25519PrivateKey:
         """Signs fences of agents whose key is on another node."""
         return self._signing_key(self.folder / "operator.key", create=True)

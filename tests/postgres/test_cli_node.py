@@ -495,7 +495,9 @@ async def test_erase_prove_and_verify(served: Edge, tmp_path: Path) -> None:
     assert "bob" not in page.read_text()
 
 
-async def test_an_erase_ends_with_0_after_its_bytes_and_backups_are_gone(served: Edge) -> None:
+async def test_an_erase_ends_with_0_after_its_bytes_and_backups_are_gone(
+    served: Edge, tmp_path: Path
+) -> None:
     await done(served, "agent", "add", "bob")
     await done(served, "remember", "of bob", "--agent", "bob")
     left = await run(served, "erase", "agent", "bob", "--yes", "--wait", "closed")
@@ -507,6 +509,14 @@ async def test_an_erase_ends_with_0_after_its_bytes_and_backups_are_gone(served:
     served.services.erasure.settings = ErasureSettings(backup_window_ms=0)
     nothing = await run(served, "erase", "physical", "bob", "--yes")
     assert (nothing.exit_code, "pending" in nothing.stdout) == (0, False), nothing.output
+    folder = tmp_path / "evidence"
+    await run(served, "certificate", "bob", "-o", str(folder))
+    trust = ("--trust", str(folder / "trust.json"))
+    assert (await run(served, "verify", str(folder), *trust)).exit_code == 2
+    keys = ("--keys", str(tmp_path / "witness"))
+    signed = await run(served, "ledger", "witness", str(folder / "head.json"), *keys, *trust)
+    verified = await run(served, "verify", str(folder), *trust)
+    assert verified.exit_code == 0, signed.output + verified.output
     absent = await run(served, "erase", "agent", "1" * 32, "--yes", "--assert-absent")
     assert absent.exit_code == 0, absent.output
 

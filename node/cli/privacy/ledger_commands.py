@@ -10,13 +10,13 @@ from typing import Any, Final
 import click
 
 from node.cli.command_group import CommandGroup, json_option
-from node.cli.erasures import checked
+from node.cli.erasures import INCONSISTENT, checked
 from node.cli.node_api import Node, print_json, read_json, with_node
 from node.cli.output_file import force_option, new_file
 from node.cli.terminal import facts, safe
 
-INCONSISTENT: Final = 5
 PAGE: Final = 1_000
+_FILE: Final = click.Path(exists=True, dir_okay=False, path_type=Path)
 
 
 @click.group(cls=CommandGroup)
@@ -156,6 +156,44 @@ def ledger_settle(node: Node, log_id: str) -> None:
     """
     done = read_json(checked(node.request("POST", "/api/ledger/settle", json={"log_id": log_id})))
     click.echo(f"settled  {done['settled']}")
+
+
+@ledger.command("witness")
+@click.argument("head", type=_FILE)
+@click.option(
+    "--keys",
+    required=True,
+    type=click.Path(file_okay=False, path_type=Path),
+    metavar="FOLDER",
+    help="Has the witness's key and the heads that it signed; made at the first use.",
+)
+@click.option(
+    "--trust",
+    required=True,
+    type=_FILE,
+    metavar="FILE",
+    help="Trusted keys, with that of the ledger. The witness's public key is added.",
+)
+@click.option(
+    "--log",
+    type=_FILE,
+    metavar="FILE",
+    help="A file of `mnemesh ledger export`; needed from the second head on.",
+)
+def ledger_witness(head: Path, keys: Path, trust: Path, log: Path | None) -> None:
+    """Add a witness's signature to the file HEAD, for a node without peers.
+
+    It signs only if the ledger continues what it signed before. It needs no node: run it where the
+    node's operator cannot reach FOLDER, such as at an auditor.
+
+    \b
+    Example:
+      mnemesh ledger witness evidence/head.json --keys witness --trust trust.json
+    """
+    from node.cli.privacy.ledger_witness import cosign_file
+
+    signed, key = cosign_file(head, trust, keys, log)
+    facts([("log_id", signed.log), ("signed", f"up to entry {signed.size}"), ("witness", key)])
 
 
 COMMANDS = (ledger,)

@@ -56,7 +56,7 @@ class Officer:
         page = _read(await ask_member(self.mesh, member, asked), SubjectPage)
         ids = [row.id for row in page.rows]
         ascend = all(one < following for one, following in pairwise([after or b"", *ids]))
-        goes_on = ascend and page.next in (None, *ids[-1:])
+        goes_on = ascend and len(ids) <= limit and page.next in (None, *ids[-1:])
         if not goes_on or any(row.origin_node not in (None, member) for row in page.rows):
             raise NotAnswered(UNREADABLE)
         return page

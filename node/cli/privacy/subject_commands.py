@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Generator, Iterator
-from itertools import islice
+from itertools import count, islice
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -25,6 +25,7 @@ from node.cli.terminal import one_line, safe, table
 F = TypeVar("F", bound=Callable[..., Any])
 
 PAGE: Final = 1_000  # memories of one request for a file
+MAX_PAGES: Final = 200  # of one member in one run, since it can invent ids without end
 SHOWN: Final = 50  # memories of a table
 
 _CONDITIONS: Final = (
@@ -258,13 +259,14 @@ def _lines_of(
 def _pages(
     node: Node, wanted: dict[str, Any], member: str | None, cursor: str | None, limit: int
 ) -> Iterator[dict[str, Any]]:
-    while True:
+    for _ in count() if member is None else range(MAX_PAGES):
         place = {"node_id": member, "cursor": cursor, "limit": limit}
         page = node.post("/api/subjects/search", wanted | place, timeout=LONG_TIMEOUT_S)
         yield page
         cursor = page.get("nextCursor")
         if cursor is None:
             return
+    raise NodeBusy(f"it has more than {MAX_PAGES} pages; review them, --add asks for the next")
 
 
 def _node_line(place: dict[str, Any], answer: dict[str, Any] | Failure) -> dict[str, Any]:

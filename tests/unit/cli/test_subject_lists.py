@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+import pytest
 from click.testing import CliRunner
 
 from node.cli.main import cli
@@ -76,3 +77,17 @@ def test_a_list_means_the_same_memories_at_another_node(tmp_path: Path) -> None:
     listed = read_list(file)
     listed.move_to(THERE)
     assert [*listed.parts(2)] == [([FOREIGN], {HERE: [OWN]})]
+
+
+def test_a_member_that_pages_without_end_is_not_searched(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("node.cli.privacy.subject_commands.MAX_PAGES", 2)
+    file = tmp_path / "ann.jsonl"
+    endless = [(200, [answer(LIAR, each)[1][0] | {"nextCursor": each}]) for each in (COPY, OWN)]
+    script = [answer(HERE, members=(LIAR, THERE)), *endless, answer(THERE, FOREIGN)]
+    with a_node_that_says(script) as (url, _):
+        CliRunner().invoke(cli, ["subject", "search", "--url", url, "ann", "-o", str(file)])
+    listed = read_list(file)
+    assert ([*listed.not_searched], listed.found[FOREIGN]) == ([LIAR], {THERE})
+    assert listed.last[LIAR] == OWN

@@ -75,6 +75,12 @@ class HoldInForce(Conflict):
     code = "hold_in_force"
 
 
+class ApprovalRequired(Conflict):
+    """A second credential must approve the erasure of a project."""
+
+    code = "approval_required"
+
+
 class LedgerForked(Conflict):
     """The ledger contradicts a head that it signed before: see `mnemesh ledger check`."""
 

@@ -18,6 +18,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from erasure import driver, issue, journal, selection, supplement, survey
 from erasure.erasure_context import (
+    ApprovalRequired,
     ErasureContext,
     HoldInForce,
     NotEntitled,
@@ -76,6 +77,7 @@ class EraseRequest:
     request_id: str  # 1 to 200 characters; a repeated id joins the first request
     name: str | None = None  # of the scope, for the list of erasures; in no document
     requester: bytes | None = None  # `requester_of` the credential; None: the node itself
+    approver: bytes | None = None  # `requester_of` a second credential that agreed
     bound: Scope | None = None  # of the credential; its request ids are apart from all others
     by: str | None = None  # who asked, 1 to 200 characters; documents state it as it is
     requested_at: datetime | None = None  # None: now
@@ -182,7 +184,7 @@ async def intend(ctx: ErasureContext, request: EraseRequest) -> str | ErasureSta
     """Commit the intent to erase, and return the erasure's id; the service loop does the rest.
 
     Idempotent. A dry run and a statement of absence return their status. Raises InvalidInput,
-    NotFound, NoSigningKey, HoldInForce and RequestIdConflict.
+    NotFound, NoSigningKey, HoldInForce, ApprovalRequired and RequestIdConflict.
     """
     scope = _check(request, ctx.node.wall())
     request = replace(request, requester=request.requester or requester_of(ctx.node, "node"))
@@ -340,6 +342,8 @@ async def _insert_intent(
             f"legal hold {hold} covers the whole {scope.kind}; see `mnemesh hold list`"
         )
     if locked.open_epoch is not None:
+        if scope.kind is ScopeKind.PROJECT and ctx.settings.two_keys and not request.approver:
+            raise ApprovalRequired()
         if scope.kind is ScopeKind.SELECTION:
             await selection.insert_fence(
                 tx, ctx, scope, request.memories, erasure_id, request.consents
@@ -391,9 +395,9 @@ async def _insert_intent(
 
 def _stated(node: LocalNode, request: EraseRequest) -> dict[str, object]:
     """The scope that a selection was made in, whose officers may read about its erasure, and the
-    nodes that were not searched for it or did not find all of it."""
+    nodes that were not searched for it or did not find all of it. Of others, the approver."""
     if request.scope.kind is not ScopeKind.SELECTION:
-        return {}
+        return {"approver": request.approver.hex()} if request.approver else {}
     within = {"within": node.handle(request.bound).hex()} if request.bound else {}
     return {
         **within,

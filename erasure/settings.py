@@ -42,6 +42,7 @@ class ErasureSettings:
     keep_names_ms: int = YEAR_MS  # how long the list of erasures has names; 0: not at all
     # whose officers may find and erase what this node has about a person
     officer_nodes: frozenset[NodeId] = frozenset()
+    two_keys: bool = False  # whether the erasure of a project needs an approver
     mode: Literal["clear"] = "clear"  # PostgreSQL has the texts in clear, not encrypted
 
     def __post_init__(self) -> None:

@@ -12,6 +12,7 @@ import trio
 from erasure.erasure_context import ErasureContext
 from gossip.gossip_context import GossipContext
 from node import service_manager
+from node.access.approvals import Approvals
 from node.access.authority import Authority
 from node.agent_directory import AgentDirectory
 from node.agent_registry import AgentRegistry
@@ -85,6 +86,7 @@ class Services:
     """Why requests are refused; None while the node serves."""
     last_reload: tuple[datetime, ReloadResult] | None = None
     """Time and result of the last reload since the start."""
+    approvals: Approvals = field(default_factory=Approvals)
     problems: ProblemList = field(default_factory=ProblemList)
     call_durations: Durations = field(default_factory=new_durations)
 

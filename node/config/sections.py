@@ -143,6 +143,7 @@ class ErasureSection(Section):
     audit_until: Duration = 6 * YEAR_MS  # how long the leaves of an erasure and their key are kept
     # nodes whose officers may find and erase what this node has about a person
     officer_nodes: Annotated[tuple[NodeIdText, ...], BeforeValidator(as_tuple)] = ()
+    two_keys: bool = False  # whether a second credential must approve the erasure of a project
     mode: Literal["clear"] = "clear"  # contents are stored unencrypted, as certificates state
 
     def settings(self) -> ErasureSettings:
@@ -157,6 +158,7 @@ class ErasureSection(Section):
             audit_until_ms=self.audit_until,
             keep_names_ms=self.keep_names,
             officer_nodes=frozenset(map(bytes.fromhex, self.officer_nodes)),
+            two_keys=self.two_keys,
             mode=self.mode,
         )
 

@@ -14,7 +14,7 @@ from typing import Annotated, Any, Final, TypeAlias
 from pydantic import Field
 
 from erasure import bundle, physical, requests
-from erasure.erasure_context import State, reached
+from erasure.erasure_context import ApprovalRequired, State, reached
 from erasure.offline.schema import BASES
 from erasure.requests import EraseRequest, ErasureStatus, InvalidScope, parse_scope
 from gossip import service
@@ -91,10 +91,11 @@ class RequestInput(Input):
 
 @dataclass(slots=True, kw_only=True)
 class EraseInput(RequestInput):
-    """The scope to erase."""
+    """The scope to erase; `approve` is the id of another credential's request for the same."""
 
     scope: ScopeInput
     assert_absent: bool = False
+    approve: IdText | None = None
 
 
 @dataclass(slots=True, kw_only=True)
@@ -153,7 +154,16 @@ async def erase(call: Call, given: EraseInput) -> ErasureStatus:
         name=_name(call, found_scope) or given.scope.id,
         assert_absent=given.assert_absent,
     )
-    return await start_erasure(call, request, given)
+    approvals, wall = call.services.approvals, call.services.local.wall
+    if given.approve is not None:
+        request = approvals.approve(given.approve, request, call.authority, wall())
+    try:
+        return await start_erasure(call, request, given)
+    except ApprovalRequired as error:
+        raise ApprovalRequired(
+            "nothing was erased yet: within 24 hours a second credential must repeat the request "
+            f"with --approve {approvals.add(request, call.credential, wall())}"
+        ) from error
 
 
 async def erase_self(call: Call, given: EraseSelfInput) -> ErasureStatus:

@@ -552,3 +552,17 @@ async def test_an_officer_forgets_one_memory_with_a_certificate(served: Edge) ->
     assert erased.exit_code == 2, erased.output
     assert json.loads(erased.stdout)["certificate"]
     assert [one["id"] for one in (await done(served, "list"))["memories"]] == [stays]
+
+
+async def test_the_approved_erasure_of_a_project_verifies(served: Edge, tmp_path: Path) -> None:
+    await served.world.agent("bob", project_id=await served.world.project("red"))
+    served.services.erasure.settings = ErasureSettings(two_keys=True)
+    erase = ("erase", "project", "red", "--yes")
+    asked = await run(served, *erase)
+    assert asked.exit_code == 3, asked.output
+    second = ("--approve", asked.stderr.split()[-1], "--token", served.token("officer"))
+    assert (await run(served, *erase, *second)).exit_code == 2
+    folder = tmp_path / "evidence"
+    await run(served, "certificate", "red", "-o", str(folder))
+    checked = await run(served, "verify", str(folder), "--trust", str(folder / "trust.json"))
+    assert "result: valid" in checked.stdout, checked.output

@@ -16,6 +16,7 @@ from erasure.offline import hashes
 from erasure.offline.log_range import read_range
 from erasure.offline.signed_json import Envelope
 from erasure.offline.verify import verify_files
+from erasure.requests import requester_of
 from erasure.settings import DAY_MS
 from erasure.tier_registry import OTHER_TIERS
 from node.http.application import Application
@@ -420,3 +421,41 @@ async def test_an_agent_erases_itself_and_no_other(edge: Edge) -> None:
         again = await edge.post(place, {"scope": {"kind": "agent", "id": name}}, token=own)
         assert again.json().get("certificate"), again.text
     assert await edge.world.value("SELECT count(*) FROM memories WHERE kind = 'cell'") == 0
+
+
+async def test_a_project_is_erased_by_two_credentials(edge: Edge) -> None:
+    for name in ("red", "blue"):
+        await edge.world.agent(f"of-{name}", project_id=await edge.world.project(name))
+    edge.configure(auth={"mode": "team", "rate_limits": {"forceDelete": {"max": 100}}})
+    context = edge.services.erasure
+    context.settings = replace(context.settings, two_keys=True)
+
+    async def ask(
+        who: str, status: int, role: str = "officer", of: Any = "all", **more: Any
+    ) -> Any:
+        body = {"scope": {"kind": "project", "id": "red"}} | more
+        answer = await edge.post(
+            "/api/erasures", body, token=edge.token(role, of, id=who, ttl_s=200_000)
+        )
+        assert answer.status_code == status, answer.text
+        return answer.json().get("erasure_id") or answer.json().get("error", "-").split()[-1]
+
+    old = await ask("ann", 409)
+    edge.world.pass_time(hours=24)
+    await ask("ben", 409, approve=old)
+    stolen, request = await ask("thief", 409), await ask("ann", 409)
+    edge.authority.revoke(["thief"])
+    await ask("ben", 409, approve=stolen)
+    await ask("ann", 403, approve=request)
+    await ask("ben", 403, "operator", approve=request)
+    await ask("ben", 403, of={"project": "blue"}, approve=request)
+    await ask("ben", 409, approve=request, scope={"kind": "project", "id": "blue"})
+    await ask("ben", 409, approve=request, basis="contract")
+    await ask("ben", 200, approve=request, dry_run=True)
+    assert await edge.world.value("SELECT count(*) FROM erasures") == 0
+    erasure_id = await ask("ben", 202, approve=request)
+    await driver.drive(context, erasure_id)
+    signed = await edge.get(f"/api/erasures/{erasure_id}/certificate", token=edge.token("admin"))
+    stated = json.loads(Envelope.from_bytes(signed.content).payload)["predicate"]["request"]
+    both = [f"key:{requester_of(context.node, who).hex()}" for who in ("ann", "ben")]
+    assert [stated["requester"], stated["approver"]] == both

@@ -129,6 +129,9 @@ def _erase_command(kind: str) -> click.Command:
         answer = request_erasure(node, "/api/erasures", request, wait, timeout, quiet=as_json)
         click.get_current_context().exit(print_erasure(node, answer, as_json))
 
+    if kind == "project":
+        text = "Agree to the request of another credential, where `erasure.two_keys` is on."
+        click.option("--approve", metavar="REQUEST", help=text)(command)
     command.help = f"""Erase everything of {kind} NAME_OR_ID for ever.
 
     On a terminal the name has to be typed again; without one --yes is required. Repeating the

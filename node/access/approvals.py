@@ -1,0 +1,72 @@
+"""Requests to erase a project that wait for a second credential; a restart drops them."""
+
+from __future__ import annotations
+
+import secrets
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+from typing import Final
+
+from erasure.erasure_context import ApprovalRequired
+from erasure.requests import EraseRequest
+from node.access.authority import Authority, Credential
+from node.access.refusals import AccessDenied, Unauthenticated
+
+VALID_FOR: Final = timedelta(hours=24)
+
+
+@dataclass(frozen=True, slots=True)
+class _Unapproved:
+    request: EraseRequest
+    credential: Credential
+    at: datetime
+
+
+class Approvals:
+    """The waiting requests of a node, one for each project and credential. Called from trio."""
+
+    def __init__(self) -> None:
+        self._waiting: dict[str, _Unapproved] = {}
+
+    def add(self, request: EraseRequest, credential: Credential, now: datetime) -> str:
+        """Let a request wait for 24 h; returns the id by which it is approved."""
+        self._waiting = {
+            key: each
+            for key, each in self._waiting.items()
+            if now - each.at < VALID_FOR
+            and (each.request.scope, each.request.requester) != (request.scope, request.requester)
+        }
+        key = f"ap_{secrets.token_hex(8)}"
+        self._waiting[key] = _Unapproved(request, credential, now)
+        return key
+
+    def approve(
+        self, key: str, second: EraseRequest, authority: Authority, now: datetime
+    ) -> EraseRequest:
+        """The waiting request, with the requester of `second` as its approver.
+
+        It keeps its request id, so a repeat returns the same erasure, also after the project was
+        reopened. Raises ApprovalRequired, AccessDenied.
+        """
+        found = self._waiting.get(key)
+        if found is None or found.request.scope != second.scope or now - found.at >= VALID_FOR:
+            raise ApprovalRequired("no such request waits for this project; ask again")
+        first = found.request
+        if first.requester == second.requester:
+            raise AccessDenied("the approval needs another credential than the request")
+        if _statements(first) != _statements(second):
+            raise ApprovalRequired("basis, by and request_date must be those of the request")
+        try:
+            authority.check(found.credential)
+        except Unauthenticated as error:
+            raise ApprovalRequired("the requester's token is no longer valid; ask again") from error
+        return replace(
+            first,
+            approver=second.requester,
+            requested_at=first.requested_at or found.at,
+            dry_run=second.dry_run,
+        )
+
+
+def _statements(request: EraseRequest) -> tuple[object, ...]:
+    return request.basis, request.by, request.requested_at

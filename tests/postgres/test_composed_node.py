@@ -35,7 +35,7 @@ from tests.support.services import write_config
 
 pytestmark = pytest.mark.postgres
 
-OTHERS = ("rebuild", "warning", "mesh", 0.4, 1_000, "10d", [{"name": "walker"}])
+OTHERS = ("rebuild", "warning", "mesh", 0.4, 1_000, "10d", [{"name": "walker"}], ["a" * 32])
 """Values for keys whose default is no number."""
 PLAIN = (str, bytes, int, float, bool, type(None))
 

@@ -495,7 +495,9 @@ async def test_erase_prove_and_verify(served: Edge, tmp_path: Path) -> None:
     assert "bob" not in page.read_text()
 
 
-async def test_an_erase_ends_with_0_after_its_bytes_and_backups_are_gone(served: Edge) -> None:
+async def test_an_erase_ends_with_0_after_its_bytes_and_backups_are_gone(
+    served: Edge, tmp_path: Path
+) -> None:
     await done(served, "agent", "add", "bob")
     await done(served, "remember", "of bob", "--agent", "bob")
     left = await run(served, "erase", "agent", "bob", "--yes", "--wait", "closed")
@@ -507,6 +509,14 @@ async def test_an_erase_ends_with_0_after_its_bytes_and_backups_are_gone(served:
     served.services.erasure.settings = ErasureSettings(backup_window_ms=0)
     nothing = await run(served, "erase", "physical", "bob", "--yes")
     assert (nothing.exit_code, "pending" in nothing.stdout) == (0, False), nothing.output
+    folder = tmp_path / "evidence"
+    await run(served, "certificate", "bob", "-o", str(folder))
+    trust = ("--trust", str(folder / "trust.json"))
+    assert (await run(served, "verify", str(folder), *trust)).exit_code == 2
+    keys = ("--keys", str(tmp_path / "witness"))
+    signed = await run(served, "ledger", "witness", str(folder / "head.json"), *keys, *trust)
+    verified = await run(served, "verify", str(folder), *trust)
+    assert verified.exit_code == 0, signed.output + verified.output
     absent = await run(served, "erase", "agent", "1" * 32, "--yes", "--assert-absent")
     assert absent.exit_code == 0, absent.output
 
@@ -530,3 +540,29 @@ async def test_an_unknown_scope_or_erasure_ends_with_6(served: Edge) -> None:
     unnamed = await run(served, "erase", "agent", "nope", "--yes")
     text = "Error: agent not found: no name on this node, and not an id\n"
     assert (unnamed.exit_code, unnamed.stderr) == (6, text)
+
+
+async def test_an_officer_forgets_one_memory_with_a_certificate(served: Edge) -> None:
+    gone, stays = [(await done(served, "remember", text))["id"] for text in ("tea", "a bicycle")]
+    forget = ("forget", gone, "--evidence")
+    assert (await run(served, *forget, "--token", served.token("operator"))).exit_code == 3
+    assert (await run(served, *forget, "--tag", "x")).exit_code == 4
+    assert (await done(served, *forget, "--dry-run"))["state"] == "planned"
+    erased = await run(served, *forget, "--json", "--token", served.token("officer"))
+    assert erased.exit_code == 2, erased.output
+    assert json.loads(erased.stdout)["certificate"]
+    assert [one["id"] for one in (await done(served, "list"))["memories"]] == [stays]
+
+
+async def test_the_approved_erasure_of_a_project_verifies(served: Edge, tmp_path: Path) -> None:
+    await served.world.agent("bob", project_id=await served.world.project("red"))
+    served.services.erasure.settings = ErasureSettings(two_keys=True)
+    erase = ("erase", "project", "red", "--yes")
+    asked = await run(served, *erase)
+    assert asked.exit_code == 3, asked.output
+    second = ("--approve", asked.stderr.split()[-1], "--token", served.token("officer"))
+    assert (await run(served, *erase, *second)).exit_code == 2
+    folder = tmp_path / "evidence"
+    await run(served, "certificate", "red", "-o", str(folder))
+    checked = await run(served, "verify", str(folder), "--trust", str(folder / "trust.json"))
+    assert "result: valid" in checked.stdout, checked.output

@@ -16,6 +16,7 @@ from erasure.offline import hashes
 from erasure.offline.log_range import read_range
 from erasure.offline.signed_json import Envelope
 from erasure.offline.verify import verify_files
+from erasure.requests import requester_of
 from erasure.settings import DAY_MS
 from erasure.tier_registry import OTHER_TIERS
 from node.http.application import Application
@@ -365,3 +366,96 @@ async def test_the_ledger_is_read_proven_and_checked(edge: Edge) -> None:
     assert (await edge.get("/api/ledger/consistency", params={"old": "99"})).status_code == 400
     report = (await edge.post("/api/ledger/check", {})).json()
     assert (report["size"], report["fault"], report["forks"]) == (size, None, [])
+
+
+async def test_leaves_and_their_key_end_with_the_audit_period_unless_held(edge: Edge) -> None:
+    await filled(edge, "bob")
+    await filled(edge, "eve")
+    kept = await edge.post("/api/memory/remember", {"content": "a claim", "agent_id": "eve"})
+    await edge.post("/api/holds", {"ground": "law", "memories": [kept.json()["id"]]})
+    free, held = await erased(edge, "bob"), await erased(edge, "eve")
+    certificate = (await edge.get(f"/api/erasures/{free}/certificate")).content
+    keys, retention = edge.world.node.keys, edge.world.retention()
+    edge.world.pass_time(days=6 * 365 - 1)
+    assert (await retention.sweep())["erasureLeavesPurged"] == 0
+    edge.world.pass_time(days=2)
+    state = (await retention.states())["hashes of erased ids"]
+    assert (state.due, state.held) == (2, 1)
+    assert (await retention.sweep())["erasureLeavesPurged"] == 1
+    left = await edge.world.value("SELECT array_agg(DISTINCT erasure_id) FROM erasure_leaves")
+    assert left == keys.leaf_key_ids() == [held]
+    keys.create_leaf_key(free)  # as after a crash between the commit and the removal
+    assert [(await retention.sweep())["erasureLeavesPurged"] for _ in range(2)] == [1, 0]
+    assert keys.leaf_key_ids() == [held]
+    assert (await edge.get(f"/api/erasures/{free}/certificate")).content == certificate
+
+
+async def test_an_agent_erases_itself_and_no_other(edge: Edge) -> None:
+    await edge.world.agent("eve", project_id=await edge.world.project("red"))
+    bob = await filled(edge)
+    edge.configure(auth={"mode": "team", "rate_limits": {"forceDelete": {"max": 100}}})
+    own, place = edge.token("agent", {"agent": "bob"}), "/api/erasures/self"
+    for token, kind, name in (
+        (own, "agent", "eve"),
+        (own, "agent", "unknown"),
+        (edge.token("readonly", {"agent": "bob"}), "agent", "bob"),
+        (edge.token("operator"), "agent", "bob"),
+        (edge.token("agent", {"agent": "eve"}), "project", "red"),
+        (edge.token("agent", {"project": "red"}), "project", "red"),
+        (edge.token("agent", {"project": "red"}), "agent", "eve"),
+    ):
+        refused = await edge.post(place, {"scope": {"kind": kind, "id": name}}, token=token)
+        assert refused.status_code == 403, (kind, name)
+    body = {"scope": {"kind": "agent", "id": "bob"}}
+    assert (await edge.post(place, body | {"by": "a court"}, token=own)).status_code == 400
+    memory = await edge.world.value("SELECT id FROM memories WHERE kind = 'cell'")
+    disputed, officer = {"memories": [memory.hex()]}, edge.token("officer")
+    await edge.post("/api/restrictions", disputed, token=officer)
+    assert (await edge.post(place, body, token=own)).status_code == 409
+    await edge.post("/api/restrictions/lift", disputed, token=officer)
+    assert await edge.world.value("SELECT count(*) FROM erasures") == 0
+    begun = await edge.post(place, body, token=own)
+    assert begun.status_code == 202, begun.text
+    await driver.drive(edge.services.erasure, begun.json()["erasure_id"])
+    for name in ("bob", bob):
+        again = await edge.post(place, {"scope": {"kind": "agent", "id": name}}, token=own)
+        assert again.json().get("certificate"), again.text
+    assert await edge.world.value("SELECT count(*) FROM memories WHERE kind = 'cell'") == 0
+
+
+async def test_a_project_is_erased_by_two_credentials(edge: Edge) -> None:
+    for name in ("red", "blue"):
+        await edge.world.agent(f"of-{name}", project_id=await edge.world.project(name))
+    edge.configure(auth={"mode": "team", "rate_limits": {"forceDelete": {"max": 100}}})
+    context = edge.services.erasure
+    context.settings = replace(context.settings, two_keys=True)
+
+    async def ask(
+        who: str, status: int, role: str = "officer", of: Any = "all", **more: Any
+    ) -> Any:
+        body = {"scope": {"kind": "project", "id": "red"}} | more
+        answer = await edge.post(
+            "/api/erasures", body, token=edge.token(role, of, id=who, ttl_s=200_000)
+        )
+        assert answer.status_code == status, answer.text
+        return answer.json().get("erasure_id") or answer.json().get("error", "-").split()[-1]
+
+    old = await ask("ann", 409)
+    edge.world.pass_time(hours=24)
+    await ask("ben", 409, approve=old)
+    stolen, request = await ask("thief", 409), await ask("ann", 409)
+    edge.authority.revoke(["thief"])
+    await ask("ben", 409, approve=stolen)
+    await ask("ann", 403, approve=request)
+    await ask("ben", 403, "operator", approve=request)
+    await ask("ben", 403, of={"project": "blue"}, approve=request)
+    await ask("ben", 409, approve=request, scope={"kind": "project", "id": "blue"})
+    await ask("ben", 409, approve=request, basis="contract")
+    await ask("ben", 200, approve=request, dry_run=True)
+    assert await edge.world.value("SELECT count(*) FROM erasures") == 0
+    erasure_id = await ask("ben", 202, approve=request)
+    await driver.drive(context, erasure_id)
+    signed = await edge.get(f"/api/erasures/{erasure_id}/certificate", token=edge.token("admin"))
+    stated = json.loads(Envelope.from_bytes(signed.content).payload)["predicate"]["request"]
+    both = [f"key:{requester_of(context.node, who).hex()}" for who in ("ann", "ben")]
+    assert [stated["requester"], stated["approver"]] == both

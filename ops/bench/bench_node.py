@@ -11,8 +11,10 @@ from typing import Any
 
 from rich.console import Console
 
+from node.client import ClientError
 from ops.bench.request_load import HttpFailed
 from ops.bench.result import Result
+from ops.mesh.mesh_run import NotInTime
 from ops.mesh.nodes import Node, NodeFailed, await_exit
 from storage.errors import MnemeshError
 
@@ -39,9 +41,11 @@ def on_a_node(
         node.start()
         measure(node, result, console)
         node.stop()
-    except (NodeFailed, HttpFailed, MnemeshError) as error:
+    except (NodeFailed, HttpFailed, NotInTime, ClientError, MnemeshError) as error:
         console.print(f"the benchmark failed: {error}; log in {root}", style="bold red")
         node.kill()
+        result.check("finished", "the benchmark ran to its end", False, "==", True)
+        result.show(console, peer)
         return 1
     finally:
         node.kill()

@@ -62,6 +62,8 @@ def _measure(last: int, node: Node, result: Result, console: Console) -> None:
         console.print(
             f"{size:9,}: {stored.rate:,.0f}/s, a batch {longest:.2f} s at most, {memory[-1]:,} MiB"
         )
+        if size == last:
+            filler.check(result)
         if size == last or (tenth in (1, 3) and size >= ROWS):
             corpus = NoteCorpus(filler.texts[:size], filler.vectors[:size])
             if sql is None or size <= SQL_ROWS:
@@ -70,7 +72,6 @@ def _measure(last: int, node: Node, result: Result, console: Console) -> None:
             if last > ROWS and tenth != 3:
                 passes.append(stage.passes(node))
             stage.measure(node)
-    filler.check(result)
     result.figures |= {"memory_mib": memory, "passes_cpu_s": passes}
     result.check("memory", "GB of the process with all", memory[-1] * 2**20 / 1e9, "<=", 2.8)
     lowered = result.figures[f"cold_memory_mib_{last}"] / memory[1]

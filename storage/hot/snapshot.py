@@ -55,6 +55,8 @@ DIGEST_BYTES: Final = 32
 MAX_HEADER: Final = 1 << 16  # bytes
 CHUNK: Final = 4 << 20
 """Bytes that are read or written at once."""
+SYNCED: Final = 16 * CHUNK
+"""Bytes after which a file is flushed, so that a commit on the same disk waits for no more."""
 TIMEOUT_S: Final = 300.0
 _ROWS: Final[dict[str, np.dtype[Any]]] = {
     "labels": np.dtype("<i8"),
@@ -409,6 +411,8 @@ def _write_all(file: BinaryIO, part: Any, digest: Any) -> None:
             digest.update(piece)
         while piece:
             piece = piece[file.write(piece) :]
+        if start and not start % SYNCED:
+            os.fdatasync(file.fileno())
 
 
 def _read_all(file: BinaryIO, into: memoryview, digest: Any) -> None:

@@ -34,6 +34,9 @@ _WEIGHT_BITS: Final = MAX_WEIGHT.bit_length()  # of a posting there; the others 
 _NO_POSTINGS: Final = array("q")
 FANOUT: Final = 4
 """A segment has at least so many times the documents of all smaller ones, else they are merged."""
+FULL_SEGMENT: Final = 1 << 17
+"""Documents from which on a segment is merged with no other. A merge copies all postings of its
+segments, and erasing a memory reads all of its own."""
 MOST_DEAD: Final = 0.25
 """Share of documents without a resident above which a segment is written again."""
 LONG_DOCUMENT: Final = 1 << 11
@@ -347,7 +350,7 @@ class WordIndex:
         by_size = sorted(parts, key=lambda part: part.size)
         chosen = smaller = 0
         for at, part in enumerate(by_size):
-            if at and part.size < FANOUT * smaller:
+            if at and part.size < min(FANOUT * smaller, FULL_SEGMENT):
                 chosen = at + 1
             smaller += part.size
         if chosen:

@@ -184,6 +184,15 @@ def test_merges_change_no_answer() -> None:
     )
 
 
+def test_full_segments_are_not_merged_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("storage.words.word_index.FULL_SEGMENT", 2 * BUFFER_ROWS)
+    store = Store("first")
+    for _ in range(4):
+        store.add(*notes(BUFFER_ROWS))
+        store.merge()
+    assert [part.size for part in store.index._parts] == [2 * BUFFER_ROWS] * 2
+
+
 def reference(texts: Sequence[str], query: str) -> set[int]:
     wanted = set(query.split())
     return {label for label, text in enumerate(texts, 1) if wanted & set(text.split())}

@@ -15,6 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from io import FileIO
 from pathlib import Path
+from typing import Any
 
 import httpx
 import pytest
@@ -75,7 +76,23 @@ def test_a_broken_file_at_hangup_changes_nothing(node: Node) -> None:
     assert node.api.post("/api/reload")["status"] == "unchanged"
 
 
+def a2a(node: Node, method: str, **params: Any) -> Any:
+    """The result of a method of A2A."""
+    body = {"jsonrpc": "2.0", "id": 1, "method": method, "params": params}
+    headers = node.api.headers | {"A2A-Version": "1.0"}
+    answer = httpx.post(f"{node.api.url}/a2a/jsonrpc", json=body, headers=headers, timeout=60)
+    return answer.json()["result"]
+
+
+def a2a_task(node: Node, **data: str) -> str:
+    """The id of a new task."""
+    message = {"messageId": data["skill"], "role": "ROLE_USER", "parts": [{"data": data}]}
+    return str(a2a(node, "SendMessage", message=message)["task"]["id"])
+
+
 def test_kill_9_loses_no_acknowledged_memory(node: Node) -> None:
+    ended = a2a_task(node, skill="remember", content="The heron waits.")
+    working = a2a_task(node, skill="watch")
     texts = tuple(Document("x", "x", f"The kettle number {n} boils.") for n in range(3_000))
     writer = Writer("default", node.name, "", texts)
     ledger = Ledger()
@@ -88,6 +105,13 @@ def test_kill_9_loses_no_acknowledged_memory(node: Node) -> None:
     assert 40 <= acknowledged < len(texts)
     node.start()
     assert missing_memories(node, ledger.of()) == []
+
+    # No task of A2A fails at a restart (ADR 71).
+    found = a2a(node, "GetTask", id=ended)
+    assert found["status"]["state"] == "TASK_STATE_COMPLETED"
+    assert "The heron waits." in str(found["artifacts"])
+    assert a2a(node, "GetTask", id=working)["status"]["state"] == "TASK_STATE_WORKING"
+    assert a2a(node, "CancelTask", id=working)["status"]["state"] == "TASK_STATE_CANCELED"
 
 
 def on_a_terminal(node: Node, *arguments: str, **environment: str) -> str:

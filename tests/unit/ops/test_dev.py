@@ -206,3 +206,19 @@ def test_everything_the_machine_lacks_is_named_at_once(
 )
 def test_pip_is_put_into_words(dev: ModuleType, line: str, phase: str) -> None:
     assert dev.phase_of(line) == phase
+
+
+def test_the_browser_tests_run_alone_and_need_chromium(
+    dev: ModuleType, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    called: list[Any] = []
+    monkeypatch.setattr(dev, "ROOT", SCRIPT.parents[1])
+    monkeypatch.setattr(dev.Environment, "ensure", lambda _: sys.executable)
+    monkeypatch.setattr(dev, "become", lambda *given: called.append(given[2]))
+    monkeypatch.setenv("CHROMIUM", "/missing")
+    with pytest.raises(dev.Refusal, match="chromium is missing"):
+        dev.test(["--browser"])
+    monkeypatch.setenv("CHROMIUM", sys.executable)
+    dev.test(["--browser", "-q"])
+    assert called == [["-q", *dev.BROWSER_TESTS]]
+    assert all((dev.ROOT / file).exists() for file in dev.BROWSER_TESTS)

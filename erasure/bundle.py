@@ -33,6 +33,23 @@ async def collect(ctx: ErasureContext, erasure_id: str) -> dict[str, Any]:
     return await ctx.db.read(_collect, ctx.node.node_id, erasure_id, own)
 
 
+async def read_files(ctx: ErasureContext, erasure_id: str) -> dict[str, bytes]:
+    """The files of an evidence folder by their paths in it. Raises NotFound."""
+    found = await collect(ctx, erasure_id)
+    if found["certificate"] is None:
+        raise NotFound("no certificate yet")
+    files = {f"{name}.json": data for name, data in found.items() if isinstance(data, bytes)}
+    for prefix, envelopes in (
+        ("receipts/receipts", [data for _, data in sorted(found["receipts"].items())]),
+        ("receipts/notices", found["notices"]),
+        ("addenda/addenda", found["addenda"]),
+    ):
+        files |= {f"{prefix}-{n:04d}.json": data for n, data in enumerate(envelopes, 1)}
+    if log := await read_log(ctx, erasure_id):
+        files["log.jsonl"] = b"".join(line + b"\n" for line in log)
+    return files
+
+
 async def read_log(ctx: ErasureContext, erasure_id: str) -> list[bytes] | None:
     """The ledger from the entry of this node's certificate on, as lines for the verifier.
 

@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 
 from erasure.erasure_context import Count, ErasureContext
 from gossip.cores import energy
-from gossip.cores.affinity import from_q8
+from gossip.cores.affinity import from_q8, nearest_cosine
 from gossip.cores.limits import (
     AgentLimits,
     PeerEvent,
@@ -378,6 +378,21 @@ class GossipContext:
                 )
             )
         return views
+
+    def nearness(self, peer: NodeId) -> dict[str, float]:
+        """The highest cosine between the profiles of this node and a peer, by project name.
+
+        Projects without two profiles of one model are left out.
+        """
+        found = {}
+        for project in self.access.current.shared_with(peer):
+            own = self.published.get(project.project_id)
+            other = self.profiles.get(peer, project.project_id)
+            if own and other and own.profile.model == other.model:
+                cosine = nearest_cosine(own.profile.interests, other.interests)
+                if cosine is not None:
+                    found[project.name] = round(cosine, 3)
+        return found
 
     def status(self) -> Mapping[str, Any]:
         """Numbers for the status page."""

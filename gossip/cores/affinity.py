@@ -139,6 +139,14 @@ def affinity(interests: Directions, q: Quantised) -> int:
     )
 
 
+def nearest_cosine(a: Directions, b: Directions) -> float | None:
+    """The highest cosine between two sets of interests, for display; None if none can be taken."""
+    if a.dim is None or a.dim != b.dim:
+        return None
+    left, right = (m / np.linalg.norm(m, axis=1, keepdims=True) for m in (a._matrix, b._matrix))
+    return float((left @ right.T).max())
+
+
 def distance(affinity_ppm: int) -> int:
     """The distance in ppm: 0 at affinity 1, 1,000,000 at affinity -1."""
     return min(max((PPM - affinity_ppm) // 2, 0), PPM)

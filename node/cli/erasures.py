@@ -9,7 +9,6 @@ from __future__ import annotations
 import base64
 import json
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 import click
@@ -306,18 +305,9 @@ def certificate(
 
 def _page(documents: dict[str, bytes]) -> bytes:
     """The documents as one page, with what the verifier says about them."""
-    from erasure.offline.__main__ import verify_folder
-    from node.cli.privacy.certificate_page import certificate_page
+    from node.subjects.certificate_page import verified_page
 
-    with TemporaryDirectory() as place:
-        folder = Path(place)
-        for name, data in documents.items():
-            (folder / name).parent.mkdir(exist_ok=True)
-            (folder / name).write_bytes(data)
-        report = verify_folder(folder, folder / "trust.json")
-    receipts = [data for name, data in documents.items() if name.startswith("receipts/")]
-    closure = documents.get("closure.json")
-    return certificate_page(documents["certificate.json"], receipts, closure, report).encode()
+    return verified_page(documents)
 
 
 def _documents(node: Node, base: str, kind: str) -> list[tuple[str, bytes]]:

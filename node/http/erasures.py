@@ -15,6 +15,7 @@ from node.http.views import iso_time
 from node.operations.erasures import (
     CLEAN_FILES,
     ERASE,
+    ERASURE_PAGE,
     GET_DOCUMENTS,
     GET_ERASURE,
     LIST_ERASURES,
@@ -30,6 +31,7 @@ from storage.errors import NotFound
 from storage.model import id_text
 
 DSSE: Final = "application/vnd.dsse+json"
+HTML: Final = "text/html; charset=utf-8"
 
 
 def erasure_view(exchange: Exchange[ErasureId], erasure: ErasureStatus) -> dict[str, Any]:
@@ -168,6 +170,13 @@ ERASURE_ROUTES: Final[tuple[Route[Any, Any], ...]] = (
         GET_DOCUMENTS,
         addenda,
         about="Signed additions after the certificate, such as late receipts",
+    ),
+    Route(
+        "GET",
+        "/api/erasures/{id}/page",
+        ERASURE_PAGE,
+        lambda _, page: Reply(raw=page, media_type=HTML),
+        answers=(HTML,),
     ),
     Route("POST", "/api/scopes/reopen", REOPEN, reopened_view),
 )

@@ -1,4 +1,4 @@
-"""The report about an agent as JSON."""
+"""The report about an agent, and the copies of a memory, as JSON."""
 
 from __future__ import annotations
 
@@ -9,12 +9,32 @@ from node.http.endpoint import Exchange
 from node.http.views import iso_time
 from node.operations.agents import AgentName
 from node.operations.holdings import AgentHoldings
+from node.operations.memory_reads import CopiesInput, MemoryCopies
 from node.operations.operation import project_label
 from storage.model import AgentId, id_text
 from storage.rows.holdings import HeldMemories
 
 if TYPE_CHECKING:
     from node.services import Services
+
+
+def memory_copies_view(exchange: Exchange[CopiesInput], found: MemoryCopies) -> dict[str, Any]:
+    """Holders and deliveries; a delivery has either `agent_id` or `node_id`."""
+    label = exchange.services.agents.label
+    return {
+        "holders": [{"node_id": each.peer_id.hex(), "state": each.state} for each in found.holders],
+        "deliveries": [
+            {
+                "diff_id": each.diff_id.hex() if each.diff_id else None,
+                "agent_id": label(each.recipient) if each.to_agent else None,
+                "node_id": None if each.to_agent else each.recipient.hex(),
+                "status": each.status,
+                "at": iso_time(each.at),
+            }
+            for each in found.deliveries
+        ],
+        "hasMore": found.more,
+    }
 
 
 def holdings_view(exchange: Exchange[AgentName], held: AgentHoldings) -> dict[str, Any]:

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from node.http.endpoint import Exchange, Reply, Route
 from node.http.views import iso_time
+from node.operations.operation import project_label
 from node.operations.projection import MAP_MEMORIES, MapInput, MapPage
 from storage.model import id_text
 
@@ -32,6 +33,7 @@ def map_reply(exchange: Exchange[MapInput], page: MapPage | None) -> Reply:
                 "id": id_text(label.id),
                 **dict(zip(AXES, place, strict=False)),
                 "content": label.content,
+                "project": project_label(exchange.services, label.project_id),
                 "who": label.who,
                 "importance": round(label.importance, 6),
                 "type": label.type,

@@ -11,7 +11,6 @@ from typing import Annotated, Any, Final
 
 from prometheus_client import CONTENT_TYPE_LATEST
 
-from gossip.gossip_context import MemberView
 from node.access.tokens import ALL, Claims
 from node.config.load import ConfigError
 from node.config.reload import ReloadResult
@@ -20,7 +19,7 @@ from node.http.browser_page import PREFIX
 from node.http.data_subjects import SUBJECT_ROUTES
 from node.http.endpoint import NDJSON, Exchange, Reply, Route
 from node.http.erasures import ERASURE_ROUTES
-from node.http.holdings import holdings_view
+from node.http.holdings import holdings_view, memory_copies_view
 from node.http.items import ITEM_ROUTES
 from node.http.knowledge import KNOWLEDGE_ROUTES
 from node.http.ledger import LEDGER_ROUTES
@@ -56,6 +55,7 @@ from node.operations.admin import (
     REVOKE_TOKEN,
     SHOW_RETENTION,
     SWEEP,
+    MeshMembers,
     OwnIdentity,
 )
 from node.operations.agents import (
@@ -80,7 +80,7 @@ from node.operations.inputs import (
     described,
 )
 from node.operations.memory import MODIFY, REMEMBER, REMEMBER_BATCH, ModifyInput
-from node.operations.memory_reads import GET, GET_MANY, HISTORY, LIST, ListInput
+from node.operations.memory_reads import COPIES, GET, GET_MANY, HISTORY, LIST, ListInput
 from node.operations.operation import project_label
 from node.operations.projects import (
     ADMIT_NODE,
@@ -215,6 +215,7 @@ def status_view(exchange: Exchange[Nothing], node: NodeStatus) -> dict[str, Any]
         "ceiling": node.ceiling,
         "cold": node.cold,
         "hot": node.hot,
+        "disk": {"free_bytes": node.disk_free, "total_bytes": node.disk_total},
         "agents": node.agents,
         "projects": node.projects,
         "mesh": node.mesh,
@@ -234,7 +235,7 @@ def identity_view(exchange: Exchange[Nothing], own: OwnIdentity) -> dict[str, An
     }
 
 
-def members_view(exchange: Exchange[Nothing], members: Sequence[MemberView]) -> dict[str, Any]:
+def members_view(exchange: Exchange[Nothing], mesh: MeshMembers) -> dict[str, Any]:
     """The nodes of the mesh."""
     found = [
         {
@@ -247,12 +248,17 @@ def members_view(exchange: Exchange[Nothing], members: Sequence[MemberView]) -> 
             "last_contact": iso_time(member.last_contact),
             "score": member.score,
             "profile_entries": member.profile_entries,
+            "nearness": mesh.nearness[member.node_id],
             "clock_ahead_s": member.clock_ahead_s,
             "skipped": dict(member.skipped),
         }
-        for member in members
+        for member in mesh.members
     ]
-    return {"members": found}
+    quarantines = [
+        {"project": each.project, "node_id": each.peer, "text": each.text, "todo": each.todo}
+        for each in mesh.quarantines
+    ]
+    return {"members": found, "quarantines": quarantines}
 
 
 def issued_view(exchange: Exchange[Any], issued: tuple[Claims, str]) -> dict[str, Any]:
@@ -395,6 +401,7 @@ ROUTES: Final[tuple[Route[Any, Any], ...]] = (
     Route("POST", "/api/memory/get", GET_MANY, views.found_view),
     Route("GET", "/api/memory/{id}", GET, views.tagged_view),
     Route("GET", "/api/memory/{id}/history", HISTORY, views.history_view),
+    Route("GET", "/api/memory/{id}/copies", COPIES, memory_copies_view),
     Route("GET", "/api/memories", LIST, views.list_view),
     *ITEM_ROUTES,
     # agents and projects

@@ -24,6 +24,8 @@ from node.operations.inputs import (
     whole,
 )
 from node.operations.operation import Call, Operation
+from node.telemetry.mesh_problems import quarantine_problems
+from node.telemetry.node_problems import NodeProblem
 from node.workers.retention_gc import StepState
 from node.workers.settings import retention_periods
 from storage.content import check_text
@@ -106,9 +108,21 @@ async def identity(call: Call, given: Nothing) -> OwnIdentity:
     )
 
 
-async def list_members(call: Call, given: Nothing) -> list[MemberView]:
+@dataclass(frozen=True, slots=True)
+class MeshMembers:
+    """The other nodes, and why memories are not exchanged with some."""
+
+    members: list[MemberView]
+    nearness: dict[NodeId, dict[str, float]]  # see `GossipContext.nearness`
+    quarantines: list[NodeProblem]
+
+
+async def list_members(call: Call, given: Nothing) -> MeshMembers:
     """The nodes of the mesh as this one sees them."""
-    return call.services.mesh.members()
+    mesh = call.services.mesh
+    members = mesh.members()
+    nearness = {each.node_id: mesh.nearness(each.node_id) for each in members}
+    return MeshMembers(members, nearness, [*quarantine_problems(mesh)])
 
 
 async def reload(call: Call, given: Nothing) -> ReloadResult:

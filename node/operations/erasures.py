@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Annotated, Any, Final, TypeAlias
 
+import trio
 from pydantic import Field
 
 from erasure import bundle, physical, requests
@@ -35,6 +36,7 @@ from node.operations.inputs import (
     field_error,
 )
 from node.operations.operation import Call, Operation
+from node.subjects.certificate_page import verified_page
 from storage.errors import Conflict, NotFound
 from storage.model import (
     OWNERS,
@@ -231,6 +233,13 @@ async def get_documents(call: Call, given: ErasureId) -> Documents:
     return await bundle.collect(call.services.erasure, given.id)
 
 
+async def erasure_page(call: Call, given: ErasureId) -> bytes:
+    """The certificate as one page in plain words, to print or to send."""
+    await check_access(call, given.id)
+    files = await bundle.read_files(call.services.erasure, given.id)
+    return await trio.to_thread.run_sync(verified_page, files)
+
+
 async def clean_files(call: Call, given: ErasureId) -> ErasureStatus:
     """Write the files of the database anew, which have bytes of erased rows; requests wait."""
     await physical.clean(call.services.erasure, given.id)
@@ -327,6 +336,9 @@ LIST_ERASURES: Final = Operation(
 )
 GET_ERASURE: Final = Operation("get_erasure", READERS, ErasureId, get_erasure, reach="exact")
 GET_DOCUMENTS: Final = Operation("get_documents", READERS, ErasureId, get_documents, reach="exact")
+ERASURE_PAGE: Final = Operation(
+    "erasure_page", READERS, ErasureId, erasure_page, rate="admin", reach="exact"
+)
 CLEAN_FILES: Final = Operation(
     "clean_files", Permission.ERASE, ErasureId, clean_files, rate="forceDelete"
 )

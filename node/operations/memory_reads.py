@@ -1,4 +1,4 @@
-"""Read memories: by id, by page, and their histories."""
+"""Read memories: by id, by page, their histories and their copies."""
 
 from __future__ import annotations
 
@@ -20,8 +20,13 @@ from node.operations.inputs import (
 from node.operations.operation import Call, Operation
 from node.operations.search import HitFilters, resolve_filters
 from storage.errors import InvalidInput
-from storage.model import Memory, MemoryId, Place
+from storage.model import Holder, Memory, MemoryId, Place
+from storage.postgres.pool import Tx
+from storage.rows import deliveries
+from storage.rows.deliveries import RecordedDelivery
 from storage.rows.history import Event
+
+MAX_DELIVERIES: Final = 200
 
 
 @dataclass(slots=True, kw_only=True)
@@ -134,6 +139,35 @@ async def page(call: Call, given: ListInput) -> MemoryPage:
     return MemoryPage(rows, last.place if given.sequence is None else last.place_in_sequence)
 
 
+@dataclass(slots=True, kw_only=True)
+class CopiesInput(Input):
+    """A memory of any agent, also a forgotten one."""
+
+    id: Id
+
+
+@dataclass(frozen=True, slots=True)
+class MemoryCopies:
+    """The holders of a memory and its newest 200 deliveries; `more` when older ones exist."""
+
+    holders: list[Holder]
+    deliveries: list[RecordedDelivery]
+    more: bool
+
+
+async def copies(call: Call, given: CopiesInput) -> MemoryCopies:
+    """The peers that hold a memory, and where this node sent it; no content."""
+
+    async def snapshot(tx: Tx) -> MemoryCopies:
+        holders = await deliveries.holders_of(tx, [given.id])
+        holders.sort(key=lambda each: each.peer_id)
+        sent = await deliveries.deliveries_of(tx, given.id, MAX_DELIVERIES + 1)
+        return MemoryCopies(holders, sent[-MAX_DELIVERIES:], len(sent) > MAX_DELIVERIES)
+
+    return await call.services.db.read(snapshot)
+
+
+COPIES: Final = Operation("copies", Permission.DIAGNOSTICS, CopiesInput, copies, rate="recall")
 GET: Final = Operation("get", Permission.RECALL, GetInput, get, rate="recall", reach="within")
 GET_MANY: Final = Operation(
     "get_many", Permission.RECALL, GetManyInput, get_many, rate="recall", reach="within"

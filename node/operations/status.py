@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
@@ -60,6 +61,8 @@ class NodeStatus:
     ceiling: int
     cold: bool
     hot: Mapping[str, Any]
+    disk_free: int  # bytes, on the disk of the workspace
+    disk_total: int  # bytes
     agents: list[str]
     projects: list[str]
     mesh: Mapping[str, Any]
@@ -110,6 +113,7 @@ async def status(call: Call, given: Nothing) -> NodeStatus:
     """The status page: problems, identity, memories, mesh, projects."""
     services = call.services
     graph = services.memory.residency.graph.stats()
+    disk = shutil.disk_usage(services.workspace.root)
     return NodeStatus(
         node_id=services.local.node_id,
         mesh_id=services.local.mesh_id,
@@ -120,6 +124,8 @@ async def status(call: Call, given: Nothing) -> NodeStatus:
         ceiling=graph.ceiling,
         cold=services.memory.residency.has_cold,
         hot=services.snapshots.status(),
+        disk_free=disk.free,
+        disk_total=disk.total,
         agents=[agent.name for agent in services.agents.all()],
         projects=sorted(project.name for project in services.access.current.projects.values()),
         mesh=services.mesh.status(),

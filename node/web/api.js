@@ -51,6 +51,7 @@ async function ask(method, path, { query = {}, body, as = "json" } = {}) {
 
 export const get = (path, query) => ask("GET", path, { query });
 export const getMetrics = (...names) => ask("GET", "/metrics", { query: { name: names.join() }, as: "text" });
+export const remove = (path, query) => ask("DELETE", path, { query });
 export const post = (path, body) => ask("POST", path, { body });
 
 /** Save the answer to a GET as a file. */

@@ -1,7 +1,8 @@
-/** A memory with its history, and the way to forget it. */
+/** A memory with its history and copies, and the way to forget it. */
 import { html, useEffect, useRef, useState } from "./vendor/preact.js";
 import { get, post } from "./api.js";
-import { Answer, Facts, Fault, Table, When, may, short, useAnswer } from "./parts.js";
+import { Copies } from "./copies.js";
+import { Answer, Facts, Fault, Table, When, isWhole, may, short, useAnswer } from "./parts.js";
 import { T } from "./texts.js";
 
 function Forget({ id, agent, forgotten }) {
@@ -52,6 +53,7 @@ export function Memory({ id, agent, me, close }) {
     <${Answer} of=${found}>${(row) => html`
       <p class="text">${row.content}</p>
       <${Facts} of=${[
+        [T.memory.id, html`<code>${row.id}</code>`],
         [T.memory.by, row.agent],
         [T.memory.project, row.project],
         [T.memory.type, row.type],
@@ -64,6 +66,7 @@ export function Memory({ id, agent, me, close }) {
       ]} />
       ${row.agent_id === agent && html`
         ${may(me, "forget") && html`<${Forget} id=${id} agent=${agent} forgotten=${close} />`}
-        <${History} id=${id} agent=${agent} />`}`}<//>
+        <${History} id=${id} agent=${agent} />`}
+      ${may(me, "diagnostics") && isWhole(me) && html`<h2>${T.copies.title}</h2><${Copies} id=${id} />`}`}<//>
   </dialog>`;
 }

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from datetime import datetime
 
 from storage.model import AgentId, Hlc, Holder, Memory, MemoryId, NodeId, ProjectId, Reader
@@ -11,6 +12,17 @@ from storage.postgres.queries import load
 from storage.rows import memories
 
 SQL = load("deliveries")
+
+
+@dataclass(frozen=True, slots=True)
+class RecordedDelivery:
+    """A copy that was sent, or the answer to it."""
+
+    diff_id: bytes | None
+    to_agent: bool
+    recipient: bytes  # id of an agent of this node, or of a peer
+    status: str
+    at: datetime
 
 
 async def record(
@@ -129,6 +141,12 @@ async def holders_of(tx: Tx, ids: Sequence[MemoryId]) -> list[Holder]:
     """All copies of these memories at peers."""
     rows = await tx.fetch(SQL.holders_of, ids=list(ids))
     return [Holder(**dict(row)) for row in rows]
+
+
+async def deliveries_of(tx: Tx, memory_id: MemoryId, limit: int) -> list[RecordedDelivery]:
+    """The newest deliveries of a memory, oldest first."""
+    rows = await tx.fetch(SQL.deliveries_of, memory_id=memory_id, limit=limit)
+    return [RecordedDelivery(**dict(row)) for row in reversed(rows)]
 
 
 async def count_holders(tx: Tx) -> int:

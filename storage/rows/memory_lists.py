@@ -17,6 +17,7 @@ from storage.model import (
     Memory,
     MemoryId,
     Place,
+    ProjectId,
     Reader,
     Resident,
     position_at,
@@ -51,6 +52,7 @@ class MapLabel:
     source_type: str | None
     source_id: str | None
     created_at: datetime
+    project_id: ProjectId | None
 
 
 async def visible_by_ids(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import re
 from collections.abc import Iterator
 
 import pytest
@@ -11,10 +12,10 @@ from playwright.sync_api import expect
 from ops.corpus import load_default
 from ops.mesh.mesh_run import PROJECT, wait_until
 from ops.mesh.nodes import Node
-from ops.pictures import VIEWS, fill
+from ops.pictures import AGENT, VIEWS, fill
 from tests.e2e.programs import programs, say
 from tests.e2e.test_two_nodes import ARRIVAL_S, join
-from tests.postgres.test_browser_page import WAIT_MS, faults, needs_browser, opened
+from tests.postgres.test_browser_page import WAIT_MS, expect_drawn, faults, needs_browser, opened
 
 pytestmark = [pytest.mark.e2e, needs_browser]
 
@@ -49,6 +50,25 @@ def home() -> Iterator[Node]:
         yield first
 
 
+def send_copy(home: Node) -> str:
+    """The id of a new memory, once another node has stored it."""
+
+    def is_ready() -> bool:
+        mesh = home.api.get("/api/members")
+        return not mesh["quarantines"] and any(each["nearness"] for each in mesh["members"])
+
+    def is_stored() -> bool:
+        holders = home.api.get(f"/api/memory/{memory_id}/copies")["holders"]
+        return any(each["state"] == "stored" for each in holders)
+
+    wait_until(is_ready, ARRIVAL_S, "a profile")
+    given = {"agent_id": AGENT, "project": PROJECT, "visibility": "global"}
+    text = "Archives and compression: tarfile reads a compressed archive"
+    memory_id: str = home.api.post("/api/memory/remember", given | {"content": text})["id"]
+    wait_until(is_stored, ARRIVAL_S, "a copy")
+    return memory_id
+
+
 def test_each_view_shows_the_mesh_on_a_phone_and_one_fault_without_the_node(home: Node) -> None:
     expect.set_options(timeout=WAIT_MS)
     key = (home.workspace / ".daemon" / "credential").read_text("ascii").strip()
@@ -65,7 +85,20 @@ def test_each_view_shows_the_mesh_on_a_phone_and_one_fault_without_the_node(home
             view(name)
             expect(page.get_by_role("main")).to_contain_text(SHOWN[name])
             if name in ("graph", "map"):
-                expect(page.locator(".drawing canvas").first).to_be_visible()
+                expect_drawn(page.locator(".drawing"))
+            if name == "map":
+                expect(page.locator(".legend")).to_be_visible()
+                page.get_by_label("Colour by").select_option("project")
+                expect(page.locator(".legend")).to_have_count(0)  # one colour is left
+                points = home.api.get("/api/embeddings/projection", agent_id=AGENT)["nodes"]
+                assert {each["project"] for each in points} == {PROJECT}
+            if name == "mesh":
+                nearness = page.get_by_role("cell", name=re.compile(r"^[01]\.\d\d$"))
+                expect(nearness.first).to_be_visible()
+                page.get_by_label("Id of the memory").fill(send_copy(home))
+                page.keyboard.press("Enter")
+                expect(page.get_by_role("region", name="Holders")).to_contain_text("stored")
+                expect(page.get_by_role("region", name="Sent by")).to_contain_text("sent")
             if name == "graph":
                 page.emulate_media(color_scheme="dark")
                 wait_until(lambda: page.evaluate(LIGHT_LABELS), ARRIVAL_S, "light labels")
@@ -73,6 +106,21 @@ def test_each_view_shows_the_mesh_on_a_phone_and_one_fault_without_the_node(home
             assert faults(page) == []
         page.get_by_role("button", name="Details").click()
         expect(page.get_by_text("2 of 2 nodes confirmed it.")).to_be_visible()
+        with page.expect_download() as saved:
+            page.get_by_role("button", name="Save as a page").click()
+        certificate = saved.value.path().read_text("utf-8")
+        assert "Certificate of erasure" in certificate
+        assert "contradict" not in certificate
+        assert certificate.count("<th>Node ") == 2
+
+        for name in ("now", "mesh", "now"):  # each visit takes a sample, and charts need three
+            home.api.recall(AGENT, "archive")
+            with page.expect_response(re.compile("/metrics")):
+                view(name)
+        expect(page.locator("canvas")).to_have_count(2)
+        for chart in page.locator("canvas").all():
+            expect_drawn(chart)
+        view("erasures")
 
         page.evaluate("() => { window.fetch = () => Promise.reject(new TypeError()) }")
         for name in VIEWS:

@@ -1,11 +1,12 @@
 """The files of the web page, and the page in a real browser on a real node.
 
 Chromium is needed: CHROMIUM, or `chromium` on the path. Without either the tests of the page are
-skipped; the checks of a change install it.
+skipped, and `ops/dev test --browser` fails; the checks of a change install it.
 """
 
 from __future__ import annotations
 
+import base64
 import hashlib
 import json
 import re
@@ -17,11 +18,13 @@ from typing import Any, Final
 import pytest
 import trio
 from axe_playwright_python.base import AXE_SCRIPT
-from playwright.sync_api import ConsoleMessage, Page, expect
+from playwright.sync_api import ConsoleMessage, Locator, Page, expect
 
 from node.http.browser_page import PREFIX, page_files
 from ops.browser import PROGRAM, chromium, loaded_bytes
+from ops.mesh.mesh_run import wait_until
 from storage.model import ReadPolicy
+from tests.postgres.test_status_problems import quarantine
 from tests.support.services import Edge, edge, served
 
 __all__ = ["edge", "served"]
@@ -30,6 +33,7 @@ pytestmark = pytest.mark.postgres
 
 VENDOR: Final = Path(__file__).parents[2] / "node" / "web" / "vendor"
 SCRIPT: Final = "<img src=x onerror=document.title='broken'> rows in the harbour"
+TALK: Final = ("Which tea do you like?", "Green tea from Japan", "I will buy that tea")
 FRAMES: Final = re.compile(rb"https?://(?!www\.w3\.org/|github\.com/)[\w.]+")
 WAIT_MS: Final = 30_000
 FIRST_VIEW: Final = 400 << 10
@@ -37,6 +41,31 @@ FIRST_VIEW: Final = 400 << 10
 FAULTS: Final = """async () => (await axe.run(document, { resultTypes: ["violations"] })).violations
     .filter(({ impact }) => ["serious", "critical"].includes(impact))
     .flatMap(({ id, nodes }) => nodes.map((each) => [id, each.html, each.failureSummary]))"""
+ACTIONS: Final = """() => {
+    const root = document.querySelector("dialog[open]") || document.body;
+    const acts = (each) => each.matches("a, button, input, select, summary, .drawing, .wide")
+        || Object.keys(each.l || {}).some((name) => /^(click|pointerdown)/i.test(name));
+    window.unreached = new Set([...root.querySelectorAll("*")].filter(
+        (each) => acts(each) && !each.disabled && each.checkVisibility()));
+    window.onkeyup = () => unreached.delete(document.activeElement);
+    return unreached.size;
+}"""
+"""Notes the controls and all else that takes a click (Preact keeps listeners in `l`); how many."""
+UNREACHED: Final = "() => [...unreached].filter((e) => e.isConnected).map((e) => e.outerHTML)"
+COLOURED: Final = """async (png) => {
+    const bytes = Uint8Array.from(atob(png), (each) => each.charCodeAt(0));
+    const image = await createImageBitmap(new Blob([bytes]));
+    const context = new OffscreenCanvas(image.width, image.height).getContext("2d");
+    context.drawImage(image, 0, 0);
+    const { data } = context.getImageData(0, 0, image.width, image.height);
+    let count = 0;
+    for (let at = 0; at < data.length; at += 4) {
+        const red = data[at], green = data[at + 1], blue = data[at + 2];
+        count += Math.max(red, green, blue) - Math.min(red, green, blue) > 50;
+    }
+    return count;
+}"""
+"""The pixels of a picture that are not grey, as ground, axes and labels are."""
 
 
 def test_vendored_files_are_those_of_the_manifest() -> None:
@@ -106,7 +135,31 @@ def faults(page: Page) -> list[Any]:
     for scheme in ("dark", "light"):
         page.emulate_media(color_scheme=scheme)
         found += page.evaluate(FAULTS)
-    return found
+    return found + unreached(page)
+
+
+def unreached(page: Page) -> list[str]:
+    """The actions of the present view or dialog to which Tab does not lead."""
+    count = page.evaluate(ACTIONS)
+    assert count > 0
+    for _ in range(count):
+        page.keyboard.press("Tab")
+    for _ in range(20):  # the browser's own stops, and the parts of dates
+        left: list[str] = page.evaluate(UNREACHED)
+        if not left:
+            break
+        page.keyboard.press("Tab")
+    return left
+
+
+def expect_drawn(canvas: Locator) -> None:
+    """Wait until a canvas shows data in colour."""
+
+    def is_drawn() -> bool:
+        picture = base64.b64encode(canvas.screenshot()).decode()
+        return bool(canvas.page.evaluate(COLOURED, picture) > 10)
+
+    wait_until(is_drawn, WAIT_MS / 1000, "data on the canvas")
 
 
 def encircle(page: Page, far: int) -> None:
@@ -143,6 +196,14 @@ async def harbour(served: Edge) -> None:
     link = {"source_entity": "Website", "link_type": "uses", "target_entity": "Postgres"}
     change: dict[str, Any] = {"operation": "create_link", "payload": link, "agent_id": "ann"}
     assert (await served.post("/api/ontology/operations/apply", change)).is_success
+    for day in ("Friday", "Thursday"):
+        claim = {"entity": "Website", "aspect": "deploys", "claim_key": "day", "value": day}
+        change |= {"operation": "set_claim_value", "payload": claim}
+        answer = await served.post("/api/ontology/operations/apply", change)
+        assert answer.is_success, answer.text
+    for position, text in enumerate(TALK):
+        said = {"content": text, "sequence": "talk", "position": position, "tags": [f"t{position}"]}
+        assert (await served.post("/api/memory/remember", said | {"agent_id": "cleo"})).is_success
     later = {"operation": "create_entity", "payload": {"name": "Redis"}, "agent_id": "ann"}
     assert (await served.post("/api/ontology/proposals", later)).is_success
     erased = {"scope": {"kind": "agent", "id": "bob"}}
@@ -160,6 +221,7 @@ async def test_each_view_shows_what_the_node_has(served: Edge, nursery: trio.Nur
 
         expect(page.get_by_text("No problems.")).to_be_visible()
         assert "key" not in page.url
+        expect(page.get_by_text("GiB free")).to_be_visible()
         assert loaded_bytes(page) <= FIRST_VIEW
         assert faults(page) == []
 
@@ -183,31 +245,53 @@ async def test_each_view_shows_what_the_node_has(served: Edge, nursery: trio.Nur
         expect(page.get_by_role("button", name="Forget …")).to_have_count(0)
         page.keyboard.press("Escape")
 
+        page.get_by_text("Filters and neighbours").click()
+        page.get_by_label("Question").fill("tea")
+        page.get_by_label("Tags").fill("t1")
+        page.get_by_label("From day").fill("2001-01-01")
+        page.get_by_role("combobox", name="Neighbours").select_option("1")
+        page.get_by_role("button", name="Recall").click()
+        expect(page.locator(".hits .text")).to_have_text([*TALK])
+        expect(page.locator(".hits li")).to_have_count(1)
+        assert faults(page) == []
+        page.go_back()
+        expect(page.get_by_label("Tags")).to_have_value("")
+
         page.goto(f"{served.url}{PREFIX}#/graph?agent=ann")
         expect(page.locator(".drawing canvas").first).to_be_visible()
         page.get_by_role("button", name="Website").click()
         expect(page.get_by_role("complementary")).to_contain_text("uses")
-        assert len(page.locator(".drawing").screenshot()) > 8_000  # an empty one has 3,400 bytes
+        expect_drawn(page.locator(".drawing"))
+        for name in ("Pin", "Unpin", "Pin"):
+            page.get_by_role("button", name=name, exact=True).click()
+        expect(page.get_by_text("Pinned:")).to_be_visible()
+        page.get_by_text("Versions").click()
+        expect(page.locator(".claims ul li")).to_contain_text(["Thursday", "Friday"])
         assert faults(page) == []
         page.get_by_role("button", name="Apply").click()
         expect(page.get_by_role("button", name="Redis")).to_be_visible()
 
         page.goto(f"{served.url}{PREFIX}#/map?agent=ann")
         expect(page.locator(".drawing canvas").first).to_be_visible()
+        expect_drawn(page.get_by_role("img", name="Memories as points"))
         area = page.get_by_role("button", name="Select an area")
-        both = page.get_by_text("2 selected")
+        every = page.get_by_text("3 selected")
         for far, found in ((99, 1), (9, 0)):
             area.click()
             encircle(page, far)
-            expect(both).to_have_count(found)
+            expect(every).to_have_count(found)
         area.press("Enter")
         page.keyboard.press("Enter")  # all in view
-        expect(both).to_be_visible()
+        expect(every).to_be_visible()
         expect(area).to_be_focused()
         assert faults(page) == []
 
         view("Mesh")
         expect(page.get_by_text("This node has no mesh yet.")).to_be_visible()
+        project = trio.from_thread.run(served.world.project, "team")
+        trio.from_thread.run_sync(quarantine, served.services, project)
+        page.reload()
+        expect(page.locator(".problems")).to_contain_text("no peer has sent its deletions")
         assert faults(page) == []
 
         view("Erasures")
@@ -233,6 +317,11 @@ async def test_a_reader_sees_what_it_may_read_and_no_buttons_for_the_rest(served
         expect(page.get_by_role("dialog")).to_contain_text("created")
         expect(page.get_by_role("button", name="Forget …")).to_have_count(0)
         page.keyboard.press("Escape")
+        page.goto(f"{served.url}{PREFIX}#/graph?agent=ann")
+        page.get_by_role("button", name="Website").click()
+        page.get_by_text("Versions").click()
+        expect(page.locator(".claims")).to_contain_text("Friday")
+        expect(page.get_by_role("button", name="Pin")).to_have_count(0)
         page.get_by_role("button", name="Log out").click()
         expect(page.get_by_label("Token")).to_be_visible()
         assert faults(page) == []

@@ -131,6 +131,7 @@ clean_files      yes   yes     403      403      403   403     403    401     40
 reopen           yes   yes     403      403      403   403     yes    401     401     401
 list_erasures    yes   yes     403      403      403   403     yes    401     401     401
 get_erasure      yes   yes     403      403      403   403     yes    401     401     401
+erasure_page     yes   yes     403      403      403   403     yes    401     401     401
 get_documents    yes   yes     403      403      403   403     yes    401     401     401
 report_agent     yes   yes     403      403      403   403     yes    401     401     401
 search_subject   yes   yes     403      403      403   403     yes    401     401     401
@@ -158,6 +159,7 @@ describe         yes   yes     yes      yes      yes   yes     yes    401     40
 metrics          yes   403     yes      403      403   403     403    401     401     401
 status           yes   403     yes      403      403   403     403    401     401     401
 identity         yes   403     yes      403      403   403     403    401     401     401
+copies           yes   403     yes      403      403   403     403    401     401     401
 members          yes   403     yes      403      403   403     403    401     401     401
 reload           yes   403     403      403      403   403     403    401     401     401
 issue_token      yes   403     403      403      403   403     403    401     401     401

@@ -255,7 +255,7 @@ TELLING_NOTHING: Final = {
     "POST /api/auth/token", "GET /api/auth/tokens", "DELETE /api/auth/tokens/{id}",
     "GET /api/retention", "POST /api/repair/retention-sweep", "POST /api/audit/graph",
     "GET /api/agents", "POST /api/agents", "GET /api/agents/{name}", "DELETE /api/agents/{name}",
-    "GET /api/agents/{name}/report",
+    "GET /api/agents/{name}/report", "GET /api/memory/{id}/copies", "GET /api/erasures/{id}/page",
     "GET /api/projects",
     "POST /api/projects", "POST /api/projects/join", "POST /api/projects/{name}/admit",
     "POST /api/projects/{name}/revoke", "POST /api/projects/{name}/address",

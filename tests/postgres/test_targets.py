@@ -149,7 +149,7 @@ WITHOUT_TARGET: Final = {
     *("list_agents", "list_projects", "list_erasures", "describe"),
     *("search_subject", "report_subject"),  # see `test_data_subjects.py`
 }
-OF_AN_ERASURE: Final = {"get_erasure", "get_documents", "erasure_log"}
+OF_AN_ERASURE: Final = {"get_erasure", "get_documents", "erasure_log", "erasure_page"}
 """Judged by the scope of the erasure; see `test_http_erasures.py`."""
 OF_LINES: Final = {"import", "check_import"}
 """The fields are those of a line."""

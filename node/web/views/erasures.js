@@ -6,6 +6,7 @@ import { T } from "../texts.js";
 
 const EVERY_S = 5;
 const E = T.erasures;
+const NAMES = { log: "log.jsonl", page: "certificate.html" };
 
 /** The files that an erasure has by now. */
 function filesOf({ certificate, closure, receipts }) {
@@ -19,7 +20,7 @@ function Erasure({ id }) {
   const found = useAnswer(() => get(place), [id], EVERY_S);
   const [fault, fail] = useState(null);
   const save = (file) =>
-    download(`${place}/${file}`, `${file}.${file === "log" ? "jsonl" : "json"}`).then(
+    download(`${place}/${file}`, NAMES[file] || `${file}.json`).then(
       () => fail(null),
       fail,
     );
@@ -33,7 +34,8 @@ function Erasure({ id }) {
         [E.node, (row) => html`<code title=${row.node_id}>${short(row.node_id)}</code>`],
         [E.status, (row) => row.status],
       ]} />`}
-      <p class="row">${filesOf(one).map(
+      <p class="row">${one.certificate && html`<button onClick=${() => save("page")}>${E.page}</button>`}
+      ${filesOf(one).map(
         (file) => html`<button class="plain" onClick=${() => save(file)}>${file}</button>`,
       )}</p>`}<//>
     ${fault && html`<${Fault} fault=${fault} />`}

@@ -1,8 +1,8 @@
 /** The knowledge graph of an agent as a drawing and as a list, its claims, and waiting proposals. */
 import { html, useEffect, useMemo, useState } from "../vendor/preact.js";
-import { get, post } from "../api.js";
+import { get, post, remove } from "../api.js";
 import { Drawing, Legend, palette } from "../drawing.js";
-import { Answer, Choice, Fault, Marked, Table, go, may, useAnswer } from "../parts.js";
+import { Answer, Choice, Fault, Marked, Table, When, go, may, useAnswer } from "../parts.js";
 import { T } from "../texts.js";
 
 const LISTED = 300;
@@ -54,8 +54,34 @@ function Picture({ nodes, edges, choose, chosen }) {
   return html`<${Drawing} name=${T.graph.picture} ...${placed} chosen=${choose} marked=${chosen} />`;
 }
 
+function VersionList({ path }) {
+  const found = useAnswer(() => get("/api/ontology/claims/versions", path), []);
+  return html`<${Answer} of=${found}>${({ items }) => html`<ul>${items.map(
+    (each) => html`<li>${each.content}<small class="quiet">${T.graph.version(each)}<${When} at=${each.createdAt} /></small></li>`,
+  )}</ul>`}<//>`;
+}
+
+/** All values that a claim had; they are read when it is opened. */
+function Versions({ path }) {
+  const [opened, open] = useState(false);
+  return html`<details onToggle=${(event) => open(event.target.open)}>
+    <summary>${T.graph.versions}</summary>${opened && html`<${VersionList} path=${path} />`}
+  </details>`;
+}
+
+function Pin({ entity, changed }) {
+  const [fault, fail] = useState(null);
+  const toggle = () => {
+    fail(null);
+    const send = entity.pinned ? remove : post;
+    send(`/api/knowledge/entities/${entity.id}/pin`, { agent_id: entity.agent }).then(changed, fail);
+  };
+  return html`<button class="plain" onClick=${toggle}>${entity.pinned ? T.graph.unpin : T.graph.pin}</button>
+    ${fault && html`<${Fault} fault=${fault} />`}`;
+}
+
 /** The claims and links of one entity, which can be in the graph of another agent. */
-function Entity({ id, agent, network, choose }) {
+function Entity({ id, agent, me, network, choose, changed }) {
   const { entities, links } = network;
   const place = entities.findIndex((each) => each.id === id);
   const known = useAnswer(
@@ -73,16 +99,24 @@ function Entity({ id, agent, network, choose }) {
     other === place
       ? html`<strong>${entities[other].name}</strong>`
       : html`<button class="link" onClick=${() => choose(entities[other].id)}>${entities[other].name}</button>`;
+  const isOwn = known.data?.entities[0]?.agent === agent;
+  const pinned = () => Promise.all([known.reload(), changed()]);
+  const pathOf = (aspect, { groupKey, claimKey, kind }) =>
+    ({ agent_id: agent, entity: id, aspect: aspect.name, group: groupKey, claim: claimKey, kind });
   const claims = (aspects) =>
     aspects.flatMap((aspect) =>
       aspect.attributes.map(
-        (claim) => html`<li>${claim.content} <small class="quiet">${aspect.name} / ${claim.claimKey}</small></li>`,
+        (claim) => html`<li key=${claim.id}>${claim.content} <small class="quiet">${aspect.name} / ${claim.claimKey}</small>
+          ${isOwn && html`<${Versions} path=${pathOf(aspect, claim)} />`}</li>`,
       ),
     );
   return html`<section aria-live="polite">
     <${Answer} of=${known}>${({ entities: [found] }) =>
       found
-        ? html`<h2>${found.name}</h2>${found.aspects.some((aspect) => aspect.attributes.length)
+        ? html`<h2>${found.name}</h2>
+          ${isOwn && may(me, "modify") && html`<${Pin} entity=${found} changed=${pinned} />`}
+          ${isOwn && found.pinned && html`<p class="quiet">${T.graph.pinned}</p>`}
+          ${found.aspects.some((aspect) => aspect.attributes.length)
             ? html`<ul class="claims">${claims(found.aspects)}</ul>`
             : html`<p class="quiet">${T.graph.noClaims}</p>`}`
         : html`<p class="quiet">${T.graph.gone}</p>`}<//>
@@ -134,7 +168,7 @@ function Proposals({ agent, me, decided }) {
     <${Table} name=${T.graph.proposals} rows=${found.data.items} none="" columns=${columns} />`;
 }
 
-function Graph({ network, agent, chosen, all }) {
+function Graph({ network, agent, me, chosen, all, changed }) {
   const [wanted, find] = useState("");
   const { entities } = network;
   const most = all ? entities.length : FEW;
@@ -147,7 +181,7 @@ function Graph({ network, agent, chosen, all }) {
     <div class="beside">
       <${Picture} nodes=${nodes} edges=${edges} choose=${choose} chosen=${chosen} />
       <aside>
-        ${chosen && html`<${Entity} id=${chosen} agent=${agent} network=${network} choose=${choose} />`}
+        ${chosen && html`<${Entity} id=${chosen} agent=${agent} me=${me} network=${network} choose=${choose} changed=${changed} />`}
         <h2>${T.graph.entities}</h2>
         <label>${T.graph.find}<input type="search" value=${wanted} onInput=${(event) => find(event.target.value)} /></label>
         <ul class="list" aria-label=${T.graph.entities}>${listed.slice(0, LISTED).map(
@@ -175,6 +209,6 @@ export default function GraphView({ query, me }) {
         options=${[["", T.graph.most(FEW)], ["all", count < found.data.limit ? T.graph.all(count) : T.graph.most(count)]]}
         change=${(show) => go("graph", { agent, entity: query.get("entity"), show })} />`}</div>
     <${Answer} of=${found}>${(network) => html`
-      <${Graph} network=${network} agent=${agent} chosen=${query.get("entity")} all=${all} />`}<//>
+      <${Graph} network=${network} agent=${agent} chosen=${query.get("entity")} all=${all} me=${me} changed=${found.reload} />`}<//>
     ${agent && html`<${Proposals} agent=${agent} me=${me} decided=${found.reload} />`}</div>`;
 }

@@ -1,5 +1,5 @@
 /** The memories of an agent as points: near ones are alike. An area can be selected and read. */
-import { html, useEffect, useMemo, useRef, useState } from "../vendor/preact.js";
+import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from "../vendor/preact.js";
 import { get } from "../api.js";
 import { Drawing, Legend, palette } from "../drawing.js";
 import { Memory } from "../memory.js";
@@ -32,7 +32,7 @@ function isInside({ x, y }, polygon) {
 function Lasso({ done }) {
   const [line, draw] = useState([]);
   const box = useRef();
-  useEffect(() => box.current.focus(), []);
+  useLayoutEffect(() => box.current.focus(), []); // before the next key
   const at = (event) => {
     const box = event.currentTarget.getBoundingClientRect();
     return { x: event.clientX - box.left, y: event.clientY - box.top };

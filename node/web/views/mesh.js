@@ -1,8 +1,9 @@
 /** The other nodes as this one sees them, and what went between them. */
-import { html } from "../vendor/preact.js";
+import { html, useState } from "../vendor/preact.js";
 import { get, getMetrics } from "../api.js";
+import { Copies } from "../copies.js";
 import { readMetrics } from "../metrics.js";
-import { Answer, Table, When, failed, number, short, useAnswer } from "../parts.js";
+import { Answer, Marked, Table, When, failed, go, number, short, useAnswer } from "../parts.js";
 import { T } from "../texts.js";
 
 const EVERY_S = 5;
@@ -17,11 +18,36 @@ function traffic(text) {
   );
 }
 
-export default function Mesh() {
+const nearness = ({ nearness: of, projects }) =>
+  Object.entries(of).map(([name, cosine]) => `${projects.length > 1 ? `${name} ` : ""}${cosine.toFixed(2)}`).join(", ");
+
+const Quarantine = ({ of }) =>
+  html`<li><strong>${of.node_id && html`${T.now.about.peer} <code title=${of.node_id}>${short(of.node_id)}</code>: `}
+    ${of.project && html`${T.now.about.project} <code>${of.project}</code>: `}${of.text}</strong>
+    <p><${Marked} text=${of.todo} /></p></li>`;
+
+function Walk({ id }) {
+  const [asked, count] = useState(0); // the same id is read again
+  const submit = (event) => {
+    event.preventDefault();
+    const memory = new FormData(event.target).get("memory").trim();
+    if (memory === id) count(asked + 1);
+    else go("mesh", { memory });
+  };
+  return html`<section><h2>${T.mesh.walk}</h2>
+    <p class="quiet">${T.mesh.hops}</p>
+    <form class="ask" onSubmit=${submit}>
+      <label class="grow">${T.mesh.memory}<input name="memory" required defaultValue=${id} /></label>
+      <button>${T.mesh.show}</button>
+    </form>
+    ${id && html`<${Copies} key=${asked} id=${id} />`}</section>`;
+}
+
+export default function Mesh({ query }) {
   const members = useAnswer(() => get("/api/members"), [], EVERY_S);
   const counted = useAnswer(async () => traffic(await getMetrics(...Object.keys(T.mesh.counters))), [], EVERY_S);
   return html`<div><h1>${T.mesh.title}</h1>
-    <${Answer} of=${members}>${({ members: rows }) => html`<${Table}
+    <${Answer} of=${members}>${({ members: rows, quarantines }) => html`<${Table}
       name=${T.mesh.title}
       rows=${rows}
       none=${T.mesh.none}
@@ -32,9 +58,13 @@ export default function Mesh() {
         [T.mesh.contact, (row) => html`<${When} at=${row.last_contact} />`],
         [T.mesh.projects, (row) => row.projects.join(", ")],
         [T.mesh.interests, (row) => row.profile_entries],
+        [T.mesh.nearness, (row) => nearness(row) || "–"],
         [T.mesh.clock, (row) => row.clock_ahead_s],
         [T.mesh.skipped, (row) => Object.entries(row.skipped).map((each) => each.join(" ")).join(", ") || "–"],
-      ]} />`}<//>
+      ]} />
+      ${rows.length > 0 && html`<p class="quiet">${T.mesh.near}</p>`}
+      ${quarantines.length > 0 && html`<h2>${T.mesh.quarantines}</h2>
+        <ul class="problems">${quarantines.map((each) => html`<${Quarantine} of=${each} />`)}</ul>`}`}<//>
     ${!failed(members) && html`<h2>${T.mesh.traffic}</h2>
     <${Answer} of=${counted}>${(rows) => html`<${Table}
       name=${T.mesh.traffic}
@@ -44,5 +74,6 @@ export default function Mesh() {
         [T.mesh.what, (row) => row.what],
         [T.mesh.kind, (row) => row.kind.replaceAll("_", " ")],
         [T.mesh.count, (row) => number(row.value)],
-      ]} />`}<//>`}</div>`;
+      ]} />`}<//>
+    <${Walk} id=${query.get("memory") || ""} />`}</div>`;
 }

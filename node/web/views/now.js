@@ -132,6 +132,7 @@ export default function Now() {
         : node.ready && !status.fault && html`<p class="good">${T.now.fine}</p>`}
       <${Facts} of=${[
         [T.now.residents, `${number(node.resident)} ${T.now.of} ${number(node.ceiling)}`],
+        [T.now.disk, T.now.free(node.disk)],
         [T.now.agents, node.agents.join(", ")],
         [T.now.projects, node.projects.join(", ") || null],
         [T.now.members, node.mesh?.members ? T.now.alive(node.mesh.alive, node.mesh.members) : null],

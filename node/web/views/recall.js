@@ -1,5 +1,5 @@
 /** Questions as an agent asks them, with the parts of each score and how the answer was found. */
-import { html, useEffect, useState } from "../vendor/preact.js";
+import { html, useLayoutEffect, useRef, useState } from "../vendor/preact.js";
 import { get, post } from "../api.js";
 import { Memory } from "../memory.js";
 import { Answer, Choice, Fault, Table, When, go, short, useAnswer } from "../parts.js";
@@ -8,6 +8,33 @@ import { T } from "../texts.js";
 const PARTS = ["meaning", "words", "neighbours", "graph"];
 const REACHES = ["local", "auto", "mesh"].map((reach) => [reach, T.recall[reach]]);
 const LIMIT = 20;
+const FILTERS = Object.keys(T.recall.filters);
+const FIELDS = ["q", "agent", "reach", "around", ...FILTERS];
+/** The local times that the filters by day stand for. */
+const DAYS = { since: "T00:00", until: "T23:59:59.999" };
+
+/** The filters in the address, as the API takes them. */
+const filtersOf = (query) =>
+  Object.fromEntries(
+    FILTERS.filter((name) => query.get(name)).map((name) => [
+      name,
+      name in DAYS ? new Date(query.get(name) + DAYS[name]).toISOString() : query.get(name),
+    ]),
+  );
+
+function Filters({ query }) {
+  return html`<details class="filters" open=${["around", ...FILTERS].some((name) => query.get(name))}>
+    <summary>${T.recall.more}</summary>
+    <div>
+      ${FILTERS.map((name) => html`<label>${T.recall.filters[name]}
+        <input name=${name} type=${name in DAYS ? "date" : "text"} defaultValue=${query.get(name) || ""} /></label>`)}
+      <label>${T.recall.around}<select name="around">${["", "1", "2", "3"].map(
+        (count) => html`<option value=${count} defaultSelected=${count === query.get("around")}>${T.recall.sides(count)}</option>`,
+      )}</select></label>
+    </div>
+    <small class="quiet">${T.recall.commas}</small>
+  </details>`;
+}
 
 /** The score as a bar of its parts, which a screen reader reads as text. */
 function Score({ hit }) {
@@ -21,8 +48,14 @@ function Score({ hit }) {
 
 function Hit({ hit, open }) {
   const facts = [hit.agent, hit.type, ...hit.tags, hit.source_id].filter(Boolean);
+  const beside = (before) =>
+    (hit.around || [])
+      .filter((each) => each.position < hit.position === before)
+      .map((each) => html`<p class="text clipped neighbour">${each.content}</p>`);
   return html`<li>
+    ${beside(true)}
     <p class="text clipped">${hit.content}</p>
+    ${beside(false)}
     <${Score} hit=${hit} />
     <p class="quiet">
       ${facts.map((fact) => html`<bdi>${fact}</bdi> · `)}<${When} at=${hit.created_at} />
@@ -75,29 +108,34 @@ export default function Recall({ query, me }) {
         agent_id: agent,
         query: question,
         reach: reach || "local",
+        filters: filtersOf(query),
+        around: Number(query.get("around")),
         limit: LIMIT,
         explain: true,
       }),
-    [agent, question, reach],
+    [agent, String(query)],
   );
+  const form = useRef();
+  useLayoutEffect(() => form.current?.reset(), [String(query)]); // to the values in the address
   const submit = (event) => {
     event.preventDefault();
     const given = new FormData(event.target);
-    const next = Object.fromEntries(["agent", "q", "reach"].map((name) => [name, given.get(name)]));
-    if (["agent", "q", "reach"].every((name) => (query.get(name) || "") === next[name])) found.reload();
+    const next = Object.fromEntries(FIELDS.map((name) => [name, given.get(name)]));
+    if (FIELDS.every((name) => (query.get(name) || "") === next[name])) found.reload();
     else go("recall", next);
   };
   if (agents.fault) return html`<div><h1>${T.views.recall}</h1><${Fault} fault=${agents.fault} /></div>`;
   return html`<div><h1>${T.views.recall}</h1>
     ${agents.data && !names.length && html`<p class="quiet">${T.noAgents}</p>`}
-    <form class="ask" onSubmit=${submit}>
+    <form class="ask" ref=${form} onSubmit=${submit}>
       <label class="grow">${T.recall.question}
         <input name="q" type="search" required maxlength="8000" defaultValue=${question} autofocus /></label>
       <label>${T.agent}<select name="agent">
-        ${names.map((name) => html`<option selected=${name === agent}>${name}</option>`)}</select></label>
+        ${names.map((name) => html`<option defaultSelected=${name === agent}>${name}</option>`)}</select></label>
       <label>${T.recall.reach}<select name="reach">
-        ${REACHES.map(([value, text]) => html`<option value=${value} selected=${value === reach}>${text}</option>`)}</select></label>
+        ${REACHES.map(([value, text]) => html`<option value=${value} defaultSelected=${value === reach}>${text}</option>`)}</select></label>
       <button>${T.recall.submit}</button>
+      <${Filters} query=${query} />
     </form>
     ${question
       ? html`<${Answer} of=${found}>${(answer) => html`<${Found} answer=${answer} open=${open} />`}<//>`

@@ -66,3 +66,8 @@ SELECT memory_id, peer_id, agent_id, state FROM holders WHERE memory_id = ANY (:
 -- name: count_holders
 -- The number of holder rows.
 SELECT count(*) FROM holders;
+
+-- name: deliveries_of
+-- The deliveries of a memory to peers and agents, newest first.
+SELECT diff_id, recipient_kind = 'agent' AS to_agent, recipient, status, at FROM deliveries
+WHERE memory_id = :memory_id ORDER BY seq DESC LIMIT :limit;

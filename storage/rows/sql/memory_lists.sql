@@ -113,7 +113,7 @@ SELECT memory_id, vector FROM embeddings WHERE memory_id = ANY (:ids::bytea[]) A
 -- name: map_labels
 -- What is written beside the places of memories that the reader may see.
 SELECT m.id, left(m.content, :characters) AS content, m.who, m.importance, m.type, m.tags, m.pinned,
-       m.source_type, m.source_id, m.created_at
+       m.source_type, m.source_id, m.created_at, m.project_id
 FROM live_rows m
 WHERE m.id = ANY ((SELECT :ids::bytea[])::bytea[])
   AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded);
@@ -127,7 +127,7 @@ WITH newest AS MATERIALIZED (
     SELECT m.id FROM memories m WHERE m.agent_id = :agent_id AND m.pinned LIMIT :among
 )
 SELECT m.id, left(m.content, :characters) AS content, m.who, m.importance, m.type, m.tags, m.pinned,
-       m.source_type, m.source_id, m.created_at
+       m.source_type, m.source_id, m.created_at, m.project_id
 FROM live_rows m
 WHERE m.id IN (SELECT id FROM newest UNION SELECT id FROM pinned)
   AND m.kind = 'cell' AND m.expires_at IS NULL AND m.sequence IS NULL

@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 
 from erasure.offline import signed_json
-from node.cli.privacy.certificate_page import certificate_page
+from node.subjects.certificate_page import certificate_page
 from tests.unit.erasure import example
 from tests.unit.erasure.files import Folder
 

@@ -9,8 +9,11 @@ import base64
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from html import escape
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any, Final
 
+from erasure.offline.__main__ import verify_folder
 from erasure.offline.glossary import LEVELS, PENDING_ITEMS, TIERS
 from erasure.offline.report import Report, Verdict, printable
 
@@ -41,6 +44,19 @@ th, td { text-align: left; vertical-align: top; padding: .25em .6em .25em 0;
 td.n, th.n { text-align: right } code { overflow-wrap: anywhere; font-size: .9em }
 @media print { body { margin: 0; max-width: none } tr, li { break-inside: avoid } }
 """
+
+
+def verified_page(files: Mapping[str, bytes]) -> bytes:
+    """The page for the files of an evidence folder, with the verifier's result. Blocks."""
+    with TemporaryDirectory() as place:
+        folder = Path(place)
+        for name, data in files.items():
+            (folder / name).parent.mkdir(exist_ok=True)
+            (folder / name).write_bytes(data)
+        report = verify_folder(folder, folder / "trust.json")
+    receipts = [data for name, data in files.items() if name.startswith("receipts/")]
+    closure = files.get("closure.json")
+    return certificate_page(files["certificate.json"], receipts, closure, report).encode()
 
 
 def certificate_page(

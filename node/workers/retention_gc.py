@@ -21,9 +21,8 @@ from node.memory.soft_delete import expire_rows
 from node.telemetry.metrics import RetentionMetrics
 from node.workers.periodic import every
 from node.workers.settings import RetentionSettings
-from storage.errors import MnemeshError
+from storage.errors import KeyStoreError, MnemeshError
 from storage.identity import clock
-from storage.identity.keyring import KeyStoreError
 from storage.local_node import LocalNode
 from storage.model import MemoryId
 from storage.postgres.pool import Database, Tx

@@ -21,7 +21,8 @@ from node.cli.command_group import ERASURE_USAGE, Failure
 from node.cli.erasures import INCONSISTENT, REFUSED
 from node.cli.output_file import new_file
 from storage.durable_files import write_file
-from storage.identity.keyring import KeyStore, KeyStoreError
+from storage.errors import KeyStoreError
+from storage.identity.keyring import KeyStore
 
 NODE_ID_DIGITS: Final = 32
 

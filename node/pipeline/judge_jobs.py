@@ -68,22 +68,29 @@ class Pipeline:
         await every(lambda: self._interval_s, self.tick, name="pipeline")
 
     async def tick(self) -> int:
-        """Judge up to 100 memories, the oldest first; the number of those that were leased."""
+        """Judge up to 100 memories, the oldest first; the number of those that were leased.
+
+        Ends early when many writes begin, and after a failed job, which the next pass tries again.
+        """
         self._interval_s = INTERVAL_S
         if not self._settings().enabled:
             self._since = None
             return 0
         db, started = self._context.db, trio.current_time()
+        graph = self._context.residency.graph
+        inserted = graph.stats().inserted_total
         is_busy = await self._enqueue() > JOBS_BESIDE_WRITES
         await db.transact(memory_jobs.release, ATTEMPTS, self._context.now())
-        limit = JOBS_BESIDE_WRITES if is_busy else JOBS
-        leased: list[LeasedJob] = await db.transact(memory_jobs.lease, limit)
-        if leased:
-            await self._judge_all(leased)
+        count, goes_on = 0, True
+        while goes_on and (leased := await db.transact(memory_jobs.lease, JOBS_BESIDE_WRITES)):
+            count += len(leased)
+            has_failed = await self._judge_all(leased)
+            is_busy |= graph.stats().inserted_total - inserted > JOBS_BESIDE_WRITES
+            goes_on = count < JOBS and not (is_busy or has_failed)
         if is_busy:
             took = trio.current_time() - started
             self._interval_s = INTERVAL_S + min(REST_BESIDE_WRITES * took, LONGEST_REST_S)
-        return len(leased)
+        return count
 
     async def _enqueue(self) -> int:
         """Make jobs for new memories; how many were stored since the last pass."""
@@ -105,7 +112,8 @@ class Pipeline:
         self._last_pass = now
         return new
 
-    async def _judge_all(self, leased: Sequence[LeasedJob]) -> None:
+    async def _judge_all(self, leased: Sequence[LeasedJob]) -> bool:
+        """Whether a job failed."""
         context = self._context
         model = context.embedder.model_id
         found = await context.db.read(
@@ -113,6 +121,7 @@ class Pipeline:
         )
         rows = {row.memory.id: row for row in found}
         unrelated: list[int] = []
+        failed: dict[int, str] = {}
         for job in leased:
             agent, row = context.agents.get(job.agent_id), rows.get(job.memory_id)
             if agent is None or row is None or not is_judged(row.memory):
@@ -127,14 +136,17 @@ class Pipeline:
             except Unavailable:
                 raise
             except MnemeshError as error:
-                await self._fail(job, error.code)
+                failed[job.id] = error.code
             except Exception:
                 # One memory must not keep the others from being judged.
                 log.exception("a memory could not be judged")
-                await self._fail(job, "internal")
+                failed[job.id] = "internal"
         if unrelated:
             note = {"action": ADD.action}
             await context.db.transact(memory_jobs.complete, unrelated, context.now(), note)
+        for job_id, code in failed.items():
+            await context.db.transact(memory_jobs.release, ATTEMPTS, context.now(), [job_id], code)
+        return bool(failed)
 
     async def _judge(self, agent: AgentProfile, row: StoredMemory) -> Judgement:
         context, new = self._context, row.memory
@@ -191,10 +203,6 @@ class Pipeline:
         if not self._settings().destructive:
             return "destructive_mutations_disabled"
         return "pinned" if old.pinned else "uncertain"
-
-    async def _fail(self, job: LeasedJob, code: str) -> None:
-        context = self._context
-        await context.db.transact(memory_jobs.release, ATTEMPTS, context.now(), [job.id], code)
 
 
 def _metadata(judgement: Judgement, old: Memory, *, replaces: bool, blocked: str) -> dict[str, Any]:

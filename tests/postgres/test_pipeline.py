@@ -148,3 +148,22 @@ async def test_a_memory_that_cannot_be_judged_is_tried_three_times(
     assert (await edge.post("/api/pipeline/retry")).json() == {"retried": 1}
     await pipeline.tick()
     assert [status for status, *_ in await jobs(world)] == ["completed"]
+
+
+async def test_a_pass_ends_when_many_writes_begin(
+    edge: Edge, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def store(word: str, count: int) -> None:
+        texts = [{"content": f"{word}{number}"} for number in range(count)]
+        await edge.post("/api/memory/remember/batch", {"memories": texts})
+
+    async def search_beside_writes(*_: object) -> list[Any]:
+        await store("late", 11)
+        return []
+
+    edge.configure(pipeline={"enabled": True})
+    await edge.services.pipeline.tick()
+    await store("early", 30)
+    monkeypatch.setattr(judge_jobs, "search_only", search_beside_writes)
+    assert await edge.services.pipeline.tick() == 10
+    assert await edge.services.pipeline.tick() == 31

@@ -154,7 +154,7 @@ def server_options(settings: EmbeddedSettings) -> dict[str, str]:
         "autovacuum_max_workers": "1",
         "autovacuum_worker_slots": "1",
         "wal_buffers": "4MB",
-        "work_mem": "2MB",
+        "work_mem": "16MB",
         "maintenance_work_mem": "16MB",
         "max_wal_size": f"{settings.max_wal_mb}MB",
         "min_wal_size": "32MB",

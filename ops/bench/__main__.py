@@ -21,7 +21,7 @@ NAMES: Final = {
     "graph": "the knowledge graph: changes, reads, recalls with and without it (5 minutes)",
     "projection": "a map of memories, and /health while it is computed (2 minutes)",
     "page": "the web page in Chromium with a large graph; recalls meanwhile (3 minutes)",
-    "pipeline": "batches with and without the comparison of new memories (1 minute)",
+    "pipeline": "batches with and without the comparison of new memories (2 minutes)",
     "ask": "questions to simulated members by their digests, next to one store (3 minutes)",
     "ask-nodes": "questions to 12 real nodes: answers, times, members that do not help (3 minutes)",
     "million": "a node filled up to --rows: pauses, memory, recalls hot and cold (6 minutes)",

@@ -308,14 +308,14 @@ async def _serve_commands(addresses: Addresses) -> None:
         nursery.cancel_scope.cancel()
 
 
-def give_way() -> None:
-    """Leave the processors to all others, as if these clients were on another machine.
+def give_way(pid: int) -> None:
+    """Leave the processors to all others, as if a process were on another machine.
 
     Linux shares processors between sessions first (autogroup), where the priority of a process
     counts within its own session alone, so that of the session is lowered, too.
     """
-    os.nice(LOWEST)
-    group = Path("/proc/self/autogroup")
+    os.setpriority(os.PRIO_PROCESS, pid, LOWEST)
+    group = Path(f"/proc/{pid}/autogroup")
     if group.exists():
         group.write_text(str(LOWEST), encoding="ascii")
 
@@ -323,7 +323,7 @@ def give_way() -> None:
 def main(arguments: list[str]) -> None:
     """Read commands until standard input ends; the arguments are the fields of `Addresses`."""
     path, tls, http, token, tenant = arguments
-    give_way()
+    give_way(os.getpid())
     trio.run(_serve_commands, Addresses(path, int(tls), int(http), token, tenant))
 
 

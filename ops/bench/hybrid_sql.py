@@ -47,7 +47,7 @@ LEFT JOIN near n ON n.id = d.id
 LEFT JOIN said s ON s.id = d.id
 CROSS JOIN best b
 WHERE d.id IN (SELECT id FROM near UNION SELECT id FROM said)
-ORDER BY 0.5 * coalesce(n.cosine, -(d.embedding <#> $1)) + 0.5 * coalesce(s.rank, 0) / b.rank DESC
+ORDER BY 0.7 * coalesce(n.cosine, -(d.embedding <#> $1)) + 0.3 * coalesce(s.rank, 0) / b.rank DESC
 LIMIT 10
 """
 NEAREST: Final = "SELECT id, content FROM bench_documents ORDER BY embedding <#> $1 LIMIT 10"

@@ -15,6 +15,7 @@ from playwright.sync_api import Browser, Page
 from rich.console import Console
 
 from node.client import Client, MemoryDraft
+from ops.bench.bad_clients import give_way
 from ops.bench.bench_node import on_a_node
 from ops.bench.port_clients import drive, in_flight
 from ops.bench.request_load import over_http
@@ -28,8 +29,8 @@ OPENED: Final = 5
 """Times that the first view is opened, and pages that are open during recalls."""
 ROUNDS: Final = 4
 """Of recalls without pages and with them."""
-RECALLS: Final = 400
-"""Of a round."""
+RECALLS: Final = 1_200
+"""Of a round, which so lasts the 5 s after which each page asks the node again."""
 SETTLE_S: Final = 3.0
 FEW: Final = "few"
 """An agent whose map is there at once."""
@@ -185,6 +186,6 @@ def _recalls(browser: Browser, node: Node, result: Result) -> None:
 def _give_way() -> None:
     """Let the browser have what the node leaves: its users have machines of their own."""
     for process in psutil.Process().children(recursive=True):
-        with suppress(psutil.NoSuchProcess):
+        with suppress(psutil.NoSuchProcess, ProcessLookupError, FileNotFoundError):
             if process.name().startswith("chrom"):
-                process.nice(19)
+                give_way(process.pid)

@@ -35,7 +35,7 @@ PARTS = (
 WORDS = [one + two for one in PARTS for two in PARTS]
 
 
-def run(console: Console, size: int = 24_000) -> int:
+def run(console: Console, size: int = 64_000) -> int:
     """The benchmark with its node; the exit code."""
     return on_a_node("pipeline", "off", size, partial(_measure, size), console)
 
@@ -45,7 +45,7 @@ def _measure(size: int, node: Node, result: Result, console: Console) -> None:
     seconds = {False: 0.0, True: 0.0}
     latencies: dict[bool, list[float]] = {False: [], True: []}
     for turn in range(ROUNDS):
-        is_on = turn % 2 == 1
+        is_on = turn % 4 in (1, 2)  # in this order both meet a store of the same mean size
         node.write_config({"pipeline": {"enabled": is_on}})
         node.reload_config()
         time.sleep(1.5)  # the worker reads the setting each second

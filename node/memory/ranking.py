@@ -119,12 +119,12 @@ def fuse(
 def best_matches(
     cosines: NDArray[np.float32], ranks: NDArray[np.float32], alpha: float, count: int
 ) -> NDArray[np.intp]:
-    """The places of the `count` matches of words that `fuse` will rank best, in their order.
+    """The places of `count` matches of words, in their order; `ranks` fall.
 
-    `ranks` fall. The first match is always among them, since it is the scale of word scores.
+    Two thirds are the first, which neighbours may lift; the others those that `fuse` ranks best.
     """
     scores = alpha * np.maximum(cosines, 0) + (1 - alpha) * ranks / ranks[0]
-    scores[0] = np.inf
+    scores[: 2 * count // 3] = np.inf
     return np.sort(np.argsort(-scores, kind="stable")[:count])
 
 

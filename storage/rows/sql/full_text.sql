@@ -46,7 +46,7 @@ FROM matches m CROSS JOIN typical t
 GROUP BY m.id ORDER BY rank DESC, m.id LIMIT :limit;
 
 -- name: visible_rows
--- Of some ranked rows the first, and the best by cosine and rank, as far as the reader may see them.
+-- Of some ranked rows the first, and for a third of the limit the best by cosine and rank, if they are visible.
 SELECT m.*, b.rank, b.score FROM (
     SELECT r.id, r.rank, e.score
     FROM unnest(:ids::bytea[], :ranks::float8[]) WITH ORDINALITY AS r (id, rank, place)
@@ -54,7 +54,7 @@ SELECT m.*, b.rank, b.score FROM (
         SELECT -(e.vector <#> :vector) AS score FROM embeddings e
         WHERE e.memory_id = r.id AND e.model = :model OFFSET 0
     ) e ON true
-    ORDER BY r.place > 1,
+    ORDER BY r.place > 2 * :limit::bigint / 3,
              :alpha::float8 * greatest(e.score, 0) + (1 - :alpha::float8) * r.rank / :best::float8 DESC, r.id
     LIMIT :limit
 ) b CROSS JOIN LATERAL (

@@ -1,11 +1,16 @@
-"""Batches of new memories with the pipeline off and on, in turns on one node."""
+"""Batches of new memories on two nodes at the same time, one with the pipeline and one without.
+
+Both meet the same other load, and the rests of the pipeline count as they come.
+"""
 
 from __future__ import annotations
 
 import random
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from functools import partial
-from itertools import count
 
 from rich.console import Console
 
@@ -15,7 +20,6 @@ from ops.bench.result import Result, Timing
 from ops.mesh.nodes import Node
 
 BATCH = 250
-ROUNDS = 8
 PARTS = (
     "am",
     "ber",
@@ -35,28 +39,24 @@ PARTS = (
 WORDS = [one + two for one in PARTS for two in PARTS]
 
 
-def run(console: Console, size: int = 64_000) -> int:
+def run(console: Console, size: int = 50_000) -> int:
     """The benchmark with its node; the exit code."""
-    return on_a_node("pipeline", "off", size, partial(_measure, size), console)
+    return on_a_node(
+        "pipeline", "off", size, partial(_measure, size), console, pipeline={"enabled": True}
+    )
 
 
 def _measure(size: int, node: Node, result: Result, console: Console) -> None:
-    numbers = count()
-    seconds = {False: 0.0, True: 0.0}
-    latencies: dict[bool, list[float]] = {False: [], True: []}
-    for turn in range(ROUNDS):
-        is_on = turn % 4 in (1, 2)  # in this order both meet a store of the same mean size
-        node.write_config({"pipeline": {"enabled": is_on}})
-        node.reload_config()
-        time.sleep(1.5)  # the worker reads the setting each second
-        bodies = [
-            {"memories": [{"content": _text(next(numbers))} for _ in range(BATCH)]}
-            for _ in range(size // ROUNDS // BATCH)
-        ]
-        timing = over_http(node.api, "/api/memory/remember/batch", bodies, 2, BATCH)
-        seconds[is_on] += timing.seconds
-        latencies[is_on] += timing.latencies
-    off, on = (Timing(tuple(latencies[each]), seconds[each], BATCH) for each in (False, True))
+    other = replace(node, name="off", workspace=node.workspace.with_name("off"), process=None)
+    other.log = other.workspace.with_suffix(".log")
+    other.write_config({"pipeline": {"enabled": False}})
+    try:
+        other.start()
+        with ThreadPoolExecutor(2) as pool:
+            on, off = pool.map(partial(_store, size, threading.Event()), (node, other))
+        other.stop()
+    finally:
+        other.kill()
     result.compare("batches with the pipeline", 2, on, off)
     result.check(
         "on_by_off", "rate with the pipeline by that without", on.rate / off.rate, ">=", 0.9
@@ -67,6 +67,22 @@ def _measure(size: int, node: Node, result: Result, console: Console) -> None:
     time.sleep(10)
     judged = (_judged(node) - done) / (time.perf_counter() - begun)
     result.figures["judged_per_s"] = round(judged, 1)
+
+
+def _store(size: int, ended: threading.Event, node: Node) -> Timing:
+    """Store batches, two at a time, until this node or the other has all memories."""
+    latencies: list[float] = []
+    begun = time.perf_counter()
+    for first in range(0, size, 2 * BATCH):
+        bodies = [
+            {"memories": [{"content": _text(start + n)} for n in range(BATCH)]}
+            for start in (first, first + BATCH)
+        ]
+        latencies += over_http(node.api, "/api/memory/remember/batch", bodies, 2).latencies
+        if ended.is_set():
+            break
+    ended.set()
+    return Timing(tuple(latencies), time.perf_counter() - begun, BATCH)
 
 
 def _text(number: int) -> str:

@@ -36,6 +36,8 @@ if TYPE_CHECKING:
 
 GROWTH: Final = 8
 """Factor by which a search takes more candidates when too few may be hits."""
+IN_SEQUENCES: Final = 4
+"""Factor of more candidates where the best match has neighbours, since these lift weak matches."""
 
 Labels = NDArray[np.int64]
 Scores = NDArray[np.float32]
@@ -115,7 +117,7 @@ def search_words_blocking(
     accept: ResidentFilter | None = None,
     given: Scores | None = None,
 ) -> Matches:
-    """The `wanted` best residents with words of the text, all visible to the reader.
+    """About `wanted` best residents with words of the text, all visible to the reader.
 
     A filter is applied before the limit, however few memories pass it. No weights without words.
     `given` as in `WordIndex.search`.
@@ -136,12 +138,23 @@ def search_words_blocking(
             weights = {term: weight for term, weight in found.weights.items() if weight > 0}
             labels, ranks = found.labels[passed], found.scores[passed]
             if len(labels) > search.wanted:
-                cosines = lookup.near_cosines(labels, search.vector)
-                best = best_matches(cosines, ranks, context.settings.alpha, search.wanted)
+                best = _kept(context, search, labels, ranks)
                 labels, ranks = labels[best], ranks[best]
             shares = [rows / max(visible, 1) for rows in found.rows]
             return Matches(labels, ranks, weights, words, shares)
         count *= GROWTH
+
+
+def _kept(
+    context: MemoryContext, search: PreparedQuery, labels: Labels, ranks: Scores
+) -> NDArray[np.intp]:
+    """The places of the matches that become candidates."""
+    lookup = context.residency.graph.lookup
+    (best,) = lookup.records(labels[:1])
+    is_ordered = best is not None and best.details is not None and best.details.position is not None
+    count = search.wanted * (IN_SEQUENCES if is_ordered else 1)
+    cosines = lookup.near_cosines(labels, search.vector)
+    return best_matches(cosines, ranks, context.settings.alpha, count)
 
 
 def with_row_counts(

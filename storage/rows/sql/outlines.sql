@@ -66,13 +66,12 @@ ORDER BY d.strength DESC, d.id LIMIT :limit;
 
 -- name: graph_totals
 -- Numbers of active rows, and of texts that name an entity; `used` are those that are a claim or gave one.
-WITH texts AS (
-    SELECT count(*) AS texts, count(u.id) AS used
-    FROM (SELECT DISTINCT memory_id FROM memory_entity_mentions WHERE graph_id = ANY (:graphs::integer[])) t
-    LEFT JOIN (SELECT id FROM entity_attributes WHERE graph_id = ANY (:graphs::integer[])
-               UNION SELECT source_id FROM derived_memories) u ON u.id = t.memory_id
+WITH texts AS MATERIALIZED (
+    SELECT DISTINCT memory_id FROM memory_entity_mentions WHERE graph_id = ANY (:graphs::integer[])
 )
-SELECT t.texts, t.used,
+SELECT (SELECT count(*) FROM texts) AS texts,
+       (SELECT count(*) FROM texts t WHERE EXISTS (SELECT FROM entity_attributes a WHERE a.id = t.memory_id)
+                                        OR EXISTS (SELECT FROM derived_memories d WHERE d.source_id = t.memory_id)) AS used,
        (SELECT coalesce(avg(weight), 0)::float8 FROM entity_aspects
         WHERE graph_id = ANY (:graphs::integer[]) AND archived_at IS NULL) AS weight,
        (SELECT count(*) FROM entities WHERE graph_id = ANY (:graphs::integer[]) AND archived_at IS NULL) AS entities,
@@ -83,7 +82,7 @@ SELECT t.texts, t.used,
            AS pending
 FROM (SELECT count(*) FILTER (WHERE status = 'active' AND kind = 'attribute') AS attributes,
              count(*) FILTER (WHERE status = 'active' AND kind = 'constraint') AS constraints
-      FROM claims WHERE graph_id = ANY (:graphs::integer[])) c, texts t;
+      FROM claims WHERE graph_id = ANY (:graphs::integer[])) c;
 
 -- name: same_names
 -- Canonical names that several active entities have, the most frequent first.

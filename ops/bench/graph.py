@@ -3,7 +3,7 @@
 An entity has five claims in two aspects and two links; ten memories name it. Recalls are measured
 with and without the graph, on the same node and questions. Then other agents get graphs, one for 50
 memories, which must slow down neither changes nor reads. Last, the list and the numbers of a graph
-with six times the entities and ten times the links are read.
+with six times the entities and ten times the links, without texts, are read.
 """
 
 from __future__ import annotations
@@ -33,19 +33,20 @@ APPLY: Final = "/api/ontology/operations/batch"
 GROWN: Final = """
 INSERT INTO entities
     (id, graph_id, name, canonical_name, entity_type, proposal_id, created_at, updated_at)
-SELECT decode(md5(id || int4send(n)), 'hex'), graph_id, name || '/' || n,
+SELECT decode(md5(id || int4send(n)), 'hex'), (SELECT max(graph_id) FROM graphs),
+       name || '/' || n,
        canonical_name || '/' || n, entity_type, proposal_id, now(), now()
-FROM entities, generate_series(0, 4) n;
+FROM entities, generate_series(0, 5) n WHERE graph_id = (SELECT min(graph_id) FROM graphs);
 INSERT INTO entity_dependencies (id, graph_id, source_entity_id, target_entity_id,
     dependency_type, strength, confidence, proposal_id, created_at, updated_at)
-SELECT decode(md5(id || int4send(n)), 'hex'), graph_id,
+SELECT decode(md5(id || int4send(n)), 'hex'), (SELECT max(graph_id) FROM graphs),
        decode(md5(source_entity_id || int4send(n / 2)), 'hex'),
        decode(md5(target_entity_id || int4send(n % 5)), 'hex'),
        dependency_type, strength, confidence, proposal_id, now(), now()
-FROM entity_dependencies, generate_series(0, 8) n;
+FROM entity_dependencies, generate_series(0, 9) n;
 ANALYZE entities, entity_dependencies;
 """
-"""Copies of entities and links, which operations would take minutes to make."""
+"""Copies of the first graph's entities and links in the last; operations would take minutes."""
 WORDS: Final = [
     "amber",
     "birch",
@@ -93,6 +94,7 @@ def _measure(size: int, node: Node, result: Result, console: Console) -> None:
             lambda n: node.api.post("/api/knowledge/expand", {"entity": name(n)}), entities
         ),
         "entities": _timed(lambda n: _get(node, "entities"), 20),
+        "stats": _timed(lambda n: _get(node, "stats"), 20),
         "constellation": _timed(lambda n: _get(node, "constellation"), 20),
     }
     for what, timing in reads.items():
@@ -129,7 +131,9 @@ def _measure(size: int, node: Node, result: Result, console: Console) -> None:
         result.check(f"{what}_ms", f"p95 of {what}, ms", found, "<=", limit)
     asyncio.run(_grow(node))
     for what in ("entities", "stats"):
-        found = _timed(partial(lambda path, _: _get(node, path), what), 20).percentile(95)
+        found = _timed(
+            partial(lambda path, _: _get(node, path, agent_id=other), what), 20
+        ).percentile(95)
         result.check(f"large_{what}_ms", f"p95 with {6 * entities:,} entities", found, "<=", 300)
 
 

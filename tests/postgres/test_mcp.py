@@ -129,6 +129,7 @@ async def test_the_arguments_of_the_schemas_are_accepted(edge: Edge) -> None:
         "until": "2027-01-01T00:00:00+01:00",
         "include_superseded": True,
         "reach": "mesh",
+        "around": 1,
         "history": True,
         "reason": "a test",
         "metadata": {"status": "open"},

@@ -115,7 +115,12 @@ async def test_what_is_deleted_leaves_answers_and_digests(
     monkeypatch.setattr(OwnDigests, "tell_void", lambda *_: None)
     await there.forget(docker, late.id)
     await until(is_void, "the tombstone makes the digest void, too")
-    assert await is_told(here, gardener, erased.id)
+
+    async def is_known() -> bool:  # a question waits for a digest only once in a minute
+        return await is_told(here, gardener, erased.id) and not await is_void()
+
+    await until(is_known, "there is a new digest")
+    former = known.version(there.id, project)
     scope = Scope(ScopeKind.AGENT, docker.id)
     told, is_erased = trio.Event(), trio.Event()
 
@@ -130,7 +135,6 @@ async def test_what_is_deleted_leaves_answers_and_digests(
         monkeypatch.setattr(question_exchange, "answer_question", answer_late)
         nursery.start_soon(_expect_nothing, here, gardener)
         await told.wait()
-        former = known.version(there.id, project)
         done = await requests.erase(there.mesh.erasure, EraseRequest(scope, "contract", "r-1"))
         assert done.certificate is not None
 

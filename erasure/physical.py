@@ -144,6 +144,8 @@ async def _renew_log(ctx: ErasureContext, evidence: list[Evidence], not_covered:
         since = (await ctx.db.read(rewrite.server)).now
         for _ in range(MAX_SEGMENTS):
             if not await rewrite.renew_log(ctx.db, since):
+                # The current segment may be a reused one, with old bytes after the new.
+                await rewrite.renew_log(ctx.db, since)
                 value = f"all is newer than {since:%Y-%m-%dT%H:%M:%SZ}"
                 evidence.append(Evidence("segments", "pg_wal", ctx.node.wall(), value))
                 return

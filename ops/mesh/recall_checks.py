@@ -23,6 +23,7 @@ UNCHANGED: Final = 3
 """Polls without a change after which gossip has ended."""
 PER_AGENT: Final = 12  # recalls
 ACROSS: Final = 30  # recalls of memories of another node
+RELOADED: Final = 5  # cold hits that are recalled again
 TOP: Final = 5  # hits of a recall
 
 
@@ -111,8 +112,7 @@ def check_own_recall(mesh: MeshRun, rng: random.Random) -> None:
             found += bool(hits) and hits[0]["id"] == written.id
             if any(hit["id"] == written.id and hit["tier"] == "cold" for hit in hits):
                 cold += 1
-                again = api.recall(written.agent, written.document.text, TOP)
-                returned += any(hit["id"] == written.id and hit["tier"] == "hot" for hit in again)
+                returned += cold <= RELOADED and becomes_hot(mesh, written)
             hits = api.recall(written.agent, question(written.document), TOP)
             half += any(hit["id"] == written.id for hit in hits)
         mesh.findings.note("self_recall_asked", len(asked))
@@ -128,6 +128,16 @@ def check_own_recall(mesh: MeshRun, rng: random.Random) -> None:
         mesh.say(f"{found} of {len(asked)} memories are the first hit for their own text")
         mesh.say(f"{half} are among the first {TOP} hits when a quarter of the words is missing")
         check_tiers(mesh, cold, returned)
+
+
+def becomes_hot(mesh: MeshRun, written: Written) -> bool:
+    """Whether a cold hit is resident within 5 s; a worker loads them each second."""
+    for _ in range(10):
+        time.sleep(0.5)
+        hits = mesh.home_of(written).api.recall(written.agent, written.document.text, TOP)
+        if any(hit["id"] == written.id and hit["tier"] == "hot" for hit in hits):
+            return True
+    return False
 
 
 def sample(mesh: MeshRun, agent: str, rng: random.Random) -> list[Written]:
@@ -157,7 +167,7 @@ def check_tiers(mesh: MeshRun, cold: int, returned: int) -> None:
     )
     mesh.findings.check(
         "reloaded",
-        "cold hits that are resident at the next recall",
+        "cold hits that are resident soon afterwards",
         returned,
         ">",
         0,
@@ -173,7 +183,7 @@ def check_tiers(mesh: MeshRun, cold: int, returned: int) -> None:
     )
     mesh.say(
         f"{rows:,} rows on three nodes, {residents:,} of them resident "
-        f"(ceiling {mesh.ceiling} a node); {cold} hits were cold, {returned} were loaded again"
+        f"(ceiling {mesh.ceiling} a node); {cold} hits were cold, {returned} of {RELOADED} loaded again"
     )
 
 

@@ -183,7 +183,8 @@ def check_tiers(mesh: MeshRun, cold: int, returned: int) -> None:
     )
     mesh.say(
         f"{rows:,} rows on three nodes, {residents:,} of them resident "
-        f"(ceiling {mesh.ceiling} a node); {cold} hits were cold, {returned} of {RELOADED} loaded again"
+        f"(ceiling {mesh.ceiling} a node); {cold} hits were cold, "
+        f"{returned} of {RELOADED} loaded again"
     )
 
 

@@ -59,7 +59,7 @@ def _run(work: Callable[..., Awaitable[R]], *arguments: Any) -> R:
     interrupt = signal.signal(signal.SIGINT, signal.default_int_handler)
     former = signal.signal(signal.SIGTERM, stop)
     try:
-        return trio.run(work, *arguments)
+        return trio.run(work, *arguments, restrict_keyboard_interrupt_to_checkpoints=True)
     except* MnemeshError as group:
         if stops:  # a program of the server says that it lost its connection
             raise click.Abort from None

@@ -149,6 +149,7 @@ class AsyncioThread:
         with self._lock:
             return len(self._calls) + len(self._inbound)
 
+    @trio.lowlevel.enable_ki_protection
     async def watch(self) -> None:
         """Wait for the end of the loop; raises AsyncioThreadClosed unless `close` was called."""
         waiter = _Waiter()
@@ -174,6 +175,7 @@ class AsyncioThread:
             with contextlib.suppress(RuntimeError):
                 loop.call_soon_threadsafe(fn, *args)
 
+    @trio.lowlevel.enable_ki_protection  # or the result would wake a later wait of the task
     async def call(self, fn: Callable[[Unpack[Ts]], Awaitable[T]], *args: *Ts) -> T:
         """Run `await fn(*args)` on the loop. Called from trio.
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 import traceback
+from collections.abc import Callable
 from contextvars import ContextVar
 
 import pytest
@@ -309,3 +310,18 @@ async def test_closing_twice_is_harmless() -> None:
     asyncio_thread.close()
     with trio.fail_after(60):
         await asyncio_thread.watch()
+
+
+async def test_ctrl_c_cannot_come_between_a_call_and_the_wait_for_it(
+    asyncio_thread: AsyncioThread, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    run_soon, protected = asyncio_thread.run_soon, []
+
+    def noting(launch: Callable[[], None]) -> None:
+        run_soon(launch)
+        protected.append(trio.lowlevel.currently_ki_protected())
+
+    with monkeypatch.context() as patch:
+        patch.setattr(asyncio_thread, "run_soon", noting)
+        await asyncio_thread.call(asyncio.sleep, 0)
+    assert protected == [True]

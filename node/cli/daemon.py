@@ -170,6 +170,8 @@ def up(path: str | None, port: int | None, bind: str | None, detach: bool) -> No
         os.environ["MNEMESH_BIND"] = bind
     if detach:
         _detach(workspace)
+    # The products of a node are small, and idle threads of OpenBLAS spin after each of them.
+    os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
     gc.disable()  # a tenth of the time that these imports take
     from node.run import run_node
 

@@ -261,6 +261,7 @@ class Consolidation:
             _move_members,
             self._model,
             [(rows[place].memory_id, own[place], target) for place, target in moves.items()],
+            recentre=True,
         )
 
     async def _refine(self) -> int:
@@ -290,7 +291,8 @@ class Consolidation:
         moves = await trio.to_thread.run_sync(
             _plan_refining, part, neighbours, members, limiter=self._limiter
         )
-        return await self._db.transact(_move_members, self._model, moves)
+        self._cold.rows.update(new for _, _, new in moves)
+        return await self._db.transact(_move_members, self._model, moves, recentre=False)
 
     # Summary texts and parents
 
@@ -400,8 +402,14 @@ async def _insert_parts(
     return made
 
 
-async def _move_members(tx: Tx, model: str, moves: Sequence[tuple[MemoryId, int, int]]) -> int:
-    """Move rows between clusters that are unchanged, which become dirty; how many."""
+async def _move_members(
+    tx: Tx, model: str, moves: Sequence[tuple[MemoryId, int, int]], *, recentre: bool
+) -> int:
+    """Move rows between clean clusters; how many. Those that they leave become dirty.
+
+    Without `recentre` the others keep their centroid until DRIFT, as after new memories. A new one
+    has their members refined again, which spreads over all clusters.
+    """
     if not moves:
         return 0
     ids = {each for _, old, new in moves for each in (old, new)}
@@ -414,9 +422,8 @@ async def _move_members(tx: Tx, model: str, moves: Sequence[tuple[MemoryId, int,
     for old in sorted(by_old):
         moved += await cluster_rows.assign(tx, model, by_old[old], old)
     if by_old:
-        await cluster_rows.mark_dirty(
-            tx, {*by_old, *(new for rows in by_old.values() for _, new in rows)}
-        )
+        grown = {new for rows in by_old.values() for _, new in rows if recentre}
+        await cluster_rows.mark_dirty(tx, {*by_old, *grown})
     return moved
 
 

@@ -1867,6 +1867,8 @@ CREATE INDEX memories_deleted ON public.memories USING btree (deleted_at, id) WH
 
 CREATE INDEX memories_expires ON public.memories USING btree (expires_at) WHERE ((expires_at IS NOT NULL) AND (deleted_at IS NULL));
 
+CREATE INDEX memories_hidden ON public.memories USING btree (id) WHERE ((deleted_at IS NOT NULL) OR (superseded_by IS NOT NULL) OR (visibility <> 'global'::text));
+
 CREATE UNIQUE INDEX memories_idempotency ON public.memories USING btree (idempotency_key, agent_id, project_id, scope_label) NULLS NOT DISTINCT WHERE ((idempotency_key IS NOT NULL) AND (deleted_at IS NULL) AND (visibility <> 'archived'::text));
 
 CREATE UNIQUE INDEX memories_items ON public.memories USING btree (agent_id, scope_label COLLATE "C", source_id, project_id) NULLS NOT DISTINCT WHERE ((source_type = 'store-item'::text) AND (deleted_at IS NULL) AND (content_hash IS NOT NULL));

@@ -43,20 +43,24 @@ SELECT mark_clusters_dirty(:ids::bigint[]);
 -- Remove members from their cluster whose project or visibility no longer fits it.
 WITH moved AS MATERIALIZED (
     SELECT e.memory_id, e.model FROM embeddings e JOIN clusters c ON c.cluster_id = e.cluster_id
-    CROSS JOIN LATERAL (SELECT m.project_id, m.visibility FROM memories m WHERE m.id = e.memory_id OFFSET 0) m
+    LEFT JOIN LATERAL (
+        SELECT m.visibility FROM memories m WHERE m.id = e.memory_id AND m.visibility <> 'global' OFFSET 0
+    ) m ON true
     WHERE e.cluster_id = ANY (:ids::bigint[])
-      AND cluster_group(m.project_id, m.visibility) IS DISTINCT FROM c.project_id::bytea
+      AND cluster_group(e.project_id, coalesce(m.visibility, 'global')) IS DISTINCT FROM c.project_id::bytea
 )
 UPDATE embeddings e SET cluster_id = NULL FROM moved s
 WHERE e.memory_id = s.memory_id AND e.model = s.model;
 
 -- name: recompute
 -- Centroid and size from the live members, summed in a fixed order so that equal members give equal
--- bytes. LATERAL with OFFSET 0 forces an index look-up by id, also with stale statistics.
+-- bytes. OFFSET 0 forces an index look-up by id, also with stale statistics.
 WITH inputs AS MATERIALIZED (
     SELECT e.cluster_id, e.vector FROM embeddings e
-    CROSS JOIN LATERAL (SELECT m.deleted_at, m.superseded_by FROM memories m WHERE m.id = e.memory_id OFFSET 0) m
-    WHERE e.cluster_id = ANY (:ids::bigint[]) AND m.deleted_at IS NULL AND m.superseded_by IS NULL
+    WHERE e.cluster_id = ANY (:ids::bigint[]) AND NOT EXISTS (
+        SELECT FROM memories m
+        WHERE m.id = e.memory_id AND (m.deleted_at IS NOT NULL OR m.superseded_by IS NOT NULL) OFFSET 0
+    )
     ORDER BY e.cluster_id, e.memory_id
 ), means AS MATERIALIZED (
     SELECT cluster_id, avg(vector::vector) AS centroid, count(*) AS size FROM inputs GROUP BY cluster_id
@@ -88,8 +92,10 @@ LIMIT :limit;
 -- name: members
 -- Live members of clusters.
 SELECT e.cluster_id, e.memory_id, e.vector FROM embeddings e
-CROSS JOIN LATERAL (SELECT m.deleted_at, m.superseded_by FROM memories m WHERE m.id = e.memory_id OFFSET 0) m
-WHERE e.cluster_id = ANY (:ids::bigint[]) AND m.deleted_at IS NULL AND m.superseded_by IS NULL
+WHERE e.cluster_id = ANY (:ids::bigint[]) AND NOT EXISTS (
+    SELECT FROM memories m
+    WHERE m.id = e.memory_id AND (m.deleted_at IS NOT NULL OR m.superseded_by IS NOT NULL) OFFSET 0
+)
 ORDER BY e.cluster_id, e.memory_id;
 
 -- name: insert_cluster

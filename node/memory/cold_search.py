@@ -127,11 +127,18 @@ class ColdTier:
         self, vector: NDArray[np.float32], group: ProjectId | None, agent_id: AgentId
     ) -> int | None:
         """The cluster for a new row, which is counted; None while the group has no clusters."""
-        cluster = self.routes.nearest(vector, group) if self._known else None
-        self._agents[agent_id] += 1
-        self._total += 1
-        self.count_placed([cluster])
-        return cluster
+        return self.place_many([vector], group, agent_id)[0]
+
+    def place_many(
+        self, vectors: Sequence[NDArray[np.float32]], group: ProjectId | None, agent_id: AgentId
+    ) -> Sequence[int | None]:
+        """`place` for several rows, for which the centroids are read once."""
+        found = self.routes.nearest(np.array(vectors), group) if self._known else None
+        clusters: Sequence[int | None] = found or [None] * len(vectors)
+        self._agents[agent_id] += len(vectors)
+        self._total += len(vectors)
+        self.count_placed(clusters)
+        return clusters
 
     def count_rows(self, agents: Collection[AgentId] | None) -> int:
         """About how many rows these agents have, resident or not; all agents for None."""

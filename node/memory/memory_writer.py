@@ -8,7 +8,7 @@ loses nothing, since all three start from the rows.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import TypeAlias, TypeGuard
@@ -30,7 +30,7 @@ from node.memory.settings import Quotas
 from node.memory.soft_delete import expire_rows
 from storage.errors import Conflict, MnemeshError, NotHome, SaveFailed, ScopeErased
 from storage.identity.records import DiffKind
-from storage.model import AgentId, Memory, MemoryId, Visibility, id_text
+from storage.model import AgentId, Memory, MemoryId, ProjectId, Visibility, id_text
 from storage.postgres.database_errors import CommitUnknown
 from storage.postgres.pool import Tx
 from storage.rows import memories, new_memories, tombstones
@@ -150,7 +150,7 @@ async def _insert_without_conflicts(
     if context.settings.quotas != Quotas():
         return {}
     now = context.now()
-    new: dict[int, NewMemory] = {}
+    admitted: dict[int, Memory] = {}
     expected: set[ExpectedEpoch] = set()
     for position, draft in enumerate(batch):
         if draft.draft.agent_id in context.graph_owners:
@@ -158,15 +158,13 @@ async def _insert_without_conflicts(
         epochs = context.epochs.get(draft.scope)
         if epochs is None:
             return {}
-        memory = new_memory(context, draft, epochs.written, now)
-        made = _with_announcement(context, draft, memory, now)
-        if made.diff is not None and context.deliveries.recipients(
-            made.memory, from_q8(made.diff.q8)
-        ):
-            return {}
-        new[position] = made
+        admitted[position] = new_memory(context, draft, epochs.written, now)
         expected.update(epochs.expected)
-    if not new:
+    new = _with_announcements(context, batch, admitted, now)
+    if not new or any(
+        made.diff is not None and context.deliveries.recipients(made.memory, from_q8(made.diff.q8))
+        for made in new.values()
+    ):
         return {}
     model = context.embedder.model_id
     ordered = [new[position] for position in _lock_order(batch) if position in new]
@@ -188,10 +186,7 @@ async def store_batch(
     """`write_batch` in the caller's transaction, which delivers the announced ones at its end."""
     now = context.now()
     outcomes, admitted = await _admit(tx, context, batch, context.usages, now)
-    new = {
-        position: _with_announcement(context, batch[position], memory, now)
-        for position, memory in admitted.items()
-    }
+    new = _with_announcements(context, batch, admitted, now)
     ordered = [position for position in _lock_order(batch) if position in new]
     added = await new_memories.insert(
         tx, context.embedder.model_id, [new[position] for position in ordered]
@@ -273,7 +268,7 @@ async def new_row(
     """
     memory = new_memory(context, prepared, epochs, now)
     await context.usages.add(tx, context.settings.quotas, memory, 1, size_of(memory))
-    return _with_announcement(context, prepared, memory, now)
+    return _with_announcements(context, [prepared], {0: memory}, now)[0]
 
 
 async def insert_rows(tx: Tx, context: MemoryContext, made: Sequence[NewMemory]) -> None:
@@ -393,21 +388,28 @@ async def _reused_key(
     return KeyReused(f"idempotency_key belongs to the memory {id_text(equal.id)}", equal.id)
 
 
-def _with_announcement(
-    context: MemoryContext, prepared: PreparedDraft, memory: Memory, now: datetime
-) -> NewMemory:
-    """The memory with its vector, cluster, and signed diff if it is shared."""
-    vector, is_announced = prepared.vector, memory.announced_at is not None
-    if vector is None:
-        return NewMemory(memory, None, request_digest=prepared.request_digest)
-    return NewMemory(
-        memory,
-        vector,
-        context.cold.place(vector, memory.project_id if is_announced else None, memory.agent_id),
-        announcement(context, memory, vector, "add", now) if is_announced else None,
-        prepared.request_digest,
-        prepared.stored_digest,
-    )
+def _with_announcements(
+    context: MemoryContext,
+    batch: Sequence[PreparedDraft],
+    admitted: Mapping[int, Memory],
+    now: datetime,
+) -> dict[int, NewMemory]:
+    """The memories with their vectors, clusters, and signed diffs if shared, by position."""
+    new: dict[int, NewMemory] = {}
+    alike: dict[tuple[ProjectId | None, AgentId], dict[int, NDArray[np.float32]]] = {}
+    for at, memory in admitted.items():
+        if (vector := batch[at].vector) is None:
+            new[at] = NewMemory(memory, None, request_digest=batch[at].request_digest)
+        else:
+            group = memory.project_id if memory.announced_at else None
+            alike.setdefault((group, memory.agent_id), {})[at] = vector
+    for (group, agent_id), vectors in alike.items():
+        clusters = context.cold.place_many([*vectors.values()], group, agent_id)
+        for (at, vector), cluster in zip(vectors.items(), clusters, strict=True):
+            memory, digests = admitted[at], (batch[at].request_digest, batch[at].stored_digest)
+            diff = announcement(context, memory, vector, "add", now) if group else None
+            new[at] = NewMemory(memory, vector, cluster, diff, *digests)
+    return new
 
 
 async def revise(

@@ -79,23 +79,36 @@ class ClusterRoutes:
         bounds = np.searchsorted(chosen[order], np.arange(len(pivots) + 1)) + part.start
         return pivots, bounds
 
-    def nearest(self, vector: NDArray[np.float32], group: ProjectId | None) -> int | None:
-        """The nearest cluster of a group, for a new memory; None while the group has none.
+    def nearest(self, vectors: NDArray[np.float32], group: ProjectId | None) -> list[int] | None:
+        """The nearest cluster of a group for vectors of shape (n, dim); None while it has none.
 
         Of MANY_CLUSTERS and more it is the nearest one around the PROBED nearest pivots.
         """
         part = self._groups.get(group)
         if part is None:
             return None
-        if group not in self._pivots:
-            return int(self._ids[part][int(np.argmax(self._units[part] @ vector))])
-        pivots, bounds = self._pivots[group]
-        best, found = -math.inf, part.start
-        for pivot in np.argpartition(-(pivots @ vector), PROBED)[:PROBED].tolist():
-            scores = self._units[bounds[pivot] : bounds[pivot + 1]] @ vector
-            if len(scores) and scores.max() > best:
-                best, found = float(scores.max()), int(bounds[pivot] + np.argmax(scores))
-        return int(self._ids[found])
+        if group in self._pivots:
+            places = self._around_pivots(vectors, *self._pivots[group])
+        else:
+            places = part.start + (self._units[part] @ vectors.T).argmax(axis=0)
+        found: list[int] = self._ids[places].tolist()
+        return found
+
+    def _around_pivots(
+        self, vectors: NDArray[np.float32], pivots: NDArray[np.float32], bounds: NDArray[np.intp]
+    ) -> NDArray[np.intp]:
+        """One product for each pivot, with all vectors that probe it."""
+        probed = np.argpartition(-(vectors @ pivots.T), PROBED, axis=1)[:, :PROBED]
+        scores = np.full(probed.shape, -np.inf, np.float32)
+        places = np.full(probed.shape, bounds[0], np.intp)
+        for pivot in set(probed.ravel().tolist()):
+            start, stop = bounds[pivot : pivot + 2]
+            if start < stop:
+                asking = np.nonzero(probed == pivot)
+                cosines = vectors[asking[0]] @ self._units[start:stop].T
+                scores[asking], places[asking] = cosines.max(axis=1), start + cosines.argmax(axis=1)
+        best: NDArray[np.intp] = places[np.arange(len(vectors)), scores.argmax(axis=1)]
+        return best
 
     def near(
         self, vector: NDArray[np.float32], projects: Collection[ProjectId] | None, budget: int

@@ -69,7 +69,7 @@ def test_a_new_memory_belongs_to_the_nearest_cluster_of_its_group(
     clusters, rows = made(seed, 40)
     vector = np.random.default_rng(seed + 1).normal(size=DIM).astype(np.float32)
     order = ranked(clusters, vector, frozenset([group]))
-    assert ClusterRoutes(clusters, (), rows).nearest(vector, group) == (order[0] if order else None)
+    assert ClusterRoutes(clusters, (), rows).nearest(vector[None], group) == (order[:1] or None)
 
 
 def test_among_many_clusters_the_chosen_one_is_mostly_the_nearest() -> None:
@@ -84,9 +84,10 @@ def test_among_many_clusters_the_chosen_one_is_mostly_the_nearest() -> None:
     ]
     routes = ClusterRoutes(clusters)
     vectors = middles[rng.integers(60, size=100)] + 0.5 * rng.normal(size=(100, 32))
+    found = routes.nearest(vectors.astype(np.float32), None) or []
     hits = sum(
-        routes.nearest(vector, None) == ranked(clusters, vector, frozenset([None]))[0]
-        for vector in vectors.astype(np.float32)
+        cluster == ranked(clusters, vector, frozenset([None]))[0]
+        for vector, cluster in zip(vectors.astype(np.float32), found, strict=True)
     )
     assert hits >= 80
     assert sorted(routes.near(vectors[0].astype(np.float32), None, 10**9)) == sorted(

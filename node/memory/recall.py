@@ -273,6 +273,7 @@ async def _search(
             limit=search.wanted,
             alpha=context.settings.alpha,
             cap=context.settings.word_candidates,
+            pool=full_text.word_pool(context.cold.count_rows(None)),
             filters=search.filters,
             superseded=search.superseded,
             resident=residency.graph if residency.has_words else (),

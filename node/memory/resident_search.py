@@ -27,7 +27,7 @@ from node.memory.recall_query import (
 from storage.filters import readable_agents
 from storage.hot.access_mask import AccessMask
 from storage.hot.reports import HotHit
-from storage.rows.full_text import WORD_POOL
+from storage.rows.full_text import word_pool
 from storage.words.terms import query_words
 from storage.words.word_index import term_weights
 
@@ -130,7 +130,7 @@ def search_words_blocking(
     visible = lookup.count_visible(mask)
     # Most readers see nearly all, and the few others among the best are left out below.
     allowed = None if 2 * visible >= len(lookup) else partial(lookup.readable, mask=mask)
-    count = search.wanted * WORD_POOL
+    count = search.wanted * word_pool(visible)
     while True:
         found = residency.words.search(words, count, visible, allowed, given)
         passed = _passing(context, search, mask, found.labels, accept)

@@ -6,6 +6,7 @@ the caller scores the texts of the best again, so that a score does not depend o
 
 from __future__ import annotations
 
+import math
 from collections.abc import Container, Mapping, Sequence
 from datetime import datetime
 from typing import NamedTuple
@@ -31,6 +32,8 @@ OLD_ROWS = 500
 WORD_POOL = 8
 """Matches of words whose cosines are compared, for each that is wanted. Hundreds of texts with the
 same word have nearly the same word score, and their meaning decides."""
+POOL_ROWS = 125_000
+"""Rows above which the pool grows with the root of their number."""
 
 
 class TextMatches(NamedTuple):
@@ -38,6 +41,11 @@ class TextMatches(NamedTuple):
 
     rows: Sequence[FoundRow]
     counts: Mapping[str, int]
+
+
+def word_pool(rows: int) -> int:
+    """WORD_POOL for a search among so many rows."""
+    return round(WORD_POOL * math.sqrt(max(rows / POOL_ROWS, 1)))
 
 
 async def search(
@@ -51,6 +59,7 @@ async def search(
     limit: int,
     alpha: float = 0.0,
     cap: int = 1_000,
+    pool: int = WORD_POOL,
     filters: Filters = NO_FILTERS,
     superseded: bool,
     resident: Container[MemoryId] = (),
@@ -58,7 +67,7 @@ async def search(
     """The rows that match terms best, without those in `resident`; at most `limit`, best first.
 
     `terms` have weights above 0. Each contributes at most `cap` rows. The cosine has the weight
-    `alpha` in the choice among them.
+    `alpha` in the choice among `pool` times `limit` of them.
     """
     seen = reader_arguments(reader, now, superseded)
     best = await tx.fetch(
@@ -66,7 +75,7 @@ async def search(
         terms=list(terms),
         weights=list(terms.values()),
         cap=cap,
-        limit=limit * WORD_POOL,
+        limit=limit * pool,
         **arguments(filters),
         **seen,
     )

@@ -64,7 +64,7 @@ def saved_words(columns: Mapping[str, Column], totals: Mapping[str, Any]) -> Sav
     def take(name: str, count: int) -> Column:
         start = read[name]
         read[name] += count
-        return columns[name][start : start + count]
+        return columns[name][start : start + count].copy()  # a view would keep all segments
 
     segments = []
     for terms, postings, documents in take("word_sizes", len(columns["word_sizes"])).reshape(-1, 3):

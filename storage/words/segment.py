@@ -28,9 +28,10 @@ MAX_WEIGHT: Final = 255
 
 
 class Postings(NamedTuple):
-    """Postings of several terms, by the place of the term in the call; all of shape (n,)."""
+    """Postings of several terms, in the order of the call; the arrays have the shape (n,)."""
 
-    terms: NDArray[np.intp]
+    counts: list[int]
+    """Postings of each term."""
     documents: NDArray[np.intp]
     impacts: NDArray[np.uint8]
 
@@ -120,7 +121,7 @@ class Segment:
         ]
         documents = [self.documents[span] for span in spans]
         return Postings(
-            np.arange(len(spans)).repeat([len(each) for each in documents]),
+            [len(each) for each in documents],
             np.concatenate(documents, dtype=np.intp),
             np.concatenate([self.impacts[span] for span in spans]),
         )
@@ -185,7 +186,7 @@ def segment_of(
     keys = np.fromiter(map(key_of, weights), np.int64, len(weights))
     capped = np.fromiter(weights.values(), np.float32, len(weights)).clip(max=MAX_WEIGHT)
     postings = Postings(
-        np.arange(len(keys)),
+        [1] * len(keys),
         np.zeros(len(keys), np.intp),
         impacts(capped, np.full(len(keys), words, np.float32), average),
     )
@@ -199,12 +200,12 @@ def segment_of_postings(
     memory_ids: Sequence[bytes],
 ) -> Segment:
     """A segment of documents with these labels and ids; `postings` are in the order of `keys`."""
-    counts = np.bincount(postings.terms, minlength=len(keys))
+    counts = np.array(postings.counts, np.int64)
     order = np.argsort(keys)
     offsets = _offsets(counts[order])
     starts = np.cumsum(counts) - counts
     places = np.repeat(starts[order] - offsets[:-1], counts[order])
-    places += np.arange(len(postings.terms))
+    places += np.arange(len(postings.documents))
     return Segment(
         keys[order],
         offsets,

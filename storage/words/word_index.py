@@ -116,8 +116,8 @@ class Buffer:
     def find(self, keys: NDArray[np.int64], most: int | None = None) -> Postings:
         """All postings of these terms."""
         found = [self._postings.get(key, _NO_POSTINGS) for key in keys.tolist()]
-        places = np.repeat(np.arange(len(found)), [len(each) for each in found])
-        return Postings(places, *self._read(np.frombuffer(b"".join(found), np.int64)))
+        counts = [len(each) for each in found]
+        return Postings(counts, *self._read(np.frombuffer(b"".join(found), np.int64)))
 
     def erase(self, ids: Collection[bytes]) -> int:
         """Erase all postings of these memories; the number of documents."""
@@ -379,8 +379,9 @@ class WordIndex:
         allowed: Allowed | None,
     ) -> tuple[Labels, NDArray[np.float32]]:
         """Labels and scores of at least the `count` best documents, unordered and repeated."""
-        terms, documents, impacts = part.find(keys)
-        steps = impacts * weights[terms]
+        counts, documents, impacts = part.find(keys)
+        steps = weights.repeat(counts)
+        steps *= impacts
         if allowed is not None:
             passed = allowed(part.labels.take(documents, mode="clip"))
             documents, steps = documents[passed], steps[passed]
@@ -389,9 +390,13 @@ class WordIndex:
         sums = self._sums
         np.add.at(sums, documents, steps)
         sums[part.size] = 0.0  # erased postings
-        scores = sums[documents]
-        sums[documents] = 0.0
-        most = count * len(keys)  # a document is there once for each of its terms
+        if len(documents) > part.size:  # common words: reading every sum once is faster
+            documents, scores, most = np.arange(part.size), sums[: part.size].copy(), count
+            sums[: part.size] = 0.0
+        else:
+            scores = sums[documents]
+            sums[documents] = 0.0
+            most = count * len(keys)  # a document is there once for each of its terms
         if len(scores) > most:
             best = np.argpartition(scores, len(scores) - most)[-most:]
             documents, scores = documents[best], scores[best]
@@ -404,11 +409,11 @@ def _count(part: IndexPart, keys: NDArray[np.int64], allowed: Allowed | None) ->
     counts = part.counts(keys)
     if allowed is None:
         return counts
-    terms, documents, _ = part.find(keys, SAMPLE)
+    looked_at, documents, _ = part.find(keys, SAMPLE)
     passed = allowed(part.labels.take(documents, mode="clip"))
-    seen = np.bincount(terms[passed], minlength=len(keys))
-    looked_at = np.bincount(terms, minlength=len(keys))
-    return -(-counts * seen // np.maximum(looked_at, 1))
+    seen = np.bincount(np.arange(len(keys)).repeat(looked_at)[passed], minlength=len(keys))
+    estimates: NDArray[np.int64] = -(-counts * seen // np.maximum(looked_at, 1))
+    return estimates
 
 
 def term_weights(

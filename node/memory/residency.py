@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from itertools import islice
 from typing import Any, TypeVar
 
 import numpy as np
@@ -450,5 +451,5 @@ class Residency:
 
 def _drop_oldest(entries: dict[T, Any], most: int) -> None:
     """Keep the latest `most` entries."""
-    for oldest in list(entries)[: max(len(entries) - most, 0)]:
+    for oldest in list(islice(entries, max(len(entries) - most, 0))):
         del entries[oldest]

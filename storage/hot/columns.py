@@ -155,6 +155,12 @@ class Rows:
         self._pages.grow(capacity * ROW.itemsize)
         self._use_table(self._pages.as_array(ROW))
 
+    def release(self, start: int, stop: int) -> None:
+        """Return the memory of these rows to the system if all are free."""
+        if not self.labels[start:stop].any():
+            self._pages.release(start * ROW.itemsize, stop * ROW.itemsize)
+            self.codes.release(start, stop)
+
     def _use_table(self, table: NDArray[np.void]) -> None:
         self.table = table
         self.labels: NDArray[np.int64] = table["label"]
@@ -219,6 +225,10 @@ class Int8Codes:
         self._scale_pages.grow(capacity * _SCALE.itemsize)
         self._use_pages()
 
+    def release(self, start: int, stop: int) -> None:
+        """Return the memory of these zeroed rows to the system."""
+        self._code_pages.release(start * self._dim, stop * self._dim)
+
     def _use_pages(self) -> None:
         self.codes = self._code_pages.as_array(np.dtype(np.int8)).reshape(-1, self._dim)
         self.scales = self._scale_pages.as_array(_SCALE)
@@ -236,6 +246,12 @@ class LazyPages:
     def as_array(self, dtype: np.dtype[Any]) -> NDArray[Any]:
         """All bytes as a flat array; `grow` does not change it."""
         return np.frombuffer(self._map, dtype)
+
+    def release(self, start: int, stop: int) -> None:
+        """Free the whole pages between these bytes, which may read as zeros afterwards."""
+        start, stop = start + -start % mmap.PAGESIZE, stop - stop % mmap.PAGESIZE
+        if start < stop:
+            self._map.madvise(mmap.MADV_DONTNEED, start, stop - start)
 
     def grow(self, size: int) -> None:
         """Add zeroed bytes. Linux moves the pages; elsewhere, or beside an array, it copies."""

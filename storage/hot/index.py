@@ -229,7 +229,8 @@ class LabelIndex:
 
     def labels(self) -> list[int]:
         """All labels, live and deleted."""
-        return [int(label) for label in self.hnsw.get_ids_list()]
+        labels: list[int] = self.hnsw.get_ids_list()
+        return labels
 
     def is_live(self, label: int) -> bool:
         """Whether searches can find this label."""

@@ -21,6 +21,8 @@ from storage.hot.state import START_CAPACITY, GraphState
 
 ERASED_SHARE: Final = 0.05
 """Searches do not pass through the zeroed slots of a snapshot: with many of them recall falls."""
+RELEASED_ROWS: Final = 512
+"""Adjacent free rows whose memory is returned together: five pages of their table."""
 
 
 class Rebuilder:
@@ -74,7 +76,18 @@ class Rebuilder:
             with state.lock:
                 state.shadow = None
         del old
+        if 2 * len(state.residents) < state.rows.used:
+            self._release_rows()
         _trim_heap()
+
+    def _release_rows(self) -> None:
+        """Return the memory of free rows, of which a lower ceiling leaves many."""
+        state = self._state
+        for stop in range(RELEASED_ROWS, state.rows.used, RELEASED_ROWS):
+            with state.lock:
+                state.rows.release(stop - RELEASED_ROWS, stop)
+        with state.lock:
+            state.residents.shrink()
 
 
 def _malloc_trim() -> Any:

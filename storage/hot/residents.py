@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import itertools
 from array import array
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
@@ -82,13 +82,14 @@ def _key(
     memory: Resident,
 ) -> tuple[MemoryKind, AgentId, ProjectId | None, Visibility, bool, bool]:
     """The fields of an access class, which is equal to this tuple and takes longer to make."""
+    details = memory.details
     return (
         memory.kind,
         memory.agent_id,
         memory.project_id,
         memory.visibility,
-        memory.superseded,
-        memory.expires_ms is not None,
+        details is not None and details.superseded,
+        details is not None and details.expires_ms is not None,
     )
 
 
@@ -224,11 +225,41 @@ class Residents:
             self.rows.last_ms[row] = now_ms
             self._put_record(resident, row)
 
-    def restore(self, residents: Iterable[Resident], labels: NDArray[np.int64]) -> None:
-        """Add memories to an empty table, in the rows that their labels contain."""
-        self.rows.restore(labels)
+    def restore(self, residents: Sequence[Resident], labels: NDArray[np.int64]) -> None:
+        """Add memories to an empty table, in the rows that their labels contain.
+
+        The first of each access class is linked as a new one, the others with it at once.
+        """
+        table = self.rows
+        table.restore(labels)
+        records = self._records
+        records.extend([None] * table.used)
+        by_class: defaultdict[tuple[object, ...], list[int]] = defaultdict(list)
         for resident, row in zip(residents, (labels & ROW_MASK).tolist(), strict=True):
-            self._put_record(resident, row)
+            alike = by_class[_key(resident)]
+            if not alike or len(resident.content) > LONG_TEXT:
+                self._put_record(resident, row)
+                if alike:
+                    continue
+            records[row], self._rows_by_id[resident.id] = resident, row
+            alike.append(row)
+        for first, *others in by_class.values():
+            self._link_alike(first, others)
+
+    def _link_alike(self, first: int, others: list[int]) -> None:
+        """`_link` for rows with short texts and the class of a linked row."""
+        table, record, rows = self.rows, self._records[first], np.array(others, np.intp)
+        assert record is not None
+        self.exempt += len(others) * (record.kind in EXEMPT_KINDS)
+        table.evictable[rows], table.classes[rows] = table.evictable[first], table.classes[first]
+        self.classes.counts[table.classes[first]] += len(others)
+        own = self._agents[record.agent_id].rows
+        table.places[rows] = len(own) + np.arange(len(others))
+        own.extend(others)
+
+    def shrink(self) -> None:
+        """Free the slots of removed ids, which a dict keeps."""
+        self._rows_by_id = dict(self._rows_by_id)
 
     def remove(self, row: int) -> None:
         """Remove the resident of this row and zero the row; its access count is kept."""

@@ -1,4 +1,7 @@
-"""The agents of this node, cached in memory: names, ids and read rights."""
+"""The agents of this node, cached in memory: names, ids and read rights.
+
+An agent's home is the node that owns it and accepts its writes.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +45,7 @@ class AgentDirectory:
         own_name: Callable[[], str],
     ) -> None:
         self.name_changes = 0
-        """Rises whenever a result of `label` may have changed."""
+        """Incremented whenever a result of `label` may have changed."""
         self._node = node
         self._access = access
         self._workspace = workspace
@@ -70,7 +73,7 @@ class AgentDirectory:
         self._by_name[agent.name] = agent
 
     def remove(self, agent_id: AgentId) -> None:
-        """Put the identity files of an agent away, and remove it. Can be repeated after OSError."""
+        """Remove an agent and move its identity files aside. Can be retried after OSError."""
         agent, own = self._by_id.get(agent_id), self.own
         if agent is None:
             return
@@ -91,9 +94,9 @@ class AgentDirectory:
             self.remove(agent_id)
 
     def add_erased(self, handles: Iterable[Handle]) -> None:
-        """Note the handles of erased agents, and those of their names.
+        """Record the handles (keyed hashes) of the ids and names of erased agents.
 
-        Present agents among them are erased, as after a start during their erasure.
+        Matching agents that are still listed are erased, as after a restart during an erasure.
         """
         self._erased.update(handles)
         for agent_id in list(self._by_id):
@@ -101,23 +104,23 @@ class AgentDirectory:
                 self.remove(agent_id)
 
     def leave(self, agent: AgentProfile) -> None:
-        """`remove` for an agent that moves to another node; `leaving` finds it until it arrived."""
+        """`remove` for an agent that moves to another node; `leaving` finds it until `arrived`."""
         self._moved |= self._handles(agent)
         self._leaving[agent.id] = agent
         self.remove(agent.id)
 
     def arrived(self, agent_id: AgentId) -> None:
-        """Forget the profile of an agent whose new home has taken it."""
+        """Drop the profile of an agent that its new home node has adopted."""
         self._leaving.pop(agent_id, None)
 
     def leaving(self, text: str) -> AgentProfile | None:
-        """The agent with this name or UUID that its new home has not taken yet."""
+        """The agent with this name or UUID that its new home node has not adopted yet."""
         key = find_id(text) or name_key(text)
         found = (each for each in self._leaving.values() if key in (each.id, name_key(each.name)))
         return next(found, None)
 
     def add_moved(self, handles: Iterable[Handle]) -> None:
-        """Note the handles of moved agents, and those of their names."""
+        """Record the handles (keyed hashes) of the ids and names of moved agents."""
         self._moved.update(handles)
 
     @property
@@ -185,7 +188,7 @@ class AgentDirectory:
         return AgentProfile(id=find_id(name) or self._unknown_id, name=name[:MAX_NAME])
 
     def _handles(self, agent: AgentProfile) -> set[Handle]:
-        """Of its id and of its name."""
+        """The keyed hashes of an agent's id and name."""
         own = self._node.handle(Scope(ScopeKind.AGENT, agent.id))
         return {own, self._node.scopes.name_handle(ScopeKind.AGENT, agent.name)}
 

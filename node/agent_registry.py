@@ -1,6 +1,7 @@
 """Creates, changes and removes agents: row, signing key, signed cards and interest memory.
 
-The interest memory has the description of the agent as text, and its vector.
+A card announces an agent to the other nodes of its project. The interest memory holds the agent's
+description and its vector. An agent's home is the node that accepts its writes.
 """
 
 from __future__ import annotations
@@ -69,14 +70,14 @@ class AgentRegistry:
         self._agents = agents
         self._changed = changed
         self._putting = trio.Lock()
-        """Held from the look-up of a name to its row, so that each name gets one agent."""
+        """Held from name lookup to row insert, so that each name gets one agent."""
 
     async def load(self) -> None:
         """Read all agents; creates `default` at the first start."""
         for agent in await self._db.read(registry.agents):
             self._agents.put(agent)
         for move in (await self._db.read(scopes.moves)).values():
-            self._left(move.agent_id)  # a crash may have come between the commit and this
+            self._left(move.agent_id)  # in case of a crash right after the commit
             self._agents.add_moved({move.handle, move.name_handle or move.handle})
         await self._db.transact(self._keep_names)
         self._agents.add_erased(await self._db.read(scopes.erased_agents))
@@ -85,7 +86,7 @@ class AgentRegistry:
     async def keep_default(self) -> None:
         """Create `default` if there is none: at the first start, and after its erasure.
 
-        Called again and again, since that can take a while.
+        Called periodically, since the erasure can take a while.
         """
         if self._agents.named(DEFAULT_AGENT) is None:
             with suppress(NameBeingErased):
@@ -168,8 +169,8 @@ class AgentRegistry:
     async def leave(self, agent_id: AgentId, home: NodeId, taken: Hlc | None = None) -> Hlc:
         """Refuse writes of an agent from now on, since its home becomes `home`.
 
-        Returns a stamp after its last write here; a repeated call returns the same one. `taken` is
-        that of the card when `home` has taken the agent already.
+        Returns a timestamp later than its last write here; a retry returns the same one. `taken` is
+        the timestamp of the new card if `home` has already adopted the agent.
         """
         async with self._putting:
             hlc = await self._db.transact(self._leave, agent_id, home, taken)
@@ -277,7 +278,7 @@ class AgentRegistry:
                 raise Conflict(f"a project takes at most {registry.MAX_CARDS:,} agents of one node")
 
     async def _keep_names(self, tx: Tx) -> None:
-        """Store the hashes of names that are missing, by which an erasure is found later."""
+        """Store missing name hashes, which are used later to look up an erasure by name."""
         for agent_id in await scopes.unnamed_agents(tx):
             agent = self._agents.get(agent_id)
             if agent is not None:

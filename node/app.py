@@ -1,4 +1,4 @@
-"""Opens a node: its database, keys and clock, then its parts, and what they keep in memory.
+"""Opens a node: database, keys and clock, then its components and their in-memory state.
 
 `open_node` yields a loaded node that listens nowhere yet; `node/run.py` starts its services. Tests
 call `open_local_node`, `compose` and `load` with a clock, an embedder and settings of their own.
@@ -122,7 +122,7 @@ async def open_local_node(
 
 
 async def load(services: Services) -> None:
-    """Read revoked tokens, access lists, agents, residents and clusters into memory."""
+    """Load revoked tokens, access lists, agents, the vector index and clusters into memory."""
     revoked = await services.db.read(issued_tokens.revoked, services.local.wall())
     services.authority.revoke(revoked)
     await services.access.reload(services.db)
@@ -154,7 +154,7 @@ async def sync_roster(services: Services) -> None:
 
 
 def apply_config(services: Services, config: Config) -> None:
-    """Put the reloadable part of a configuration in force; raises MnemeshError to refuse it."""
+    """Apply the reloadable part of a configuration; raises MnemeshError to reject it."""
     services.memory.residency.set_limits(config.eviction.settings())
     services.memory.settings = memory_settings(config, services.calibration)
     services.erasure.settings = config.erasure.settings()
@@ -179,7 +179,7 @@ async def _database(
 
 
 async def _make_old_terms(db: Database) -> None:
-    """Make the terms of rows that an earlier version stored; continues after a crash."""
+    """Backfill the search terms of rows from an earlier version; resumes after a crash."""
     done = 0
     while made := await db.transact(full_text.make_old_terms):
         done += made

@@ -1,8 +1,8 @@
 """Backups of a node: a dump of the database, copies of the workspace's files, and a manifest.
 
-The manifest has the size and SHA-256 of every file, and of itself. A backup contains the node's
-keys and all memories in clear, so it is as secret as the workspace: folders have mode 0700, files
-0600. It lacks what a start makes again: snapshots of the hot graph, the copy of the ledger, logs.
+The manifest has the size and SHA-256 of every file, and its own SHA-256. A backup contains the
+node's keys and all memories unencrypted, so folders have mode 0700 and files 0600. It omits files
+that are recreated on startup: vector index snapshots, the copy of the erasure ledger, and logs.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ REMOVALS: Final = 100
 """Attempts to remove a folder into which a thread still copies."""
 
 Say = Callable[[str], None]
-"""Shows what is being done now, several times a second."""
+"""Progress callback; called several times a second."""
 
 
 class BackupRefused(InvalidInput):
@@ -77,7 +77,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     ledger_size: int
     ledger_root: str
     files: dict[str, FileFact]  # by path in the backup
-    sha256: str = ""  # of this manifest with an empty text here
+    sha256: str = ""  # of this manifest with this field empty
 
     def digest(self) -> str:
         """The SHA-256 that `sha256` must have."""
@@ -102,7 +102,7 @@ async def write_backup(
     building = _place_beside(folder, workspace)
     window = config.erasure.backup_window
     try:
-        building.mkdir(mode=0o700, parents=True)  # in here, as a signal can follow at once
+        building.mkdir(mode=0o700, parents=True)  # inside `try`: a signal may follow
         facts, head = await db.read(_dump, workspace, target, building, say)
         manifest = Manifest(
             created_at=now,
@@ -171,7 +171,7 @@ def copy_file(source: Path, root: Path, name: Path) -> None:
 
 
 def _place_beside(folder: Path, workspace: Workspace) -> Path:
-    """A hidden name beside `folder`. Raises InvalidInput and Conflict when `folder` is unfit."""
+    """A hidden sibling path of `folder`. Raises InvalidInput or Conflict if that is unusable."""
     if folder.resolve().is_relative_to(workspace.root.resolve()):
         raise InvalidInput(
             f"{folder} is inside the workspace, so the next backup would contain it; give a folder "
@@ -204,13 +204,13 @@ async def _dump(
 
 
 def _copy_files(workspace: Workspace, folder: Path) -> None:
-    """Copy the files that a start does not make again; hidden ones are unfinished.
+    """Copy the files that startup does not recreate, except hidden (unfinished) ones.
 
-    Raises DumpFailed when the folder above `folder` is deleted meanwhile.
+    Raises DumpFailed if the parent of `folder` is deleted meanwhile.
     """
     root, servers = workspace.root, workspace.pg.parent.glob("pg*")
     made = {workspace.hot, workspace.ledger, workspace.daemon, *servers}
-    files = [workspace.auth_secret]  # the only one in `daemon` that a start does not make again
+    files = [workspace.auth_secret]  # startup recreates the other files in `daemon`
     for place, folders, names in os.walk(root):
         here = Path(place)
         folders[:] = [name for name in folders if here / name not in made]

@@ -1,4 +1,4 @@
-"""Makes the parts of a node, each from those that it depends on."""
+"""The composition root: builds each component of a node from its dependencies."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def compose(
     clock_start: ClockStart,
     hot: HotSettings,
 ) -> Services:
-    """Make all parts of a node; reads nothing and starts nothing."""
+    """Build all components of a node; reads nothing and starts nothing."""
     parts = _Parts(workspace, reloader, db, node, embedder, calibration, hot)
     return Services(
         workspace=workspace,
@@ -137,7 +137,7 @@ def compose(
 
 
 class _Parts:
-    """The parts that others depend on; each is made when it is first read."""
+    """Shared components, each built on first access."""
 
     def __init__(
         self,
@@ -306,24 +306,24 @@ class _Parts:
         )
 
     async def _stored(self, rows: Sequence[StoredMemory]) -> None:
-        """Memories of a peer were committed."""
+        """Callback: memories from a peer were committed."""
         await self.residency.receive(self.db, rows)
         self.deliveries.notify_stored(rows)
 
     async def _agents_taken(self) -> None:
-        """Another node became the home of agents."""
+        """Callback: another node adopted agents."""
         await follow_cards(self.memory)
 
     async def _search(self, asked: Ask) -> Sequence[MemoryId]:
-        """A member of a project asks a question."""
+        """Callback: a project member sent a search query."""
         return await search_shared(self.memory, asked)
 
     async def _find_subject(self, asked: SubjectAsk, within: Collection[ProjectId | None]) -> bytes:
-        """An officer of another node asks about a person."""
+        """Callback: another node sent a data subject search."""
         return await self.subjects.answer(asked, within)
 
     async def _agents_changed(self) -> None:
-        """An agent of this node was made, changed or removed."""
+        """Callback: a local agent was created, changed or removed."""
         await update_recipients(self.interests, self.deliveries, self.mesh, anew=False)
         membership.announce_cards(self.mesh)
 

@@ -1,4 +1,9 @@
-"""The places beside PostgreSQL that can contain a memory: the tiers that an erasure cleans."""
+"""The tiers outside PostgreSQL: caches and files that an erasure must clear of a memory.
+
+The scope is the erased agent or project. Its fence is the signed record that blocks further writes.
+An agent's home is the node that owns it; its cards announce it to peers. Profiles and digests
+summarise a node's interests and contents. The hot graph is the in-memory vector index.
+"""
 
 from __future__ import annotations
 
@@ -156,8 +161,8 @@ def _profiles(profiles: KnownProfiles) -> MemoryTier:
 def _digests(own: OwnDigests, members: MemberDigests) -> MemoryTier:
     """Digests in a project, and that of an erased agent's home in its projects, as `_profiles`.
 
-    This node's own are void since the fence of an agent or project, and built again without it.
-    Those that describe selected memories are dropped here.
+    The fence of an agent or project already invalidates this node's own digests, which are then
+    rebuilt. Digests that cover selected memories are dropped here.
     """
 
     def named(target: Target) -> list[str]:
@@ -198,7 +203,7 @@ def _digests(own: OwnDigests, members: MemberDigests) -> MemoryTier:
 
 
 def _questions(questions: dict[bytes, RunningQuestion]) -> MemoryTier:
-    """Questions from before the fence, for which members may have told of the scope.
+    """Mesh queries begun before the fence, whose replies may contain data of the scope.
 
     Hits of later ones are checked against the fence.
     """
@@ -218,7 +223,7 @@ def _questions(questions: dict[bytes, RunningQuestion]) -> MemoryTier:
                 trio.from_thread.run(running.end)
 
     def count(target: Target) -> int:
-        """The place of the fence among the beginnings of all questions."""
+        """The number of running queries that began before the fence."""
         if not _whole(target):
             return 0
         began = sorted(each.began for each in [*questions.values()])
@@ -244,7 +249,7 @@ def _words(words: WordIndex) -> MemoryTier:
 
 
 def _maps(maps: MapCache) -> MemoryTier:
-    """Maps of memories that have a point for one of the target."""
+    """Cached projections that include a memory of the target."""
 
     def remove(target: Target, _: Collection[str]) -> None:
         maps.removed(target.ids)

@@ -1,10 +1,9 @@
-"""Replaces the stamps that this node made while its clock was more than 60 s ahead, at a start with
-the right time.
+"""At startup, rewrites timestamps that this node issued while its clock was over 60 s ahead.
 
-That it was ahead is known from peers, or from the kernel if the clock is synchronised now: a clock
-that is behind looks the same otherwise. Peers refuse what is stamped more than 60 s ahead, so they
-have none of these versions. Copies of other nodes' memories with such a stamp are deleted; repair
-fetches them again from their homes, whose clocks were wrong, too.
+Peers, or the kernel's clock synchronisation status, must confirm that the clock was ahead, since a
+clock that is now behind looks the same. Peers reject such timestamps, so they have none of these
+versions. Replicas of other nodes' memories with such timestamps are deleted; repair fetches them
+again from their owners, whose clocks were also wrong.
 """
 
 from __future__ import annotations
@@ -27,13 +26,13 @@ log = logging.getLogger(__name__)
 PAGE = 200
 """Memories that are changed in one transaction."""
 ROOM = clock.from_millis(1_000)
-"""The new stamps are of the next second: later than all right ones, and no peer refuses them."""
+"""New timestamps fall in the next second: after all correct ones, yet accepted by peers."""
 
 
 async def replace_future_stamps(context: MemoryContext) -> bool:
-    """Move records of the future into the present, at start; False when there are none.
+    """Restamp future-dated records at startup; False if there are none.
 
-    Can be repeated after a crash. The caller lowers the reserve of the clock afterwards.
+    Safe to retry after a crash. The caller then lowers the clock's persisted upper bound.
     """
     node, now_ms = context.node, clock.wall_ms(context.now)
     ahead_ms = clock.millis(node.clock.last) - now_ms
@@ -59,7 +58,7 @@ async def replace_future_stamps(context: MemoryContext) -> bool:
 
 
 async def _move_page(tx: Tx, context: MemoryContext, latest: Hlc, ahead: timedelta) -> int:
-    """Replace the stamps of up to 200 memories by the next ones of the clock; their number."""
+    """Give up to 200 memories new timestamps from the clock; returns the count."""
     node, now = context.node, context.now()
     base = node.clock.last
     ids = await restamp.restamp_memories(tx, node.node_id, latest, base, ahead, now, PAGE)

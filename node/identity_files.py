@@ -1,8 +1,8 @@
-"""The files in which a person describes an agent and its user: made once, never changed.
+"""Identity files, in which a person describes an agent and its user; the node never edits them.
 
-Those of the node's own agent are in the workspace, those of others in `agents/NAME`. When an agent
-goes they are moved to `agents/ID`: a later agent of the name does not get them, and an erasure
-finds and deletes them.
+Those of the node's own agent are in the workspace, others in `agents/NAME`. When an agent is
+removed they move to `agents/ID`, so that a later agent with that name does not inherit them and an
+erasure can find them.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from storage.model import AgentProfile, id_text
 log = logging.getLogger(__name__)
 
 MAX_BYTES: Final = 64 * 1024
-"""Of a file; the rest is not read."""
+"""Maximum bytes read from a file."""
 _COMMENT: Final = re.compile("<!--.*?(?:-->|$)", re.DOTALL)
 _HEADING: Final = re.compile(r"^#.*$", re.MULTILINE)
 
@@ -55,11 +55,11 @@ TEMPLATES: Final[Mapping[str, str]] = MappingProxyType(
 """,
     }
 )
-"""The files in the order in which they are read, with what a new one has."""
+"""File names in reading order, with their initial contents."""
 
 
 def make_identity_files(workspace: Workspace) -> list[Path]:
-    """Create those of the node's own agent that are missing, with mode 0600; the new ones."""
+    """Create the missing files of the node's own agent, with mode 0600; returns the new ones."""
     made = []
     for name, text in TEMPLATES.items():
         path = workspace.root / name
@@ -78,14 +78,14 @@ def identity_folder(workspace: Workspace, agent: AgentProfile, *, is_own: bool) 
     if is_own:
         return workspace.root
     for folder in workspace.agents.iterdir() if workspace.agents.is_dir() else ():
-        # Compared with what is there, never a path made of the name, which can be `..`.
+        # Match existing entries; never build a path from the name, which can be `..`.
         if unicodedata.normalize("NFC", folder.name) == agent.name:
             return folder
     return None
 
 
 def put_identity_away(workspace: Workspace, agent: AgentProfile, *, is_own: bool) -> None:
-    """Move the files of an agent that goes to a folder with its id. Can be repeated."""
+    """Move a removed agent's files to a folder named after its id. Idempotent."""
     folder, target = workspace.root, workspace.agents / id_text(agent.id)
     while target.exists():
         target = target.with_name(f"{target.name}.old")
@@ -105,7 +105,7 @@ def put_identity_away(workspace: Workspace, agent: AgentProfile, *, is_own: bool
 
 
 def read_identity(folder: Path) -> dict[str, str]:
-    """The texts of the files that say anything, without comments. Blocking."""
+    """The texts of the non-empty files, without comments. Blocking."""
     found = {}
     for name in TEMPLATES:
         path = folder / name

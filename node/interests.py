@@ -1,4 +1,4 @@
-"""The interests of the agents of this node, for the node's profile and for local delivery."""
+"""Interest vectors of local agents, for local delivery and the profile that is sent to peers."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from storage.rows.mesh import interest_vectors
 INTEREST_MEMORIES: Final = 500
 """Newest memories of an agent whose mean is its interest vector."""
 SUMMARY_AGE: Final = timedelta(hours=1)
-"""Age of a summary in the profile, so that the profile does not follow every new memory."""
+"""Minimum age of a summary in the profile, so that it does not change with every new memory."""
 SAMPLE_VECTORS: Final = 512
 """Vectors from which gossip computes the node's threshold."""
 
@@ -32,8 +32,7 @@ class AgentInterests:
     """Interest vectors of agents: the mean of the newest memories of an agent, else the vector of
     its description.
 
-    A mean is of at least `k_min` memories, the setting `erasure.k_min`, since one of fewer would
-    show what they say.
+    A mean covers at least `erasure.k_min` memories, since fewer would reveal their content.
     """
 
     def __init__(

@@ -1,7 +1,8 @@
 """Moves an agent to another node, with its key, its profile and its memories.
 
-The old home refuses writes from the start of the move and keeps everything until it learns that the
-new home has taken the agent: its card is newer. Each step can be repeated after a crash.
+An agent's home is the node that owns it, as named in its signed card. The old home refuses writes
+from the start of the move and keeps all data until it sees a newer card from the new home. Each
+step can be retried after a crash.
 """
 
 from __future__ import annotations
@@ -68,7 +69,7 @@ class MovedMemory(
 
 @dataclass(frozen=True, slots=True)
 class MovingAgent:
-    """What the new home gets beside the memories; `hlc` is later than the last write."""
+    """The data sent to the new home besides the memories; `hlc` is later than the last write."""
 
     profile: AgentProfile
     key: Ed25519PrivateKey
@@ -131,10 +132,10 @@ async def _page(tx: Tx, own: NodeId, agent_id: AgentId, after: MemoryId) -> list
 async def take_memories(
     context: MemoryContext, agent_id: AgentId, lines: Sequence[Mapping[str, Any]]
 ) -> tuple[int, int]:
-    """Store memories of an agent that moves here; the numbers of stored and of refused ones.
+    """Store memories of an agent that moves here; returns the stored and refused counts.
 
-    Call it before `take`. Refused are lines that are no memory of the agent; what is as new here,
-    or was forgotten or erased, is left out. Raises Conflict as `take`.
+    Call it before `take`. Lines that are not memories of the agent are refused; up-to-date,
+    forgotten and erased ones are skipped. Raises Conflict as `take`.
     """
     given = [each for line in lines if (each := _read(agent_id, line)) is not None]
     if not given:
@@ -182,7 +183,7 @@ async def _store(
         is_stored = old is not None and old.origin_node == own
         if memory.id in ended or newest > memory.hlc or (is_stored and newest == memory.hlc):
             continue
-        if old is not None:  # a copy that a peer sent lacks what is not announced
+        if old is not None:  # a replica lacks the fields that are not announced
             await memories.purge(tx, [old.id])
         if not await memories.insert(tx, memory):
             continue
@@ -225,8 +226,8 @@ async def take(
 ) -> AgentProfile:
     """Make this node the home of an agent, with cards that are newer than `after`.
 
-    Without a file of its old home it gets the copies that are here. Can be repeated. Raises
-    Conflict when this clock is more than 5 s behind, and for a name that is taken.
+    Without an export file from the old home, the agent gets the local replicas. Idempotent. Raises
+    Conflict if this clock is more than 5 s behind, or if the name is taken.
     """
     agent_id = agent_id_of(public_bytes(key))
     newest = max([after, *(card.hlc for card in context.access.current.cards_of(agent_id))])
@@ -249,8 +250,8 @@ def _check_clock(context: MemoryContext, newest: Hlc) -> None:
 async def follow_cards(context: MemoryContext) -> None:
     """Give up agents whose newest card names another home that is a member.
 
-    One that was taken without a file from here keeps its unshared memories here, for a later move.
-    Once the new home has taken the file, they are deleted with the key.
+    If the agent was adopted without an export file, its unshared memories stay here for a later
+    move. Once the new home has imported the file, they and the key are deleted.
     """
     node = context.node
     members = context.access.current.nodes().keys() - {node.node_id}

@@ -1,4 +1,4 @@
-"""The TCP addresses that a node listens on, and the program that has a busy one."""
+"""The TCP addresses that a node listens on, and which process holds one that is in use."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def check_ports(config: Config) -> None:
 
 
 def try_listen(address: ListenAddress, held: ExitStack) -> str | None:
-    """Why nothing can listen there, None if this process can; `held` keeps the sockets open."""
+    """Why the address cannot be bound, or None if it can; `held` keeps the sockets open."""
     try:
         places = socket.getaddrinfo(
             address.host or None, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
@@ -70,7 +70,7 @@ def try_listen(address: ListenAddress, held: ExitStack) -> str | None:
 
 
 def owner(port: int) -> str:
-    """The process that listens on a port; the system names those of other users to root alone."""
+    """The process that listens on a port; only root can see those of other users."""
     for connection in psutil.net_connections("tcp"):
         if connection.status == psutil.CONN_LISTEN and connection.laddr.port == port:
             if connection.pid == os.getpid():

@@ -1,8 +1,8 @@
 """Projects of this node, and the admission of nodes to them.
 
-The node that creates a project holds its key. It admits another node by its certificate: it signs
-the next access list and returns an invitation. An invitation contains the mesh's handle key and
-must be kept secret.
+The node that creates a project holds its key. To admit a node by its certificate, it signs a new
+access list and returns an invitation. An invitation must be kept secret: it contains the mesh's
+handle key, with which ids and names are hashed.
 """
 
 from __future__ import annotations
@@ -86,7 +86,7 @@ class ProjectDirectory:
         self._address = address
         self._members_changed = members_changed
         self._change = trio.Lock()
-        """Held while a project is created or its list changes, from the look-up to the row."""
+        """Held from lookup to write while a project is created or its access list changes."""
 
     def all(self) -> list[ProjectAccess]:
         """Projects of this node by name."""
@@ -125,7 +125,7 @@ class ProjectDirectory:
     async def admit(
         self, name: str, certificate_pem: str, address: str, domain: str = ""
     ) -> dict[str, Any]:
-        """Admit a node by its certificate; the invitation for it.
+        """Admit a node by its certificate; returns its invitation.
 
         Can be repeated to change its address. Raises NotFound, Forbidden without the project key,
         InvalidInput for an unusable certificate or address, Conflict for a revoked node and for a

@@ -1,8 +1,9 @@
-"""Restores of a node, and what it does before it serves again.
+"""Restores a node from a backup, and catches up on deletions before it serves again.
 
-A restored database lacks the deletions since the backup. The other nodes have them, so the first
-start waits: content is exchanged and answered only after one member of each project that is in sync
-has sent its tombstones and fences. Scopes that were erased meanwhile are erased again.
+A restored database lacks the deletions since the backup. So the first start exchanges and serves no
+content until an in-sync member of each project has sent its tombstones and fences (signed erasure
+markers). Agents and projects erased since the backup are erased again. The ledger is the
+append-only log of erasures; it has a copy in a file.
 """
 
 from __future__ import annotations
@@ -57,11 +58,11 @@ class RestoreState(msgspec.Struct, frozen=True):
     """What a node knows about deletions that its database may lack."""
 
     entries: int
-    """Of the ledger in the database."""
+    """Ledger entries in the database."""
     copied: int
-    """Those in the file beside it."""
+    """Ledger entries in the file copy."""
     agrees: bool
-    """Whether the last one in the file is the same in the database."""
+    """Whether the file's last entry matches the database."""
     waits: bool
     """Whether the node waits for the deletions of other nodes."""
     repeated: tuple[RepeatedErasure, ...]
@@ -144,8 +145,8 @@ async def finish_restore(
 ) -> None:
     """Accept a database that was restored with other tools; the node must be stopped.
 
-    Entries of the ledger that it lacks are appended from the file beside it. A file that does not
-    continue the database is kept under another name, as evidence of what is missing.
+    Missing ledger entries are appended from the file copy. A file that diverges from the database
+    is renamed and kept as evidence.
     """
     await db.transact(node_state.mark_restored, catch_up=catch_up)
     (workspace.ledger / node_state.FILE_NAME).unlink(missing_ok=True)
@@ -155,7 +156,7 @@ async def finish_restore(
 
 
 async def hold_content(services: Services) -> None:
-    """Let a restored node begin as a newcomer in all its projects; call it before gossip starts.
+    """Make a restored node resync as a new member of its projects; call it before gossip starts.
 
     The ledger gets an entry: other nodes may have signed heads that the backup lacks.
     """
@@ -169,7 +170,7 @@ async def hold_content(services: Services) -> None:
 async def catch_up(services: Services, stop: trio.Event, announce: Callable[[str], None]) -> bool:
     """Wait until a restored node has the deletions of its peers; False when `stop` comes first.
 
-    Other nodes do not wait. `announce` gets a line when the wait begins.
+    Returns at once if the node was not restored. `announce` gets a line when the wait begins.
     """
     if await services.db.read(node_state.get, node_state.RESTORED) is None:
         return True

@@ -32,7 +32,7 @@ class Restricted:
 
 
 async def restrict(context: MemoryContext, ids: Sequence[MemoryId], *, actor: str) -> Restricted:
-    """Restrict up to 500 memories of this node's agents, and the claims that were made of them.
+    """Restrict up to 500 memories of this node's agents, and the claims derived from them.
 
     Peers delete their copies. Idempotent. Raises NotFound, with nothing changed.
     """
@@ -59,7 +59,7 @@ async def restrict(context: MemoryContext, ids: Sequence[MemoryId], *, actor: st
 
 
 async def lift(context: MemoryContext, ids: Sequence[MemoryId], *, actor: str) -> list[MemoryId]:
-    """Lift the restriction of memories; those that agents read again, and peers get again.
+    """Lift restrictions; returns the memories that are readable and shared again.
 
     One that was deleted before, or has expired, or whose text was stored again meanwhile, stays
     deleted. Idempotent.

@@ -53,22 +53,22 @@ ROSTER_RETRY_S = 5.0
 STOP_S = 7.0
 """Seconds that a graceful stop may take; the embedded PostgreSQL may need some more."""
 LATE_FENCES_S = 3_600.0
-"""Seconds between searches for fences whose erasures no notice has started."""
+"""Seconds between scans for fences (erasure markers) whose erasure has not started here."""
 RECIPIENTS_S = 30.0
 """Seconds between updates of the interest vectors by which memories are delivered to agents."""
 
 SWITCH_S = 0.001
-"""Seconds after which Python switches from a computing thread to another one. With the default of
-5 ms a request waits for so long after each of its system calls."""
+"""The GIL switch interval in seconds. With the default of 5 ms, a request waits that long after
+each system call."""
 
 OPEN_FILES = 8_192
 """Files and connections that a node may have open; many systems begin with 1,024."""
 M_MMAP_THRESHOLD = -3
 """An option of glibc's mallopt."""
 MAPPED_BYTES = 1 << 19
-"""Allocations from this size on are returned to the system when freed. By default glibc raises the
-limit to the largest one that was freed, and texts of 1 MB leave holes between small objects: three
-writers of them took 60 MB that stayed, and take 25 MB with this."""
+"""Allocations of at least this size are returned to the OS when freed. By default glibc raises the
+threshold to the largest freed block, so 1 MB texts fragment the heap: three writers of such texts
+retained 60 MB, against 25 MB with this setting."""
 
 Announce = Callable[[str], None]
 
@@ -162,7 +162,7 @@ async def _limit_stop(signals: Signals, starting: trio.CancelScope) -> None:
 
 
 def _end() -> None:
-    """Leave worker threads behind; the server and snapshot writers end with the process."""
+    """Exit without joining worker threads; the server and snapshot writers end with the process."""
     log.warning("the node ends at once, before its work")
     os._exit(0)
 
@@ -203,7 +203,7 @@ async def _serve(services: Services, signals: Signals, announce: Announce) -> No
 
 def _become_ready(services: Services, signals: Signals, announce: Announce) -> None:
     gc.collect()
-    gc.freeze()  # a collection over every resident would block the loop
+    gc.freeze()  # collecting over all loaded memories would block the loop
     services.not_ready = None
     services.workspace.write_pid()
     service_manager.notify("READY=1")
@@ -223,7 +223,7 @@ def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) 
     nursery.start_soon(partial(every, lambda: LATE_FENCES_S, late, name="late erasures"))
     forgets = partial(_finish_forgets, services)
     nursery.start_soon(partial(every, lambda: UNPURGED_S, forgets, name="forgets"))
-    agent = services.registry.keep_default  # the node writes as it
+    agent = services.registry.keep_default  # owns the node's own writes
     nursery.start_soon(partial(every, lambda: 1.0, agent, name="default agent"))
     nursery.start_soon(services.retention.run)
     nursery.start_soon(services.eviction.run)

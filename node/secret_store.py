@@ -51,7 +51,7 @@ class Secret(msgspec.Struct, frozen=True):
 
 
 class SecretFile(msgspec.Struct, frozen=True):
-    """What the file has."""
+    """The contents of the secrets file."""
 
     version: int
     secrets: dict[str, Secret]
@@ -166,7 +166,7 @@ class SecretStore:
 
 
 def with_secret(environ: Mapping[str, str], name: str | None, folder: Path) -> Mapping[str, str]:
-    """The environment with a variable that it lacks, if there is a secret of that name.
+    """The environment, with a missing variable filled in from the secret of that name, if any.
 
     Raises SecretsLocked.
     """

@@ -33,7 +33,7 @@ def notify(*assignments: str) -> None:
 
 @contextmanager
 def reloading() -> Iterator[None]:
-    """Reports a reload of the configuration for the body."""
+    """Reports a configuration reload for the duration of the `with` block."""
     notify("RELOADING=1", f"MONOTONIC_USEC={time.monotonic_ns() // 1000}")
     try:
         yield

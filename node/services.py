@@ -76,10 +76,10 @@ class Services:
     subjects: SubjectFinder
     calibration: Calibration
     clock_start: ClockStart
-    """The first stamp of this run, and the time of the last one."""
+    """The first timestamp of this run, and when the node last ran."""
     started_at: datetime
     clock_reserve: ClockReserve = field(default=ClockReserve(0, 0))
-    """As written last."""
+    """The last persisted upper bound of the clock's timestamps."""
     roster_due: trio.Event = field(default_factory=trio.Event)
     """Set when `agents.roster` of the configuration may have changed."""
     not_ready: str | None = "starting"
@@ -91,7 +91,7 @@ class Services:
     call_durations: Durations = field(default_factory=new_durations)
 
     async def reload(self) -> ReloadResult:
-        """Put the configuration file in force, all or nothing; logs keys, never values."""
+        """Apply the configuration file atomically; logs keys, never values."""
         if self.not_ready is None:
             with service_manager.reloading():
                 result = await self.reloader.reload()
@@ -133,7 +133,7 @@ class Services:
             await self.extend_clock_reserve()
 
     async def extend_clock_reserve(self) -> None:
-        """Make the next 4 s of the clock durable."""
+        """Persist an upper bound for the clock's timestamps, 4 s ahead."""
         node = self.local
         self.clock_reserve = await extend_reserve(
             self.db, node.clock, self.workspace.ledger, node.wall
@@ -156,6 +156,6 @@ async def update_recipients(
     *,
     anew: bool = True,
 ) -> None:
-    """Deliver from now on by the present interests and rights of agents, and by the threshold that
-    peers use for this node. Unless `anew`, only agents that changed are looked at."""
+    """Refresh local delivery with the agents' current interests and rights, and the similarity
+    threshold that peers use for this node. Unless `anew`, only changed agents are recomputed."""
     deliveries.set_agents(await interests.for_delivery(anew=anew), mesh.tau_ppm())

@@ -47,7 +47,7 @@ class Workspace:
 
     @property
     def hot(self) -> Path:
-        """Snapshots of the hot graph."""
+        """Snapshots of the in-memory vector index."""
         return self.root / "memory" / "hot"
 
     @property
@@ -77,7 +77,7 @@ class Workspace:
 
     @property
     def ledger(self) -> Path:
-        """Copy of the ledger, and the time up to which this node's clock may have stamped."""
+        """Copy of the erasure ledger, and the upper bound of this node's timestamps."""
         return self.root / "ledger"
 
     @property

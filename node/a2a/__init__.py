@@ -1,1 +1,1 @@
-"""Tasks for agents of other makers, over the A2A protocol."""
+"""Tasks for third-party agents, over the Agent2Agent (A2A) protocol."""

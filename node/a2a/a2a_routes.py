@@ -1,4 +1,4 @@
-"""The card of this node and `/a2a` of the HTTP server; the SDK is imported with the first request.
+"""HTTP routes for the agent card and `/a2a`; the A2A SDK is imported on the first request.
 
 The credential and the size of the body are checked before the SDK sees a request.
 """
@@ -40,7 +40,7 @@ CARD: Final = "/.well-known/agent-card.json"
 PREFIX: Final = "/a2a/"
 A2A_JSON: Final = "application/a2a+json"
 MAX_VALUES: Final = 10_000
-"""JSON values in a body. The SDK reads them on the loop of all requests, 100,000 in a second."""
+"""JSON values per body. The SDK parses about 100,000 per second, blocking the event loop."""
 NOT_INSTALLED: Final = "A2A is not installed on this node: pip install 'mnemesh[a2a]'"
 
 
@@ -91,7 +91,7 @@ def a2a_routes(services: Services, authority: Authority, under_way: UnderWay) ->
 
 
 async def _body(request: Request) -> bytes:
-    """The body; empty where the request has none. Raises as `read_body`, also for many values."""
+    """The request body, possibly empty. Raises as `read_body`, also for too many JSON values."""
     if not has_body(request):
         return b""
     is_own = request.headers.get("content-type", "").startswith(A2A_JSON)
@@ -105,7 +105,7 @@ async def _body(request: Request) -> bytes:
 def _base(services: Services, request: Request) -> str:
     """The address by which the client reached this node; the Host header was checked.
 
-    Behind a proxy that ends TLS, an origin in the configuration tells the scheme.
+    Behind a TLS-terminating proxy, the scheme comes from a configured origin.
     """
     network = services.reloader.current.network
     host = request.headers["host"]

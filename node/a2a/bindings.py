@@ -60,7 +60,7 @@ class Bindings:
     async def respond(self, request: Request, credential: Credential, raw: bytes) -> Response:
         """The response to a request with this body.
 
-        Raises NotFound for an unknown path, and InvalidInput for an id that no answer can repeat.
+        Raises NotFound for an unknown path, and InvalidInput for an id that cannot be echoed.
         """
         sender = Sender(
             self._services, self._authority, credential, len(raw), request.state.request_id
@@ -93,7 +93,7 @@ class Bindings:
 
 
 class _Contexts(ServerCallContextBuilder):
-    """Hands the sender to the tasks."""
+    """Puts the Sender into the SDK's call context."""
 
     def build(self, request: Request) -> ServerCallContext:
         state = {"headers": dict(request.headers), "sender": request.state.sender}
@@ -150,7 +150,7 @@ async def _with_comments(events: AsyncGenerator[Any]) -> AsyncGenerator[bytes]:
 
 
 def agent_card(base: str) -> types.AgentCard:
-    """What this node offers to agents of other makers; the same for everybody."""
+    """The agent card, which lists this node's skills; the same for all callers."""
     addresses = (
         (JSONRPC, "JSONRPC", "1.0"),
         (REST, "HTTP+JSON", "1.0"),

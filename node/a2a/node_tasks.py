@@ -1,7 +1,7 @@
-"""The A2A protocol by its SDK, which reads requests and writes answers; this node keeps the tasks.
+"""The request handler for the A2A SDK; tasks are stored in the node's database.
 
-Runs on the asyncio loop. The SDK's own keeper of tasks holds messages in memory, loses them with
-the process, and is not used.
+Runs on the asyncio loop. The SDK parses requests and encodes responses. Its task store is not used,
+because it keeps messages in memory and loses them on restart.
 """
 
 from __future__ import annotations
@@ -52,9 +52,9 @@ if TYPE_CHECKING:
     from node.services import Services
 
 CONTEXT: Final = re.compile(r"[!-~]{1,128}")
-"""The id of a context, which the client may choose: no text."""
+"""Valid context ids. Clients may choose them, so free text is not allowed."""
 POLL_S: Final = 0.5
-"""Seconds between looks at an erasure that a client follows."""
+"""Seconds between polls of an erasure that a client subscribes to."""
 STATES: Final[Mapping[str, types.TaskState]] = {
     "working": types.TASK_STATE_WORKING,
     "completed": types.TASK_STATE_COMPLETED,
@@ -62,7 +62,7 @@ STATES: Final[Mapping[str, types.TaskState]] = {
     "canceled": types.TASK_STATE_CANCELED,
     "rejected": types.TASK_STATE_REJECTED,
 }
-"""The protocol's states by the words of `a2a_tasks`."""
+"""Maps the states in the table `a2a_tasks` to A2A task states."""
 
 T = TypeVar("T")
 
@@ -73,7 +73,7 @@ class NodeTasks(RequestHandler):
     def __init__(self, services: Services) -> None:
         self._services = services
         self._followed: WeakSet[TaskFeed] = WeakSet()
-        """Changed in trio alone."""
+        """Modified only in the trio thread."""
 
     async def on_message_send(
         self, params: types.SendMessageRequest, context: ServerCallContext
@@ -84,7 +84,7 @@ class NodeTasks(RequestHandler):
     async def on_message_send_stream(
         self, params: types.SendMessageRequest, context: ServerCallContext
     ) -> AsyncGenerator[Event]:
-        """The task, and what follows until it ends."""
+        """Yield the task, then its events until it ends."""
         task = await self._start(params, context)
         yield task_of(task)
         async for event in self._follow(task, context):
@@ -93,7 +93,7 @@ class NodeTasks(RequestHandler):
     async def on_subscribe_to_task(
         self, params: types.SubscribeToTaskRequest, context: ServerCallContext
     ) -> AsyncGenerator[Event]:
-        """The task, and what follows from now on."""
+        """Yield the task, then its events from now on."""
         validate_proto_required_fields(params)
         task = await self._run(context, skills.read_to_follow, params.id)
         if not task.is_open:
@@ -105,7 +105,7 @@ class NodeTasks(RequestHandler):
     async def on_get_task(
         self, params: types.GetTaskRequest, context: ServerCallContext
     ) -> types.Task:
-        """The task with its answer, made of what is stored now."""
+        """The task, with its answer rebuilt from the current rows."""
         validate_proto_required_fields(params)
         validate_history_length(params)
         return task_of(await self._run(context, skills.read, params.id))
@@ -153,7 +153,7 @@ class NodeTasks(RequestHandler):
     async def on_get_extended_agent_card(
         self, params: types.GetExtendedAgentCardRequest, context: ServerCallContext
     ) -> types.AgentCard:
-        """Refused: everybody gets the same card."""
+        """Refused: all callers get the same card."""
         raise UnsupportedOperationError
 
     async def _start(
@@ -176,7 +176,7 @@ class NodeTasks(RequestHandler):
         return await self._run(context, skills.start, name, given, context_id)
 
     async def _follow(self, task: ShownTask, context: ServerCallContext) -> AsyncIterator[Event]:
-        """What happens to an open task."""
+        """Yield the events of an unfinished task."""
         if task.is_open and task.id.startswith(skills.ERASURE):
             events = self._follow_erasure(task, context)
         elif task.is_open:
@@ -189,7 +189,7 @@ class NodeTasks(RequestHandler):
     async def _follow_erasure(
         self, task: ShownTask, context: ServerCallContext
     ) -> AsyncIterator[Event]:
-        """Each of its states, then the certificate."""
+        """Yield each state of the erasure, then its certificate."""
         while task.is_open:
             await asyncio.sleep(POLL_S)
             former, task = task, await self._run(context, skills.read, task.id)
@@ -285,9 +285,9 @@ async def _page(
 
 
 def _check_required(params: types.SendMessageRequest) -> None:
-    """Raise InvalidParamsError for a message without its fields.
+    """Raise InvalidParamsError if the message lacks required fields.
 
-    The SDK would look at each value inside of the parts, too, which takes seconds for many.
+    The SDK's own check also visits every value in the parts, which can take seconds.
     """
     given = params.message
     parts = [types.Part(text="-")] if given.parts else []
@@ -318,7 +318,7 @@ def asked(message: types.Message) -> tuple[object, dict[str, Any]]:
 
 
 def _whole(value: Any) -> Any:
-    """The value with integers where the protocol has 5.0, since its numbers are doubles."""
+    """The value with floats such as 5.0 converted to int; all A2A numbers are doubles."""
     if isinstance(value, dict):
         return {name: _whole(each) for name, each in value.items()}
     if isinstance(value, list):
@@ -366,7 +366,7 @@ def _status(task: ShownTask) -> types.TaskStatus:
 
 
 def refusal_of(error: Exception, request_id: str) -> A2AError:
-    """The protocol's error for what an operation raises."""
+    """The A2A error for an exception from an operation."""
     if isinstance(error, NotFound):
         return TaskNotFoundError()
     if isinstance(error, Conflict):

@@ -1,7 +1,7 @@
-"""What other agents can ask of this node: each skill is an operation, answered as over HTTP.
+"""The A2A skills of this node: each runs an operation and returns the same JSON as HTTP.
 
-Runs in trio. A task is stored with the ids of its answer; who reads it later gets the memories as
-they are then.
+Runs in trio. A task stores the memory ids of its answer, so a later read returns the current state
+of those memories.
 """
 
 from __future__ import annotations
@@ -36,13 +36,13 @@ if TYPE_CHECKING:
     from node.services import Services
 
 ERASURE: Final = "er_"
-"""How the ids of erasures begin. The task of an erasure has the id of that, and no row of its own,
-which the erasure would remove."""
+"""Prefix of erasure ids. An erasure task uses the erasure's id and has no task row, since the
+erasure would delete it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Sender:
-    """Who sent a request, which has `size` bytes."""
+    """The sender of a request, and the request's `size` in bytes."""
 
     services: Services
     authority: Authority
@@ -59,7 +59,7 @@ class Sender:
 
 @dataclass(frozen=True, slots=True)
 class ShownTask:
-    """A task as its agent is told of it; `answer` and `note` are JSON values."""
+    """A task as returned to its agent; `answer` and `note` are JSON values."""
 
     id: str
     context: str
@@ -68,7 +68,7 @@ class ShownTask:
     changed_at: datetime | None = None
     answer: Mapping[str, Any] | None = None
     note: Mapping[str, Any] | None = None
-    """Why it was refused, or how far it is."""
+    """The reason for a rejection, or the progress."""
 
     @property
     def is_open(self) -> bool:
@@ -77,7 +77,7 @@ class ShownTask:
 
 
 Start = Callable[[Sender, Mapping[str, Any], str], Awaitable[ShownTask]]
-"""Does what a message of a context asks for."""
+"""Runs a skill for one message in an A2A context."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +91,7 @@ class Skill:
 
 
 async def start(sender: Sender, name: object, given: Mapping[str, Any], context: str) -> ShownTask:
-    """Do what a message asks for. What is refused is not stored."""
+    """Run the skill that a message requests. Rejected tasks are not stored."""
     try:
         skill = SKILLS.get(name) if isinstance(name, str) else None
         if skill is None:
@@ -106,7 +106,7 @@ async def start(sender: Sender, name: object, given: Mapping[str, Any], context:
 
 
 def named(task_id: str) -> TaskInput:
-    """The input for a task. Raises NotFound for a text that is no id."""
+    """The operation input for a task id. Raises NotFound for a malformed id."""
     try:
         return parse(TaskInput, {"id": task_id})
     except InvalidInput:
@@ -114,7 +114,7 @@ def named(task_id: str) -> TaskInput:
 
 
 async def read(sender: Sender, task_id: str) -> ShownTask:
-    """A task with its answer, made of what is stored now. Raises NotFound."""
+    """A task, with its answer rebuilt from the current rows. Raises NotFound."""
     given = named(task_id)
     if task_id.startswith(ERASURE):
         return _of_erasure(sender, await sender.call(GET_ERASURE).run(ErasureId(id=task_id)))
@@ -122,7 +122,7 @@ async def read(sender: Sender, task_id: str) -> ShownTask:
 
 
 async def read_to_follow(sender: Sender, task_id: str) -> ShownTask:
-    """A task whose events the sender may take. Raises NotFound, AccessDenied."""
+    """A task that the sender may subscribe to. Raises NotFound, AccessDenied."""
     if not task_id.startswith(ERASURE):
         call = sender.call(GET_TASK)
         check_control(call, await call.run(named(task_id)))
@@ -130,7 +130,7 @@ async def read_to_follow(sender: Sender, task_id: str) -> ShownTask:
 
 
 async def read_again(sender: Sender, task: StoredTask) -> ShownTask:
-    """A stored task with its answer, made of what is stored now."""
+    """A stored task, with its answer rebuilt from the current rows."""
     kept = task.payload
     if "memories" not in kept:
         return without_answer(task, kept.get("answer"))
@@ -151,7 +151,7 @@ async def read_again(sender: Sender, task: StoredTask) -> ShownTask:
 
 
 def without_answer(task: StoredTask, answer: Mapping[str, Any] | None = None) -> ShownTask:
-    """A stored task, with no answer or this one."""
+    """A stored task with the given answer, if any; nothing is read."""
     kept = task.payload
     note = {"after": kept["after"]} if "after" in kept else None
     return ShownTask(
@@ -173,7 +173,7 @@ def _answering(
     write: Callable[[Exchange[Any], Any], Any],
     keep: Callable[[Mapping[str, Any]], dict[str, Any]],
 ) -> Start:
-    """The start of a skill that ends with its answer; `keep` chooses what of it is stored."""
+    """The `Start` of a skill that completes at once; `keep` selects the part to store."""
 
     async def run(sender: Sender, given: Mapping[str, Any], context: str) -> ShownTask:
         call = sender.call(operation)

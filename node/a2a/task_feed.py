@@ -1,4 +1,4 @@
-"""A subscription of another agent while a client follows it. Runs in trio."""
+"""Streams the deliveries of an A2A subscription task to a client. Runs in trio."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from node.operations.transfer import WATCH, WatchInput
 from storage.model import id_text
 
 SIGN_OF_LIFE_S: Final = 86_400.0
-"""Seconds without a delivery after which the task notes that somebody still follows it."""
+"""Seconds without a delivery after which the task records that a client is still connected."""
 
 
 class TaskFeed:
     """The deliveries of a task to one client.
 
-    Those that a `read` returned are noted when another one has arrived, so a client that breaks off
-    gets the last ones again.
+    Deliveries returned by `read` are recorded as sent only when a later one arrives, so a client
+    that disconnects receives the last ones again.
     """
 
     def __init__(self, call: Call, task_id: str, feed: Feed) -> None:

@@ -1,4 +1,4 @@
-"""Requests to erase a project that wait for a second credential; a restart drops them."""
+"""Project erasure requests that await approval by a second credential; lost on restart."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """Authentication by `Authority.identify`, and authorization by `authorize`.
 
-HTTP and the agent port use both. An address alone gives no rights: all accounts of a machine and
-its reverse proxies share the loopback addresses. The user of the node is known by the local
-credential, a secret that only this user can read, or by the unix socket.
+HTTP and the agent port use both. A source address grants no rights, since all local accounts and
+reverse proxies share loopback. The OS user who runs the node is identified by the unix socket or by
+the local credential, a secret that only this user can read.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ Reach: TypeAlias = Literal["node", "within", "exact"]
 """The scope that a credential needs: `all`, one that contains the target, or the target itself."""
 
 OUTSIDE: Final = "outside the scope of the credential"
-"""The only answer for other agents and projects, whether they exist or not."""
+"""The error text for out-of-scope agents and projects, whether they exist or not."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +48,7 @@ class Credential:
     role: str
     permissions: frozenset[Permission]
     scope: TokenScope | None
-    """None reaches nothing."""
+    """None grants access to nothing."""
     claims: Claims | None = None
     secret: bytes = field(default=b"", repr=False)
     """The secret that signed the token."""
@@ -67,7 +67,7 @@ class Credential:
 class AccessTarget(NamedTuple):
     """The agent that a request acts on, and its project; for a project `agent` is None.
 
-    Both are None for what does not exist.
+    Both are None if the target does not exist.
     """
 
     agent: AgentId | None = None
@@ -119,9 +119,9 @@ def authorize(
 TRUSTED_LOCAL: Final = Credential("local", "admin", ROLES["admin"], ALL)
 NO_CREDENTIAL: Final = Credential("", "none", frozenset(), None)
 MAX_COUNTERS: Final = 10_000
-"""Counters of calls that are kept; the oldest goes first. A restart resets all."""
+"""Maximum number of rate counters; the oldest is evicted first. A restart resets all."""
 ALWAYS_LIMITED: Final = frozenset({"remember", "recall"})
-"""Rate limits that the user of the node has in mode `local`, too."""
+"""Rate limits that also apply to the node's OS user in mode `local`."""
 SCRAPER: Final = Credential("scraper", "admin", frozenset({Permission.DIAGNOSTICS}), ALL)
 """A reader of metrics without a token, where `auth.open_metrics` allows it."""
 
@@ -142,10 +142,10 @@ class RateLimiter:
     def spend(
         self, actor: Hashable, operation: str, limit: RateLimit, calls: int = 1, size: int = 0
     ) -> None:
-        """Count calls, and bytes of calls that are counted already.
+        """Count calls, or add bytes to calls that were already counted.
 
-        Raises TooManyRequests when the window has reached a limit. What goes beyond it is counted,
-        so that a call is never refused for its own size.
+        Raises TooManyRequests if the window is already at a limit. A call may overshoot the limit,
+        so it is never refused for its own size.
         """
         now = int(self._wall().timestamp() * 1000)
         start = now - now % limit.window
@@ -178,7 +178,7 @@ class Authority:
     ) -> None:
         self._secret = secret
         self.local_credential = secrets.token_urlsafe(32)
-        """What the user of the node sends instead of a token; new at each start."""
+        """The secret that the node's OS user sends instead of a token; new at each start."""
         self._settings = settings
         self._wall = wall
         self._rates = RateLimiter(wall)
@@ -242,8 +242,7 @@ class Authority:
     ) -> None:
         """Count calls and their bytes against the rate limit `operation`.
 
-        Each token has its own allowance. Without a token each `agent` of a connection has. Raises
-        TooManyRequests.
+        Limits apply per token or, without a token, per `agent`. Raises TooManyRequests.
         """
         settings = self._settings()
         is_local = credential.claims is None

@@ -1,4 +1,4 @@
-"""Limits for open subscriptions, of each token and of all together."""
+"""Limits on open subscriptions, per token and in total."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class OpenWatches:
         self._of_actor: dict[str, WeakSet[object]] = {}
 
     def check(self, actor: str | None) -> None:
-        """Raise TooManyWatches when no further subscription fits; `actor` None has no own limit."""
+        """Raise TooManyWatches at a limit; for `actor` None only the total limit applies."""
         if len(self._all) >= WATCHES:
             raise TooManyWatches(f"the node has {WATCHES} open subscriptions")
         if actor is not None and len(self._of_actor.get(actor, ())) >= WATCHES_OF_ACTOR:

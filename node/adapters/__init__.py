@@ -1,1 +1,1 @@
-"""Stores and retrievers of other frameworks, on the client of a node."""
+"""Stores and retrievers for other frameworks, built on the node client."""

@@ -1,4 +1,4 @@
-"""Joins calls that the tasks of one event loop make at once, as the stores of LangGraph do."""
+"""Batches concurrent calls from the tasks of one event loop, as LangGraph's stores do."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ R = TypeVar("R")
 
 
 class JoinedCalls(Generic[O, R]):
-    """Runs the operations that come in one turn of the event loop together.
+    """Runs the operations submitted in one event loop iteration as a batch.
 
     `run` returns a result for each. When it raises, each call is run again alone, so that no call
     gets the error of another.

@@ -79,7 +79,7 @@ class MnemeshStore(BaseStore):
         return self._blocking.run(lambda client: self._run(client, given))
 
     async def abatch(self, ops: Iterable[Op]) -> list[Result]:
-        """`batch` on asyncio. Calls of one kind that come at once share their requests."""
+        """`batch` for asyncio. Concurrent calls of the same kind share requests."""
         given = [*ops]
         loop = asyncio.get_running_loop()
         if loop not in self._by_loop:
@@ -136,7 +136,7 @@ class MnemeshStore(BaseStore):
             if chosen:
                 reads.append(partial(_get, client, chosen, refresh, results))
         asked = {at: op for at, op in enumerate(ops) if isinstance(op, SearchOp | ListNamespacesOp)}
-        first = {repr(op): at for at, op in reversed(asked.items())}  # equal ones are asked once
+        first = {repr(op): at for at, op in reversed(asked.items())}  # deduplicates reads
         for at in first.values():
             op = asked[at]
             if isinstance(op, SearchOp):
@@ -146,7 +146,7 @@ class MnemeshStore(BaseStore):
         await _together(reads)
         for at, op in asked.items():
             results[at] = results[first[repr(op)]]
-        # The last operation of a key is valid.
+        # The last write to a key wins.
         puts = {_place(op): op for op in ops if isinstance(op, PutOp)}
         writes: list[Callable[[], Any]] = []
         if gone := [place for place, op in puts.items() if op.value is None]:
@@ -164,7 +164,7 @@ class MnemeshStore(BaseStore):
 
 
 async def _together(calls: Sequence[Callable[[], Any]]) -> None:
-    """Run calls at once; the first error is raised as it is."""
+    """Run calls concurrently; the first error is raised unwrapped."""
     if len(calls) == 1:
         await calls[0]()
         return

@@ -15,7 +15,7 @@ from node.client import AsyncClient, item_draft
 
 ROOT: Final = "openai-sessions"
 LONGEST: Final = 128
-"""Characters of a session's id, above which its digest names the namespace."""
+"""Session ids with more characters are replaced by their digest in the namespace."""
 CLEARED: Final = 500
 """Items that are deleted at once."""
 

@@ -4,6 +4,8 @@ Requests run concurrently, each with a deadline, and replies are sent in any ord
 in one read of the socket, fast recalls share a search and a write, and remembers share a commit.
 The node stops reading while more than `backlog_bytes` of replies are unsent. It closes the
 connection when a write takes longer than `send_s` or a message violates the protocol.
+
+A fast recall is a vector-only search of the hot graph, the in-memory vector index.
 """
 
 from __future__ import annotations
@@ -53,13 +55,13 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 READ_BYTES: Final = 64 * 1024
-"""At most in one read."""
+"""Maximum bytes per socket read."""
 WRITE_BYTES: Final = 256 * 1024
-"""About the most in one write, which may take `send_s`."""
+"""Approximate maximum bytes per socket write, which may take `send_s`."""
 HYBRID_RECALLS: Final = 4
 """Recalls by vector and words that one task answers at once, in about 3 ms."""
 CLOSE_S: Final = 1.0
-"""For sending the reason before the connection is closed."""
+"""Seconds allowed for sending the reason before the connection is closed."""
 
 
 class DeadlineExceeded(MnemeshError):

@@ -1,4 +1,4 @@
-"""Recalls of residents on the agent port, answered with cached encodings of the hits.
+"""Agent port recalls served from the hot graph (in-memory index), with cached hit encodings.
 
 A frame has exactly the bytes of an encoded `messages.Answer`. The records of its hits are encoded
 once; only request id, scores and `degraded` are encoded for each answer.
@@ -93,7 +93,7 @@ class AnswerEncoder:
     def hybrid_frames(
         self, requests: Sequence[tuple[int, PreparedQuery]], degraded: tuple[str, ...]
     ) -> tuple[list[bytes], list[int]]:
-        """As `frames`, for recalls by vector and words while every memory is resident."""
+        """As `frames`, for hybrid (vector and full-text) recalls while all memories are in RAM."""
         context = self._services.memory
         results = list(recall_residents(context, [search for _, search in requests]))
         hits = [hit for result in results for hit in result.hits]

@@ -83,8 +83,8 @@ async def serve(
 class _Connections:
     """Serves up to `settings.connections` connections at once.
 
-    For one more, the oldest connection without a hello is closed. When each has sent its hello, the
-    new one is closed.
+    At the limit, a new connection evicts the oldest one that has not sent its hello. If there is
+    none, the new connection is closed.
     """
 
     def __init__(self, services: Services, authority: Authority, settings: PortSettings) -> None:

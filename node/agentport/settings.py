@@ -1,4 +1,4 @@
-"""Limits of the agent port."""
+"""Limits of the agent port, the node's binary protocol for agents."""
 
 from __future__ import annotations
 

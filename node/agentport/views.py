@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 ITEM_BYTES: Final = 2_048
-"""Bytes of an item in a message beside its value, at most."""
+"""Maximum encoded bytes of an item, excluding its value."""
 MICROSECOND: Final = timedelta(microseconds=1)
 
 

@@ -1,4 +1,7 @@
-"""`mnemesh agent`: list, add, info, report, move, adopt, remove, purge."""
+"""`mnemesh agent`: list, add, info, report, move, adopt, remove, purge.
+
+An agent's home is the node that owns it and accepts its writes.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,7 @@ from node.cli.output_file import force_option, new_file
 from node.cli.terminal import facts, safe, table
 
 MAX_FIRST: Final = 1 << 16
-"""Bytes of the first line of a moved agent, or of a key file."""
+"""Maximum bytes of a key file, or of the first line of an `agent move` file."""
 BATCH_LINES: Final = 200  # memories in one request
 BATCH_BYTES: Final = 1 << 20
 
@@ -179,7 +182,7 @@ def agent_move(node: Node, name: str, to: str, output: Path, force: bool) -> Non
 
     Tokens of the agent and files in its folder stay behind: issue new tokens on the new node.
     """
-    count = -2  # the first line is the agent, the last one this number
+    count = -2  # excludes the header (the agent) and the trailer (this count)
     with (
         new_file(output, force=force) as file,
         node.stream_lines(f"/api/agents/{quote(name, safe='')}/move", body={"to": to}) as lines,
@@ -282,10 +285,10 @@ def _read_agent(file: Path, opened: IO[bytes]) -> dict[str, Any]:
 
 
 def _memory_lines(file: Path, lines: Iterable[bytes]) -> Iterator[bytes]:
-    """The lines after the first but the last one, which has their number.
+    """The lines between the header and the trailer, which holds their count.
 
-    Raises Failure when the end of the file is missing. The old home deletes what only it has once
-    the agent was adopted.
+    Raises Failure for a truncated file, since the old home node deletes the only copy of some
+    memories once the agent is adopted.
     """
     count, last = 0, b""
     for line in lines:
@@ -298,7 +301,7 @@ def _memory_lines(file: Path, lines: Iterable[bytes]) -> Iterator[bytes]:
 
 
 def _batches(lines: Iterable[bytes]) -> Iterator[list[Any]]:
-    """Up to 200 values of JSON lines and, for more than one, 1 MiB."""
+    """Batches of up to 200 JSON lines and 1 MiB; a single line may be larger."""
     batch: list[Any] = []
     size = 0
     for line in lines:

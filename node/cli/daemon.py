@@ -105,7 +105,7 @@ def init(path: str | None, port: int | None, invitation: str | None, as_json: bo
 
 
 def _compare_port(workspace: Workspace, config: Path, port: int) -> None:
-    """Say that an existing agent.yaml keeps another port, and how to change it."""
+    """Warn if an existing agent.yaml sets a different port, and print how to change it."""
     from node.config.load import load_config
 
     present = load_config(workspace.root, {}).config.network.port
@@ -118,7 +118,7 @@ def _compare_port(workspace: Workspace, config: Path, port: int) -> None:
 
 
 def _keep_invitation(workspace: Workspace, source: str) -> str:
-    """Store an invitation, which the next start uses; the id of its mesh."""
+    """Store an invitation for the next start; returns its mesh id."""
     from node.project_directory import check_invited, parse_invitation
     from storage.identity.keyring import KeyStore
 
@@ -170,7 +170,7 @@ def up(path: str | None, port: int | None, bind: str | None, detach: bool) -> No
         os.environ["MNEMESH_BIND"] = bind
     if detach:
         _detach(workspace)
-    gc.disable()  # a tenth of the time that these imports take
+    gc.disable()  # saves a tenth of the import time
     from node.run import run_node
 
     gc.enable()

@@ -56,7 +56,7 @@ def state_of(answer: dict[str, Any]) -> str:
 
 
 def find_pending(node: Node, answer: dict[str, Any]) -> list[str]:
-    """What an erasure still waits for, by its documents; empty when it is complete."""
+    """The pending steps of an erasure according to its documents; empty when it is complete."""
     if answer["state"] in ANSWERED:
         return []
     if answer["state"] not in CERTIFIED:
@@ -92,7 +92,7 @@ def _fetched(node: Node, answer: dict[str, Any], name: str) -> Any:
 
 
 def print_erasure(node: Node, answer: dict[str, Any], as_json: bool) -> int:
-    """Print an erasure; the exit code, 2 while something is pending."""
+    """Print an erasure; returns the exit code, which is 2 while something is pending."""
     pending = find_pending(node, answer)
     if as_json:
         print_json(answer)
@@ -305,7 +305,7 @@ def certificate(
 
 
 def _page(documents: dict[str, bytes]) -> bytes:
-    """The documents as one page, with what the verifier says about them."""
+    """The documents and their verification result as one page."""
     from node.subjects.certificate_page import verified_page
 
     return verified_page(documents)

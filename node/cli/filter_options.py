@@ -38,7 +38,7 @@ def _json(text: str) -> dict[str, Any]:
 
 
 def _value(text: str) -> object:
-    """The number, true, false or null that JSON writes in this way, else the text itself.
+    """The text parsed as a JSON number, boolean or null if it round-trips, else unchanged.
 
     So `1.10` and `007` stay text.
     """

@@ -1,4 +1,4 @@
-"""The reports about an agent and a person as pages of plain words, at most 80 columns wide."""
+"""Plain-text reports of the data held about an agent or a person, at most 80 columns wide."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ ENTRIES: Final = {
     "l2": "summaries of summaries",
     "beacon": "summaries that were stable for a day",
 }
-"""What rows are that are no memory, by their kind."""
+"""Labels for rows other than memories, by kind."""
 
 
 def report_lines(report: dict[str, Any]) -> Iterator[str]:

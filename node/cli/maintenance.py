@@ -61,7 +61,7 @@ def _run(work: Callable[..., Awaitable[R]], *arguments: Any) -> R:
     try:
         return trio.run(work, *arguments)
     except* MnemeshError as group:
-        if stops:  # a program of the server says that it lost its connection
+        if stops:  # a PostgreSQL tool reports this as a lost connection
             raise click.Abort from None
         raise Failure(str(first_error(group))) from None
     except* OSError as others:

@@ -1,4 +1,4 @@
-"""`mnemesh mcp`: the memory as tools of Claude, Cursor, VS Code and other hosts of a model."""
+"""`mnemesh mcp`: memory tools for Claude, Cursor, VS Code and other MCP hosts."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from node.mcp.host_config import HOSTS
 from storage.errors import MnemeshError
 
 TIMEOUT_S: Final = 10.0
-"""Seconds in which a starting node can publish its address."""
+"""Seconds to wait for a starting node to publish its address."""
 
 
 class NodeLink:

@@ -34,18 +34,18 @@ DEFAULT_URL: Final = "http://127.0.0.1:3850"
 LIMITED: Final = 429  # HTTP status: too many requests
 BUSY: Final = (LIMITED, 503)
 RETRY_S: Final = 600.0
-"""Seconds in which a request is repeated that is refused as BUSY or gets no answer."""
+"""Seconds for which a request is retried after a BUSY status or a timeout."""
 MAX_PAUSE_S: Final = 60.0
 NOT_UTF8: Final = "an argument has characters that are not UTF-8 text"
 START_S: Final = 30.0
-"""Seconds in which a starting node can publish its address."""
+"""Seconds to wait for a starting node to publish its address."""
 MAX_DAEMON_FILE: Final = 1 << 16  # bytes
 
 
 class Node:
     """HTTP client for one node. A response of 400 or above is raised as Failure.
 
-    `certificate` is the node's own as PEM; without it, that of HTTPS is checked as browsers do.
+    `certificate` pins the node's certificate (PEM); without it, normal HTTPS verification applies.
     """
 
     def __init__(
@@ -101,7 +101,7 @@ class Node:
         return read_json(self._checked(response))
 
     def post_lines(self, path: str, lines: Iterable[Mapping[str, Any]]) -> Any:
-        """As `post`, with JSON lines as the body, which can be stored twice without harm.
+        """As `post`, for an idempotent request with a JSON Lines body.
 
         Over a rate limit (429) it waits as long as the node says. A request that gets a 503, or no
         answer in time, is repeated for up to 10 minutes: after its Retry-After, else after
@@ -214,7 +214,7 @@ def error_text(response: httpx.Response) -> str:
 
 
 def _lines(parts: Iterable[bytes]) -> Iterator[str]:
-    """Lines of UTF-8 in parts of any size, without their `\\n`."""
+    """Split UTF-8 chunks of any size into lines, without their `\\n`."""
     rest = b""
     for part in parts:
         *lines, rest = (rest + part).split(b"\n")
@@ -247,7 +247,7 @@ def existing_workspace(path: str | None) -> Workspace:
 
 
 def with_path(command: str, workspace: Workspace) -> str:
-    """The command with the option `--path`, unless it takes this workspace by itself."""
+    """The command with `--path` added, unless this workspace is the default."""
     if workspace.root == find_workspace(None).root:
         return command
     return f"{command} --path {shlex.quote(str(workspace.root))}"
@@ -263,9 +263,9 @@ def open_node(
 ) -> Node:
     """A client for the node at `--url`, else for that of the workspace.
 
-    The latter publishes its address in the workspace; a starting one has `timeout_s` seconds to.
-    The default port is used only when neither option nor environment names a workspace. Without a
-    token the local credential is sent, but only to the address that the node itself published.
+    Waits up to `timeout_s` seconds for a starting node to publish its address in the workspace. The
+    default port is used only if no option or environment variable names a workspace. Without a
+    token the local credential is sent, but only to the published address.
     """
     context = click.get_current_context(silent=True)
     unreachable = ERASURE_UNREACHABLE if is_erasure_command(context) else UNREACHABLE
@@ -319,9 +319,9 @@ def _published(workspace: Workspace, file: Path) -> str | None:
 
 
 def _address_of(workspace: Workspace, timeout_s: float) -> str | None:
-    """The address of the running node; a starting one has `timeout_s` seconds to publish it.
+    """The address of the running node; waits up to `timeout_s` seconds for a starting one.
 
-    None without a node: the file of a killed one names a port that another program can have now.
+    None if no node runs: a stale address file may name a port that another program now uses.
     """
     deadline = time.monotonic() + timeout_s
     while True:
@@ -358,7 +358,7 @@ def _absence(workspace: Workspace) -> str:
 
 
 def _trust(certificate: str | None) -> ssl.SSLContext:
-    """Trusts this certificate alone, whatever its names, else the authorities of the system."""
+    """TLS trust for this certificate only, ignoring host names; without one, the system CAs."""
     if certificate is None:
         return ssl.create_default_context()
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

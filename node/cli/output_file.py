@@ -1,4 +1,4 @@
-"""Files that commands write: for the user alone, never through a link, never over another file."""
+"""Output files of commands: mode 0600, no symlinks followed, no overwriting without `--force`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 def output_options(command: F) -> F:
     """Adds `-o FILE` and `--force` to a command that otherwise prints a document.
 
-    A FILE that must stay is refused before the command asks the node for anything.
+    Without `--force`, an existing FILE is rejected before any request is sent.
     """
     return click.option(
         "-o",
@@ -34,7 +34,7 @@ def output_options(command: F) -> F:
 
 
 def force_option(command: F) -> F:
-    """Adds `--force`, without which existing files stay."""
+    """Adds `--force`, which allows overwriting existing files."""
     text = "Replace files that exist."
     return click.option("--force", is_flag=True, is_eager=True, help=text)(command)
 
@@ -97,7 +97,7 @@ class LineFile:
         file.truncate()
 
     def add(self, line: str) -> None:
-        """Append a line, without its end."""
+        """Append a line, given without its newline."""
         self.last = f"{line}\n".encode()
         self.count += 1
         self._file.write(self.last)

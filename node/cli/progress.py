@@ -1,4 +1,4 @@
-"""How far long work is, on standard error: a bar on a terminal, else a line every 10 s."""
+"""Progress display on standard error: a bar on a terminal, else a line every 10 s."""
 
 from __future__ import annotations
 

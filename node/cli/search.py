@@ -21,7 +21,7 @@ ADVICE: Final = {
     "error": "its search failed; its log says why",
     "unreachable": "the link to it ended; `mnemesh status` says why",
 }
-"""Why a member did not answer, and what helps."""
+"""Reasons why a member did not answer, with remedies."""
 
 
 @click.command()
@@ -158,9 +158,9 @@ def recall(
 
 
 def _print_mesh(mesh: dict[str, Any], *, is_empty: bool) -> None:
-    """The members that were asked; with `--explain` a line for each.
+    """Print the queried members; with `--explain`, one line each.
 
-    For an answer without results also why there are none, and what helps.
+    For an empty result, also print the reason and a remedy.
     """
     if not mesh["asked"]:
         click.echo(f"no other node was asked: {safe(mesh['reason'])}")

@@ -67,7 +67,7 @@ def status(
 
 
 def _await_ready(path: str | None, url: str | None, token: str | None, seconds: float) -> Node:
-    """The node when it is ready. Raises Failure with the last reason after `seconds`."""
+    """Wait until the node is ready. Raises Failure with the last reason after `seconds`."""
     deadline = time.monotonic() + seconds
     while True:
         try:

@@ -1,4 +1,4 @@
-"""Output for people: tables and short lines, without control characters from memories."""
+"""Human-readable output: tables and short lines, with control characters replaced."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def allow_all_characters() -> None:
 
 
 def json_text(text: str) -> str:
-    """JSON as standard output can show it: controls, and what its encoding lacks, are escaped."""
+    """JSON for standard output, with control and unencodable characters escaped."""
     shown, all_known = escaped(text), codecs.lookup(sys.stdout.encoding or "utf-8").name == "utf-8"
     if shown.isascii() or (all_known and shown.isprintable()):
         return shown

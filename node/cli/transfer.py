@@ -31,7 +31,7 @@ PIPE: Final = Path("-")
 
 
 def _keep_input() -> Path:
-    """A file with standard input, since an import may read it twice; deleted with the command."""
+    """Copy standard input to a temporary file, since an import may read it twice."""
     folder = click.get_current_context().with_resource(TemporaryDirectory(prefix="mnemesh-"))
     file = Path(folder) / "standard input"
     with file.open("wb") as copy:
@@ -40,7 +40,7 @@ def _keep_input() -> Path:
 
 
 def _origin_of(piped: Path) -> str:
-    """Differs for other contents, whose sections are no changes of earlier ones."""
+    """An origin derived from the content, so that different input replaces no earlier import."""
     with piped.open("rb") as stream:
         return f"{piped.name} {hashlib.file_digest(stream, 'sha256').hexdigest()[:16]}"
 
@@ -189,7 +189,7 @@ def import_files(
 
 
 def _find_node(path: str | None, url: str | None, token: str | None) -> Node | None:
-    """The running node, if there is one; a dry run does without."""
+    """The running node, if any; a dry run does not need one."""
     try:
         node = open_node(path, url, token, timeout_s=0)
         node.request("GET", "/health")

@@ -15,7 +15,7 @@ from node.cli.node_api import NodeBusy, open_node
 from node.cli.terminal import json_text, one_line, safe, writer
 
 PAUSE_S = 1.0
-"""Between two attempts to reconnect."""
+"""Seconds between reconnection attempts."""
 
 
 @click.command()

@@ -119,9 +119,9 @@ def workspace_folder(path: Path | None, environ: Mapping[str, str], home: Path) 
 
 
 def ownership_fault(path: Path, found: os.stat_result) -> str | None:
-    """Why a file or folder is not trusted, with the command that mends it; None: it is.
+    """Why a path is untrusted, with the command that fixes it; None if it is trusted.
 
-    Trusted is what only this user and root can change.
+    A path is trusted if only this user and root can modify it.
     """
     place = shlex.quote(str(path))
     if found.st_uid not in (os.geteuid(), 0):

@@ -16,7 +16,7 @@ from node.client.wire.values import ChatMessage
 
 
 def as_tuple(given: str | Iterable[str]) -> tuple[str, ...]:
-    """A text or several."""
+    """One string or several, as a tuple."""
     return (given,) if isinstance(given, str) else tuple(given)
 
 

@@ -302,7 +302,7 @@ class Client(ItemCalls):
         metadata: Mapping[str, Any] | None = None,
         if_version: str | None = None,
     ) -> MemoryRecord:
-        """Change the fields that are given; the memory as it is then.
+        """Change the given fields and return the updated memory.
 
         With `if_version`, only if that is still its version, else it raises Refused with the code
         `version_conflict`. See MemoryChanges for the fields.
@@ -336,7 +336,7 @@ class Client(ItemCalls):
         return Deleted(reply.deleted, reply.already)
 
     async def recover(self, memory_id: str | bytes) -> MemoryRecord:
-        """Restore a deleted memory; the memory as it is then."""
+        """Restore a deleted memory and return it."""
         raw = raw_id(memory_id)
         found = await self._connection.request(
             lambda number: messages.Recover(number, raw), messages.Found

@@ -33,18 +33,18 @@ from node.client.wire.codec import HEADER, FrameBuffer, check_request, encode, r
 READ_BYTES: Final = 64 * 1024
 CONNECT_S: Final = 10.0
 MIN_PAUSE_S: Final = 0.05
-"""Before the first retry; doubles with each."""
+"""Seconds before the first retry; doubles with each retry."""
 MAX_PAUSE_S: Final = 2.0
 MAX_UNSENT: Final = 4 << 20
 """Bytes of requests in memory; above them new requests wait."""
 PING_S: Final = 30.0
 SILENCE_S: Final = 90.0
-"""Without a byte for so long, a node that owes replies counts as unreachable. Longer than any
-request takes."""
+"""Seconds without data, while replies are pending, after which the node counts as unreachable.
+Longer than any request takes."""
 STABLE_S: Final = 5.0
-"""A connection that lasted so long resets the pause and the deadline of reconnects."""
+"""Seconds of uptime after which a connection resets the reconnect backoff and deadline."""
 RESUBSCRIBE_S: Final = 1.0
-"""Before a refused subscription is requested again."""
+"""Seconds before a refused subscription is retried."""
 
 R = TypeVar("R")
 _BROKEN: Final = (
@@ -100,7 +100,7 @@ class SubscriptionState:
         return delivery, more
 
     def refused_for(self, now: float) -> float:
-        """Record a refusal at this time; seconds since the first one of the series."""
+        """Record a refusal; returns the seconds since the first of the consecutive refusals."""
         if now - self._refused_last > 10 * RESUBSCRIBE_S:
             self._refused_since = now
         self._refused_last = now
@@ -175,7 +175,7 @@ class Connection:
             pause = min(MAX_PAUSE_S, pause * 2)
 
     async def request(self, make: Callable[[int], messages.NumberedRequest], kind: type[R]) -> R:
-        """Send the request that `make` builds from its id; the reply, of type `kind`.
+        """Send the request that `make` builds from an id; returns the reply, of type `kind`.
 
         Raises Refused by the node, InvalidArgument for a field outside its limits, NodeUnavailable
         after the timeout, and Closed.
@@ -233,7 +233,7 @@ class Connection:
     # --- one connection ----------------------------------------------------------------------
 
     async def _connect_and_serve(self) -> ClientError:
-        """One connection until it ends; the reason."""
+        """Run one connection until it ends; returns the reason."""
         reason: ClientError = NodeUnavailable(f"the connection to {self._address} broke")
         try:
             with anyio.fail_after(CONNECT_S):

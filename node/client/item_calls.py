@@ -86,7 +86,7 @@ class ItemCalls:
     async def get_item(
         self, namespace: Labels, key: str, *, refresh_ttl: bool = True
     ) -> ItemRecord | None:
-        """The item under a key; None without one. `refresh_ttl`: its lifetime starts anew."""
+        """The item under a key, or None. `refresh_ttl` restarts its TTL."""
         found = await self.get_items([(namespace, key)], refresh_ttl=refresh_ttl)
         return found[0] if found else None
 
@@ -111,7 +111,7 @@ class ItemCalls:
         return found
 
     async def delete_items(self, keys: Iterable[tuple[Labels, str]]) -> int:
-        """Delete items by namespace and key; the number of those that were there.
+        """Delete items by namespace and key; returns how many existed.
 
         They are deleted as memories are, see `delete`.
         """
@@ -171,9 +171,9 @@ class ItemCalls:
         limit: int = 100,
         offset: int = 0,
     ) -> Sequence[tuple[str, ...]]:
-        """The namespaces with items that begin and end so, in order; `*` stands for any label.
+        """Non-empty namespaces with this prefix and suffix, sorted; `*` matches any label.
 
-        `max_depth`: longer ones are cut to so many labels, and listed once.
+        `max_depth` truncates them to that many labels and removes duplicates.
         """
         found: list[tuple[str, ...]] = []
         while len(found) < limit or not found:

@@ -1,7 +1,7 @@
-"""Requests without reply, for trio and for asyncio.
+"""Requests that await a reply, for trio and for asyncio.
 
-They wake the one task that waits for the reply themselves: an event would take a fifth of the
-client's time for a fast recall.
+They wake the waiting task directly: an event would cost a fifth of the client's time per fast
+recall.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from node.client.wire import messages
 
 
 class PendingRequest(ABC):
-    """A request without reply, and the one task that waits for it."""
+    """A request that awaits its reply, and the one task waiting for it."""
 
     __slots__ = ("error", "frame", "is_settled", "reply")
 
@@ -78,7 +78,7 @@ class AsyncioRequest(PendingRequest):
         await self._settled
 
     def _wake(self) -> None:
-        if not self._settled.done():  # it is when the waiting task was cancelled
+        if not self._settled.done():  # already done if the waiter was cancelled
             self._settled.set_result(None)
 
 

@@ -25,7 +25,7 @@ class StoredConversation(msgspec.Struct, frozen=True):
     """The turns of a conversation."""
 
     sequence: str  # its name
-    next_position: int  # the place of its next turn
+    next_position: int  # position of its next turn
     memories: tuple[bytes, ...]  # ids of the turns with a text, 16 bytes each, in order
     deduped: bool  # all existed already
 

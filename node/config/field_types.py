@@ -64,7 +64,7 @@ Size: TypeAlias = Annotated[int, BeforeValidator(parse_size)]
 def clamp(
     section: str, default: int, low: int, high: int, *, duration: bool = True
 ) -> BeforeValidator:
-    """Moves a value into `low`..`high` and adds a warning; fractions of numbers are cut.
+    """Clamps a value to `low`..`high` with a warning; fractions are truncated.
 
     A number that is not finite becomes `default`.
     """
@@ -91,7 +91,7 @@ def clamp(
 
 
 def warnings_of(info: ValidationInfo) -> list[str]:
-    """The warnings of the configuration that is read, to which a validator adds its own."""
+    """The warning list of the configuration being parsed; validators append to it."""
     context: dict[str, list[str]] = info.context or {}
     return context.setdefault("warnings", [])
 

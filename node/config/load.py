@@ -197,7 +197,7 @@ def load_config(folder: Path, environ: Mapping[str, str]) -> LoadedConfig:
 
 
 def _placed(source: Path, problem: str) -> str:
-    """A problem with the line of its key."""
+    """A problem text with the line number of its key."""
     line = line_of(source, problem.partition(":")[0])
     return problem if line is None else f"{problem} (line {line})"
 

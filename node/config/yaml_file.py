@@ -75,7 +75,7 @@ def parse_yaml_map(data: bytes) -> dict[str, Any]:
 def line_of(path: Path, key: str) -> int | None:
     """The line of a key such as `gossip.limits` or `agents.roster[0]` in a valid file.
 
-    That of the nearest section above it when it is missing; None when that is, too.
+    For a missing key, the line of its nearest parent section, or None.
     """
     node = yaml.compose(path.read_bytes().decode("utf-8"), Loader=_Loader)
     line = None
@@ -144,7 +144,7 @@ for _tag, _pattern, _first in (
 
 
 class _Refused(yaml.MarkedYAMLError):
-    """A refusal of this module; its text has no value of the file."""
+    """A validation error whose text quotes no value from the file."""
 
 
 def _refuse(problem: str, mark: Any) -> _Refused:

@@ -29,7 +29,7 @@ from storage.rows.registry import LiveAccess
 from storage.settings import DatabaseSettings
 
 MAX_CLOCK_DIFFERENCE_S: Final = 2.0
-"""Between this machine and the database; more is a warning."""
+"""Clock skew between this machine and the database above which a warning is given."""
 CONNECT_S: Final = 5.0
 MAX_PEERS: Final = 64
 """Peers that are checked."""

@@ -1,8 +1,8 @@
-"""Audit of the hot graph against the rows, while the node serves.
+"""Audits the hot graph (the in-memory vector index) against the rows while the node serves.
 
-Everything is compared page by page. What differs is compared a second time and reported if it still
-differs, since a write may be under way. A repair changes the graph and the vectors, never the
-memories.
+A resident is a memory in that index. Everything is compared page by page. Differences are reported
+only if a second comparison confirms them, since a write may be in progress. A repair changes the
+graph and the vectors, never the memories.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ EXAMPLES: Final = 5
 RECHECK_DELAY_S: Final = 0.3
 """Seconds until the second comparison; a commit reaches the graph earlier."""
 HALF_ERROR: Final = 2e-3
-"""Largest difference in a number of a unit vector through half precision."""
+"""Largest rounding error of a unit vector's component in half precision."""
 
 NO_ROW: Final = "resident_without_row"
 DELETED: Final = "resident_of_deleted_row"
@@ -185,7 +185,7 @@ async def _orphaned_labels(context: MemoryContext, *, drop: bool) -> int:
 
 
 async def _compare_rows(context: MemoryContext, found: _Findings) -> set[MemoryId]:
-    """Compare all live rows with their residents; the ids of the rows."""
+    """Compare all live rows with their in-memory copies; returns the row ids."""
     seen: set[MemoryId] = set()
     after: MemoryId | None = None
     model = context.residency.model

@@ -23,7 +23,7 @@ Verdict: TypeAlias = Literal["ok", "warning", "fault"]
 
 @dataclass(frozen=True, slots=True)
 class CheckResult:
-    """The result of one check; `todo` says what helps, and is empty for `ok`."""
+    """The result of one check; `todo` is the remedy, empty for `ok`."""
 
     check: str
     verdict: Verdict
@@ -112,7 +112,7 @@ def check_disk(workspace: Workspace) -> CheckResult:
 
 
 def check_snapshot(workspace: Workspace) -> CheckResult:
-    """Whether the snapshot of the hot graph is whole."""
+    """Whether the snapshot of the vector index is intact."""
     try:
         residents = check_file(workspace.hot / NAME)
     except SnapshotRefused as error:

@@ -1,1 +1,1 @@
-"""Text to unit vectors: `base` says what an embedder is, `choose` builds the configured one."""
+"""Text to unit vectors: `embedder` defines the interface, `choose` builds the configured one."""

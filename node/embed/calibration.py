@@ -1,4 +1,4 @@
-"""What the cosines of a model mean, measured once on 80 sentences about ten subjects.
+"""Calibrates a model's cosine scale, once, on 80 sentences about ten subjects.
 
 Models differ in scale: unrelated texts have a cosine of about 0 with one, and of 0.75 with another.
 """
@@ -34,8 +34,8 @@ TIMEOUT_S: Final = 20.0
 class Calibration(msgspec.Struct, frozen=True):
     """The defaults of `search.alpha` and `gossip.tau` for one model."""
 
-    alpha: float = 0.6  # weight of the cosine beside words, 0 to 1
-    tau: float | None = None  # least cosine of a wanted memory; None: measured on stored vectors
+    alpha: float = 0.6  # weight of the cosine against the word score, 0 to 1
+    tau: float | None = None  # minimum cosine to match an interest; None: from stored vectors
 
 
 async def stored_calibration(db: Database, embedder: Embedder) -> Calibration:
@@ -71,7 +71,7 @@ async def calibrate(embedder: Embedder) -> Calibration:
 
 
 def weight_of_meaning(cosines: Vectors, answers: list[int]) -> float:
-    """The weight of the cosine beside words, from cosines of shape (questions, texts).
+    """The cosine's weight against the word score, from cosines of shape (questions, texts).
 
     As in Fisher's linear discriminant, a feature counts by the distance between the means of
     answers and other texts, divided by its variance.

@@ -39,8 +39,8 @@ BUNDLED_DIMENSION: Final = 256
 INLINE_CHARACTERS: Final = 2_000
 """Characters that are embedded on the loop, in less time than a thread takes to start."""
 LONG_CHARACTERS: Final = 1 << 16
-"""Characters above which a text is represented by parts of it, and above which a call shares one
-thread with other such calls."""
+"""Characters above which a text is sampled (see PARTS), and above which a call shares one thread
+with other such calls."""
 PARTS: Final = 32
 """Parts of a long text, evenly spaced, LONG_CHARACTERS together. Their mean has a cosine of .99
 with that of the whole text, and takes a fifteenth of the time for 1 MB."""

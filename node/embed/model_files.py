@@ -30,7 +30,7 @@ def fetch_model(name: str, folder: Path, hub: str | None = None) -> None:
     started = folder.with_name(f"{folder.name}.part")
 
     def fetch(*names: str) -> Path:
-        """The first of these files that there is."""
+        """Download the first of these files that exists."""
         for each in names:
             try:
                 return Path(hf_hub_download(name, each, local_dir=started, endpoint=hub))

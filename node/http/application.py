@@ -81,8 +81,8 @@ ONCE: Final = frozenset(
         b"last-event-id",
     }
 )
-"""Headers of which a second one is refused, since clients, proxies and the node might each read
-another one."""
+"""Headers that must not repeat, since clients, proxies and the node might each use a different
+occurrence."""
 ASKED_HEADERS: Final = (
     *("Authorization", "Content-Type"),
     "A2A-Version",
@@ -118,18 +118,17 @@ def most_connections() -> int:
 
 
 class Waiting:
-    """The connections that wait for their clients; for one loop.
+    """The connections that are waiting for their clients; for one event loop.
 
-    At `most_connections` a new one replaces another, the oldest of its phase: one that is closing,
-    new or idle for longer than its time of grace, then new or idle at all, then one whose body is
-    late.
+    At `most_connections` a new connection evicts the oldest of the first non-empty group: closing;
+    new or idle past its grace period; any new or idle; late with its body.
     """
 
     def __init__(self) -> None:
         self._in: tuple[dict[LimitedProtocol, float], ...] = tuple({} for _ in Phase)
 
     def note(self, connection: LimitedProtocol, phase: Phase | None, now: float) -> None:
-        """Enter the phase that a connection begins now; None while the node works for it."""
+        """Record a connection's new phase; None while its request is being processed."""
         for group in self._in:
             group.pop(connection, None)
         if phase is not None:
@@ -242,7 +241,7 @@ class LimitedProtocol(HttpToolsProtocol):
             self._read_timer = None
 
     def _note(self, phase: Phase | None) -> float:
-        """Note what the connection waits for from now on; the time."""
+        """Record the connection's new phase; returns the time."""
         now = self.loop.time()
         self._waiting.note(self, phase, now)
         return now
@@ -433,7 +432,7 @@ def _routed(method: str, path: str, answer: Endpoint) -> routing.Route:
 
 
 def _plain(routes: Sequence[Route[Any, Any]]) -> Iterator[tuple[str, str]]:
-    """Method and path of routes without parameters that the router takes for no earlier route."""
+    """Method and path of the parameterless routes that no earlier route shadows."""
     for number, route in enumerate(routes):
         earlier = (each for each in routes[:number] if each.method == route.method)
         if "{" not in route.path and not any(

@@ -1,7 +1,7 @@
 """The web page of the node: the files of `node/web`, below /ui/.
 
-They are the same for everybody and hold no data. The page reads the API with the credential of its
-user, like any other client.
+They are static and contain no data. The page calls the API with its user's credential, like any
+other client.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The drawing of a knowledge graph as JSON."""
+"""JSON for visualising a knowledge graph."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from storage.rows.knowledge.drawn_rows import DrawnClaim
 from storage.rows.knowledge.proposals import Proposal
 
 PREVIEW: Final = 140
-"""Characters of what a proposal says."""
+"""Characters of a proposal's preview."""
 _BY_ID: Final = ("entity_id", "target_entity_id", "target_id")
 _BY_NAME: Final = ("entity", "target_entity", "name", "target")
 _SAID: Final = ("value", "content", "name", "target", "reason")
@@ -23,7 +23,7 @@ _SAID: Final = ("value", "content", "name", "target", "reason")
 def constellation_view(
     exchange: Exchange[ConstellationInput], found: Constellation
 ) -> dict[str, Any]:
-    """Entities with their aspects and claims, the links between them, and what waits."""
+    """Entities with their aspects and claims, their links, and pending proposals."""
     claims = defaultdict(list)
     for claim in found.claims:
         claims[claim.aspect_id].append(_claim(claim))
@@ -92,7 +92,7 @@ def constellation_view(
 
 
 def network_view(exchange: Exchange[NetworkInput], found: Network) -> dict[str, Any]:
-    """Entities, and links as `[source, target, type, strength]` with the places of their ends."""
+    """Entities, and links as `[source, target, type, strength]` with entity indexes as ends."""
     label = exchange.services.agents.label
     return {
         "entities": [

@@ -1,4 +1,4 @@
-"""Answers about persons as JSON."""
+"""JSON responses for data subject searches and reports."""
 
 from __future__ import annotations
 

@@ -43,12 +43,12 @@ BODY_S: Final = 60.0
 """Seconds in which a body must have arrived."""
 SMALL_BODY: Final = 1 << 16  # bytes
 MAX_UNDER_WAY: Final = 32 << 20
-"""Bytes of the unanswered bodies above SMALL_BODY of one token; a body beyond them waits."""
+"""In-flight bytes per token, of bodies above SMALL_BODY; further bodies wait."""
 RESERVED: Final = 64
-"""Connections on which no token but an admin's has a request under way."""
+"""Connections that non-admin tokens cannot use."""
 CLIENT_GONE: Final = 499  # status in the log: the client closed the connection
 FORWARDED: Final = (b"forwarded", b"via", b"x-forwarded", b"x-real-ip")
-"""How the names of headers begin that reverse proxies add."""
+"""Prefixes of the header names that reverse proxies add."""
 
 log = logging.getLogger(__name__)
 
@@ -101,7 +101,7 @@ class Route(Generic[I, R]):
     about: str | None = None
     """What the route does, where that is not the summary of the operation."""
     statuses: tuple[int, ...] = (200,)
-    """Statuses of answers that are no refusals."""
+    """Success status codes."""
     answers: tuple[str, ...] = (JSON,)
     """Their media types."""
 
@@ -120,10 +120,10 @@ class Route(Generic[I, R]):
 
 
 class UnderWay:
-    """The requests of tokens until their responses are sent, and their large bodies; for one loop.
+    """Limits each token's in-flight requests and large bodies; for one event loop.
 
-    `most` returns the number of all connections. A token has half of them, and RESERVED ones are
-    left for health, metrics and admins.
+    `most` returns the connection limit. A token may use half of it, and RESERVED connections are
+    kept for health checks, metrics and admins.
     """
 
     def __init__(self, most: Callable[[], int]) -> None:
@@ -154,7 +154,7 @@ class UnderWay:
     def room(self, credential: Credential, size: int) -> AbstractAsyncContextManager[None]:
         """Wait until a body of this size may be read, and count it in the body of the `with`.
 
-        Small bodies, and those of the user of the node, need no room.
+        Small bodies and those from the node's OS user are exempt.
         """
         if size <= SMALL_BODY or credential.claims is None:
             return nullcontext()
@@ -366,7 +366,7 @@ async def _received(request: Request, limit: int) -> bytes:
 
 
 def replayed(raw: bytes) -> Receive:
-    """What a library receives of a request whose body was read."""
+    """An ASGI `receive` that replays a body which was already read."""
     has_body = True
 
     async def receive() -> Message:

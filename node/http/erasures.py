@@ -1,4 +1,4 @@
-"""The routes about erasures and their signed documents, with the writers of their answers."""
+"""Routes for erasures and their signed documents, with their response encoders."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
 """Fast recalls by vector over HTTP, answered on the asyncio loop without a trio call.
 
-They only search the hot graph, which is thread-safe. Concurrent requests share one search, and the
-JSON of each hit is cached. Invalid bodies, and those with other fields, go to the operation.
+They search only the in-memory vector index (hot graph), which is thread-safe. Concurrent requests
+share one search, and the JSON of each hit is cached. Invalid bodies, and those with other fields,
+fall back to the normal operation.
 """
 
 from __future__ import annotations
@@ -76,7 +77,7 @@ class FastRecalls:
 
     def __init__(self, services: Services) -> None:
         self.searches = 0
-        """Each answered one or more calls."""
+        """Number of searches; each serves one or more calls."""
         self._services = services
         self.encoded = EncodedRecords(services.memory, self._record)
         self._waiting: list[tuple[PreparedQuery, asyncio.Future[EncodedAnswer]]] = []

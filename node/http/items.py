@@ -1,4 +1,4 @@
-"""The routes for items."""
+"""Routes for items: JSON objects stored under a namespace and key."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The routes of the knowledge graph: `/api/knowledge` for reads, `/api/ontology` for changes."""
+"""The routes of the knowledge graph: `/api/knowledge` for reads, `/api/ontology` for changes.
+
+An entity has aspects (topics), which hold groups of claims (facts); links connect entities.
+"""
 
 from __future__ import annotations
 

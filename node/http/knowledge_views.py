@@ -76,7 +76,7 @@ def entity_view(entity: Entity) -> dict[str, Any]:
 
 
 def summary_view(found: EntitySummary) -> dict[str, Any]:
-    """An entity with the numbers of what belongs to it."""
+    """An entity with its counts of aspects, claims and links."""
     task = {} if found.task is None else {"task": row_view(found.task)}
     return {
         "entity": entity_view(found.entity) | {"mentions": found.mentions} | task,
@@ -222,7 +222,7 @@ def evidenced_view(exchange: Exchange[ClaimListInput], found: ClaimPage) -> dict
 
 
 def claim_record_view(exchange: Exchange[ClaimInput], found: ClaimRecord) -> dict[str, Any]:
-    """The values of a claim, the newest first, and what is about them."""
+    """The values of a claim, newest first, with related contradictions and assertions."""
     page = found.page
     return {
         "entity": entity_view(page.entity),
@@ -256,13 +256,13 @@ def link_view(exchange: Exchange[Any], found: LinkRecord) -> dict[str, Any]:
 
 
 def aliases_view(exchange: Exchange[Any], found: tuple[Entity, list[Alias]]) -> dict[str, Any]:
-    """The other names of an entity."""
+    """The aliases of an entity."""
     entity, aliases = found
     return {"entity": entity_view(entity), "items": [*map(row_view, aliases)]}
 
 
 def proposal_view(proposal: Proposal) -> dict[str, Any]:
-    """An operation of the log; who settled it, and when, by its status."""
+    """A logged operation; depending on its status, also who decided it and when."""
     view = row_view(proposal)
     by, at = view.pop("settledBy"), view["updatedAt"]
     del view["memoryIds"]
@@ -342,7 +342,7 @@ def only(kind: str) -> Callable[[Any, Sequence[Any]], dict[str, Any]]:
 def assertions_view(
     exchange: Exchange[AssertionListInput], found: Sequence[Assertion]
 ) -> dict[str, Any]:
-    """What somebody said about entities."""
+    """Assertions: statements about entities, attributed to a speaker."""
     return _page(exchange, [*map(row_view, found)])
 
 
@@ -352,7 +352,7 @@ def expansion_view(exchange: Exchange[ExpandInput], found: Expansion) -> dict[st
 
 
 def expansion_fields(found: Expansion) -> dict[str, Any]:
-    """The same, for any caller."""
+    """The fields of `expansion_view`, also for callers outside HTTP."""
     return {
         "entity": entity_view(found.entity),
         "claims": [
@@ -374,7 +374,7 @@ def expansion_fields(found: Expansion) -> dict[str, Any]:
 
 
 def hygiene_view(exchange: Exchange[HygieneInput], found: HygieneReport) -> dict[str, Any]:
-    """Doubtful entities with the reason, and names that several have."""
+    """Suspicious entities with the reason, and duplicate names."""
     return {
         "suspiciousEntities": [
             entity_view(each.entity) | {"reason": reason} for each, reason in found.suspicious
@@ -408,7 +408,7 @@ def totals_view(exchange: Exchange[GraphInput], found: GraphTotals) -> dict[str,
 
 
 def last_walk_view(exchange: Exchange[GraphInput], found: LastWalk | None) -> dict[str, Any]:
-    """The last walk beside a recall; null before the first one."""
+    """The graph traversal of the last recall; null before the first one."""
     if found is None:
         return {"status": None}
     report, reasons = found.report, dict(found.report.begun_at)

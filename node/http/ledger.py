@@ -1,4 +1,4 @@
-"""Answers about the ledger of erasures, and their routes."""
+"""Routes and responses for the ledger, the append-only Merkle log of erasures."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def part_reply(exchange: Exchange[LedgerPart] | Exchange[ErasureId], lines: list
 
 
 def consistency_view(exchange: Exchange[LedgerSizes], proof: Consistency) -> dict[str, Any]:
-    """A consistency proof after RFC 9162."""
+    """A consistency proof as in RFC 9162."""
     return {"from": proof.old, "to": proof.new, "path": [one.hex() for one in proof.path]}
 
 

@@ -1,4 +1,4 @@
-"""Routes that make one kind of ontology operation, whose payload has the other fields."""
+"""Routes for one ontology operation each; the request fields become its payload."""
 
 from __future__ import annotations
 

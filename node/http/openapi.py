@@ -1,4 +1,4 @@
-"""The description of the API: OpenAPI 3.1, and a page for people."""
+"""The API description: OpenAPI 3.1 and an HTML page."""
 
 from __future__ import annotations
 

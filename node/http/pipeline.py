@@ -1,4 +1,4 @@
-"""The routes of the pipeline."""
+"""Routes of the pipeline, which detects when a memory supersedes an earlier one."""
 
 from __future__ import annotations
 

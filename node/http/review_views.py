@@ -1,4 +1,4 @@
-"""Answers about proposals that the node makes itself, as JSON."""
+"""JSON responses for knowledge graph proposals that the node generates."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from storage.rows.knowledge.proposals import Proposal
 
 
 def extracted_view(exchange: Exchange[ExtractInput], found: Extracted) -> dict[str, Any]:
-    """Facts of texts as operations, with the words that say them."""
+    """Extracted facts as operations, each with its supporting quote."""
     return {
         "items": [
             {
@@ -94,7 +94,7 @@ def _conflict(found: ClaimConflict) -> dict[str, Any]:
 def evidence_view(
     exchange: Exchange[ProposalInput], found: tuple[Proposal, Sequence[Quoted]]
 ) -> dict[str, Any]:
-    """A proposal with its quotes: `memory` for one that a memory says, else `provided_quote`, and
+    """A proposal with its quotes: `memory` if found in a memory, else `provided_quote`, and
     `unresolved` for a source that was not found."""
     proposal, quotes = found
     items = [

@@ -182,7 +182,7 @@ def ready_reply(exchange: Exchange[Nothing], reason: str | None) -> Reply:
 
 
 def start_view(exchange: Exchange[Nothing], _: float) -> Reply:
-    """Where what is, or for a browser the way to the web page."""
+    """Links to the API's entry points; browsers are redirected to the web page."""
     if "text/html" in exchange.headers.get("accept", ""):
         return Reply(status=302, headers={"Location": PREFIX})
     return Reply(START)
@@ -262,7 +262,7 @@ def members_view(exchange: Exchange[Nothing], mesh: MeshMembers) -> dict[str, An
 
 
 def issued_view(exchange: Exchange[Any], issued: tuple[Claims, str]) -> dict[str, Any]:
-    """A new token with its id and its end."""
+    """A new token with its id and expiry."""
     claims, text = issued
     expires = datetime.fromtimestamp(claims.exp, UTC)
     return {"token": text, "id": claims.id, "expiresAt": iso_time(expires)}

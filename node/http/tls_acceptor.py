@@ -13,11 +13,11 @@ from typing import Final
 from node.http.application import LimitedProtocol
 
 MAX_HANDSHAKES: Final = 64
-"""Under way; a further one replaces the oldest."""
+"""Concurrent handshakes; a further one evicts the oldest."""
 MAX_OF_ADDRESS: Final = 256
 """Connections of one address; a further one is closed at once."""
 PAUSE_S: Final = 0.5
-"""After an error of the system, such as too many open files."""
+"""Seconds to pause after an OS error, such as too many open files."""
 
 log = logging.getLogger(__name__)
 
@@ -51,7 +51,7 @@ class TlsAcceptor:
         self._accepting = asyncio.ensure_future(self._accept())
 
     def close(self) -> None:
-        """Accept no more, and break off the handshakes."""
+        """Stop accepting and abort pending handshakes."""
         for task in (self._accepting, *self._handshakes):
             task.cancel()
 

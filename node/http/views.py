@@ -359,7 +359,7 @@ def mesh_view(answer: RecallResult, mesh: MeshAnswer, *, explain: bool) -> dict[
 
 
 def meta_view(degraded: Sequence[str], stages: Sequence[Stage], *, weak: bool) -> dict[str, Any]:
-    """What the answer lacks, and the duration of each part."""
+    """The searches missing from the answer, and the duration of each stage."""
     return {
         "weak": weak,
         "degraded": list(degraded),

@@ -28,8 +28,8 @@ from storage.rows.items import FoundItem
 MAX_KEYS: Final = 500
 """Items of one call."""
 EARLY: Final = 100
-"""A read moves the expiry by the lifetime and a hundredth of it, and only after that hundredth, so
-that most reads write nothing and an item never ends early."""
+"""A read extends the expiry to 101 % of the TTL, at most once per 1 % of it, so that most reads
+write nothing and no item expires early."""
 
 Key: TypeAlias = tuple[tuple[str, ...], str]
 """The labels of the namespace, and the key in it."""
@@ -56,10 +56,10 @@ async def put(
     visibility: Visibility = Visibility.PRIVATE,
     actor: str = "api",
 ) -> int:
-    """Store items in place of those with the same keys; how many. They are committed then.
+    """Upsert items by key; returns the count after the commit.
 
-    Of several with one key the last is stored. Raises InvalidInput with nothing stored, and the
-    first error of an item beside which others may be stored.
+    For duplicate keys the last item wins. Raises InvalidInput with nothing stored, or the first
+    per-item error, in which case other items may be stored.
     """
     given = {_stored_key(draft.key): draft for draft in drafts}
     _check_count(given)
@@ -103,7 +103,7 @@ async def put(
 async def get(
     context: MemoryContext, agent: AgentProfile, keys: Sequence[Key], *, refresh: bool
 ) -> dict[Key, FoundItem]:
-    """The items under these keys that exist; `refresh` starts their lifetimes anew."""
+    """The existing items under these keys; `refresh` restarts their TTLs."""
     stored = {_stored_key(key): key for key in keys}
     _check_count(stored)
     found = await context.db.read_committed(items.by_keys, agent, list(stored), context.now())
@@ -164,7 +164,7 @@ async def delete(
 
 
 async def _refresh(context: MemoryContext, found: Sequence[FoundItem]) -> None:
-    """Start the lifetimes of items anew, here; copies at peers end as announced."""
+    """Restart the TTLs of items locally; replicas at peers keep the announced expiry."""
     now = context.now()
     ends: dict[MemoryId, datetime] = {}
     for item in found:

@@ -1,7 +1,7 @@
-"""Give items that exist new values.
+"""Updates the values of existing items.
 
-Those that no other node knows are replaced by one statement, which is a transaction of its own, as
-new memories are; see `memory_writer`. What it leaves out is decided by `modify.change_items`.
+Items never sent to peers are updated by one autocommit statement, as new memories are in
+`memory_writer`. `modify.change_items` handles the rest.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ async def replace_items(
 async def _replace_private(
     context: MemoryContext, found: Sequence[tuple[Memory, PreparedDraft]]
 ) -> set[MemoryId]:
-    """The one statement; the ids of items that have the value of their draft then."""
+    """Run the single update; returns the ids of the items that now have their draft's value."""
     epochs = context.epochs.get(found[0][1].scope)
     if epochs is None or context.settings.quotas != Quotas():
         return set()

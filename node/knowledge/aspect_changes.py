@@ -1,4 +1,4 @@
-"""Ontology operations on the aspects of an entity."""
+"""Ontology operations on aspects, the topics that group an entity's claims."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class ArchiveAspect(Payload, kw_only=True):
 
 
 class MergeAspects(Payload, kw_only=True):
-    """The aspects `sources` end, their claims go to `aspect`."""
+    """Merges the aspects `sources` into `aspect`, which gets their claims."""
 
     entity: str
     aspect: str

@@ -1,4 +1,4 @@
-"""Ontology operations on assertions: what somebody said, which never changes a claim by itself."""
+"""Ontology operations on assertions: attributed statements, which never change a claim."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ class LinkAssertion(Payload, kw_only=True):
 
 
 async def create_assertion(change: OntologyChange, given: CreateAssertion) -> dict[str, Any]:
-    """Record what somebody said about an entity."""
+    """Record a speaker's statement about an entity."""
     if not change.is_sourced:
         raise InvalidInput("evidence or source provenance is required")
     if given.asserted_at is not None and given.asserted_at > change.now + MAX_AHEAD:
@@ -97,7 +97,7 @@ async def archive_assertion(change: OntologyChange, given: ArchiveAssertion) -> 
 
 
 async def link_assertion(change: OntologyChange, given: LinkAssertion) -> dict[str, Any]:
-    """Say which current claim an assertion is about."""
+    """Link an assertion to the current claim that it is about."""
     found = await _assertion(change, given.assertion)
     claim_id = await _claim_of(change, found.entity_id, given.attribute)
     await assertions.link(change.tx, found.id, claim_id)

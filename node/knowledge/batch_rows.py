@@ -1,7 +1,7 @@
-"""The rows of the graph that a run of operations reads and writes, together for all of them.
+"""A write-back cache of knowledge graph rows for a batch of operations.
 
-What the payloads name is read by one statement for each table when it is first needed. New and
-changed rows are kept here, where later operations find them, until `write` stores all of them.
+Rows that the payloads name are read on first use, with one statement per table. New and changed
+rows are visible to later operations and are stored by `write`.
 """
 
 from __future__ import annotations
@@ -46,15 +46,15 @@ class _Unwritten:
     claims: list[Claim] = field(default_factory=list)
     contradictions: list[NewContradiction] = field(default_factory=list)
     successors: dict[str, dict[MemoryId, MemoryId]] = field(default_factory=dict)
-    """Replaced memories with those in their place, by actor."""
+    """Superseded memories with their successors, by actor."""
     links: dict[LinkKey, EntityLink] = field(default_factory=dict)
 
 
 @dataclass(slots=True)
 class BatchRows:
-    """Rows for operations that have no statements of their own.
+    """Row cache for operations that run no SQL of their own.
 
-    Without `payloads` it serves one that has: each call reads and writes at once.
+    Without `payloads` it is write-through, for an operation that does run SQL.
     """
 
     tx: Tx
@@ -167,7 +167,7 @@ class BatchRows:
         return self._counts[aspect_id]
 
     async def add_memory(self, memory: NewMemory, source: MemoryId | None) -> None:
-        """Insert a memory, which was made of another one if there is a source."""
+        """Insert a memory; a source marks it as derived from another memory."""
         self._new.memories.append(memory)
         if source is not None:
             self._new.sources.append((memory.memory.id, source))
@@ -234,7 +234,7 @@ class BatchRows:
             await self.write()
 
     def _refresh(self) -> None:
-        """Forget what was read, since the operation may have changed it by a statement."""
+        """Drop cached rows, since the operation's own SQL may have changed them."""
         if not self.payloads:
             for known in (
                 self._entities,

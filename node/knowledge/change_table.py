@@ -100,8 +100,8 @@ TOGETHER: Final = frozenset(
         attach_interface,
     )
 )
-"""Operations that read and write by `OntologyChange.rows` alone, and leave names as they are. Those
-that follow each other in a batch share their statements."""
+"""Operations that use only `OntologyChange.rows` and change no names. Consecutive ones in a batch
+share their SQL statements."""
 PAYLOADS: Final[Mapping[str, type[Payload]]] = MappingProxyType(
     {name: get_type_hints(each)["given"] for name, each in CHANGES.items()}
 )

@@ -325,7 +325,7 @@ async def _store(
             updated_at=change.now,
         )
     )
-    await change.save(filled.entity)  # it changed last
+    await change.save(filled.entity)  # updates its modification time
     return new
 
 

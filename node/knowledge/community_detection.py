@@ -24,7 +24,7 @@ log = logging.getLogger(__name__)
 
 PROGRAM: Final = (sys.executable, "-P", str(Path(__file__).with_name("louvain.py")))
 DEADLINE_S: Final = 30.0
-"""For one graph; after it the former communities stay."""
+"""Timeout in seconds per graph; after it the previous communities are kept."""
 
 
 async def list_communities(

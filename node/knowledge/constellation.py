@@ -1,4 +1,4 @@
-"""The knowledge graph as a drawing needs it: the most important rows, in one snapshot.
+"""Reads the most important rows of a knowledge graph for visualisation, in one snapshot.
 
 An agent with the read policy `shared` shares its graph, too. Others see it in the same project, if
 they may read the memories of that agent: claims and assertions are memories.
@@ -31,23 +31,23 @@ from storage.rows.memories import reader_arguments
 
 RECENT: Final = timedelta(days=7)
 MAX_NOTES: Final = 80
-"""Proposals, and assertions."""
+"""Maximum proposals, and maximum assertions."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Frame:
-    """How much is drawn."""
+    """Limits and filters of a visualisation."""
 
     entities: int
     aspects: int
-    """Of an entity."""
+    """Maximum per entity."""
     claims: int
-    """Of an aspect."""
+    """Maximum per aspect."""
     links: int
     types: Sequence[str] = ()
-    """Of entities; none means all."""
+    """Entity types; empty means all."""
     min_mentions: int = 0
-    """Texts that name an entity, unless it is pinned."""
+    """Minimum number of texts that mention an entity, unless it is pinned."""
     entity: bytes | None = None
     """The only one to draw, by its id."""
 
@@ -61,14 +61,14 @@ class Constellation:
     claims: Sequence[DrawnClaim]
     links: Sequence[DrawnLink]
     proposals: Sequence[Proposal]
-    """Those that wait, of the agent itself."""
+    """The agent's own pending proposals."""
     assertions: Sequence[DrawnAssertion]
     counts: ProposalCounts
 
 
 @dataclass(frozen=True, slots=True)
 class Sight:
-    """Who looks at graphs, and the agents that share theirs with them."""
+    """A viewing agent, and the agents whose graphs are shared with it."""
 
     reader: Reader
     shared: Sequence[AgentId]
@@ -147,7 +147,7 @@ class Network:
 async def read_network(
     context: MemoryContext, agent: AgentProfile, entities: int, links: int, *, is_operator: bool
 ) -> Network:
-    """At most so many entities and links, of the graphs that `draw` draws."""
+    """A limited number of entities and links from the same graphs as `draw`."""
     sight = Sight.of(context, agent, is_operator=is_operator)
 
     async def snapshot(tx: Tx) -> Network:

@@ -1,6 +1,6 @@
 """Whether two short statements contradict each other, and whether one replaces the other.
 
-Fixed rules on English words, for values of the same claim alone; text without any is never judged.
+Fixed rules on English words, applied only to values of the same claim; other languages never match.
 Pure functions.
 """
 
@@ -30,7 +30,7 @@ CHANGED: Final = re.compile(
     "currently|now|recently|lately|updated|changed|switched|replaced|instead|previously|formerly"
     "|no longer|not anymore"
 )
-"""Parts of a text that says how things are since a change."""
+"""Phrases that indicate a change of state."""
 _NUMBERS: Final = "zero one two three four five six seven eight nine ten eleven twelve"
 NUMBERS: Final = frozenset(_NUMBERS.split())
 _APOSTROPHES: Final = re.compile("['\u2019]")
@@ -63,7 +63,7 @@ def contradiction_risk(left: str, right: str) -> Risk:
 
 
 def is_likely_supersession(new: str, old: str) -> bool:
-    """Whether a new value of a claim replaces an old one instead of standing beside it."""
+    """Whether a new value of a claim replaces an old one rather than adding to it."""
     words, others = ([*_split(text, _OTHERS_OR_DASH)] for text in (new, old))
     numbers, former = ({each for each in side if _is_number(each)} for side in (words, others))
     has_other_numbers = bool(numbers and former and numbers != former)

@@ -28,7 +28,7 @@ class CreateEntity(Payload, kw_only=True):
 
 
 class CreateNamed(Payload, kw_only=True):
-    """An entity of the type that the operation stands for."""
+    """An entity whose type is implied by the operation."""
 
     name: str
 

@@ -1,4 +1,4 @@
-"""Names of entities, aspects, groups and claims: stored and compared forms, and what is no name.
+"""Normalisation and validation of the names of entities, aspects, groups and claims.
 
 Pure functions. Errors name the field and never contain its value, except where a caller adds it.
 """
@@ -94,7 +94,7 @@ LINK_TYPES: Final = (
     "consumes",
 )
 SHORTEST: Final = 4
-"""Characters of a Latin name without a concrete type."""
+"""Minimum characters of a Latin-script name without a concrete type."""
 MIN_STRICT_KEY: Final = 3
 MAX_STRICT_KEY: Final = 120
 """Characters of a key that is made of a text."""
@@ -123,7 +123,7 @@ _REFUSED: Final[Mapping[str, str]] = MappingProxyType(
     | dict.fromkeys(_ROLES.split(), "metadata_role")
     | dict.fromkeys(_FRAGMENTS.split(), "discourse_fragment")
 )
-"""Canonical names that are no names of things, with the reason."""
+"""Canonical names that are invalid for entities, with the reason."""
 _ROLE_PREFIX: Final = re.compile(rf"(?:{'|'.join(_ROLES.split())}):")
 _HEADING: Final = ("current ", "pending ", "primary ")
 _OTHERS: Final = re.compile(r"[^a-z0-9]+")
@@ -176,7 +176,7 @@ def strict_key(text: str) -> str | None:
 
 
 def refusal_of_name(name: str, entity_type: str = UNKNOWN) -> str | None:
-    """Why a new entity must not have this name, as a stable word; None when it may."""
+    """A stable reason code if the name is invalid for a new entity, else None."""
     key = canonical(name).strip(_QUOTES).strip()
     if key.isdigit():
         return "numeric_only"
@@ -192,9 +192,9 @@ def refusal_of_name(name: str, entity_type: str = UNKNOWN) -> str | None:
 
 
 def names_in(text: str, *, is_statement: bool = False) -> list[str]:
-    """All runs of up to four words in the first 2,048 characters of a text, as names are compared.
+    """Candidate names: canonical n-grams of up to 4 words from a text's first 2,048 characters.
 
-    In a statement a word of up to three small letters is none: `go` and `c` are rarely names there.
+    In a statement, lowercase words of up to 3 letters, such as `go` and `c`, are skipped.
     """
     part = text[:SEARCHED]
     if len(text) > SEARCHED:

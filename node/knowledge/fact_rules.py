@@ -31,7 +31,7 @@ _LINK: Final = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class FoundFact:
-    """An ontology operation, and the words of the text that it was made of."""
+    """An ontology operation, and the quote that it was extracted from."""
 
     operation: str
     payload: Mapping[str, Any]
@@ -41,7 +41,7 @@ class FoundFact:
 
 
 def find_facts(text: str) -> list[FoundFact]:
-    """What a text says, each fact once: entities first, then claims, then links."""
+    """The distinct facts in a text: entities first, then claims, then links."""
     sentences = [each.strip() for each in _END.split(text)]
     chosen = [each for each in sentences if len(each) in SENTENCE]
     return [

@@ -1,4 +1,4 @@
-"""A transaction on the knowledge graph of one agent: makes prepared operations and logs them."""
+"""A transaction on one agent's knowledge graph: applies prepared operations and logs them."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class GraphTransaction:
     graphs: OpenGraphs
     changes: TouchedMemories = field(default_factory=TouchedMemories)
     sources: dict[MemoryId, Memory | None] = field(default_factory=dict)
-    """Memories that changes were made of, locked; None for those of others."""
+    """Locked source memories of the changes; None for those of other agents."""
 
     @classmethod
     async def begin(cls, tx: Tx, context: MemoryContext, agent: AgentProfile) -> Self:
@@ -65,9 +65,9 @@ class GraphTransaction:
         await proposals.add(self.tx, self.graphs.current, given, self.context.now())
 
     async def apply(self, given: Sequence[PreparedChange], places: Sequence[str]) -> list[Proposal]:
-        """Make changes in order and log them; their rows.
+        """Apply changes in order and log them; returns the log rows.
 
-        Raises InvalidInput, NotFound and Conflict, whose text begins with the place of the change.
+        Raises InvalidInput, NotFound or Conflict, prefixed with the position of the change.
         """
         done = []
         runs = groupby(zip(given, places, strict=True), key=lambda pair: _is_together(pair[0]))
@@ -85,7 +85,7 @@ class GraphTransaction:
         return done
 
     async def attempt(self, given: Sequence[PreparedChange | MnemeshError]) -> list[Outcome]:
-        """Make the changes that are possible and log nothing; the others have their errors."""
+        """Apply the valid changes without logging; the others return their errors."""
         outcomes: list[Outcome] = []
         rows = BatchRows(self.tx, self.context, self.graphs)
         for each in given:
@@ -100,7 +100,7 @@ class GraphTransaction:
         return outcomes
 
     async def propose_from_texts(self, given: Sequence[Proposal]) -> list[Proposal]:
-        """Log proposals that their sources, memories, did not bring before; the rows of all.
+        """Log the proposals that are new for their source memories; returns the rows of all.
 
         Raises NotFound when a source was deleted.
         """
@@ -123,7 +123,7 @@ class GraphTransaction:
         await self.changes.deliver(self.tx, self.context)
 
     async def _source(self, proposal: Proposal) -> Memory | None:
-        """The agent's own memory that a change was made of. Raises Conflict for another project."""
+        """The agent's own source memory of a change. Raises Conflict for another project."""
         given = proposal.source_id if proposal.source_kind == MEMORY else None
         source_id = find_id(given or "")
         if source_id is None:
@@ -137,7 +137,7 @@ class GraphTransaction:
         return self.sources[source_id]
 
     async def _change(self, ready: PreparedChange, rows: BatchRows) -> Proposal:
-        """Make one change; its finished proposal."""
+        """Apply one change; returns its completed proposal."""
         proposal = ready.proposal
         if not ready.is_new:
             check_pending(await proposals.by_id(self.tx, self.graphs.readable, proposal.id))
@@ -194,7 +194,7 @@ def check_pending(proposal: Proposal | None) -> Proposal:
 def all_ready(
     found: Sequence[PreparedChange | MnemeshError], places: Sequence[str]
 ) -> list[PreparedChange]:
-    """Prepared changes. Raises the first error, whose text begins with its place."""
+    """The prepared changes. Raises the first error, prefixed with its position."""
     ready = []
     for each, place in zip(found, places, strict=True):
         if isinstance(each, MnemeshError):
@@ -204,6 +204,6 @@ def all_ready(
 
 
 def at_place(error: MnemeshError, place: str) -> MnemeshError:
-    """The error with a text that begins with its place in the request."""
+    """The error, prefixed with its position in the request."""
     error.args = (f"{place}{error}",)
     return error

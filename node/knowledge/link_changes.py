@@ -16,7 +16,7 @@ from storage.rows.knowledge.entity_links import EntityLink
 
 LinkType: TypeAlias = Literal[LINK_TYPES]  # type: ignore[valid-type]
 RELATED: str = "related_to"
-"""The type that says nothing by itself and needs a reason."""
+"""The generic link type, which requires a reason."""
 MAX_REASON = 300
 """Characters of a reason; the rest is cut."""
 
@@ -148,7 +148,7 @@ async def _link(change: OntologyChange, text: str) -> EntityLink:
 
 
 def _reason(link_type: str, given: str | None) -> str | None:
-    """The reason as it is stored. Raises InvalidInput for a link that says nothing without it."""
+    """The reason as stored. Raises InvalidInput if a generic link has none."""
     reason = " ".join((given or "").split())[:MAX_REASON] or None
     if reason is None and link_type == RELATED:
         raise InvalidInput(f"payload.reason is required for {RELATED}")

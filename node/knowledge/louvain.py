@@ -1,7 +1,7 @@
 """A program that detects communities by the Louvain method, for `community_detection.py`.
 
-It takes seconds for a large graph, so it has a process of its own, which knows numbers alone. Input
-is a JSON list of `[one, other, weight]`, output a list of lists of these numbers.
+It takes seconds for a large graph, so it runs as a subprocess, which receives only numbers. Input
+is a JSON list of edges `[one, other, weight]`, output a list of lists of vertices.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Makes ontology operations: applied, tried without effect, or stored for a decision.
+"""Runs ontology operations: applies them, dry-runs them, or stores them as proposals.
 
 Each applied operation leaves a row in the log, in the same transaction. A batch is applied whole or
 not at all; in a dry run each operation sees the effects of those before it, and all errors are
@@ -258,7 +258,7 @@ async def _apply(
 async def change_graph(
     context: MemoryContext, agent: AgentProfile, work: Callable[[GraphTransaction], Awaitable[T]]
 ) -> T:
-    """The result of `work`, after its transaction and the update of the hot graph and the mesh."""
+    """The result of `work`, after its commit and the update of the vector index and the mesh."""
     attempts: list[TouchedMemories] = []
 
     async def transaction(tx: Tx) -> T:

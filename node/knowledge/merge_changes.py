@@ -1,7 +1,7 @@
 """Merging entities, and undoing a merge.
 
-A merged entity is archived; its name becomes an alias of the one that took its place. The result
-of the operation lists the moved rows, by which `undo_merge` moves them back.
+A merged entity is archived and its name becomes an alias of the target. The operation's result
+lists the moved rows, so that `undo_merge` can move them back.
 """
 
 from __future__ import annotations

@@ -14,7 +14,7 @@ from storage.rows.knowledge import mentions
 from storage.rows.knowledge.mentions import SEARCHED
 
 SHORT_TEXTS = 1 << 11
-"""Characters in which names are looked for in the event loop, in 5 ms; a thread does more."""
+"""Characters scanned for names on the event loop (5 ms); longer input goes to a thread."""
 
 
 async def link_names(tx: Tx, context: MemoryContext, stored: Sequence[Memory]) -> None:

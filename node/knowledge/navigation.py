@@ -1,6 +1,7 @@
 """Reads of the knowledge graph: an entity by name, and what belongs to it.
 
-All functions read the graphs of one agent in one snapshot.
+An entity has aspects (topics), which hold claims (facts); a slot holds the values of one claim. All
+functions read the graphs of one agent in one snapshot.
 """
 
 from __future__ import annotations
@@ -59,7 +60,7 @@ class ClaimPage:
 
 @dataclass(frozen=True, slots=True)
 class ClaimRecord:
-    """The values of one claim, what contradicts them, and what was said about them."""
+    """The values of one claim, with their contradictions and assertions."""
 
     page: ClaimPage
     contradictions: Sequence[Contradiction]
@@ -80,7 +81,7 @@ class Expansion:
 
 @dataclass(frozen=True, slots=True)
 class HygieneReport:
-    """What in a graph may be wrong."""
+    """Possible errors in a graph."""
 
     suspicious: Sequence[tuple[EntitySummary, str]]
     """Entities with the reason."""
@@ -133,7 +134,7 @@ async def resolve(tx: Tx, readable: Sequence[int], selector: str) -> Entity:
 
 
 async def summary(tx: Tx, readable: Sequence[int], selector: str) -> EntitySummary:
-    """An entity with the numbers of what belongs to it. Raises NotFound."""
+    """An entity with its counts of aspects, claims and links. Raises NotFound."""
     entity = await resolve(tx, readable, selector)
     (found,) = await outlines.summaries(tx, readable, [entity.id])
     return found
@@ -202,7 +203,7 @@ async def claim_record(
     claim: str,
     kind: str,
 ) -> ClaimRecord:
-    """The latest values of one claim with all that is about them. Raises NotFound."""
+    """The latest values of a claim, with contradictions and assertions. Raises NotFound."""
     page = await claims(
         tx,
         readable,
@@ -283,6 +284,6 @@ async def link_record(tx: Tx, readable: Sequence[int], link_id: bytes) -> LinkRe
 
 
 async def aliases(tx: Tx, readable: Sequence[int], selector: str) -> tuple[Entity, list[Alias]]:
-    """An entity with its other names. Raises NotFound."""
+    """An entity with its aliases. Raises NotFound."""
     entity = await resolve(tx, readable, selector)
     return entity, await entities.aliases(tx, entity.id)

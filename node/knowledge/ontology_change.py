@@ -1,4 +1,4 @@
-"""One ontology operation inside its transaction: what handlers find, create and change with.
+"""The context of one ontology operation: lookups and writes for its handler, in a transaction.
 
 All changes of an agent's graph run one after the other, since the transaction has locked its rows
 of `graphs`. After the commit `TouchedMemories.publish` updates the hot graph, the mesh and
@@ -92,14 +92,14 @@ class TouchedMemories:
 
 @dataclass(slots=True)
 class OntologyChange:
-    """An operation under way. `texts` collects the memories that its payload can repeat."""
+    """A running operation. `texts` collects the memories whose text its payload may quote."""
 
     tx: Tx
     context: MemoryContext
     agent: AgentProfile
     graphs: OpenGraphs
     rows: BatchRows
-    """What operations read and write with; those of `change_table.TOGETHER` use no `tx`."""
+    """The row cache; operations in `change_table.TOGETHER` use it instead of `tx`."""
     epochs: Epochs
     proposal_id: bytes
     actor: str
@@ -111,7 +111,7 @@ class OntologyChange:
     statement: PreparedDraft | None
     """The text of the claim that the payload contains, with its vector."""
     source: Memory | None
-    """The agent's memory that the operation was made of; what it stores is forgotten with it."""
+    """The memory that the operation derives from; forgetting it also forgets derived data."""
     changes: TouchedMemories
     texts: set[MemoryId] = field(default_factory=set)
 
@@ -137,8 +137,8 @@ class OntologyChange:
     ) -> Entity:
         """As `entity`, but an unknown name becomes a new entity; `field` has it in the payload.
 
-        With a type, only entities of that type or of none are found; one of none gets it. Raises
-        InvalidInput for what is no name.
+        With a type, only entities of that type or untyped ones match; an untyped one gets the type.
+        Raises InvalidInput for an invalid name.
         """
         if find_id(selector) is not None:
             found = [await self.entity(selector)]
@@ -236,7 +236,7 @@ class OntologyChange:
     def archived(self, row: R, reason: str | None = None) -> R:
         """The row as an archived one.
 
-        Reasons of users are in the log alone, since they can repeat texts that are forgotten later.
+        User-supplied reasons are kept only in the log, since they may quote forgotten texts.
         """
         return replace(row, archived_at=self.now, archived_by=self.actor, archive_reason=reason)
 
@@ -260,7 +260,7 @@ class OntologyChange:
         return memory.id
 
     async def supersede(self, ids: Sequence[MemoryId], successor: MemoryId) -> Sequence[MemoryId]:
-        """Let one memory replace others, which are current; `ids`."""
+        """Supersede current memories by another one; returns `ids`."""
         if ids:
             await self.rows.supersede(ids, successor, self.actor)
             self.texts.update(ids)
@@ -268,7 +268,7 @@ class OntologyChange:
         return ids
 
     async def delete(self, ids: Sequence[MemoryId], reason: str | None) -> Sequence[MemoryId]:
-        """Delete memories, which were not deleted, until they are restored; `ids`."""
+        """Soft-delete live memories; returns `ids`."""
         if ids:
             rows = await memories.by_ids(self.tx, ids, lock=True)
             await soft_delete_rows(

@@ -60,8 +60,8 @@ SPELLINGS: Final[Mapping[str, tuple[str, ...]]] = {
     "interface_name": ("interface", "name"),
     "type": ("entity_type", "link_type"),
 }
-"""Other names of fields, with the fields that each can mean: the first that the payload has and
-that is not given under its own name."""
+"""Field aliases with their candidate fields. An alias maps to the first candidate that the payload
+type has and that is not given under its own name."""
 
 _FIELD: Final = re.compile(r"`\$\.(\w+)")
 _NAMED: Final = re.compile(r"field `([^`]*)`")
@@ -109,7 +109,7 @@ def _clean(value: Any, name: str) -> Any:
 
 
 def _complaint(kind: type[Payload], text: str) -> str:
-    """The error of msgspec in our words, which name the field and what it takes, not the value."""
+    """A msgspec error reworded to name the field and the expected input, but not the value."""
     named = _NAMED.search(text)
     if named is not None:
         missing = text.startswith("Object missing")
@@ -126,7 +126,7 @@ def _complaint(kind: type[Payload], text: str) -> str:
 
 
 def _wanted(hint: Any) -> str | None:
-    """What a field takes, where that is a few words, a number or a time."""
+    """The expected input of an enum, number or time field."""
     if hint == Share:
         return "a number from 0 to 1"
     if hint == Moment:

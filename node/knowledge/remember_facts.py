@@ -1,4 +1,4 @@
-"""Remember a text together with what it says: entities, claims and links for the knowledge graph.
+"""Stores a text together with its entities, claims and links for the knowledge graph.
 
 Text and operations are stored in one transaction. The operations have the text as their source, and
 what they store is forgotten with it.

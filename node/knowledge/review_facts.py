@@ -1,6 +1,6 @@
-"""Proposals that are made without a model: facts of stored texts, and merges of equal entities.
+"""Rule-based proposals: facts extracted from stored texts, and merges of duplicate entities.
 
-Nothing here changes the graph. What is proposed waits for a decision.
+Nothing here changes the graph; proposals await approval.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ CLAIMS: Final = ("add_claim_value", "set_claim_value")
 
 @dataclass(frozen=True, slots=True)
 class Extracted:
-    """Facts with the memories that say them, and their proposals if there are any."""
+    """Facts with their source memories, and their proposals if any."""
 
     texts: int
     facts: Sequence[tuple[FoundFact, Memory]]
@@ -45,7 +45,7 @@ class Extracted:
 
 @dataclass(frozen=True, slots=True)
 class Quoted:
-    """Evidence of a proposal, with the memory that says it if there is one."""
+    """Evidence for a proposal, with the memory that contains it, if any."""
 
     memory: Memory | None
     excerpt: str
@@ -66,7 +66,7 @@ class ClaimConflict:
 
 @dataclass(frozen=True, slots=True)
 class Review:
-    """What a decision on waiting proposals needs to know."""
+    """Suggested merges and conflicts, for the reviewer of pending proposals."""
 
     pending: int
     merges: Sequence[ChangeRequest]

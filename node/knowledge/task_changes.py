@@ -1,4 +1,4 @@
-"""Ontology operations on tasks: entities that end."""
+"""Ontology operations on tasks, which are entities with a status."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class FinishTask(Payload, kw_only=True):
 
 
 async def set_task(change: OntologyChange, given: SetTask) -> dict[str, Any]:
-    """Say how far a task is; an unknown name becomes a new one."""
+    """Set the status of a task; an unknown name creates one."""
     entity = await change.entity_or_new(given.entity, "task")
     task = await tasks.of_entity(change.tx, entity.id) or Task("open")
     status = given.status or task.status

@@ -1,4 +1,4 @@
-"""Walks over the knowledge graph beside a recall, and what they add to its hits."""
+"""Knowledge graph traversals (walks) during a recall, and the claims that they add to its hits."""
 
 from __future__ import annotations
 
@@ -41,10 +41,10 @@ class WalkReport:
 
     at: datetime
     begun_at: Sequence[tuple[bytes, str]]
-    """The first entities, each with the reason from `STARTS`."""
+    """The start entities, each with the reason from `STARTS`."""
     entities: int
     claims: int
-    """With texts."""
+    """Number of claims, including texts."""
     constraints: int
     is_whole: bool
     """False when the walk failed or took too long."""
@@ -61,14 +61,14 @@ class GraphWalk:
     """Constraints are first, then those of the entities where it began."""
 
     async def run(self, context: MemoryContext) -> None:
-        """Read what is known of the first entities and of those that they link to."""
+        """Read the claims of the start entities and of the entities that they link to."""
         reader = context.agents.reader(self.agent)
         self.entities, claims = await context.db.read_committed(walk, reader, self.start)
         await context.residency.reload(context.db, [each.id for each in claims])
         self.claims = claims
 
     def report(self, now: datetime, *, is_whole: bool) -> WalkReport:
-        """What `traversal/status` tells of it."""
+        """The report for `traversal/status`."""
         return WalkReport(
             now,
             [(each.id, STARTS[each.start]) for each in self.entities if not each.hop],
@@ -94,7 +94,7 @@ def folder_names(path: str) -> list[str]:
 
 
 def walk_of(query: RecallQuery) -> GraphWalk | None:
-    """The walk beside a recall, if it has a text, entities or a folder."""
+    """The traversal for a recall, if it has a text, entities or a folder."""
     if not (query.query or query.entities or query.folder):
         return None
     return walk_from(query.agent, query.query, query.entities, query.folder)

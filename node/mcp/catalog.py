@@ -1,7 +1,7 @@
-"""What a host reads about the tools, resources and prompts; also known while no node runs.
+"""Descriptions of the MCP tools, resources and prompts; available without a running node.
 
-Every word of the tools is a part of each prompt of their users: together they have at most 9 kB.
-The operations check the arguments; the schemas only describe them.
+Tool descriptions are part of every model prompt, so they total at most 9 kB. The operations
+validate the arguments; the schemas only describe them.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 HEADERS: Final = {"Accept": "application/json", "MCP-Protocol-Version": "2025-11-25"}
-"""Of the requests that `mnemesh mcp` sends to the node; they need nothing before them."""
+"""Headers of the requests from `mnemesh mcp` to the node, which need no prior handshake."""
 INSTRUCTIONS: Final = (
     "Memory that outlives this conversation and is shared with other agents. Call recall before "
     "you answer about earlier work, people or decisions. Call remember for what will matter later: "
@@ -242,7 +242,7 @@ class PromptDescription:
     argument: str
     text: str
     has_identity: bool = False
-    """Whether what IDENTITY_URI has comes before the text."""
+    """Whether the content of IDENTITY_URI precedes the text."""
 
 
 PROMPTS: Final = (

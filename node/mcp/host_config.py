@@ -1,4 +1,4 @@
-"""What programs that host a model need in their configuration to start `mnemesh mcp`."""
+"""Configuration snippets with which MCP hosts start `mnemesh mcp`."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """`/mcp` of the HTTP server: one request, one answer, without sessions.
 
-The credential and the body are checked before the SDK sees the request. Calls of tools as
-`mnemesh mcp` sends them need no SDK. It is imported with the first other request, in a thread, as
-that computes for more than a second.
+The credential and the body are checked before the SDK sees the request. Tool calls from
+`mnemesh mcp` bypass the SDK. It is imported on the first other request, in a thread, since the
+import takes over a second.
 """
 
 from __future__ import annotations

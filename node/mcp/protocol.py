@@ -1,7 +1,7 @@
-"""The server of the official SDK over a source of answers: the node itself, or a way to it.
+"""The MCP server of the official SDK, backed by the node itself or by a proxy to it.
 
-Speaks the protocol of 2025-11-25 and that of 2026-07-28. Importing it takes about half a second, so
-only what serves MCP does.
+Supports protocol versions 2025-11-25 and 2026-07-28. The import takes about half a second, so only
+code that serves MCP imports it.
 """
 
 from __future__ import annotations
@@ -32,18 +32,18 @@ MAX_HOST: Final = 64
 
 
 class AnswerSource(Protocol):
-    """What answers the calls that need a node."""
+    """The backend for calls that need a node."""
 
     async def call_tool(
         self, context: ServerRequestContext[Any], name: str, arguments: dict[str, Any]
     ) -> types.CallToolResult:
-        """The answer of a tool; an error is one, too."""
+        """The result of a tool; errors are returned as results."""
         ...
 
     async def read_resource(
         self, context: ServerRequestContext[Any], uri: str
     ) -> types.ReadResourceResult:
-        """The contents at an address. Raises MCPError."""
+        """The contents of a resource URI. Raises MCPError."""
         ...
 
 
@@ -131,7 +131,7 @@ def named_host(
 ) -> dict[str, Any]:
     """The arguments with the name of the host, as `host` in the metadata of new memories.
 
-    Hosts on one machine share a credential, so that the history does not tell them apart.
+    Hosts on one machine share a credential, so the history cannot distinguish them.
     """
     client = context.session.client_params
     if client is None:
@@ -154,7 +154,7 @@ def _with_host(draft: dict[str, Any], host: str) -> dict[str, Any]:
 def tool_result(
     fields: dict[str, Any], text: str | None = None, *, failed: bool = False
 ) -> types.CallToolResult:
-    """An answer with fields for programs and a text for people; the text of an error is its own."""
+    """An MCP result with structured content and text; for an error, the text is its message."""
     shown = f"{fields['code']}: {fields['error']}" if text is None else text
     return types.CallToolResult(
         content=[types.TextContent(text=shown)], structured_content=fields, is_error=failed

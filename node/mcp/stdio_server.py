@@ -42,7 +42,7 @@ class ForwardingSource:
     async def call_tool(
         self, context: ServerRequestContext[Any], name: str, arguments: dict[str, Any]
     ) -> types.CallToolResult:
-        """The node's answer, or that there is none."""
+        """The node's result, or an error result if it is unreachable."""
         try:
             found = await self._result("tools/call", {"name": name, "arguments": arguments})
         except NoNode as error:
@@ -52,7 +52,7 @@ class ForwardingSource:
     async def read_resource(
         self, context: ServerRequestContext[Any], uri: str
     ) -> types.ReadResourceResult:
-        """The contents at an address. Raises MCPError."""
+        """The contents of a resource URI. Raises MCPError."""
         try:
             found = await self._result("resources/read", {"uri": uri})
         except NoNode as error:

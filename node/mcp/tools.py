@@ -36,9 +36,9 @@ if TYPE_CHECKING:
     pass
 
 BYTES_PER_TOKEN: Final = 4
-"""About what tokenizers make of English text."""
+"""Approximate, for English text."""
 PAGE_TOKENS: Final = 8_000
-"""About the most that a page of memories has."""
+"""Approximate maximum tokens per page of memories."""
 DAY_S: Final = 86_400
 MAX_ITEMS: Final = 100
 """Memories of one call."""
@@ -61,7 +61,7 @@ SHOWN: Final = (
     *("created_at", "expires_at", "metadata", "sequence", "position", "scope", "superseded_by"),
     *("source_type", "source_id", "version"),
 )
-"""Fields of memories in answers; the others of HTTP say little to a model."""
+"""Memory fields included in results; the other HTTP fields are of little use to a model."""
 
 
 async def answer(
@@ -72,7 +72,7 @@ async def answer(
 
 
 async def answer_identity(call: ToolCall, request_id: str) -> ToolAnswer:
-    """What a person wrote about the agent and its user, as `answer`."""
+    """The identity files of the agent, in the form of `answer`."""
 
     async def read() -> ToolAnswer:
         files = await call.run(AGENT_IDENTITY, {})
@@ -319,9 +319,9 @@ def _without_empty(fields: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _fitting(memories: Sequence[dict[str, Any]], tokens: int) -> list[dict[str, Any]]:
-    """The first memories that have about so many tokens together; the first one in any case.
+    """The leading memories that fit the token budget; at least one.
 
-    A text longer than all of them is cut, and `characters` says how long it is.
+    A text that exceeds the whole budget is truncated; `characters` gives its full length.
     """
     left = tokens * BYTES_PER_TOKEN
     kept: list[dict[str, Any]] = []

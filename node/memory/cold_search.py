@@ -1,4 +1,4 @@
-"""Vector search in PostgreSQL, for memories that are not in the hot graph.
+"""Vector search in PostgreSQL, for memories that are not in the in-memory index (hot graph).
 
 Up to 8,000 rows in a reader's scope are all compared. Above that only rows of the nearest clusters
 are read (IVF), up to a budget that follows the measured recall, and all rows that are in no known

@@ -1,7 +1,7 @@
-"""Feeds of the memories that were delivered to an agent, in order of their numbers.
+"""Feeds of the memories delivered to an agent, ordered by sequence number.
 
-A feed keeps no state but the number of its last delivery, so a reader can resume behind any number
-after a restart and gets each memory once.
+A feed's only state is the number of its last delivery, so after a restart a reader can resume from
+any number and gets each memory once.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Drafts of memories: validation, normal form, vector and row. Never touches the database."""
+"""Drafts (memories not yet stored): validation, normalisation, vector and row. No database IO."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Answers from the hot graph as encoded records, each record encoded once.
+"""A cache of encoded hit records, for answers from the hot graph (in-memory vector index).
 
 Encoded records are cached by row of the hot graph. A record is dropped when the resident
 changes or is evicted; all are dropped when an agent or a project may have a new name. Answers are

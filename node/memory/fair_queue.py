@@ -1,4 +1,4 @@
-"""Queues for slow work, such as storing long texts, in which each agent has one place.
+"""Fair queues for slow work, such as storing long texts, with one slot per agent.
 
 An agent with many requests does not delay those of other agents by more than one.
 """

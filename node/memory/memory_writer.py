@@ -1,9 +1,9 @@
 """Writes new memories: row, vector, history, announcement and deliveries in one commit.
 
-There are two plans. A group of independent drafts goes into one statement that is a transaction of
-its own; what conflicts there is decided by a transaction of several statements. A batch uses that
-transaction alone. `publish` then updates the hot graph, the mesh and subscribers; a crash before it
-loses nothing, since all three start from the rows.
+There are two paths. Independent drafts are inserted by one autocommit statement, and conflicts fall
+back to a multi-statement transaction. A batch always uses that transaction. `publish` then updates
+the in-memory index, the mesh and subscribers; a crash before it loses nothing, since all three
+recover from the rows.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Recall queries of agents: checked, embedded, and searched in the hot graph.
+"""Recall queries: validated, embedded, and searched in the hot graph (in-memory vector index).
 
 Nothing here reads the database.
 """

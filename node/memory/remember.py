@@ -1,4 +1,4 @@
-"""Remember: store new memories, durable and resident when a call returns.
+"""Remember: store new memories, which are durable and indexed when the call returns.
 
 A draft is prepared, waits for its group's commit, and is published; see `drafts`, `group_commit`
 and `memory_writer`. When its text is stored already, `merge` adds its other fields to that memory.

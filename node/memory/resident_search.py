@@ -1,4 +1,4 @@
-"""Search of the hot graph by vector and by words, without the database.
+"""Vector and full-text search of the hot graph (in-memory index), without the database.
 
 Works on the graph's integer labels; records of memories are read only for filters that need them.
 """

@@ -1,6 +1,6 @@
-"""Rows that stay but are read no more, inside a transaction: soft-deleted, expired or superseded.
+"""Hides rows from reads, inside a transaction: soft-deleted, expired or superseded memories.
 
-Peers get a withdrawal: they delete their copies. A memory that comes back keeps its id.
+Peers get a withdrawal message and delete their copies. A restored memory keeps its id.
 """
 
 from __future__ import annotations

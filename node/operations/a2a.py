@@ -1,4 +1,4 @@
-"""Tasks of other agents over A2A: read, list and cancel them, and keep new ones."""
+"""Operations on A2A tasks: store, read, list and cancel."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from storage.rows.maintenance import a2a_tasks
 from storage.rows.maintenance.a2a_tasks import MAX_OPEN, StoredTask, TaskFilter, TaskPlace
 
 TRIM_SUFFIX: Final = "00"
-"""A new task whose id ends so, 1 in 256, deletes its agent's ended tasks above the limit."""
+"""A new task with this id suffix (1 in 256) prunes its agent's finished tasks to the limit."""
 _CURSOR: Final = re.compile(r"([0-9]{1,17})-([0-9a-f-]{36})")
 
 

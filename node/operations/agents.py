@@ -1,4 +1,7 @@
-"""The agents of this node, and their identity files."""
+"""The agents of this node, and their identity files.
+
+An agent's home is the node that owns it and accepts its writes.
+"""
 
 from __future__ import annotations
 

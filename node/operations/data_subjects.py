@@ -1,6 +1,7 @@
-"""What nodes have about a person, in what agents that the caller may erase remember and ask.
+"""Data subject operations: find and erase a person's data in memories and logged queries.
 
-An officer asks one node after the other through this one, and erases a reviewed list everywhere.
+They cover the agents that the caller may erase. A compliance officer queries each node through this
+one, then erases a reviewed list everywhere. A memory's home is the node of its agent.
 """
 
 from __future__ import annotations
@@ -173,8 +174,8 @@ async def _ask_homes(
 ) -> tuple[Consent, ...]:
     """The consent of the nodes whose agents have some of the memories.
 
-    All count first, so that none has agreed when another is away. Raises as `_consents`, and
-    NotFound for a node that is no member.
+    All nodes first only count, so that none consents while another is unreachable. Raises as
+    `_consents`, and NotFound for a node that is not a member.
     """
     own, members = call.services.local.node_id, {each.node_id for each in _others(call)}
     here = await call.services.db.read(data_subjects.homes, ids)
@@ -205,10 +206,10 @@ async def _consents(
     *,
     only_count: bool,
 ) -> tuple[Consent, ...]:
-    """The answers of these homes about their memories, of which this node has those in `here`.
+    """The replies of these home nodes; `here` are the memories that this node also holds.
 
-    Raises NotAnswered for a node without which some could not be erased, and NotFound if one does
-    not find all in the project of the credential.
+    Raises NotAnswered if a node needed for the erasure does not reply, and NotFound if a node does
+    not find all its memories in the credential's project.
     """
     answers = await _officer(call).ask_consent(
         scope, {home: sorted(theirs) for home, theirs in homes.items()}, only_count=only_count
@@ -232,8 +233,8 @@ async def _check_selected(
 ) -> bool:
     """Whether the selection was erased before.
 
-    Raises NotFound unless each memory is, or was, in the scope of the credential; of those that are
-    `elsewhere` alone their home decides, which is asked for a new erasure only.
+    Raises NotFound unless each memory is or was in the credential's scope. Memories that exist only
+    `elsewhere` are checked by their home node, and only for a new erasure.
     """
     known = await erasures.get(tx, erasure_of(call.services.erasure, scope))
     bound = call.credential.bound
@@ -241,7 +242,7 @@ async def _check_selected(
         return known is not None
     handle = call.services.local.handle(bound)
     if known is not None and known.config.get("within") == handle.hex():
-        return True  # the same list again, whose questions left no trace
+        return True  # a repeated list; erased queries leave no record
     reached = dict.fromkeys(elsewhere if bound.project_id and known is None else (), True)
     reached |= {
         memory_id: handle == agent if bound.agent_id else bound.id == project
@@ -290,7 +291,7 @@ def _member(call: Call, given: SubjectInput) -> NodeId | None:
 def _others(call: Call) -> list[MemberView]:
     """The members that may have more: of the caller's project, or of all.
 
-    What one agent remembers is at its home alone.
+    Empty for a single agent's credential: its home node has all its memories.
     """
     members, bound = call.services.mesh.members(), call.credential.bound
     if bound is None:

@@ -101,7 +101,7 @@ async def forget_memories(call: Call, given: DeletionInput) -> Deletion:
         call.services.memory, agent, ids, actor=call.credential.actor, reason=given.reason
     )
     already = frozenset(result.already)
-    # Also what was made of them.
+    # Includes memories derived from them.
     done = tuple(each for each in dict.fromkeys((*ids, *result.gone)) if each not in already)
     return DeletionResult(done, result.already, result.kept)
 

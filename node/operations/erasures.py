@@ -175,7 +175,7 @@ async def erase_self(call: Call, given: EraseSelfInput) -> ErasureStatus:
         raise AccessDenied("the operation needs a token for one agent")
     await find_scope(call, given.scope)  # refuses all others
     agent = call.services.agents.get(own.id)
-    if agent is None:  # erased, removed, or at another home: the token begins nothing
+    if agent is None:  # erased, removed or moved: the token cannot start an erasure
         known = await context.db.read(_newest_erasure, call.services.local.handle(own))
         return await requests.status(context, known)
     if await context.db.read(restrictions.page, after=b"", limit=1, agent=own.id):
@@ -194,7 +194,7 @@ async def _newest_erasure(tx: Tx, agent: Handle) -> str:
 
 
 async def read_request(call: Call, given: RequestInput, scope: Scope) -> EraseRequest:
-    """The request to erase a scope, with what the person's request in the register says.
+    """The erasure request for a scope, filled in from the registered data subject request.
 
     Raises NotFound, AccessDenied, Conflict for one that was refused or whose identity is unchecked.
     """
@@ -226,7 +226,7 @@ async def read_request(call: Call, given: RequestInput, scope: Scope) -> EraseRe
 
 
 async def find_request(tx: Tx, number: int, *, lock: bool = False) -> SubjectRequest:
-    """A person's request by its number. Raises NotFound."""
+    """A data subject request by number. Raises NotFound."""
     found = await subject_requests.get(tx, number, lock=lock)
     if found is None:
         raise NotFound(f"request {number} not found")
@@ -301,8 +301,8 @@ async def reopen(call: Call, given: ReopenInput) -> Reopened:
 async def check_access(call: Call, erasure_id: str) -> None:
     """Raise NotFound unless the erasure exists and the caller may access its scope.
 
-    An erasure stores only the handle of its scope, so handles are compared. That of a selection is
-    of the scope in which it was made.
+    An erasure stores only a keyed hash (handle) of its scope, so handles are compared. A selection
+    has the handle of the scope in which it was made.
     """
     row = await call.services.db.read(erasures.get, erasure_id)
     bound = call.credential.bound

@@ -1,4 +1,4 @@
-"""Legal holds, which no deletion passes, and restriction: memories that no agent reads."""
+"""Legal holds, which block deletion, and restrictions, which hide memories from all agents."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ from storage.rows.privacy.restrictions import RestrictedMemory
 MAX_HELD: Final = 10_000
 """Memories of one hold."""
 Label = Annotated[StorableText, Field(min_length=1, max_length=200)]
-"""Who asked for something: a file number or an office."""
+"""The requester: a case number or an office."""
 
 
 @dataclass(slots=True, kw_only=True)

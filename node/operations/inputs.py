@@ -102,12 +102,12 @@ I = TypeVar("I", bound=Input)  # noqa: E741 - the input of an operation
 
 
 def together(*names: str) -> dict[str, Any]:
-    """The keyword for fields that exclude each other."""
+    """The JSON Schema keyword for mutually exclusive fields."""
     return {"not": {"required": [*names]}}
 
 
 def both_or_none(first: str, second: str) -> dict[str, Any]:
-    """The keywords for two texts that belong together."""
+    """The JSON Schema keywords for two strings that must be given together."""
     is_first, is_second = (
         {"required": [name], "properties": {name: {"type": "string", "minLength": 1}}}
         for name in (first, second)
@@ -116,7 +116,7 @@ def both_or_none(first: str, second: str) -> dict[str, Any]:
 
 
 def described(**keywords: Any) -> Any:
-    """Keywords of JSON schema for what is checked by code."""
+    """JSON Schema keywords that document rules which code enforces."""
     return Field(json_schema_extra=keywords)
 
 
@@ -272,7 +272,7 @@ def write_cursor(place: Place) -> str:
 
 
 def read_cursor(text: str) -> Place:
-    """The place in a cursor of `write_cursor`. Raises PydanticCustomError."""
+    """The sort key in a cursor from `write_cursor`. Raises PydanticCustomError."""
     if _CURSOR.fullmatch(text) is None:
         raise field_error("is invalid")
     micros, stamp, memory_id = _PLACE.unpack(base64.urlsafe_b64decode(f"{text}="))
@@ -375,7 +375,7 @@ MetadataFilter: TypeAlias = Annotated[
 ]
 """Conditions on metadata, as text for `Filters`; in a query string the object is JSON text."""
 Quotation: TypeAlias = Annotated[dict[StorableText, StorableText], described(**_KEYS)]
-"""A place in a source, and what it says, as fields with texts."""
+"""A source location and its quoted text, as string fields."""
 Position: TypeAlias = Annotated[int, WHOLE, described(minimum=0, maximum=LAST_POSITION)]
 Name: TypeAlias = Annotated[str, Field(min_length=1, max_length=MAX_NAME)]
 _Listed: TypeAlias = Annotated[Name, described(pattern="^[^,\x00]*[^, \x00][^,\x00]*$")]
@@ -414,15 +414,15 @@ MemoryCursor: TypeAlias = Annotated[
     Place,
     converted(Annotated[_CursorText, described(pattern="^AA[A-Za-z0-9_-]{41}$")], read_cursor),
 ]
-"""The cursor of a page of memories: the place of the last one before it. It begins with zeros until
-the year 2112."""
+"""A page cursor: the sort key of the previous page's last memory. It begins with zeros until the
+year 2112."""
 EventCursor: TypeAlias = Annotated[
     EventPlace,
     converted(
         Annotated[_CursorText, described(pattern=f"^{_EVENT_CURSOR.pattern}$")], _read_event_cursor
     ),
 ]
-"""The cursor of a page of events: the place of the last one before it."""
+"""A page cursor: the sort key of the previous page's last event."""
 
 
 def parse_json(raw: bytes) -> dict[str, Any]:

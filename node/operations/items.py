@@ -47,7 +47,7 @@ Label: TypeAlias = Annotated[
     str, Field(min_length=1, max_length=MAX_NAMESPACE), described(pattern="^[^.\x00]+$")
 ]
 Labels: TypeAlias = Annotated[list[Label], Field(max_length=MAX_LABELS)]
-"""The beginning or the end of a namespace."""
+"""A namespace prefix or suffix."""
 Namespace: TypeAlias = Annotated[list[Label], Field(min_length=1, max_length=MAX_LABELS)]
 ItemKey: TypeAlias = Annotated[
     str, Field(min_length=1, max_length=MAX_NAMESPACE), described(pattern="^[^\x00]+$")

@@ -1,4 +1,7 @@
-"""Read the knowledge graph of an agent."""
+"""Read the knowledge graph of an agent.
+
+An entity has aspects (topics), which hold groups of claims (facts); links connect entities.
+"""
 
 from __future__ import annotations
 
@@ -214,7 +217,7 @@ async def read_graph(
 
 @dataclass(frozen=True, slots=True)
 class LastWalk:
-    """A walk, and those of its first entities that still exist."""
+    """A graph traversal, and those of its start entities that still exist."""
 
     report: WalkReport
     begun_at: Sequence[EntitySummary]

@@ -1,4 +1,4 @@
-"""The ledger of erasures: its head, entries and proofs, its check, and forks of it.
+"""The ledger, an append-only Merkle log of erasures: head, entries, proofs, checks and forks.
 
 Entries have keyed hashes, digests and ids of nodes, no names and no texts.
 """

@@ -93,7 +93,7 @@ class MemoryInput(Input):
 
 
 OF_ONE_MESSAGE: Final = ("vector", "who", "source_type", "source_id", "idempotency_key", "facts")
-"""Fields that each of several messages has for itself."""
+"""Fields that are set per message."""
 
 
 @dataclass(slots=True, kw_only=True)

@@ -111,7 +111,7 @@ async def history(call: Call, given: HistoryInput) -> HistoryPage:
 
 @dataclass(frozen=True, slots=True)
 class MemoryPage:
-    """Memories, and the place after which others follow, None for the last page."""
+    """Memories, and the sort key for the next page; None on the last page."""
 
     rows: list[Memory]
     next: Place | None

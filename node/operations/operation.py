@@ -28,7 +28,7 @@ R = TypeVar("R")
 
 
 MAX_COMPARED: Final = 1_000
-"""Names among which similar ones are looked for."""
+"""Maximum names compared for "did you mean" suggestions."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,7 +145,7 @@ class Call:
         return self._admitted(agent)
 
     def _admitted(self, agent: AgentProfile) -> AgentProfile:
-        """The agent as the credential may act for it: one of a project only within that project."""
+        """The agent's profile, limited to the credential's project if it has one."""
         authorize(self.credential, self.operation, AccessTarget(agent.id, agent.project_id))
         bound = self.credential.bound
         if bound is None or bound.project_id is None:
@@ -189,7 +189,7 @@ class Call:
         return found.project_id
 
     def _with_similar(self, error: NotFound, name: str, names: Iterable[str]) -> NotFound:
-        """The error with names like `name`, for a credential that reaches all of them."""
+        """The error with similar names suggested, if the credential may access all of them."""
         if self.credential.bound is not None:
             return error
         known = {name_key(each): each for each in islice(names, MAX_COMPARED)}

@@ -1,4 +1,4 @@
-"""The pipeline: its jobs, and its decisions about memories."""
+"""Jobs and decisions of the pipeline, which detects when a memory supersedes an earlier one."""
 
 from __future__ import annotations
 

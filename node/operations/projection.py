@@ -1,4 +1,4 @@
-"""Maps of memories, for drawings."""
+"""Maps: 2D or 3D projections of memory vectors, for visualisation."""
 
 from __future__ import annotations
 
@@ -42,13 +42,13 @@ class MapInput(OwnFilters):
 
 @dataclass(frozen=True, slots=True)
 class MapPage:
-    """A map, the numbers of its memories on this page, and what to write beside their places."""
+    """A map, the indexes of its memories on this page, and their labels."""
 
     made: MemoryMap
     numbers: Sequence[int]
     labels: Mapping[MemoryId, MapLabel]
     total: int
-    """Memories that match; without a filter also those that are too old for a place."""
+    """Matching memories; without a filter, includes those too old to be on the map."""
     has_more: bool
 
 

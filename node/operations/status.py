@@ -42,7 +42,7 @@ class Caller:
 
 @dataclass(frozen=True, slots=True)
 class ApiFacts:
-    """The version of the API, and the number of numbers in its vectors."""
+    """The API version and the vector dimension."""
 
     version: str
     dimension: int
@@ -50,7 +50,7 @@ class ApiFacts:
 
 @dataclass(frozen=True, slots=True)
 class NodeStatus:
-    """The status page; `resident` and `ceiling` count memories of the hot graph."""
+    """The status page; `resident` and `ceiling` count memories in the in-memory index."""
 
     node_id: NodeId
     mesh_id: str

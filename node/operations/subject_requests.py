@@ -1,7 +1,7 @@
-"""The register of what persons asked about their data, with the days on which answers are due.
+"""The register of data subject requests, with their due dates.
 
-It has references to files, no names. Times follow article 12 (3) GDPR: one month, up to three
-after an extension that is given within the first.
+It holds case references, not names. Deadlines follow article 12(3) GDPR: one month, or up to three
+if extended within the first.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from storage.rows.privacy import subject_requests
 from storage.rows.privacy.subject_requests import SubjectRequest
 
 OTHER_RIGHTS: Final = frozenset({"gdpr-15", "gdpr-16", "gdpr-18", "gdpr-20", "gdpr-21"})
-"""Articles of requests that are no erasure: access, correction, restriction, copy, objection."""
+"""GDPR articles of rights other than erasure: access, correction, restriction, copy, objection."""
 REQUEST_BASES: Final = BASES | OTHER_RIGHTS
 DECISIONS: Final = ("granted", "partly", "refused")
 REFUSALS: Final = frozenset(

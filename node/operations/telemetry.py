@@ -1,6 +1,6 @@
-"""What the node measured about itself since its start, and the log of recalls.
+"""The node's measurements since startup, and the recall log.
 
-All stays on this node. It is for credentials of the whole node.
+The data stays on this node. Reading it needs a node-wide credential.
 """
 
 from __future__ import annotations

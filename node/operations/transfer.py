@@ -64,7 +64,7 @@ Epoch: TypeAlias = Annotated[int, Field(ge=0, lt=1 << 31), WHOLE]
 SourceDigest: TypeAlias = Annotated[
     bytes, converted(Annotated[str, Field(pattern="^([0-9a-f]{16}){1,32}$")], bytes.fromhex)
 ]
-"""What the source of the memory gave last, as `export` writes it."""
+"""Digest of the content last imported from the memory's source, as `export` writes it."""
 Amount: TypeAlias = Annotated[int, Field(ge=0, lt=1 << 63), WHOLE]
 
 FORMAT: Final = 1
@@ -155,7 +155,7 @@ class WatchInput(Input):
 
 @dataclass(frozen=True, slots=True)
 class ExportedPage:
-    """Memories, and what the sources of some gave last."""
+    """Memories, with their source digests where known."""
 
     rows: list[Memory]
     sources: dict[MemoryId, SourceState]
@@ -254,7 +254,7 @@ def _exported(line: ImportLine) -> ExportedMemory:
 
 
 def _draft(call: Call, line: ImportLine) -> Draft:
-    """The draft of a line. An idempotency key stays behind: it belongs to a request."""
+    """The draft of a line, without the exported idempotency key, which belongs to a request."""
     if line.format not in (None, FORMAT):
         raise InvalidInput(f"format {line.format} is not known; this node reads {FORMAT}")
     if line.id is not None and call.credential.bound is not None:

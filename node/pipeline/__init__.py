@@ -1,1 +1,1 @@
-"""The pipeline: compares each new memory with those before it, and notes what it replaces."""
+"""The pipeline: compares each new memory with earlier ones and records which it supersedes."""

@@ -1,4 +1,4 @@
-"""Decisions of the pipeline for a person: a list, and an answer that replaces or keeps a memory."""
+"""Human review of pipeline decisions: list them, then supersede or keep the earlier memory."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ async def _restore(tx: Tx, context: MemoryContext, old: Memory, actor: str) -> s
 async def _with_memories(
     tx: Tx, context: MemoryContext, agent: AgentProfile, rows: Sequence[DecisionRow]
 ) -> list[Decided]:
-    """Decisions whose memories the agent may both see, replaced or not."""
+    """The decisions for which the agent may see both memories, superseded or not."""
     ids = [one for row in rows for one in (row.memory_id, row.target_id)]
     reader, now = context.agents.reader(agent), context.now()
     found = {

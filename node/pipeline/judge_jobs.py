@@ -36,9 +36,9 @@ INTERVAL_S: Final = 1.0
 JOBS: Final = 100
 """Memories that one pass judges."""
 JOBS_BESIDE_WRITES: Final = 10
-"""The same while more than so many memories were stored since the last pass."""
+"""Memories per pass under write load: when more than this many arrived since the last pass."""
 REST_BESIDE_WRITES: Final = 19
-"""The next pass waits so many times as long as such a pass took, for a twentieth of the time."""
+"""Under write load, the pause as a multiple of the last pass's duration: a 5 % duty cycle."""
 LONGEST_REST_S: Final = 10.0
 ENQUEUED: Final = 2_000
 """Jobs that one statement makes."""
@@ -46,10 +46,10 @@ ATTEMPTS: Final = 3
 NEAR: Final = 20
 """Hits among which earlier memories of the same scope are looked for."""
 COMMITTED: Final = timedelta(seconds=90)
-"""How far back some passes look, for transactions that took up to a minute."""
+"""Lookback of occasional passes, which catch transactions that took up to a minute."""
 WHOLE_EVERY: Final = timedelta(seconds=30)
 RECENT: Final = timedelta(seconds=5)
-"""How far before the last pass the others look."""
+"""Lookback of the other passes, from the previous pass."""
 
 
 class Pipeline:
@@ -59,16 +59,16 @@ class Pipeline:
         self._context = context
         self._settings = settings
         self._since: datetime | None = None
-        """All memories that were stored before have a job; None while the pipeline is off."""
+        """All memories stored before this time have a job; None while the pipeline is off."""
         self._last_pass = context.now()
         self._interval_s = INTERVAL_S
 
     async def run(self) -> None:
-        """Call `tick` each second, or more rarely beside many writes, until cancelled."""
+        """Call `tick` every second, or less often under write load, until cancelled."""
         await every(lambda: self._interval_s, self.tick, name="pipeline")
 
     async def tick(self) -> int:
-        """Judge up to 100 memories, the oldest first; the number of those that were leased.
+        """Judge up to 100 memories, oldest first; returns the number of leased jobs.
 
         Ends early when many writes begin, and after a failed job, which the next pass tries again.
         """
@@ -93,7 +93,7 @@ class Pipeline:
         return count
 
     async def _enqueue(self) -> int:
-        """Make jobs for new memories; how many were stored since the last pass."""
+        """Create jobs for new memories; returns how many were stored since the last pass."""
         db, now = self._context.db, self._context.now()
         if self._since is None:
             last = await db.read(memory_jobs.newest)
@@ -199,14 +199,14 @@ class Pipeline:
                 context.notify_mesh()
 
     def _reason(self, old: Memory) -> str:
-        """Why a memory is not replaced without a person."""
+        """Why superseding a memory needs human review."""
         if not self._settings().destructive:
             return "destructive_mutations_disabled"
         return "pinned" if old.pinned else "uncertain"
 
 
 def _metadata(judgement: Judgement, old: Memory, *, replaces: bool, blocked: str) -> dict[str, Any]:
-    """What the history says about a decision: ids, no texts."""
+    """The history metadata of a decision: ids, no texts."""
     target = id_text(old.id)
     found: dict[str, Any] = {"proposedAction": judgement.action, "targetMemoryId": target}
     if judgement.action == "none":

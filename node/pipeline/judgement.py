@@ -1,4 +1,4 @@
-"""What a new memory is to those that the same agent stored before: fixed rules, no model.
+"""Fixed rules that decide whether a new memory repeats or supersedes one of the same agent.
 
 Pure functions.
 """
@@ -15,13 +15,13 @@ from storage.item_values import ITEM
 from storage.model import Memory, MemoryKind, Visibility
 
 COMPARED: Final = 5
-"""Earlier memories that one is compared with, the nearest."""
+"""Number of nearest earlier memories to compare."""
 SHARED_WORDS: Final = 3
-"""Words that two texts share at least to be about the same."""
+"""Minimum shared words for two texts to have the same topic."""
 NOT_JUDGED: Final = frozenset({ITEM, "ontology", "consolidation"})
 """Source types of texts that are replaced by other rules, or were made by the node."""
 LITTLE_WORDS: Final = NEGATIONS | {"now", "currently"}
-"""Words that a text may have more than one that it corrects."""
+"""Filler words that a correction may add to the text that it corrects."""
 _NUMBER: Final = re.compile(r"\d+(?:[.,:]\d+)*")
 _WORD: Final = re.compile(r"[^\W\d]+")
 
@@ -35,7 +35,7 @@ class Judgement:
     target: Memory | None = None
     reason: str = ""
     is_certain: bool = False
-    """Whether an update can do without a person."""
+    """Whether an update needs no human review."""
 
 
 ADD: Final = Judgement("add")
@@ -72,7 +72,7 @@ def judge(new: Memory, near: Sequence[Memory]) -> Judgement:
         old for old in near if contradiction_risk(new.content, old.content).overlap >= SHARED_WORDS
     ]
     for old in alike[:COMPARED]:
-        # Texts with two other numbers are about two things, such as flat 1 and flat 2.
+        # Texts that differ in two numbers are about different things, such as flats 1 and 2.
         if other_numbers(new.content, old.content) < 2 and is_likely_supersession(
             new.content, old.content
         ):

@@ -1,1 +1,1 @@
-"""Maps of memories: each vector as a point in two or three dimensions, near ones together."""
+"""Maps of memories: projections of their vectors to two or three dimensions."""

@@ -1,4 +1,4 @@
-"""Makes maps of memories when they are asked for, one at a time, in a process of its own."""
+"""Computes maps (2D or 3D projections of memories) on demand, one at a time, in a subprocess."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ log = logging.getLogger(__name__)
 
 PROGRAM: Final = (sys.executable, "-P", str(Path(__file__).with_name("map_program.py")))
 DEADLINE_S: Final = 300.0
-"""For one map."""
+"""Timeout in seconds for one map."""
 RETRY_S: Final = 30.0
 """Seconds after a failure in which a map is not tried again."""
 MAX_PLACED: Final = 20_000
@@ -43,7 +43,7 @@ class MapFailed(Unavailable):
 
 
 class MapMaker:
-    """The maps of one node. `numba` is a folder for compiled code of UMAP, without contents."""
+    """Computes a node's maps. `numba` is UMAP's compilation cache folder; it holds no user data."""
 
     def __init__(self, context: MemoryContext, cache: MapCache, numba: Path) -> None:
         self._context = context
@@ -57,8 +57,8 @@ class MapMaker:
     def find(self, agent: AgentProfile, dimensions: int, *, first_page: bool) -> MemoryMap | None:
         """The map of an agent's memories; None while it is made. Never waits.
 
-        A later page is of the map that the first one was of, even if that is old by now. Raises
-        MapFailed, and Unavailable when too many others wait.
+        Later pages use the same map as the first, even if it is stale. Raises MapFailed, or
+        Unavailable when the queue is full.
         """
         key = MapKey(agent.id, agent.project_id if agent.confined else None, dimensions)
         found = self._cache.get(key)
@@ -90,7 +90,7 @@ class MapMaker:
                 finally:
                     del self._waiting[key]
                 if not is_kept:
-                    self._waiting[key] = agent  # behind those of others
+                    self._waiting[key] = agent  # to the back of the queue
 
     async def _make(self, key: MapKey, agent: AgentProfile) -> bool:
         """Make one map; False if one of its memories was removed meanwhile."""
@@ -111,7 +111,7 @@ class MapMaker:
         if not ids:
             none = np.zeros((0, 2), np.int32)
             return MemoryMap((), np.zeros((0, dimensions), np.float32), none, "none", 0, now)
-        # The fitted ones are chosen by their random ids, so that a new memory changes little.
+        # The sample to fit is chosen by id, which is random, so a new memory changes little.
         order = sorted(range(len(ids)), key=lambda at: ids[at][::-1])
         vectors = np.zeros((len(ids), context.embedder.dimension), np.float32)
         for start in range(0, len(ids), READ_AT_ONCE):
@@ -153,7 +153,7 @@ class MapMaker:
 async def labels_of(
     context: MemoryContext, agent: AgentProfile, ids: Sequence[MemoryId]
 ) -> dict[MemoryId, MapLabel]:
-    """What to write beside the places of memories that the agent may still see."""
+    """The point labels of the memories that the agent may still see."""
     found: dict[MemoryId, MapLabel] = {}
     reader = context.agents.reader(agent)
     for start in range(0, len(ids), READ_AT_ONCE):

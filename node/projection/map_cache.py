@@ -1,4 +1,4 @@
-"""The maps that were made last, in memory: ids and places, no texts.
+"""An in-memory cache of recent maps (projections of memories): ids and coordinates, no texts.
 
 A map that has a memory which is deleted, forgotten or withdrawn is dropped at once.
 """
@@ -20,7 +20,7 @@ MAX_MAPS: Final = 32
 
 
 class MapKey(NamedTuple):
-    """Whose memories a map has: those of an agent, only in one project if it is limited to that."""
+    """Identifies a map: its agent, and its project if it is limited to one."""
 
     agent_id: AgentId
     project_id: ProjectId | None
@@ -29,21 +29,21 @@ class MapKey(NamedTuple):
 
 @dataclass(slots=True)
 class MemoryMap:
-    """The places of memories, the newest first."""
+    """The coordinates of memories, newest first."""
 
     ids: tuple[MemoryId, ...]
     places: NDArray[np.float32]
     """Of shape (ids, dimensions), -210 to 210 on each axis."""
     edges: NDArray[np.int32]
-    """Pairs of numbers of near memories."""
+    """Index pairs of neighbouring memories."""
     method: str
     total: int
-    """Memories that there were; the oldest have no place above 20,000."""
+    """Total number of memories; only the newest 20,000 have coordinates."""
     read_at: datetime
     is_old: bool = False
     """Whether memories were stored or changed since."""
     is_read: bool = False
-    """Whether it was an answer. A map is one at least once, even if memories come all the time."""
+    """Whether it was served. Each map is served at least once, even under constant writes."""
     known: frozenset[MemoryId] = field(init=False)
 
     def __post_init__(self) -> None:
@@ -56,7 +56,7 @@ class MapCache:
     def __init__(self) -> None:
         self._maps: dict[MapKey, MemoryMap] = {}
         self._removed: set[MemoryId] | None = None
-        """Memories that were removed while a map is made; None while none is."""
+        """Memories removed during the current computation; None if none is running."""
         self.in_use = False
         """Whether there is a map, or will be soon; changes of memories matter only then."""
 
@@ -104,7 +104,7 @@ class MapCache:
         return [f"{id_text(key.agent_id)}:{key.dimensions}" for key in self._holding(ids)]
 
     def count(self, ids: Collection[MemoryId]) -> int:
-        """The number of places of these memories."""
+        """The number of cached points for these memories."""
         wanted = frozenset(ids)
         return sum(one in wanted for each in [*self._maps.values()] for one in each.ids)
 

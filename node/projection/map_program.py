@@ -1,8 +1,8 @@
 """A program that lays vectors out in two or three dimensions, for `make_maps.py`.
 
-It takes seconds of both cores, so it has a process of its own, which knows numbers alone. Input is
-a line `{"dimensions": 2, "width": 256}`, then float32 vectors; output a line `{"method": "umap"}`
-with the number of edges, then float32 places and int32 pairs of their numbers.
+It uses seconds of CPU, so it runs as a subprocess, which receives only numbers. Input is a line
+`{"dimensions": 2, "width": 256}`, then float32 vectors. Output is a line `{"method": "umap"}` with
+the number of edges, then float32 coordinates and int32 index pairs.
 
 UMAP is used if the extra `projection` is installed (McInnes, Healy: Uniform Manifold Approximation
 and Projection, 2018), else the principal components.
@@ -21,7 +21,7 @@ from numpy.typing import NDArray
 
 Points: TypeAlias = NDArray[np.float32]
 
-FITTED = 5_000  # vectors that the method sees; the others are placed among them
+FITTED = 5_000  # vectors used for fitting; the others are placed among them
 NEIGHBOURS = 15
 EDGES = 4  # of each point, to its nearest ones
 EXACT = 450  # points up to which equal distances keep their order
@@ -31,7 +31,7 @@ SEED = 42  # equal vectors give equal maps
 
 
 def main() -> None:
-    """Read vectors from stdin, write their places and edges to stdout."""
+    """Read vectors from stdin, write their coordinates and edges to stdout."""
     os.nice(10)
     head = json.loads(sys.stdin.buffer.readline())
     vectors = np.frombuffer(sys.stdin.buffer.read(), np.float32).reshape(-1, head["width"])
@@ -42,7 +42,7 @@ def main() -> None:
 
 
 def lay_out(vectors: Points, dimensions: int) -> tuple[Points, str]:
-    """A place for each vector, and the method. The first 5,000 are fitted."""
+    """The coordinates of each vector, and the method used. The first 5,000 are fitted."""
     if len(vectors) < 3:
         return np.zeros((len(vectors), dimensions), np.float32), "none"
     fitted, others = vectors[:FITTED], vectors[FITTED:]
@@ -58,7 +58,7 @@ def lay_out(vectors: Points, dimensions: int) -> tuple[Points, str]:
 
 
 def fit(umap: Any, vectors: Points, dimensions: int) -> Points:
-    """The places that UMAP gives 3 to 5,000 vectors."""
+    """UMAP coordinates for 3 to 5,000 vectors."""
     count = neighbours(len(vectors))
     near, distances = nearest(vectors, vectors, count)
     reducer = umap.UMAP(
@@ -94,7 +94,7 @@ def principal_components(vectors: Points, fitted: Points, dimensions: int) -> Po
 
 
 def nearest(points: Points, others: Points, count: int) -> tuple[NDArray[np.int32], Points]:
-    """The nearest `others` of each point by falling nearness, and their Euclidean distances."""
+    """The nearest `others` of each point, nearest first, and their Euclidean distances."""
     norms = np.square(others).sum(axis=1)
     found = np.empty((len(points), count), np.int32)
     distances = np.empty((len(points), count), np.float32)
@@ -128,7 +128,7 @@ def edges_of(places: Points) -> NDArray[np.int32]:
 
 
 def scaled(places: Points) -> Points:
-    """The places with each axis stretched to -210 to 210; two points are at half of it."""
+    """Coordinates with each axis scaled to -210..210, or half of that for only two points."""
     made: Points = np.zeros_like(places)
     if len(places) == 2:
         made[:, 0] = -HALF / 2, HALF / 2

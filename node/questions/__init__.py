@@ -1,1 +1,1 @@
-"""Recalls over the mesh, and the searches for questions of peers."""
+"""Recalls across the mesh, and the local searches that answer queries from peers."""

@@ -1,4 +1,4 @@
-"""The filters of a question to members, as pairs of name and text."""
+"""Encodes the filters of a mesh query as name and value pairs."""
 
 from __future__ import annotations
 

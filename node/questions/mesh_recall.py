@@ -1,7 +1,7 @@
 """Recall over the mesh: the hits of this node and those of members, ranked as one list.
 
-Members are asked beside the local search. What they tell is shown, not stored. Without it the
-answer is the local one.
+Members are queried concurrently with the local search. Their hits are returned but not stored.
+Without remote hits the answer is the local one.
 """
 
 from __future__ import annotations
@@ -39,16 +39,16 @@ from storage.words.terms import query_words
 T = TypeVar("T")
 
 SPARING: Final = 3
-"""The own hit by whose score `auto` decides."""
+"""Rank of the local hit whose score decides whether `auto` queries members."""
 LEAST_HITS: Final = 10
-"""Hits that each member may tell of, since they are ranked anew."""
+"""Minimum hit limit per member, since hits are re-ranked."""
 NOT_READABLE: Final = (
     "agent and filters admit nothing of other nodes; an agent needs a project and `--memory shared`"
 )
 LEEWAY_S: Final = 0.025
-"""Seconds after the deadline for reading the answers that are here, and as many for their check."""
+"""Seconds past the deadline to read replies already received, and again to verify them."""
 LEAVING_S: Final = 0.001
-"""Seconds in which a question leaves. The local search would delay it, as it blocks the thread."""
+"""Seconds allowed for sending the query before the local search blocks the thread."""
 
 
 async def recall_mesh(
@@ -56,8 +56,8 @@ async def recall_mesh(
 ) -> RecallResult:
     """`recall`, and what members of the agent's project find; `RecallResult.mesh` names them.
 
-    With `auto` members are asked only if the own third hit is weak. Raises as `recall`; a fault at
-    a member or on the way makes the answer partial, which `degraded` says, too.
+    With `auto`, members are queried only if the third local hit is weak. Raises as `recall`; a
+    member or network failure gives a partial answer, reported in `degraded`.
     """
     if query.fast:
         raise InvalidInput("fast and reach exclude each other")
@@ -163,7 +163,7 @@ async def _search_both(
 async def _ask(
     mesh: GossipContext, question: MeshQuestion, ends: float, third: float | None = None
 ) -> MeshAnswer:
-    """What the members told until `ends`, a trio time; nobody is asked when the own third hit is
+    """The members' replies until `ends` (trio time); none are queried if the third local hit is
     good enough."""
 
     def is_needed(choice: MemberChoice) -> bool:
@@ -176,7 +176,7 @@ async def _ask(
 
 
 async def _within(ends: float, work: Callable[[], Awaitable[T]]) -> T | str:
-    """What the work returns, or the reason why it has no result at that time."""
+    """The result of the work, or the reason why it has none by the deadline."""
     try:
         with trio.move_on_at(ends):
             return await work()
@@ -192,7 +192,7 @@ def _result(
     answer: MeshAnswer,
     ranking: MeshRanking | None,
 ) -> RecallResult:
-    """The best hits of the ranking; the local ones as they are when no member told of anything."""
+    """The best ranked hits; the local hits unchanged if no member returned any."""
     if answer.partial:
         own = replace(own, degraded=(*own.degraded, "mesh: partial"))
     if ranking is None or not any(ranking.merged.via):
@@ -207,7 +207,7 @@ def _result(
 
 
 def _home_of(context: MemoryContext, memory: Resident) -> NodeId:
-    """The node of the agent of a memory that is here."""
+    """The node that owns the agent of a locally stored memory."""
     project = context.access.current.projects.get(memory.project_id or b"")
     if memory.foreign and project is not None and memory.agent_id in project.cards:
         return project.cards[memory.agent_id].home_node
@@ -215,7 +215,7 @@ def _home_of(context: MemoryContext, memory: Resident) -> NodeId:
 
 
 def _judge(mesh: GossipContext, query: RecallQuery, finish: Finish, ranking: MeshRanking) -> None:
-    """Compare what each asked member gave with what its digest promised, which has no filters."""
+    """Compare each member's hits with the score predicted by its digest, which ignores filters."""
     for member, bound, status, _ in finish.asked:
         mesh.hooks.count("questions_total", status)
         if query.filters == NO_FILTERS:

@@ -1,4 +1,4 @@
-"""The search for a question of a peer: what members of its project may know, ranked as a recall."""
+"""Answers a peer's query from the memories shared in its project, ranked as in a recall."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ NOBODY = bytes(16)
 
 
 def member_of(project: ProjectId) -> Reader:
-    """Sees all global memories of a project and nothing else."""
+    """A reader that sees all global memories of a project and nothing else."""
     return Reader(
         NOBODY, ReadPolicy.SHARED, projects=frozenset([project]), project=project, confined=True
     )

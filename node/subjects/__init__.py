@@ -1,1 +1,1 @@
-"""What nodes have about a person: here, and at the other members."""
+"""Data subject searches: the data held about a person, here and on other member nodes."""

@@ -1,8 +1,8 @@
-"""Finds what this node has about a person, for its officers and for those of other nodes.
+"""Finds this node's data about a person, for local and remote compliance officers.
 
-A person has no id: memories are found by names, texts and labels, and people decide which to erase.
-An officer of another node gets what the agents of this node remember and ask, not the copies that
-it has of others: each memory has one home, which answers for it.
+A person has no id, so memories are matched by names, texts and labels, and a reviewer decides which
+to erase. A remote officer gets only the memories and logged queries of this node's agents, not its
+replicas: each memory is reported by the node that owns it.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ MAX_REPORTED: Final = 100_000
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Conditions:
-    """What leads to a person; a memory that matches any of it is found."""
+    """Search conditions for a person; a memory that matches any of them is found."""
 
     who: Sequence[str]  # speakers
     words: Sequence[str]  # names
@@ -64,7 +64,7 @@ class SubjectHoldings:
     """What a node has about a person, as counts."""
 
     at: datetime
-    reasons: dict[str, int]  # memories by what led to them
+    reasons: dict[str, int]  # memory counts by matching condition
     found: HeldMemories
     readers: tuple[tuple[str, int], ...]  # (agent of the node, live memories that it may read)
     retention: list[dict[str, str]]

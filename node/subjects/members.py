@@ -1,7 +1,7 @@
-"""Asks other members what they have about a person, for an officer of this node.
+"""Queries other members for their data about a person, for a local compliance officer.
 
-Each member answers for the memories of its own agents. What it says is checked before it is shown,
-so that it cannot name a memory of others as its own.
+Each member reports the memories of its own agents. Replies are validated, so that a member cannot
+claim another node's memory as its own.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ UNREADABLE: Final = "its answer is not valid"
 
 @dataclass(frozen=True, slots=True)
 class Officer:
-    """Who asks: the pseudonym of the credential, and the project that it is for, if any."""
+    """The requester: the credential's pseudonym, and its project, if any."""
 
     mesh: GossipContext
     requester: bytes
@@ -48,7 +48,7 @@ class Officer:
         limit: int,
         whole: bool,
     ) -> SubjectPage:
-        """What the agents of a member remember and ask about the person, as `SubjectFinder.search`.
+        """A member's memories and logged queries about the person, as `SubjectFinder.search`.
 
         Raises NotAnswered, InvalidInput.
         """
@@ -72,7 +72,7 @@ class Officer:
     async def ask_consent(
         self, scope: Scope, homes: Mapping[NodeId, Sequence[MemoryId]], *, only_count: bool
     ) -> dict[NodeId, Consent | NotAnswered]:
-        """Ask the homes of selected memories to let this node erase them, all at once."""
+        """Ask the nodes that own the selected memories for consent to erase them, concurrently."""
         answers: dict[NodeId, Consent | NotAnswered] = {}
 
         async def ask(member: NodeId, ids: Sequence[MemoryId]) -> None:
@@ -124,7 +124,7 @@ class Officer:
 
 
 def _read(data: bytes, kind: type[T]) -> T:
-    """The answer in msgpack, with ids that are ids and times in UTC. Raises NotAnswered."""
+    """Decode a msgpack reply, with valid ids and UTC times. Raises NotAnswered."""
     try:
         found = msgspec.msgpack.decode(data, type=kind)
     except (msgspec.MsgspecError, ValueError, OverflowError, RecursionError) as error:

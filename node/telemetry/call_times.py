@@ -29,7 +29,7 @@ Durations: TypeAlias = defaultdict[str, deque[float]]
 
 
 def new_durations() -> Durations:
-    """No calls yet."""
+    """An empty set of durations."""
     return defaultdict(partial(deque, maxlen=SAMPLES))
 
 
@@ -39,7 +39,7 @@ def call_times(durations: Durations) -> dict[str, CallTimes]:
 
 
 def summary(seconds: Sequence[float]) -> CallTimes:
-    """The times of some durations, at least one; pXX is that of the XXth of 100 by rising time."""
+    """Statistics of one or more durations; pXX is the XXth percentile."""
     rising = sorted(each * 1000 for each in seconds)
 
     def percentile(percent: int) -> float:

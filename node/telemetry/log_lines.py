@@ -63,7 +63,7 @@ def describe(record: logging.LogRecord) -> dict[str, Any]:
 
 
 def identity(record: logging.LogRecord) -> Hashable:
-    """Equal for lines that differ in nothing but numbers and time."""
+    """A deduplication key, equal for lines that differ only in numbers and time."""
     arguments = record.args if isinstance(record.args, tuple) else ()
     data = _data(getattr(record, "data", None))
     shown = [*map(_filling, arguments), *data.values()]

@@ -22,7 +22,7 @@ from node.telemetry.log_lines import OURS, JsonLines, Pretty, describe, identity
 MAX_FILE_BYTES: Final = 10_000_000
 KEEP_DAYS: Final = 14
 MAX_FILES: Final = 50
-"""Files that are kept whatever their age, so that logs take at most 500 MB."""
+"""Maximum number of files, whatever their age, so that logs take at most 500 MB."""
 MAX_REPEATS: Final = 1_000
 """Different lines whose repetitions are counted at a time."""
 MAX_RECENT: Final = 500
@@ -130,7 +130,7 @@ class _Repeats:
 
 
 class Repeats(logging.Handler):
-    """Passes lines on to other handlers, one that repeats itself once a minute with its count.
+    """Forwards lines to other handlers; a repeated line only once a minute, with its count.
 
     Lines that differ only in numbers count as equal. Those with the id of a request differ by it,
     and debug lines are always passed on.
@@ -187,7 +187,7 @@ class Repeats(logging.Handler):
 
 
 class RecentLines(logging.Handler):
-    """Keeps the last 500 lines from warning on, as `log_lines.describe` shows them."""
+    """Keeps the last 500 warnings and errors, as `log_lines.describe` formats them."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -251,7 +251,7 @@ def open_logs(
 
 
 def set_level(level: str) -> None:
-    """Log from this level on; of libraries never less than warnings."""
+    """Set the log level; libraries stay at warning or above."""
     for name in OURS:
         logging.getLogger(name).setLevel(level.upper())
 

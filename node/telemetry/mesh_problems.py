@@ -70,7 +70,7 @@ def quarantine_problems(mesh: GossipContext) -> Iterator[NodeProblem]:
 
 
 def stamp_problems(services: Services) -> Iterator[NodeProblem]:
-    """Stamps of the future, which a clock leaves behind that was set back while the node runs."""
+    """Future timestamps, left by a clock that was set back while the node runs."""
     lead_ms = clock.millis(services.local.clock.last) - clock.wall_ms(services.local.wall)
     if lead_ms > clock.PARK_MS:
         yield NodeProblem(

@@ -40,7 +40,7 @@ class MemoryMetrics:
 
 @dataclass(frozen=True, slots=True)
 class HotMetrics:
-    """The hot graph."""
+    """The in-memory vector index (hot graph)."""
 
     residents: Annotated[Gauge, "Memories in the hot graph"]
     exempt: Annotated[Gauge, "Residents that are never evicted"]

@@ -33,24 +33,24 @@ LOW_BYTES: Final = 10 << 30
 LOW_SHARE: Final = 0.05
 """Share of the disk below which free space is a problem."""
 CERTIFICATE_DAYS: Final = 30
-"""Days before the end of a certificate in which it is a problem."""
+"""Days before a certificate's expiry from which it is reported."""
 REQUEST_TEXTS: Final = {
     "overdue": "an answer to a person is late",
     "due_soon": "an answer to a person is due soon",
 }
-"""What is wrong, by the state of a person's request."""
+"""Problem texts by the state of a data subject request."""
 ASK_DOCTOR: Final = "run `mnemesh doctor` here; "
-"""Begins what to do about a problem; the doctor leaves it out."""
+"""Prefix of a remedy; `mnemesh doctor` omits it."""
 DATABASE_TODO: Final = f"{ASK_DOCTOR}the node goes on by itself when the cause is gone"
 
 
 @dataclass(frozen=True, slots=True)
 class NodeProblem:
-    """Something that needs a person."""
+    """A problem that needs an operator's attention."""
 
     code: str  # stable; a label of the metric `mnemesh_node_problems`
     text: str  # what is wrong, and why
-    todo: str  # what helps
+    todo: str  # the remedy
     since: datetime | None = None  # None: since it was first seen
     peer: str | None = None  # id of another node, in hex
     project: str | None = None  # name
@@ -109,7 +109,7 @@ async def ledger_problems(services: Services) -> AsyncIterator[NodeProblem]:
 
 
 async def register_problems(services: Services) -> AsyncIterator[NodeProblem]:
-    """Requests of persons with four fifths of their time over, and holds to look at again."""
+    """Data subject requests past 80 % of their deadline, and legal holds due for review."""
     now = services.local.wall()
     waiting = await services.db.read(subject_requests.waiting, now, MOST)
     for state, text in REQUEST_TEXTS.items():
@@ -132,7 +132,7 @@ async def register_problems(services: Services) -> AsyncIterator[NodeProblem]:
 
 
 def graph_problems(services: Services) -> Iterator[NodeProblem]:
-    """A hot graph that is not filled, or is not saved."""
+    """An in-memory vector index that is not loaded, or not saved."""
     degraded = services.memory.residency.degraded
     if degraded is not None:
         todo = "wait; recalls search the database meanwhile, which is slower"
@@ -190,7 +190,7 @@ def configuration_problems(services: Services) -> Iterator[NodeProblem]:
 
 
 def start_problems(services: Services) -> Iterator[NodeProblem]:
-    """A node that does not serve yet, or no more."""
+    """A node that is not serving yet, or no longer."""
     if services.not_ready is not None:
         yield NodeProblem(
             "not_ready", f"the node is {services.not_ready}", "wait; `mnemesh status --wait` does"

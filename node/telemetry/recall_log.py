@@ -1,7 +1,7 @@
-"""The log of recalls, for people who check what agents find: questions and the ids of hits.
+"""The recall log, for reviewing what agents find: queries and the ids of their hits.
 
-Off by default, and never sent anywhere. It has no texts of memories: they are read when the log is
-shown. A row goes with any of its hits, since the question can repeat what it found.
+Off by default, and never sent anywhere. Memory texts are not stored in it but read for display. A
+row is deleted with any of its hits, since the query may quote them.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Plans of clusters over vectors. No IO; equal inputs give equal plans.
+"""Plans the clustering of vectors. Deterministic, no IO.
 
 Clusters have about 64 members, so that a search reads few rows. A cluster of more than 128 is
 split, then vectors around it move to their nearest cluster, as in the LIRE protocol of SPFresh

@@ -1,4 +1,4 @@
-"""Eviction of idle memories from the hot graph; their rows stay.
+"""Eviction of idle memories from the hot graph (in-memory vector index); their rows stay.
 
 The same pass rebuilds an index with too many dead slots, and adds accesses to the counts in the
 rows: a restart loads the most recalled memories first.

@@ -1,4 +1,4 @@
-"""Numbers that are measured rather than counted: graph, outbox, members, pool, erasures."""
+"""Samples the gauge metrics: graph, outbox, members, pool, erasures."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Writes `MEMORY.md`: what the node's own agent should know first, from its memories.
+"""Writes `MEMORY.md`, a summary of the top memories of the node's own agent.
 
-Pinned memories come first, then the important and often recalled ones. The file is deleted in the
-moment in which one of them is deleted or forgotten, and written again without it.
+Pinned memories come first, then important and often recalled ones. When one of them is deleted or
+forgotten, the file is removed at once and then rewritten without it.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Snapshots of the hot graph: the start of a node from the newest one, and when to write the next.
+"""Snapshots of the hot graph (in-memory vector index): loading at startup, and scheduling.
 
-A snapshot is only a cache of the rows. It is stamped with the state of the database 25 s before,
-so every commit that may be missing in it counts as a change since then. A forked child writes it.
+A snapshot is only a cache of the rows. It records the database state of 25 s earlier, so every
+commit that it may lack counts as a later change. A forked child writes it.
 """
 
 from __future__ import annotations

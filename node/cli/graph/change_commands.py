@@ -1,4 +1,4 @@
-"""The commands that make one ontology operation each, from a table."""
+"""Commands that each run one ontology operation, generated from a table."""
 
 from __future__ import annotations
 
@@ -159,7 +159,7 @@ def change_options(command: F) -> F:
 
 
 def make_command(group: str, row: ChangeCommand) -> click.Command:
-    """The command of a row."""
+    """Build the click command for a table row."""
 
     @change_options
     @click.option("--reason", default="", metavar="TEXT", help="Why; kept in the log.")
@@ -208,7 +208,7 @@ def make_command(group: str, row: ChangeCommand) -> click.Command:
 def print_change(proposal: Mapping[str, Any], *, dry_run: bool = False) -> None:
     """Prints an operation: its status, its result, and its id in the log.
 
-    A dry run made nothing that an id could name.
+    A dry run stores nothing, so it has no id.
     """
     found = [("operation", proposal["operation"])]
     if dry_run:

@@ -1,4 +1,4 @@
-"""Commands about one claim: its values, what is about them, and the way back."""
+"""Commands for one claim in the knowledge graph: inspect its values and restore earlier ones."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ HEADS: Final = ("version", "status", "since", "id", "value")
 
 
 def about_a_claim(command: Callable[..., None]) -> Callable[..., None]:
-    """Adds the place of a claim in the graph, `--agent`, `--json` and the node."""
+    """Adds the arguments that identify a claim, `--agent`, `--json` and the node options."""
     command = agent_option(json_option(with_node(command)))
     command = click.option("--group", default="general", help="The group of the claim [general].")(
         command

@@ -1,4 +1,7 @@
-"""`mnemesh knowledge`: read the knowledge graph."""
+"""`mnemesh knowledge`: read the knowledge graph.
+
+An entity has aspects (topics), which hold groups of claims (facts); links connect entities.
+"""
 
 from __future__ import annotations
 
@@ -165,7 +168,7 @@ def tree_lines(aspects: Iterable[Mapping[str, Any]]) -> Iterable[str]:
 
 
 def _hidden(level: Mapping[str, Any], below: str) -> str:
-    """The number of claims where not all that is below is shown."""
+    """The number of claims, for a tree level whose children are not all shown."""
     count = level["groupCount" if below == "groups" else "claimCount"]
     return f"  (claims: {level['claimCount']})" if count > len(level[below]) else ""
 

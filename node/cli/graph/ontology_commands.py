@@ -25,7 +25,7 @@ from node.cli.node_api import Node, print_json, with_node
 from node.cli.terminal import age, facts, safe, table
 
 AT_ONCE: Final = 500
-"""Operations of one request, which is applied whole or not at all."""
+"""Operations per request; each request is atomic."""
 LOG: Final = "/api/ontology/proposals"
 _PLACE: Final = re.compile(r"^operation (\d+): |^operations\[(\d+)\]\.?")
 """The operation that an error is about: its number from 1, or its index in the request."""
@@ -179,7 +179,7 @@ def _read_lines(source: str) -> list[tuple[int, Mapping[str, Any]]]:
         if line.strip():
             try:
                 one = json.loads(line)
-                json.dumps(one, ensure_ascii=False).encode()  # lone surrogates are no text
+                json.dumps(one, ensure_ascii=False).encode()  # rejects lone surrogates
             except ValueError:
                 one = None
             if not isinstance(one, dict):
@@ -366,7 +366,7 @@ def extract(
 
 
 def _line(found: Mapping[str, Any]) -> dict[str, Any]:
-    """A fact as an operation that says where it comes from."""
+    """A fact as an operation that includes its source."""
     kept = {name: found[name] for name in ("operation", "payload", "confidence", "risk")}
     source = {"source_kind": "memory", "source_id": found["memoryId"]}
     return kept | source | {"evidence": [{"quote": found["quote"]}]}

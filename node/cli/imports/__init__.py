@@ -1,1 +1,1 @@
-"""`mnemesh import`: what the files hold, what the node has of it, and sending the rest."""
+"""`mnemesh import`: reads files and sends the items that the node does not have yet."""

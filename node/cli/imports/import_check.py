@@ -13,7 +13,7 @@ from node.cli.progress import shown_progress
 
 
 def check_import(items: Items, target: Mapping[str, Any], node: Node | None) -> Summary:
-    """The summary that an import would have; without a node, only of what the files hold."""
+    """The summary that an import would produce; without a node, only the files are checked."""
     summary = Summary()
     usage: list[Any] = []
     seen: set[str] = set()

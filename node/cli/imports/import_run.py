@@ -23,7 +23,7 @@ BATCH_ITEMS: Final = 200
 """As many as the node stores in one commit."""
 BATCH_BYTES: Final = 1 << 20
 IN_FLIGHT: Final = 2
-"""Requests at a time: the node stores one while the next is on its way."""
+"""Concurrent requests: the node stores one while the next is in transit."""
 SHOWN: Final = 20
 """Failures and skipped files that are listed."""
 GONE: Final = 410
@@ -150,7 +150,7 @@ class ImportRun:
         return self._summary
 
     def _continues(self, started: ImportProgress, entries: ReadAhead) -> bool:
-        """Take what an earlier run sent from the entries; False when they or the node changed."""
+        """Skip the entries that an earlier run sent; False if they or the node have changed."""
         digest, count = START, 0
         with shown_progress("reading") as advance:
             for item in self._without_skipped(entries):
@@ -188,7 +188,7 @@ class ImportRun:
             yield last, request.results()
 
     def _save(self, digest: str, last_id: str | None) -> None:
-        """Save the progress. If that fails, the import continues and prints it once."""
+        """Save the progress. A failure is printed once and does not stop the import."""
         if not self._saving:
             return
         try:
@@ -214,7 +214,7 @@ class ImportRun:
             return False
 
     def _count(self, batch: Batch, results: Iterable[dict[str, Any]]) -> str | None:
-        """Count a batch; the id of one of its memories, None when nothing was stored."""
+        """Count a batch; returns one of its memory ids, or None if nothing was stored."""
         last_id = None
         for item in batch:
             self._summary.count(item)

@@ -1,4 +1,4 @@
-"""Reads the sources of an import while the node stores what was read before."""
+"""Reads import sources ahead in a thread while the node stores earlier items."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from typing import Final
 from node.cli.imports.sources import Entry, ImportItem, SkippedFile
 
 AHEAD_CHARACTERS: Final = 32 << 20
-"""Characters of texts that are read and not yet taken."""
+"""Maximum characters of buffered text."""
 PAGE: Final = 200
-"""Entries that are handed over at once, since each time the threads change."""
+"""Entries passed to the consumer at a time, to reduce thread switches."""
 
 
 class ReadAhead:
-    """The entries of a function that reads them, from a thread of its own."""
+    """Iterates over entries that a background thread reads."""
 
     def __init__(self, read: Callable[[], Iterator[Entry]]) -> None:
         self.total: int | None = None
@@ -36,7 +36,7 @@ class ReadAhead:
             self._changed.notify_all()
 
     def __iter__(self) -> Iterator[Entry]:
-        """The entries in their order, each once. Raises what the reading raises."""
+        """Yield each entry once, in order. Re-raises errors of the reader."""
         while True:
             with self._changed:
                 self._changed.wait_for(lambda: self._pages or self._is_ended)

@@ -75,7 +75,7 @@ def read_items(
             return
         chosen = reader or BY_SUFFIX.get(source.suffix.lower(), FORMATS["text"])
         for entry in _entries(SourceFile(source, encoding), source.name, chosen, extras, origin):
-            # What was named itself is not skipped in silence.
+            # An explicitly named file is never skipped silently.
             yield (
                 ImportFault(entry.place, entry.reason) if isinstance(entry, SkippedFile) else entry
             )
@@ -107,7 +107,7 @@ def read_items(
 
 
 def _why_not_followed(link: Path, root: Path) -> str:
-    """Of a link to a folder, or to nothing."""
+    """The reason for skipping a symlink that is dangling or points to a folder."""
     if not link.is_dir():
         return "is a broken link"
     return "is a link to another folder" if link.resolve().is_relative_to(root) else LINK_OUT
@@ -222,7 +222,7 @@ def _fault(piece: Piece, file: SourceFile) -> Fault | None:
         every = [piece.text, piece.titles, piece.fields, piece.conversation, piece.key]
         json.dumps(every, ensure_ascii=False, allow_nan=False).encode()
     except UnicodeEncodeError as error:
-        if not "\udc80" <= error.object[error.start] <= "\udcff":  # what other bytes become
+        if not "\udc80" <= error.object[error.start] <= "\udcff":  # escaped undecodable bytes
             return Fault(piece.at, "a text contains a character that cannot be stored")
         return Fault(_line_of_damage(piece), file.damage)
     except ValueError:

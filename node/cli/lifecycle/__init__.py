@@ -1,1 +1,1 @@
-"""Commands about what happens to memories over time, and to the workspace around them."""
+"""Commands for memory maps, embedding models, the pipeline, secrets and telemetry."""

@@ -1,4 +1,4 @@
-"""`mnemesh map`: memories as points."""
+"""`mnemesh map`: a low-dimensional projection of memory vectors."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`mnemesh pipeline`: what new memories replace."""
+"""`mnemesh pipeline`: decisions on whether new memories supersede earlier ones."""
 
 from __future__ import annotations
 

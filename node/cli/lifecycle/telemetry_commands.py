@@ -1,4 +1,4 @@
-"""`mnemesh telemetry`: what the node measured about itself."""
+"""`mnemesh telemetry`: the node's local measurements."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Commands for requests of people: what do you have about me, and delete it."""
+"""Commands for data subject requests, such as access and erasure."""

@@ -243,7 +243,7 @@ def _confirm(what: str, word: str, yes: bool) -> None:
 def request_erasure(
     node: Node, path: str, request: dict[str, Any], wait: str, timeout: float, *, quiet: bool
 ) -> dict[str, Any]:
-    """Request an erasure, without the options that are not given, and wait for it; its state."""
+    """Request an erasure with the options that are set, wait for it, and return its state."""
     given = {name: value for name, value in request.items() if value not in (None, False)}
     answer: dict[str, Any] = read_json(checked(node.request("POST", path, json=given)))
     if request["dry_run"] or not answer.get("erasure_id"):
@@ -254,7 +254,7 @@ def request_erasure(
 def _follow(
     node: Node, answer: dict[str, Any], wait: str, timeout: float, *, quiet: bool
 ) -> dict[str, Any]:
-    """Polls the erasure until it reaches the state or the timeout; the last answer."""
+    """Polls the erasure until it reaches the state or times out; returns the last response."""
     deadline = time.monotonic() + timeout
     pause, shown = POLL_S, ""
     while not _is_reached(answer, wait) and time.monotonic() < deadline:

@@ -1,4 +1,4 @@
-"""`mnemesh hold`: keeps records from every deletion until a person releases them."""
+"""`mnemesh hold`: legal holds, which block all deletion of records until released."""
 
 from __future__ import annotations
 

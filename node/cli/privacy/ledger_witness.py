@@ -1,6 +1,6 @@
-"""A witness without a node: cosigns a tree head that fits the largest one it signed before.
+"""A standalone log witness: cosigns a Merkle tree head consistent with those it signed before.
 
-Its folder has its key, and that head for each log.
+Its folder holds its key and the largest signed head of each log.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ def _check_signature(head: TreeHead, trust: Trust) -> None:
 
 
 def _keep(head: TreeHead, folder: Path, log: Path | None) -> None:
-    """Store the largest head of a log durably. Raises Failure unless `head` fits the stored one."""
+    """Durably store a log's largest head. Raises Failure if `head` is inconsistent with it."""
     place = folder / f"{head.log}.json"
     kept = TreeHead.from_bytes(_read(place)) if place.exists() else head
     if not _fits(head, kept, log):

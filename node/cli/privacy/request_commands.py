@@ -1,4 +1,4 @@
-"""`mnemesh request`: the register of what persons asked about their data."""
+"""`mnemesh request`: the register of data subject requests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`mnemesh restriction`: memories that stay, and that no agent reads."""
+"""`mnemesh restriction`: memories that are kept but hidden from all agents."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`mnemesh subject`: find what nodes have about a person, as a list to review or as a report.
+"""`mnemesh subject`: find the data held about a person, as a list to review or as a report.
 
 All requests go to one node, which searches its own rows and forwards the search to each member.
 """
@@ -25,7 +25,7 @@ from node.cli.terminal import one_line, safe, table
 F = TypeVar("F", bound=Callable[..., Any])
 
 PAGE: Final = 1_000  # memories of one request for a file
-MAX_PAGES: Final = 200  # of one member in one run, since it can invent ids without end
+MAX_PAGES: Final = 200  # per member and run, since a malicious one could page forever
 SHOWN: Final = 50  # memories of a table
 
 _CONDITIONS: Final = (
@@ -182,7 +182,7 @@ def _show(node: Node, wanted: dict[str, Any], as_json: bool) -> SubjectList:
 
 
 def _write_list(node: Node, wanted: dict[str, Any], output: Path, *, force: bool) -> SubjectList:
-    """Write all memories to a new file, or go on with an interrupted one."""
+    """Write all memories to a new file, or resume an interrupted one."""
     listed = SubjectList()
     with (
         resumed_file(output, wanted, force=force, read=listed.read) as lines,
@@ -198,7 +198,7 @@ def _write_list(node: Node, wanted: dict[str, Any], output: Path, *, force: bool
 
 
 def _add_to_list(node: Node, file: Path) -> SubjectList:
-    """Add what nodes have that were not searched; the file changes as a whole."""
+    """Add the results of nodes not searched before; the file is replaced atomically."""
     listed = read_list(file, needs_memories=False)
     if not listed.conditions:
         raise Failure(f"{file} does not say what was searched for; make it anew with -o")
@@ -235,13 +235,13 @@ def _lines_of(
     limit: int,
     member: dict[str, Any] | None = None,
 ) -> Generator[dict[str, Any], None, list[dict[str, Any]]]:
-    """The lines of the asked node or of a member; returns the members that can have more."""
+    """Yield the lines of the queried node or a member; returns members that may have more."""
     node_id = None if member is None else member["node_id"]
     members: list[dict[str, Any]] = []
     try:
         for page in _pages(node, wanted, node_id, listed.last.get(node_id), limit):
             for memory in page["memories"]:
-                # What another member listed is listed again, since that one may have lied.
+                # Ids that another member reported are listed again, since its report may be false.
                 if {None, node_id}.isdisjoint(listed.found.get(memory["id"], ())):
                     listed.read(_text(memory).encode())
                     yield memory
@@ -270,7 +270,7 @@ def _pages(
 
 
 def _node_line(place: dict[str, Any], answer: dict[str, Any] | Failure) -> dict[str, Any]:
-    """What a list says about a node: whether it was searched, or why not."""
+    """The status line of a node: whether it was searched, or why not."""
     line = {"kind": "node", "node_id": place["node_id"], "address": place["address"]}
     if isinstance(answer, Failure):
         return line | {"searched": False, "why": answer.message}

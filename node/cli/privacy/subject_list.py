@@ -1,8 +1,8 @@
-"""The file of `mnemesh subject search -o`: what nodes have about a person, one JSON object a line.
+"""The JSON Lines file of `mnemesh subject search -o`: the data held about a person.
 
-The first line has the conditions of the search. A memory or logged question follows on each line,
-and after those of a node a line about the node: whether it was searched, or why not. People delete
-lines of memories; the others stay. Lists with lines of memories alone are read as well.
+The first line has the search conditions. Each node then has one line per memory or logged query,
+and a status line: whether it was searched, or why not. Reviewers delete memory lines and keep the
+others. A file with only memory lines is also accepted.
 """
 
 from __future__ import annotations
@@ -26,22 +26,22 @@ QUESTION = "question"
 
 
 class SubjectList:
-    """What a list has: its memories by the node that has them, and the nodes that were asked."""
+    """A parsed list: its memories with the nodes that hold them, and the queried nodes."""
 
     def __init__(self) -> None:
         self.conditions: dict[str, Any] = {}
         self.found: dict[str, set[str | None]] = {}
-        """By id the other nodes that say they have it; None for what the asked node has itself."""
+        """For each id, the other nodes that report it; None if the queried node holds it."""
         self.homes: dict[str, str] = {}
-        """The home of each memory that the asked node has itself."""
+        """The home node of each memory that the queried node holds."""
         self.questions: set[str] = set()
         self.nodes: dict[str, dict[str, Any]] = {}
         """The newest line about each node."""
         self.last: dict[str | None, str] = {}
-        """The last memory of each node, as in `found`, from which a search goes on."""
+        """The last memory of each node, as in `found`; a search resumes after it."""
 
     def read(self, line: bytes) -> None:
-        """Take a line. Raises ValueError, LookupError, TypeError or AttributeError for another."""
+        """Parse a line. Raises ValueError, LookupError, TypeError or AttributeError if invalid."""
         entry = json.loads(line)
         kind = entry.get("kind")
         if kind == "search":
@@ -64,14 +64,14 @@ class SubjectList:
         return asked != node_id or any(node_id in places for places in self.found.values())
 
     def move_to(self, node_id: str) -> None:
-        """Make another node the asked one; each memory is at its home then."""
+        """Change the queried node; each memory is then attributed to its home node."""
         for memory_id, places in self.found.items():
             homes = {place or self.homes.get(memory_id) for place in places}
             self.found[memory_id] = {None} if node_id in homes else homes
 
     @property
     def not_searched(self) -> dict[str, str]:
-        """The nodes that can have more, with the reason."""
+        """The nodes that were not fully searched, with the reason."""
         return {
             node_id: str(entry.get("why", "it has projects that the asked node is no member of"))
             for node_id, entry in self.nodes.items()
@@ -90,9 +90,9 @@ class SubjectList:
 
 
 def memories_here(node: Node, file: Path) -> list[str]:
-    """The memories in a list that a node has itself, sorted; no logged questions.
+    """The listed memories that this node holds, sorted, without logged queries.
 
-    Says how many others there are. Raises Failure as `read_list`, and if all are elsewhere.
+    Prints how many others there are. Raises Failure as `read_list`, or if all are elsewhere.
     """
     listed = list_at(node, file)
     others = Counter(place for places in listed.found.values() for place in places if place)
@@ -107,7 +107,7 @@ def memories_here(node: Node, file: Path) -> list[str]:
 
 
 def list_at(node: Node, file: Path) -> SubjectList:
-    """The list in a file for use at a node, whichever made it. Raises as `read_list`."""
+    """Read a list made by any node for use at this one. Raises as `read_list`."""
     listed = read_list(file)
     node_id = node.get("/api/auth/whoami").get("node_id")
     if node_id is not None and listed.is_of_another(node_id):

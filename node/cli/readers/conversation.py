@@ -17,7 +17,7 @@ SPEAKER: Final = (
     *("sender", "sender_name", "sender_full_name", "user", "username", "creator"),
 )
 WRITER: Final = tuple(name for name in SPEAKER if name != "name")
-"""Of what is no message; its `name` is that of a thing."""
+"""Author fields of records other than messages, where `name` is not a person."""
 TIME: Final = (
     *("created_at", "timestamp", "time", "date", "ts", "create_time", "created"),
     *(
@@ -63,7 +63,7 @@ def first_of(message: Mapping[str, Any], names: Iterable[str]) -> Any:
 def text_of(content: Any, between: str = "\n\n") -> str:
     """The text of a message that is a text, a list of parts, or an object with one of them.
 
-    Images, thoughts and calls of tools have none.
+    Images, reasoning and tool calls have no text.
     """
     if isinstance(content, str):
         return content
@@ -93,10 +93,10 @@ def _moment(text: str) -> datetime:
 
 
 def time_of(value: Any, *, is_local: bool = False) -> str | None:
-    """A time as ISO 8601, from one, or from seconds, milliseconds or microseconds since 1970.
+    """Convert ISO 8601, or Unix seconds, milliseconds or microseconds, to ISO 8601.
 
-    With `is_local`, one without a zone is in that of this machine. Raises ValueError, also for one
-    that is too far ahead for a memory.
+    With `is_local`, a naive time is local time. Raises ValueError, also for a time too far in the
+    future.
     """
     if value is None:
         return None
@@ -134,8 +134,8 @@ def turns(
 ) -> Iterator[Found]:
     """The messages of a conversation that have a text, in their order.
 
-    `conversation` identifies it beyond the file. Times without a zone are in that of this machine;
-    one that cannot be read is kept as metadata.
+    `conversation` identifies it across files. Naive times are local time; an unparsable time is
+    kept as metadata.
     """
     about = {"title": title} if title and isinstance(title, str) else {}
     for number, message in enumerate(messages, 1):
@@ -162,7 +162,7 @@ def turns(
 
 
 def branch(parents: Mapping[str, str | None], last: str | None) -> list[str]:
-    """The path to a message from the first one, by the parent of each."""
+    """The path from the root to a message, following parent links."""
     path: dict[str, None] = {}
     while last is not None and last in parents and last not in path:
         path[last] = None

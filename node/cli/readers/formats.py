@@ -22,7 +22,7 @@ class FileFormat:
     suffixes: tuple[str, ...]
 
     def read(self, file: SourceFile) -> Iterator[Found]:
-        """What the reader finds; a file that cannot be read is a fault."""
+        """The reader's results; a Fault for an unreadable file."""
         try:
             yield from import_module(f"{__package__}.{self.module}").read(file)
         except OSError as error:

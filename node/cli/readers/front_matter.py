@@ -22,7 +22,7 @@ _DATES: Final = ("date", "created", "created_at")
 
 @dataclass(frozen=True, slots=True)
 class FrontMatter:
-    """What a document says about itself, and the text after it."""
+    """A document's metadata, and the text after it."""
 
     text: str
     lines: int = 0  # lines before the text
@@ -32,7 +32,7 @@ class FrontMatter:
 
 
 def read_front_matter(text: str) -> FrontMatter:
-    """The front matter; a text that only begins with a line has none."""
+    """Parse the front matter; a leading horizontal rule alone is not front matter."""
     found = _FRONT.match(text)
     if found is None:
         return FrontMatter(text)
@@ -54,7 +54,7 @@ def read_front_matter(text: str) -> FrontMatter:
     if named is not None and moment is not None and moment <= datetime.now(UTC):
         fields["created_at"] = moment.isoformat(timespec="milliseconds")
         del values[named]
-    if "section" in values:  # in the metadata of an import, the titles above a text
+    if "section" in values:  # imports use this metadata key for headings
         values["front_matter.section"] = values.pop("section")
     kept = {name: _json(value) for name, value in values.items() if value is not None}
     if kept:
@@ -63,9 +63,9 @@ def read_front_matter(text: str) -> FrontMatter:
 
 
 def _parse_yaml(source: str) -> dict[str, Any]:
-    """The values of some YAML; `title: Deploys: how` is read as people mean it.
+    """Parse YAML leniently: unquoted values such as `title: Deploys: how` are accepted.
 
-    Raises YamlProblem where it is invalid beyond such lines.
+    Raises YamlProblem for other errors.
     """
     try:
         return parse_yaml_map(source.encode())
@@ -77,7 +77,7 @@ def _parse_yaml(source: str) -> dict[str, Any]:
 
 
 def _quoted_if_invalid(line: re.Match[str]) -> str:
-    """A line of a name and a value, with the value as a text if it is invalid as it is."""
+    """A `name: value` line, with the value quoted if it is otherwise invalid YAML."""
     name, value = line.groups()
     if value[0] in "\"'[{|>&*":
         return line[0]

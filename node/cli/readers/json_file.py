@@ -1,4 +1,4 @@
-"""JSON: exports of applications, found by what they contain, and lists of memories."""
+"""JSON: application exports, detected by content, and lists of memories."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ EXPORTS: Final = (
 
 
 def read(file: SourceFile) -> Iterator[Found]:
-    """The conversations and memories of a file, by the first of EXPORTS that knows its form."""
+    """The conversations and memories of a file, read by the first matching reader in EXPORTS."""
     try:
         value = json.loads(file.read())
     except json.JSONDecodeError as error:

@@ -14,7 +14,7 @@ _NOTICES: Final = (
     *("GuildMemberJoin", "ChannelPinnedMessage", "ChannelNameChange", "ChannelIconChange"),
     *("RecipientAdd", "RecipientRemove", "Call", "ThreadCreated", "UserPremiumGuild"),
 )
-"""How the types of messages begin that no person wrote."""
+"""Type prefixes of system messages."""
 
 
 def conversations(value: Any) -> list[Any]:

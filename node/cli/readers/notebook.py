@@ -1,4 +1,4 @@
-"""Jupyter notebooks: their texts and code, without what the code printed."""
+"""Jupyter notebooks: text and code cells, without outputs."""
 
 from __future__ import annotations
 

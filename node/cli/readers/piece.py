@@ -1,4 +1,4 @@
-"""What readers return, and how they read text and lines.
+"""Result types of the readers, and decoding of files into text and lines.
 
 Lines end at `\\n` only: U+2028, U+2029 and U+0085 are characters of a text. A byte that is not
 UTF-8 becomes a surrogate, and a piece with surrogates is a fault. When the file is read again with
@@ -17,11 +17,11 @@ from typing import Any, Final, TypeAlias
 MAX_LINE: Final = 16 << 20
 """Bytes of a line."""
 HEAD: Final = 1 << 16
-"""Bytes by which the line ends of a file are recognised."""
+"""Bytes sampled to detect a file's line endings."""
 NOT_UTF8: Final = "is not UTF-8 text; --encoding names its encoding, such as windows-1252"
 NO_TEXT: Final = "is not a text file; --encoding names another encoding, such as utf-16-le"
 _UTF16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
-"""Also how UTF-32 begins."""
+"""Byte order marks; these also match the start of a UTF-32 LE file."""
 _SURROGATE: Final = re.compile("[\ud800-\udfff]")
 
 
@@ -60,7 +60,7 @@ class ExportReader:
     """The export of an application as JSON."""
 
     conversations: Callable[[Any], list[Any]]
-    """The conversations of a value; none of another program."""
+    """The conversations in a JSON value; empty for another application's format."""
     read: Callable[[Any, Path], Iterator[Found]]
     """The messages of a conversation; may raise AttributeError, KeyError, TypeError, ValueError."""
 
@@ -72,7 +72,7 @@ def is_damaged(text: str) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class SourceFile:
-    """A file with the encoding that people named for files that are not UTF-8."""
+    """A file, and the user's fallback encoding in case it is not UTF-8."""
 
     path: Path
     encoding: str | None = None
@@ -85,7 +85,7 @@ class SourceFile:
         return f"is neither UTF-8 nor {self.encoding} text"
 
     def read(self) -> str:
-        """The text of the file, with surrogates for bytes that are not; line ends are `\\n`.
+        """The file's text, with surrogates for undecodable bytes and `\\n` line endings.
 
         It is UTF-8, or UTF-16 with a byte order mark, else in the named encoding. Raises
         UnicodeDecodeError when all of it is damaged.
@@ -93,7 +93,7 @@ class SourceFile:
         return decode(self.path.read_bytes(), self.encoding)
 
     def read_text(self) -> tuple[str, list[Fault]]:
-        """As `read`; no text but a fault for a file that has none."""
+        """As `read`, but an undecodable file gives a Fault."""
         try:
             text = self.read()
         except UnicodeDecodeError:
@@ -105,7 +105,7 @@ class SourceFile:
     def read_lines(self) -> Iterator[tuple[int, str]]:
         """Lines that are not empty, with their numbers, without their line ends.
 
-        Of a file in UTF-8 only the line is in memory, unless its lines end at `\\r` alone.
+        A UTF-8 file is streamed, unless its lines end with a bare `\\r`.
         """
         with self.path.open("rb") as stream:
             head = stream.read(HEAD)
@@ -119,7 +119,7 @@ class SourceFile:
             while raw := stream.readline(MAX_LINE):
                 number += 1
                 rest = raw
-                while rest and not rest.endswith(b"\n"):  # is lost, and the line with it
+                while rest and not rest.endswith(b"\n"):  # discard the overlong line
                     rest = stream.readline(MAX_LINE)
                 if number == 1:
                     raw = raw.removeprefix(codecs.BOM_UTF8)

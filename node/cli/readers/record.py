@@ -60,9 +60,9 @@ erased and forgotten, and with later versions of the source."""
 
 _READ: Final = frozenset((*EXPORTED, *TEXT, *SPEAKER, *TIME, *ID))
 _EARLIEST_S: Final = 1e8
-"""Smaller numbers under the name of a time are a duration or a place in a recording."""
+"""Smaller numbers in a time field are durations or offsets into a recording."""
 MAX_DETAIL: Final = 256
-"""Characters of another field that becomes metadata."""
+"""Maximum characters of an unknown field that is kept as metadata."""
 
 
 def is_exported(body: dict[str, Any]) -> bool:

@@ -25,7 +25,7 @@ _INVISIBLE: Final = re.compile(
 )
 _ROLE: Final = re.compile(r"(?::[\w:+-]+:)?`+([^`]+)`+")
 _BELOW_SECTIONS: Final = 100
-"""Level of signatures outside of others."""
+"""Heading level of top-level signatures."""
 
 
 class _Title(NamedTuple):

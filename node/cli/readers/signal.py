@@ -18,7 +18,7 @@ _NOTICES: Final = frozenset({"", "Incoming call", "Outgoing call"})
 
 
 def read(text: str) -> Iterator[Found]:
-    """The messages of people, without what was added to them; `whatsapp.fits` such a text."""
+    """The user messages, without reactions or attachments. `whatsapp.fits` accepts this format."""
     for found in whatsapp.read(text):
         if isinstance(found, Piece):
             found = replace(found, text=_ADDED.sub("", found.text).strip())

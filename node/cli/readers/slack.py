@@ -14,7 +14,7 @@ from node.cli.readers.conversation import listed, speaker_of, turns
 from node.cli.readers.piece import ExportReader, Found
 
 _NOTICES: Final = ("channel_", "group_", "bot_add", "bot_remove", "pinned_item", "tombstone")
-"""How the subtypes of messages begin that no person wrote."""
+"""Subtype prefixes of system messages."""
 _MARKUP: Final = re.compile(r"<([@#!]?)([^>|]+)(?:\|([^>]*))?>")
 
 
@@ -50,7 +50,7 @@ def _names(file: Path) -> Mapping[str, str]:
 
 
 def _said(message: Mapping[str, Any]) -> str:
-    """The text of a message; of one without, as bots send them, that of blocks and attachments."""
+    """The text of a message or, as for bot messages, that of its blocks and attachments."""
     if message.get("text"):
         return str(message["text"])
     parts = [*_texts(message.get("blocks") or ())]

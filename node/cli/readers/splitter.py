@@ -20,7 +20,7 @@ from node.cli.readers.piece import Piece
 LEAST: Final = 100
 """Characters below which a text is joined with its neighbour in the section."""
 MOST: Final = 1_200
-"""Characters of a text of several blocks, and of a paragraph."""
+"""Maximum characters of a paragraph, or of a text of several blocks."""
 LONGEST: Final = 6_000
 """Characters of code, a list or a table that stays whole."""
 SIGNATURE: Final = 400
@@ -49,7 +49,7 @@ class Kind(Enum):
 
     PROSE = auto()  # at sentences
     CODE = auto()  # as LIST, and a short one can be a signature
-    LIST = auto()  # not up to LONGEST characters; also tables
+    LIST = auto()  # only above LONGEST characters; also tables
 
 
 @dataclass(frozen=True, slots=True)
@@ -202,7 +202,7 @@ def _parts(block: Block) -> Iterator[Block]:
 
 
 def _slices(size: int, most: int, wanted: Sequence[Sequence[int]]) -> Iterator[tuple[int, int]]:
-    """Ranges of up to `most` characters that end at the first kind of place that is near."""
+    """Ranges of up to `most` characters, each ending at the best kind of boundary nearby."""
     start = 0
     while size - start > most:
         stop = start + most

@@ -17,7 +17,7 @@ _NONE: Final = "\x1f"
 _NAMED_SEPARATOR: Final = re.compile(r"sep=(.)\n")
 """The first line of some files for Excel."""
 _END: Final = "\ud800"
-"""A last line that no text has."""
+"""Sentinel for the end of the input."""
 _TOP: Final = 10
 """Lines that are searched for the names of the columns."""
 _TAG_ENDS: Final = re.compile(r"[,;|\n]")
@@ -28,7 +28,7 @@ def read(file: SourceFile) -> Iterator[Found]:
     text, faults = file.read_text()
     yield from faults
     longest = len(text) + len(_END)
-    csv.field_size_limit(max(longest, csv.field_size_limit()))  # it is that of all readers
+    csv.field_size_limit(max(longest, csv.field_size_limit()))  # the limit is process-wide
     named = _NAMED_SEPARATOR.match(text)
     separator, skipped = (named[1], 1) if named else _layout(text)
     names: list[str] = []
@@ -78,7 +78,7 @@ def _field(name: str) -> str:
 def _rows(text: str, separator: str, skipped: int) -> Iterator[tuple[int, list[str] | None]]:
     """Rows that are not empty, with the number of their first line.
 
-    None for a line with a cell that does not end; the lines after it are read.
+    A line with an unterminated cell gives None; parsing continues after it.
     """
     lines = text.split("\n")
     while skipped < len(lines):
@@ -99,7 +99,7 @@ def _rows(text: str, separator: str, skipped: int) -> Iterator[tuple[int, list[s
 
 
 def _columns(names: Sequence[str]) -> list[str]:
-    """The names, with the number of the column where there is none or another has it."""
+    """The column names; missing or duplicate ones get the column number."""
     first = {name: at for at, name in reversed([*enumerate(names)])}
     return [
         name if name and first[name] == at else f"{name or 'column'} {at + 1}"

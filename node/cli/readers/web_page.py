@@ -22,7 +22,7 @@ _EXPORTS: Final = {
     ".chat_page .message": "a chat of Telegram",
     ".outer-cell .content-cell": "an activity of Google",
 }
-"""Exports of applications that have JSON, too, by an element of theirs."""
+"""Marker elements of HTML exports from applications that can also export JSON."""
 _LANGUAGE: Final = re.compile(r"(?:language|lang|highlight)-([\w+#-]+)")
 _TICKS: Final = re.compile("`+")
 

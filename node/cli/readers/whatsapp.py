@@ -15,9 +15,9 @@ from node.cli.readers.conversation import turn
 from node.cli.readers.piece import Fault, Found
 
 _MARK: Final = "\u200e"
-"""Precedes what the program adds to a text: `image omitted`, `<This message was edited>`.
+"""Precedes text that WhatsApp inserts: `image omitted`, `<This message was edited>`.
 
-People's texts have it, too, between words of two directions.
+It also occurs in user text that mixes writing directions.
 """
 _ADDED: Final = re.compile(rf"(?:\s*{_MARK}<[^<>\n]*>|\s*•\s{_MARK}[^\n]*)+\Z|\A{_MARK}[^\n]*\Z")
 _QUOTED: Final = re.compile('["“„«][^"”“»]*["”“»]')
@@ -25,7 +25,7 @@ _MARKS: Final = f"{_MARK}\u200f\u202a\u202b\u202c\ufeff"
 _HEAD: Final = re.compile(
     r"(?:\[(?=.{6,40}\]\s)|(?=.{6,40}(?:\s[-–]|,)\s))"
     r"(?P<date>(\d{1,4})[./年년-]\s?(\d{1,2})[./月월-]\s?(\d{1,4}))[.日일]?[,،]?\s+"
-    r"(?P<before>[^\W\d_]{1,4}\.?)?\s*"  # `um`, `à`, `kl.`, or the half of the day
+    r"(?P<before>[^\W\d_]{1,4}\.?)?\s*"  # `um`, `à`, `kl.`, or AM/PM
     r"(?P<hour>\d{1,2})[:.](?P<minute>\d{2})(?:[:.](?P<second>\d{2}))?"
     r"(?:\s*(?:(?P<half>[AaPp])(?:\.?\s?[Mm]\.?)?|(?P<after>[صم])|Uhr|h))?"
     r"(?:\]|\s[-–]|(?(before),|(?!)))\s(?P<text>.*)"  # the comma in Korean

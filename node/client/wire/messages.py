@@ -93,14 +93,14 @@ class Recall(Message, tag=4, frozen=True):
     query: Annotated[str, Meta(max_length=16 << 10)] = ""  # characters
     vector: Vector | None = None  # of the node's model, instead of that of `query`
     limit: Annotated[int, Meta(ge=1, le=50)] = 10  # hits
-    fast: bool = False  # only the vector search of the hot graph
+    fast: bool = False  # only the in-memory vector search
     superseded: bool = False  # also memories that newer ones replace
     filters: RecallFilters | None = None
     deadline_ms: Annotated[int, Meta(ge=1, le=60_000)] | None = None  # then the hits found so far
     # `local`; `mesh`: ask members of the project, too; `auto`: only if the own hits are weak. The
     # reply is `MeshAnswer` then. None: as the node is configured
     reach: Literal["local", "auto", "mesh"] | None = None
-    # positions before and after each hit in its sequence; above 0 the reply is `AroundAnswer`
+    # neighbours to return on each side of a hit in its sequence; if > 0, see `AroundAnswer`
     around: Annotated[int, Meta(ge=0, le=3)] = 0
 
 
@@ -208,7 +208,7 @@ class GetItems(Message, tag=19, frozen=True):
 
     id: RequestId
     keys: Annotated[tuple[ItemKey, ...], Meta(min_length=1, max_length=MAX_BATCH)]
-    refresh_ttl: bool = True  # start their lifetimes anew
+    refresh_ttl: bool = True  # restart their TTLs
 
 
 class DeleteItems(Message, tag=20, frozen=True):
@@ -227,7 +227,7 @@ class SearchItems(Message, tag=21, frozen=True):
     filter: JsonText | None = None  # as `RecallFilters.metadata`, for fields of the value
     limit: Annotated[int, Meta(ge=1, le=1_000)] = 10
     offset: Annotated[int, Meta(ge=0, le=100_000)] = 0
-    refresh_ttl: bool = True  # start the lifetimes of those found anew
+    refresh_ttl: bool = True  # restart the TTLs of the hits
 
 
 class ListNamespaces(Message, tag=22, frozen=True):
@@ -393,7 +393,7 @@ class MessagesRemembered(Message, tag=15, frozen=True):
 
     id: int
     sequence: str  # its name
-    next_position: int  # the place of its next turn
+    next_position: int  # position of its next turn
     memories: tuple[bytes, ...]  # ids of the turns with a text, in order
     deduped: bool  # all existed already
 
@@ -402,7 +402,7 @@ class ItemsDone(Message, tag=16, frozen=True):
     """Items were put or deleted."""
 
     id: int
-    count: int  # for `DeleteItems` those that were there
+    count: int  # for `DeleteItems`, how many existed
 
 
 class Items(Message, tag=17, frozen=True):

@@ -47,7 +47,7 @@ class MemoryDraft(Part, frozen=True):
     vector: Vector | None = None  # of the node's model; None: the node computes it
     metadata: JsonText | None = None  # a JSON object as text, at most 16 KiB
     sequence: Label | None = None  # the conversation or file that it is a part of
-    position: Position | None = None  # its place there, from 0
+    position: Position | None = None  # index in the sequence, from 0
 
 
 class GraphOperation(Part, frozen=True):
@@ -62,7 +62,7 @@ class ChatMessage(Part, frozen=True):
     """A turn of a conversation."""
 
     role: Label  # such as `user` or `assistant`
-    content: Text = ""  # blank: it has a place, but is not stored
+    content: Text = ""  # if blank, takes a position but is not stored
     name: Label | None = None  # of the speaker; None: the role
     created_ms: Milliseconds | None = None  # None: that of the draft
 
@@ -192,30 +192,30 @@ class Hit(_Readable, Part, frozen=True):
 
 
 class AskedNode(Part, frozen=True):
-    """A member that a question went to."""
+    """A member node that was queried."""
 
     node: str  # its id, 32 hex digits
     status: str  # `answered`, `late`, or why it did not answer
-    bound: float  # score that its best memory could have, by its digest
+    bound: float  # its best possible score, estimated from its digest (content summary)
     ms: int  # until its answer, or the end
-    hits: int  # hits of the answer that it told of
+    hits: int  # hits in the answer that it returned
 
 
 class HitSource(Part, frozen=True):
     """Where a hit comes from."""
 
     home: str  # id of the node of its agent
-    via: tuple[str, ...] = ()  # ids of the members that told of it; none: only the own node
+    via: tuple[str, ...] = ()  # ids of the members that returned it; empty: local only
     verified: bool = True  # whether the signature of its agent was checked
 
 
 class MeshReport(Part, frozen=True):
     """The members that were asked for an answer."""
 
-    members: int = 0  # live members of the project beside the own node
+    members: int = 0  # live members of the project, excluding this node
     asked: tuple[AskedNode, ...] = ()
     partial: bool = False  # hits may be missing: a member did not answer, or could not be asked
-    reason: str | None = None  # why nobody was asked
+    reason: str | None = None  # why no member was queried
     sources: tuple[HitSource, ...] = ()  # of each hit, in their order
 
     @property
@@ -237,7 +237,7 @@ class Constraint(Part, frozen=True):
 
 
 class ItemKey(Part, frozen=True):
-    """The place of an item."""
+    """The namespace and key of an item."""
 
     namespace: ItemLabels  # without dots
     key: Annotated[str, Meta(min_length=1, max_length=256)]
@@ -259,7 +259,7 @@ class ItemRecord(Part, frozen=True):
     namespace: tuple[str, ...]
     key: str
     value_json: str  # see `value`
-    raw_id: bytes  # of the memory that it is
+    raw_id: bytes  # id of the underlying memory
     created_us: int  # microseconds since 1970
     updated_us: int
     expires_ms: int | None = None  # None: never
@@ -273,7 +273,7 @@ class ItemRecord(Part, frozen=True):
 
     @property
     def id(self) -> str:
-        """The id of the memory that the item is, as UUID text."""
+        """The id of the underlying memory, as UUID text."""
         return str(uuid.UUID(bytes=self.raw_id))
 
     @property

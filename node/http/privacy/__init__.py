@@ -1,1 +1,1 @@
-"""Routes for compliance officers: holds, restriction and requests of persons."""
+"""Routes for compliance officers: legal holds, restrictions and data subject requests."""

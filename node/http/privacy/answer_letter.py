@@ -1,6 +1,6 @@
-"""The letter to a person about their request, as text that an officer completes and sends.
+"""The reply letter to a data subject request, for a compliance officer to complete and send.
 
-What the node cannot know, such as the name, stands in square brackets.
+Unknown details, such as the name, are placeholders in square brackets.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ ASKED: Final[Mapping[str, str]] = {
     "gdpr-20": "for a copy of your data in a common format",
     "gdpr-21": "to stop the processing of your data",
 }
-"""What the person asked, by the article of the request."""
+"""Wording of the request, by GDPR article."""
 DONE: Final[Mapping[str, str]] = {
     "gdpr-15": "The information is enclosed.",
     "gdpr-16": "We have corrected the data.",
@@ -49,7 +49,7 @@ GROUNDS: Final[Mapping[str, str]] = {
     "law": "a law forbids or exempts it: [law and section]",
     "other": "[reason]",
 }
-"""Why a request is refused, or a part of the data stays."""
+"""Wording of the grounds for refusing a request or retaining some data."""
 REMEDIES: Final = (
     "You can complain to a supervisory authority, such as [name and address], and you can go to "
     "court."

@@ -1,4 +1,4 @@
-"""The register of persons' requests as JSON, and their letters as text."""
+"""The register of data subject requests as JSON, and reply letters as text."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Readers of what assistants export: a list or a tree of messages for each conversation."""
+"""Readers of AI assistant exports: a list or tree of messages per conversation."""

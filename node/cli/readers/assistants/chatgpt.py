@@ -1,4 +1,4 @@
-"""ChatGPT and DeepSeek: `conversations.json`, a tree of edits and new answers for each of them."""
+"""ChatGPT and DeepSeek: `conversations.json`, a tree of edits and answers per conversation."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ def _conversations(value: Any) -> list[Any]:
 
 
 def _read(conversation: Any, file: Path) -> Iterator[Found]:
-    """What user and assistant said on the current branch."""
+    """The user and assistant messages on the current branch."""
     nodes = {name: node for name, node in conversation["mapping"].items() if isinstance(node, dict)}
     parents = {name: node.get("parent") for name, node in nodes.items()}
     last = conversation.get("current_node")
     if last not in nodes:
-        newest = sorted(nodes, key=lambda name: _time(nodes[name]))  # keeps the order of equals
+        newest = sorted(nodes, key=lambda name: _time(nodes[name]))  # a stable sort
         last = newest[-1] if newest else None
     name = first_of(conversation, ("conversation_id", "id"))
     program = "deepseek" if "inserted_at" in conversation else "chatgpt"
@@ -45,7 +45,7 @@ def _time(node: Mapping[str, Any]) -> float:
 
 
 def _seen(message: Any) -> dict[str, Any]:
-    """The message with its speaker; without a text unless people see it."""
+    """The message with its speaker; hidden messages have no text."""
     if not isinstance(message, dict):
         return {}
     if isinstance(message.get("fragments"), list):

@@ -11,7 +11,7 @@ from node.cli.readers.conversation import branch, first_of, listed, turns
 from node.cli.readers.piece import ExportReader, Found
 
 _CARD: Final = re.compile(r"<grok:render\b.{0,2000}?</grok:render>", re.S)
-"""The place of a picture or source in an answer."""
+"""Placeholder for an image or citation in an answer."""
 
 
 def _conversations(value: Any) -> list[Any]:
@@ -45,7 +45,7 @@ def _read(conversation: Any, file: Path) -> Iterator[Found]:
 
 
 def _plain(time: Any) -> Any:
-    """A time that MongoDB wrote as `{"$date": {"$numberLong": "MILLISECONDS"}}`, or another one."""
+    """Unwrap a MongoDB time, `{"$date": {"$numberLong": "MILLISECONDS"}}`; others pass through."""
     while isinstance(time, dict) and len(time) == 1:
         (time,) = time.values()
     return time

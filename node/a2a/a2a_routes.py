@@ -21,7 +21,7 @@ from node.http.endpoint import (
     JSON,
     MAX_BODY,
     ClientGone,
-    UnderWay,
+    InFlightRequests,
     announced_size,
     count_refusal,
     has_body,
@@ -44,7 +44,9 @@ MAX_VALUES: Final = 10_000
 NOT_INSTALLED: Final = "A2A is not installed on this node: pip install 'mnemesh[a2a]'"
 
 
-def a2a_routes(services: Services, authority: Authority, under_way: UnderWay) -> list[Route]:
+def a2a_routes(
+    services: Services, authority: Authority, in_flight: InFlightRequests
+) -> list[Route]:
     """The routes of the card and of all requests."""
     present: Any = None
 
@@ -67,10 +69,10 @@ def a2a_routes(services: Services, authority: Authority, under_way: UnderWay) ->
     async def serve(request: Request) -> Response:
         try:
             credential = identify(authority, request)
-            under_way.enter(request, credential)
+            in_flight.enter(request, credential)
             protocol = await bindings()
             answer: Response
-            async with under_way.room(credential, announced_size(request, MAX_BODY)):
+            async with in_flight.room(credential, announced_size(request, MAX_BODY)):
                 try:
                     raw = await _body(request)
                 except WrongMediaType as error:

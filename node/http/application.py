@@ -39,7 +39,7 @@ from node.access.refusals import AccessDenied
 from node.config.field_types import is_loopback
 from node.config.sections import NetworkSection
 from node.http.browser_page import PREFIX, serve_page
-from node.http.endpoint import Route, UnderWay, endpoint, json_response, refusal
+from node.http.endpoint import InFlightRequests, Route, endpoint, json_response, refusal
 from node.http.fast_recall import FastRecalls
 from node.http.openapi import DESCRIBED
 from node.http.problems import HttpProblem
@@ -117,7 +117,7 @@ def most_connections() -> int:
     return MAX_CONNECTIONS if files == resource.RLIM_INFINITY else min(MAX_CONNECTIONS, files // 2)
 
 
-class Waiting:
+class WaitingConnections:
     """The connections that are waiting for their clients; for one event loop.
 
     At `most_connections` a new connection evicts the oldest of the first non-empty group: closing;
@@ -156,7 +156,7 @@ class LimitedProtocol(HttpToolsProtocol):
     Runs on the asyncio loop.
     """
 
-    def __init__(self, waiting: Waiting, *args: Any, **options: Any) -> None:
+    def __init__(self, waiting: WaitingConnections, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
         self._waiting = waiting
         self.on_lost: Callable[[], None] | None = None
@@ -280,16 +280,16 @@ class Application:
         self._plain: dict[tuple[str, str], tuple[Route[Any, Any], Endpoint]] = {}
         """Routes without parameters by method and path, which need no router."""
         fast = FastRecalls(services).answer
-        self._under_way = UnderWay(most_connections)
+        self._in_flight = InFlightRequests(most_connections)
         routes: list[routing.BaseRoute] = []
         for route in DESCRIBED:
             immediate = fast if route.operation is RECALL and route.has_body else None
-            answer = endpoint(route, services, authority, self._under_way, immediate)
+            answer = endpoint(route, services, authority, self._in_flight, immediate)
             routes.append(_routed(route.method, route.path, answer))
             if (route.method, route.path) in PLAIN:
                 self._plain[route.method, route.path] = route, answer
-        routes.append(_routed("POST", PATH, mcp_endpoint(services, authority, self._under_way)))
-        routes += a2a_routes(services, authority, self._under_way)
+        routes.append(_routed("POST", PATH, mcp_endpoint(services, authority, self._in_flight)))
+        routes += a2a_routes(services, authority, self._in_flight)
         routes += [routing.Route(path, serve_page) for path in ("/ui", f"{PREFIX}{{name:path}}")]
         self._router = Starlette(routes=routes, exception_handlers={HTTPException: _routing_error})
 
@@ -327,7 +327,7 @@ class Application:
                 await early(scope, receive, respond)
         finally:
             metrics.in_flight.dec()
-            self._under_way.leave(scope["state"])
+            self._in_flight.leave(scope["state"])
             route = getattr(scope.get("route"), "path", "unmatched")
             method = scope["method"] if scope["method"] in METHODS else "other"
             metrics.requests_total.labels(method=method, route=route, status=str(status)).inc()

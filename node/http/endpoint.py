@@ -119,7 +119,7 @@ class Route(Generic[I, R]):
         return self.method == "POST" and self.fields is not Nothing
 
 
-class UnderWay:
+class InFlightRequests:
     """Limits each token's in-flight requests and large bodies; for one event loop.
 
     `most` returns the connection limit. A token may use half of it, and RESERVED connections are
@@ -185,7 +185,7 @@ def endpoint(
     route: Route[Any, Any],
     services: Services,
     authority: Authority,
-    under_way: UnderWay,
+    in_flight: InFlightRequests,
     immediate: Immediate | None = None,
 ) -> Callable[[Request], Awaitable[Response]]:
     """The request handler of a route."""
@@ -196,10 +196,10 @@ def endpoint(
                 services, authority, _credential(route, authority, request), route.operation
             )
             if route.operation.need != OPEN and route.operation is not METRICS:
-                under_way.enter(request, call.credential)
+                in_flight.enter(request, call.credential)
             call.admit()
             size = announced_size(request, route.max_body) if route.has_body else 0
-            async with under_way.room(call.credential, size):
+            async with in_flight.room(call.credential, size):
                 return await _answer(route, call, request, immediate)
         except ClientGone:
             return Response(status_code=CLIENT_GONE)

@@ -15,7 +15,7 @@ import trio
 import uvicorn
 
 from node.config.sections import TlsSection
-from node.http.application import HEAD_S, Application, LimitedProtocol, Waiting
+from node.http.application import HEAD_S, Application, LimitedProtocol, WaitingConnections
 from node.http.tls_acceptor import TlsAcceptor
 from storage.errors import StartRefused, Unavailable
 
@@ -47,7 +47,7 @@ class _Server(uvicorn.Server):
         await self.lifespan.startup()
         loop = asyncio.get_running_loop()
 
-        waiting = Waiting()
+        waiting = WaitingConnections()
 
         def connection() -> LimitedProtocol:
             return LimitedProtocol(waiting, self.config, self.server_state, self.lifespan.state)

@@ -67,7 +67,7 @@ class Constellation:
 
 
 @dataclass(frozen=True, slots=True)
-class Sight:
+class GraphViewer:
     """A viewing agent, and the agents whose graphs are shared with it."""
 
     reader: Reader
@@ -103,11 +103,11 @@ async def draw(
 
     Raises NotFound when the entity of the frame is in none of them.
     """
-    sight = Sight.of(context, agent, is_operator=is_operator)
-    seen = reader_arguments(sight.reader, context.now(), superseded=False)
+    viewer = GraphViewer.of(context, agent, is_operator=is_operator)
+    seen = reader_arguments(viewer.reader, context.now(), superseded=False)
 
     async def snapshot(tx: Tx) -> Constellation:
-        own, others = await sight.graphs(tx)
+        own, others = await viewer.graphs(tx)
         if frame.entity is None:
             ids = await outlines.ranked(
                 tx,
@@ -148,10 +148,10 @@ async def read_network(
     context: MemoryContext, agent: AgentProfile, entities: int, links: int, *, is_operator: bool
 ) -> Network:
     """A limited number of entities and links from the same graphs as `draw`."""
-    sight = Sight.of(context, agent, is_operator=is_operator)
+    viewer = GraphViewer.of(context, agent, is_operator=is_operator)
 
     async def snapshot(tx: Tx) -> Network:
-        own, others = await sight.graphs(tx)
+        own, others = await viewer.graphs(tx)
         found = await drawn_rows.network_entities(tx, [*own, *others], entities)
         ids = [each.id for each in found]
         return Network(found, await drawn_rows.network_links(tx, ids, links))

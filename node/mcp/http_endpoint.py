@@ -21,7 +21,7 @@ from node.http.endpoint import (
     JSON,
     MAX_BODY,
     ClientGone,
-    UnderWay,
+    InFlightRequests,
     announced_size,
     count_refusal,
     encode,
@@ -44,7 +44,7 @@ PATH: Final = "/mcp"
 
 
 def mcp_endpoint(
-    services: Services, authority: Authority, under_way: UnderWay
+    services: Services, authority: Authority, in_flight: InFlightRequests
 ) -> Callable[[Request], Awaitable[Response]]:
     """The request handler of `/mcp`."""
 
@@ -54,9 +54,9 @@ def mcp_endpoint(
         nonlocal node_source
         try:
             credential = identify(authority, request)
-            under_way.enter(request, credential)
+            in_flight.enter(request, credential)
             agent = _agent(request)
-            async with under_way.room(credential, announced_size(request, MAX_BODY)):
+            async with in_flight.room(credential, announced_size(request, MAX_BODY)):
                 raw = await read_body(request, JSON, MAX_BODY)
                 plain = all(request.headers.get(name) == each for name, each in HEADERS.items())
                 if plain and (given := read_call(raw)) is not None:

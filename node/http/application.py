@@ -39,7 +39,7 @@ from node.access.refusals import AccessDenied
 from node.config.field_types import is_loopback
 from node.config.sections import NetworkSection
 from node.http.browser_page import PREFIX, serve_page
-from node.http.endpoint import Route, UnderWay, endpoint, json_response, refusal
+from node.http.endpoint import InFlightRequests, Route, endpoint, json_response, refusal
 from node.http.fast_recall import FastRecalls
 from node.http.openapi import DESCRIBED
 from node.http.problems import HttpProblem
@@ -81,8 +81,8 @@ ONCE: Final = frozenset(
         b"last-event-id",
     }
 )
-"""Headers of which a second one is refused, since clients, proxies and the node might each read
-another one."""
+"""Headers that must not repeat, since clients, proxies and the node might each use a different
+occurrence."""
 ASKED_HEADERS: Final = (
     *("Authorization", "Content-Type"),
     "A2A-Version",
@@ -117,19 +117,18 @@ def most_connections() -> int:
     return MAX_CONNECTIONS if files == resource.RLIM_INFINITY else min(MAX_CONNECTIONS, files // 2)
 
 
-class Waiting:
-    """The connections that wait for their clients; for one loop.
+class WaitingConnections:
+    """The connections that are waiting for their clients; for one event loop.
 
-    At `most_connections` a new one replaces another, the oldest of its phase: one that is closing,
-    new or idle for longer than its time of grace, then new or idle at all, then one whose body is
-    late.
+    At `most_connections` a new connection evicts the oldest of the first non-empty group: closing;
+    new or idle past its grace period; any new or idle; late with its body.
     """
 
     def __init__(self) -> None:
         self._in: tuple[dict[LimitedProtocol, float], ...] = tuple({} for _ in Phase)
 
     def note(self, connection: LimitedProtocol, phase: Phase | None, now: float) -> None:
-        """Enter the phase that a connection begins now; None while the node works for it."""
+        """Record a connection's new phase; None while its request is being processed."""
         for group in self._in:
             group.pop(connection, None)
         if phase is not None:
@@ -157,7 +156,7 @@ class LimitedProtocol(HttpToolsProtocol):
     Runs on the asyncio loop.
     """
 
-    def __init__(self, waiting: Waiting, *args: Any, **options: Any) -> None:
+    def __init__(self, waiting: WaitingConnections, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
         self._waiting = waiting
         self.on_lost: Callable[[], None] | None = None
@@ -242,7 +241,7 @@ class LimitedProtocol(HttpToolsProtocol):
             self._read_timer = None
 
     def _note(self, phase: Phase | None) -> float:
-        """Note what the connection waits for from now on; the time."""
+        """Record the connection's new phase; returns the time."""
         now = self.loop.time()
         self._waiting.note(self, phase, now)
         return now
@@ -281,16 +280,16 @@ class Application:
         self._plain: dict[tuple[str, str], tuple[Route[Any, Any], Endpoint]] = {}
         """Routes without parameters by method and path, which need no router."""
         fast = FastRecalls(services).answer
-        self._under_way = UnderWay(most_connections)
+        self._in_flight = InFlightRequests(most_connections)
         routes: list[routing.BaseRoute] = []
         for route in DESCRIBED:
             immediate = fast if route.operation is RECALL and route.has_body else None
-            answer = endpoint(route, services, authority, self._under_way, immediate)
+            answer = endpoint(route, services, authority, self._in_flight, immediate)
             routes.append(_routed(route.method, route.path, answer))
             if (route.method, route.path) in PLAIN:
                 self._plain[route.method, route.path] = route, answer
-        routes.append(_routed("POST", PATH, mcp_endpoint(services, authority, self._under_way)))
-        routes += a2a_routes(services, authority, self._under_way)
+        routes.append(_routed("POST", PATH, mcp_endpoint(services, authority, self._in_flight)))
+        routes += a2a_routes(services, authority, self._in_flight)
         routes += [routing.Route(path, serve_page) for path in ("/ui", f"{PREFIX}{{name:path}}")]
         self._router = Starlette(routes=routes, exception_handlers={HTTPException: _routing_error})
 
@@ -328,7 +327,7 @@ class Application:
                 await early(scope, receive, respond)
         finally:
             metrics.in_flight.dec()
-            self._under_way.leave(scope["state"])
+            self._in_flight.leave(scope["state"])
             route = getattr(scope.get("route"), "path", "unmatched")
             method = scope["method"] if scope["method"] in METHODS else "other"
             metrics.requests_total.labels(method=method, route=route, status=str(status)).inc()
@@ -433,7 +432,7 @@ def _routed(method: str, path: str, answer: Endpoint) -> routing.Route:
 
 
 def _plain(routes: Sequence[Route[Any, Any]]) -> Iterator[tuple[str, str]]:
-    """Method and path of routes without parameters that the router takes for no earlier route."""
+    """Method and path of the parameterless routes that no earlier route shadows."""
     for number, route in enumerate(routes):
         earlier = (each for each in routes[:number] if each.method == route.method)
         if "{" not in route.path and not any(

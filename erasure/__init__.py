@@ -1,1 +1,4 @@
-"""Certified erasure of agents and projects, tombstones of single memories, and their ledger."""
+"""Certified erasure of agents and projects, tombstones of single memories, and their ledger.
+
+The ledger is a node's append-only audit log.
+"""

@@ -1,4 +1,8 @@
-"""Signs numbered addenda: what changed after a node's certificate or receipt."""
+"""Signs addenda: numbered documents on changes after a node's erasure certificate or receipt.
+
+A tier is a table, cache or file that can contain copies. A receipt is a peer's signed confirmation
+of an erasure.
+"""
 
 from __future__ import annotations
 
@@ -35,10 +39,10 @@ class LateChange:
 async def add(
     tx: Tx, ctx: ErasureContext, row: ErasureRow, key: Ed25519PrivateKey, change: LateChange
 ) -> int:
-    """Sign and send this node's next addendum; the number of documents signed.
+    """Sign and send this node's next addendum; returns the number of documents signed.
 
     A peer with receipts for several origins signs one for each. One of the kind `physical` is
-    signed only if it ends something that was pending. `row` must be locked. Raises LookupError
+    signed only if it resolves something that was pending. `row` must be locked. Raises LookupError
     before this node's certificate or receipt exists.
     """
     node, now = ctx.node, ctx.node.wall()
@@ -126,7 +130,7 @@ def pending_after(chain: list[ReceivedDocument]) -> Pending:
 
 
 def _cleared(ctx: ErasureContext, before: Pending, removed_at: datetime, today: date) -> Pending:
-    """What is pending after all files were rewritten: backups until their day."""
+    """What stays pending after all files were rewritten: backups, until they expire."""
     stance, until = before.stance, before.clear_after
     window = ctx.settings.backup_window_ms
     if stance == "undeclared" and window is not None:

@@ -1,4 +1,7 @@
-"""Reads the documents of an erasure for the offline verifier."""
+"""Reads the documents of an erasure for the offline verifier.
+
+The ledger is a node's append-only audit log.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 `seal` and `read` apply the same rules (`offline.rules`), so a node neither signs nor accepts a
 document whose counts and roots contradict each other. No clock, key store or database.
+
+A scope is the agent, project or set of memories to erase. An epoch is a generation of an agent or
+project, ended by an erasure. A tier is a table, cache or file that can contain copies.
 """
 
 from __future__ import annotations
@@ -61,7 +64,7 @@ class Certificate:
     intent_seq: int  # number of the intent's ledger entry
     recipients: tuple[bytes, ...]  # node ids
     clock_source: str  # "ntp" or "unsynced"
-    clock_uncertainty_ms: int | None  # None of an unsynchronised clock
+    clock_uncertainty_ms: int | None  # None if the clock is not synchronised
     previous: bytes | None = None  # payload SHA-256 of the certificate of the epoch before
 
     def statement(self) -> dict[str, Json]:
@@ -294,7 +297,7 @@ class ReceivedDocument:
 
     @property
     def node_id(self) -> bytes:
-        """The node that states to have signed it."""
+        """The node that the document names as its signer."""
         return bytes.fromhex(self.predicate["node_id"])
 
     @property

@@ -2,6 +2,10 @@
 
 A failure leaves the erasure in its last committed state without a certificate, and the service
 loop retries it.
+
+A scope is the agent, project or set of memories to erase. A fence is a signed record that blocks
+writes of erased data. A tier is a table, cache or file that can contain copies. A receipt is a
+peer's signed confirmation of an erasure. The hot graph is the in-memory HNSW index.
 """
 
 from __future__ import annotations
@@ -88,7 +92,7 @@ async def resume(ctx: ErasureContext) -> None:
 async def run(
     ctx: ErasureContext, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
 ) -> None:
-    """Service loop: drives and closes open erasures each second, and at once after an intent.
+    """Service loop: drives and closes open erasures each second, and at once after a request.
 
     It also removes what an erasure left under a legal hold that was released since. Failed
     erasures are retried after 1 s, then 2, 4, up to 60 s.

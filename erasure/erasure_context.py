@@ -2,6 +2,10 @@
 
 The states are totally ordered. Each is committed before the work of the next one starts, so a run
 continues after a crash from the last committed state; a database trigger rejects steps back.
+
+A scope is the agent, project or set of memories to erase. An epoch is a generation of an agent or
+project, ended by an erasure. The ledger is a node's append-only audit log. A notice asks a peer to
+erase its copies.
 """
 
 from __future__ import annotations
@@ -33,13 +37,13 @@ from storage.rows.scopes import Bounds
 class State(StrEnum):
     """States of an erasure, in order, each with what is done by then."""
 
-    REQUESTED = "requested"  # known to the schema; no erasure has it
-    INTENDED = "intended"  # the erasure has a row, so it runs to its end
+    REQUESTED = "requested"  # allowed by the schema, but unused
+    INTENDED = "intended"  # the erasure is committed and will run to completion
     QUIESCED = "quiesced"  # searches leave the scope out, and writes for it are refused
     SEALED = "sealed"  # the records to remove are listed
     TOMBSTONED = "tombstoned"  # the memories have tombstones, and peers are notified
-    REMOVED = "removed"  # the rows
-    PURGED = "purged"  # the vectors in the hot graph, and the caches
+    REMOVED = "removed"  # the rows are deleted
+    PURGED = "purged"  # vectors are removed from the hot graph, caches are cleared
     AGGREGATED = "aggregated"  # summaries are computed without the removed memories
     SNAPSHOTTED = "snapshotted"  # files are removed
     VERIFIED = "verified"  # a search for copies found none
@@ -121,9 +125,9 @@ class Count(Protocol):
 
 
 def count_into(metrics: object) -> Count:
-    """Counts in Prometheus collectors: a counter grows, a histogram observes.
+    """A `Count` that increments Prometheus counters and observes histograms.
 
-    They are the fields of `metrics`, by their names there.
+    The collectors are looked up by name among the fields of `metrics`.
     """
 
     def count(name: str, label: str = "", n: float = 1) -> None:
@@ -235,7 +239,7 @@ class ErasureRun:
     scope: Scope | None  # None when only the handle is known, so no copies are here
     bounds: Bounds
     samples: tuple[Sample, ...] = ()
-    target: Target | None = None  # what the plan has now; None: not read yet
+    target: Target | None = None  # the currently planned memories; None: not read yet
 
     @property
     def id(self) -> str:

@@ -1,9 +1,12 @@
 """Signs the documents of an erasure and puts them into the outbox.
 
 A document, its ledger entry and its outbox rows commit together. The origin signs a certificate,
-each peer a receipt; both state what the verification has fixed and never change. The closure
-states the final status of every recipient. Later removals, late receipts and expelled recipients go
-into numbered addenda, each with the digest of the one before.
+each peer a receipt; both state the verified counts and never change. The closure states the final
+status of every recipient. Later removals, late receipts and expelled recipients go into numbered
+addenda, each with the digest of the one before.
+
+A fence is a signed record that blocks writes of erased data. The ledger is a node's append-only
+audit log. A notice asks a peer to erase its copies.
 """
 
 from __future__ import annotations
@@ -66,7 +69,7 @@ FINAL = frozenset(
 )
 """Statuses after which no receipt is expected."""
 SERVER_LOG, SERVER_COPIES = "database server log", "replicas of the database server"
-"""In `not_covered` of a node whose PostgreSQL is not its own."""
+"""Listed in `not_covered` by a node that uses an external PostgreSQL server."""
 LATE = timedelta(days=1)
 """Time for the receipts of an erasure that was begun after its due date."""
 
@@ -76,7 +79,8 @@ async def issue_certificate(
 ) -> None:
     """Sign the certificate and the second notice, and set the state `certified`.
 
-    Does nothing unless the state is `verified`. Raises LedgerForked until a person settled it.
+    Does nothing unless the state is `verified`. Raises LedgerForked until an operator has resolved
+    the fork.
     """
     row = await _lock_verified(tx, run)
     if row is None:
@@ -130,7 +134,7 @@ async def issue_receipt(
 
 
 async def close_if_due(ctx: ErasureContext, erasure_id: str) -> bool:
-    """Sign the closure of an own certified erasure; False when it is not due.
+    """Sign the closure of a certified erasure that started here; False when it is not due.
 
     Due when every recipient has a final status, or at `due_by`, a day after the start at least.
     """
@@ -240,7 +244,7 @@ async def issue_notice(
 async def nodes_to_notify(
     tx: Tx, node: LocalNode, bounds: Bounds, projects: Collection[ProjectId] = ()
 ) -> dict[NodeId, str]:
-    """Members of `projects` and those of these rows, and holders, each with its source."""
+    """The members of `projects` and of the rows' projects, and peers with copies; with reasons."""
     concerned = sorted({*projects, *await erasures.projects_of(tx, bounds)})
     found = await erasures.recipient_nodes(tx, concerned, bounds)
     return {node_id: source for node_id, source in found.items() if node_id != node.node_id}

@@ -4,6 +4,8 @@ Entries are appended in the transaction that causes them and copied after its co
 tree head is sent. After a crash the file can lag behind the database and is extended at the next
 start. A database that lags behind the file was restored from a backup, and the node refuses to
 start. Entries are never changed.
+
+The ledger is a node's append-only audit log.
 """
 
 from __future__ import annotations
@@ -38,7 +40,7 @@ PAGE = 500
 """Ledger entries that are read at once."""
 FILE = "ledger.jsonl"
 MAX_REFUSALS = 4_096
-"""Refused documents that are noted since the start; others are not written to the ledger."""
+"""Most refusals that one process writes to the ledger."""
 ACCEPTED, DUPLICATE = "accepted", "duplicate"
 DAMAGED = "the file copy of the ledger is damaged"
 _REASON = re.compile(r"[a-z_]{1,64}\Z")

@@ -1,4 +1,7 @@
-"""Checks the whole ledger against its file copy, and completes a restored one from there."""
+"""Checks the whole ledger against its file copy, and completes a restored one from there.
+
+The ledger is a node's append-only audit log.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,7 @@ async def check(ctx: ErasureContext) -> LogState:
     """Compare every entry in the database with the entry before it and with its line in the file.
 
     Returns the end of the log. The file may lack the newest entries. Raises RestoredDatabase, and
-    LedgerBroken for entries that are no log or not the one of the signed head.
+    LedgerBroken for entries that do not form a hash chain or do not match the signed head.
     """
     async with ctx.ledger_lock:
         await trio.to_thread.run_sync(journal.last_copied, ctx.ledger_dir)
@@ -52,7 +55,7 @@ async def recover(db: Database, folder: Path) -> bool:
 
 
 def _compare(rows: list[EntryRow], state: LogState, file: IO[bytes]) -> LogState:
-    """The state after these rows, which follow `state` in the log, and in a file that has them."""
+    """The log state after these rows, checked against `state` and against the file's lines."""
     for row in rows:
         state = replay([row.payload], state)
         line = file.readline()
@@ -74,7 +77,7 @@ def _check_head(data: bytes, state: LogState, key: Ed25519PrivateKey) -> None:
 
 
 def _read_file(folder: Path) -> list[EntryRow]:
-    """All entries of the file; none of a missing or damaged one."""
+    """All entries of the file; empty if it is missing or damaged."""
     try:
         if journal.last_copied(folder)[0] == 0:
             return []
@@ -95,7 +98,7 @@ def _read_line(line: bytes) -> EntryRow:
 
 
 async def _append_missing(tx: Tx, rows: list[EntryRow]) -> bool:
-    """Append the rows after the ledger's end; False when the ledger is not their beginning."""
+    """Append the rows after the ledger's end; False when the ledger is not a prefix of them."""
     end = await ledger.lock_head(tx)
     state = LogState(end.last_leaf, hashes.Frontier(end.size, end.frontier)) if end else LogState()
     if replay([row.payload for row in rows[: state.size]]) != state:

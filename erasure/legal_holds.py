@@ -1,7 +1,9 @@
-"""Legal holds: records that no deletion removes until a person releases them.
+"""Legal holds, which protect records from deletion until they are explicitly released.
 
-The ledger has the number, ground and time of each hold, so that an auditor sees that it came before
-an erasure which left records to it.
+The ledger records the number, legal ground and time of each hold, so that an auditor can see that
+it preceded an erasure that retained records under it.
+
+The ledger is a node's append-only audit log.
 """
 
 from __future__ import annotations
@@ -37,7 +39,7 @@ async def place(ctx: ErasureContext, held: Scope | Sequence[MemoryId], facts: Ho
 
 
 async def release(ctx: ErasureContext, hold_id: int, requester: bytes) -> Hold:
-    """Release a hold; erasures then remove what they left to it. Idempotent. Raises NotFound."""
+    """Release a hold; erasures then remove the retained records. Idempotent. Raises NotFound."""
     found = await ctx.db.transact(_release, ctx.node, hold_id, requester)
     await journal.extend_file(ctx)
     ctx.run_due.notify()

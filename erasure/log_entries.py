@@ -1,4 +1,4 @@
-"""Entries, tree heads and proofs of the ledger, a log after RFC 9162, as bytes.
+"""Entries, tree heads and proofs of the ledger, a Merkle log as in RFC 9162, as bytes.
 
 Each node has one ledger. Its entries are canonical JSON and contain the leaf hash of the entry
 before; the tree head with size and root is signed after each entry. No IO: `journal` stores them.

@@ -3,6 +3,10 @@
 A fence closes an epoch of a scope: this node refuses its writes and hides its memories at once. The
 notice that follows starts this node's own erasure of the scope, which ends with a receipt. A node
 that was restored from a backup gets the fences again, but no notices, since it had answered them.
+
+A scope is the agent, project or set of memories to erase. An epoch is a generation of an agent or
+project, ended by an erasure. The ledger is a node's append-only audit log. A receipt is a peer's
+signed confirmation of an erasure.
 """
 
 from __future__ import annotations
@@ -94,9 +98,9 @@ async def accept_notice(ctx: ErasureContext, data: bytes, peer: NodeId) -> str:
 
 
 async def replay_fences(ctx: ErasureContext) -> int:
-    """Erase what fences of erasures closed that this node does not know; returns their number.
+    """Start an erasure for each stored fence that has none; returns their number.
 
-    For a restored node. The erasures are those of a peer, so they end without a certificate.
+    For a node restored from a backup. They run in the role of a peer, without a certificate.
     """
     unknown = await ctx.db.read(erasures.unknown_fences)
     for erasure_id, scope_id, epoch, handle in unknown:
@@ -109,7 +113,7 @@ async def replay_fences(ctx: ErasureContext) -> int:
 
 
 async def repeat_lost(ctx: ErasureContext) -> int:
-    """Begin again the erasures that the ledger has and a restored database lacks; their number.
+    """Restart erasures that are in the ledger but not in a restored database; returns how many.
 
     The next `driver.resume` runs them, also without a certificate. The ledger has no ids, so
     selected memories are erased again only by the deletions of other nodes.
@@ -259,7 +263,7 @@ def _was_member(access: AccessList, body: FenceBody) -> bool:
 
 
 def _eraser(ctx: ErasureContext, fence: Fence) -> NodeId | None:
-    """The member that issued a fence; None after it left, since others can repeat the erasure."""
+    """The member that issued a fence; None if it has left, so others can repeat the erasure."""
     body, *_ = records.open_fence(fence.wire)
     return body.origin if body.origin in ctx.access.current.nodes() else None
 

@@ -2,6 +2,9 @@
 
 `as_json` gives the canonical form of a part: bytes in lower hex, times in UTC seconds, lists
 sorted. No clock, key store or database.
+
+A tier is a table, cache or file that can contain copies. The ledger is a node's append-only audit
+log.
 """
 
 from __future__ import annotations
@@ -66,7 +69,7 @@ class Tier:
     retained: int  # under a legal hold
     after: int  # left at the verification
     level: str  # how thoroughly they were removed, `L0` to `L3` of `schema.LEVELS`
-    how: str  # by which treatment, of `schema.HOW`
+    how: str  # removal method, one of `schema.HOW`
     root: bytes  # over the leaves of removed, recomputed and dropped records
     plan_root: bytes  # over the leaves of all found records
 
@@ -151,7 +154,7 @@ class Pending:
     """Bytes that no query returns but that still exist."""
 
     physical: tuple[str, ...] = ()  # kinds of database files, of `schema.PHYSICAL`
-    stance: str = "none"  # on backups, one of `schema.STANCES`
+    stance: str = "none"  # backup policy, one of `schema.STANCES`
     clear_after: date | None = None  # the last backup with a copy is deleted by then
 
     def as_json(self) -> dict[str, Json]:
@@ -328,7 +331,7 @@ class Witness:
 
 @dataclass(frozen=True, slots=True)
 class LevelChange:
-    """A tier that reached a higher level, and by which treatment."""
+    """A tier that reached a higher removal level, and the method used."""
 
     before: str
     after: str

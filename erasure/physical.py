@@ -1,4 +1,4 @@
-"""Ends what an erasure left pending in the files of the database and in backups.
+"""Physical erasure: removes deleted bytes from database files, and records expired backups.
 
 A certificate says that deleted rows are unreachable. Their bytes stay in tables, indexes, the
 planner's statistics and the write-ahead log until these are written again.
@@ -29,9 +29,9 @@ from storage.rows.maintenance.rewrite import LogKeeping
 log = logging.getLogger(__name__)
 
 PATIENCE_S: Final = 30
-"""How long older transactions may keep deleted rows in their view."""
+"""How long to wait for older transactions that can still see deleted rows."""
 MAX_AT_ONCE: Final = 200
-"""Erasures that one rewrite ends."""
+"""Most erasures that one rewrite completes."""
 MAX_SEGMENTS: Final = 256
 """Segments of the write-ahead log that are written to replace old ones; 16 MiB each."""
 DENIED: Final = "42501"  # SQLSTATE of a missing privilege
@@ -49,10 +49,10 @@ class FilesKept(Conflict):
 async def clean(ctx: ErasureContext, erasure_id: str) -> int:
     """Rewrite the files of the database, and sign what is not pending any more.
 
-    One rewrite ends all certified erasures that wait for it, so each gets its addenda. Returns the
-    number of those of the named one, 0 when nothing has changed. Tables are locked while they are
-    rewritten. What cannot be reached on an external server is named in `not_covered`. Raises
-    NotFound, StillRunning, FilesKept.
+    One rewrite serves all certified erasures that wait for it, and each gets its addenda. Returns
+    the number of addenda of the given erasure, 0 when nothing has changed. Tables are locked while
+    they are rewritten. What cannot be reached on an external server is named in `not_covered`.
+    Raises NotFound, StillRunning, FilesKept.
     """
     left = await ctx.db.read(_left, ctx, erasure_id)
     others = await ctx.db.read(_others, ctx, erasure_id) if left else []
@@ -134,7 +134,7 @@ async def _await_transactions(ctx: ErasureContext, since: datetime) -> None:
 
 
 async def _renew_log(ctx: ErasureContext, evidence: list[Evidence], not_covered: set[str]) -> None:
-    """Write new segments of the write-ahead log until none from before is left."""
+    """Write new WAL segments until all older ones are replaced."""
     server: LogKeeping = await ctx.db.read(rewrite.server)
     if server.archives or server.replicates:
         not_covered.add(COPIES)

@@ -2,6 +2,9 @@
 
 A document is stored only after its signature was verified with the key of its node. The first
 receipt of a node sets its status; a second one with other bytes is refused.
+
+The ledger is a node's append-only audit log. A receipt is a peer's signed confirmation of an
+erasure. The closure is the signed final status of all peers.
 """
 
 from __future__ import annotations
@@ -27,7 +30,7 @@ from storage.rows.erasures import DocumentRow, ErasureRow, RecipientRow
 
 ACCEPTED, DUPLICATE = "accepted", "duplicate"
 MAX_ADDENDA = 1_000
-"""Of one node about one erasure."""
+"""Limit per node and erasure."""
 
 _STATUS = {
     ReceiptStatus.APPLIED.value: RecipientStatus.ACKED.value,

@@ -1,8 +1,11 @@
 """Plans and removes the records of a scope: rows, vectors, caches, files.
 
-Each planned record is an item under an HMAC leaf. The rows of a batch and the marks on their items
-commit together, so the counts of the certificate match what was removed. Every function can run
-again after a crash.
+The plan lists each record to remove as an item, with the HMAC of its id as a Merkle leaf. The rows
+of a batch and the marks on their items commit together, so the counts of the certificate match what
+was removed. Every function can run again after a crash.
+
+A scope is the agent, project or set of memories to erase. A tier is a table, cache or file that can
+contain copies. The hot graph is the in-memory HNSW index.
 """
 
 from __future__ import annotations
@@ -139,7 +142,8 @@ async def remove_rows(ctx: ErasureContext, run: ErasureRun) -> None:
 async def clear_memory(ctx: ErasureContext, run: ErasureRun) -> Graph:
     """Remove vectors, links, caches and queues; returns how the hot graph was cleaned.
 
-    That is stored before the records are marked, since a graph that is clean already does not tell.
+    The method is stored before the records are marked, since a retry cannot infer it from a graph
+    that is already clean.
     """
     target = await target_of(ctx, run)
     mode = Graph.UNTOUCHED
@@ -157,7 +161,7 @@ async def clear_memory(ctx: ErasureContext, run: ErasureRun) -> Graph:
 
 
 async def _former_mode(tx: Tx, run: ErasureRun) -> Graph:
-    """How an interrupted pass cleaned the hot graph; a start since then loaded what remains."""
+    """How an interrupted pass cleaned the hot graph; a restart since then counts as a rebuild."""
     if run.row.tiers is not None:
         return Graph(run.row.tiers["graph"])
     planned = SLOTS in await erasure_items.unremoved(tx, run.id)
@@ -210,9 +214,9 @@ def memory_tiers(ctx: ErasureContext) -> list[MemoryTier]:
 
 
 def remove_from_tier(tier: MemoryTier, target: Target, rids: Collection[str]) -> None:
-    """Remove these records of a tier, and count them where no verification follows.
+    """Remove records from a tier and check that none remain, for callers that do not verify.
 
-    Raises ResidueFound when its counter finds any. Call it in a worker thread.
+    Raises ResidueFound otherwise. Call it in a worker thread.
     """
     if rids:
         tier.remove(target, rids)
@@ -275,7 +279,7 @@ def _items(run: ErasureRun, name: str, rids: Iterable[str]) -> list[ErasureItem]
 
 
 async def _remove_batch(tx: Tx, node: LocalNode, run: ErasureRun, tier: TableTier, n: int) -> int:
-    """Delete the rows of a batch that are under no hold; their number."""
+    """Delete the rows of a batch that are under no hold; returns their number."""
     await erasures.begin_removal(tx)
     if tier.name in MEMORY_TIERS:
         await holds.block_holds(tx)
@@ -294,7 +298,7 @@ async def _remove_batch(tx: Tx, node: LocalNode, run: ErasureRun, tier: TableTie
 
 
 async def _clear(ctx: ErasureContext, run: ErasureRun, target: Target, *, files: bool) -> None:
-    """Empty the files, or else the caches and queues; they can have more now than was planned."""
+    """Clear the file tiers, or else caches and queues, including records added since the plan."""
     tiers = [one for one in memory_tiers(ctx) if one.name.startswith(FILES) == files]
     for tier in tiers:
         rids = await trio.to_thread.run_sync(tier.enumerate, target)

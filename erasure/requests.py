@@ -1,6 +1,9 @@
 """Requests for erasures and their status, for the HTTP API and its clients.
 
 One scope and epoch has one erasure: a repeated request joins its run or returns its certificate.
+
+A scope is the agent, project or set of memories to erase. An epoch is a generation of an agent or
+project, ended by an erasure. A fence is a signed record that blocks writes of erased data.
 """
 
 from __future__ import annotations
@@ -78,8 +81,8 @@ class EraseRequest:
     name: str | None = None  # of the scope, for the list of erasures; in no document
     requester: bytes | None = None  # `requester_of` the credential; None: the node itself
     approver: bytes | None = None  # `requester_of` a second credential that agreed
-    bound: Scope | None = None  # of the credential; its request ids are apart from all others
-    by: str | None = None  # who asked, 1 to 200 characters; documents state it as it is
+    bound: Scope | None = None  # scope of the credential; request ids are unique within it
+    by: str | None = None  # who asked, 1 to 200 characters; copied verbatim into documents
     requested_at: datetime | None = None  # None: now
     memories: tuple[MemoryId, ...] = ()  # those of a selection, whose scope is `selection_of` them
     consents: tuple[Consent, ...] = ()  # of the homes of memories that are elsewhere
@@ -254,7 +257,7 @@ async def reopen(ctx: ErasureContext, scope: Scope) -> int:
     """Open the next epoch of an erased scope for writes, and return its number.
 
     The node that erased the scope may do it, and every node with a key for its fence. The node with
-    the key of a project tells the members by a new access list, which the caller sends. Raises
+    the key of a project informs the members by a new access list, which the caller sends. Raises
     NotFound, StillRunning, NotEntitled, and Conflict for an open scope.
     """
     check_scope(scope)
@@ -290,7 +293,7 @@ def _check(request: EraseRequest, now: datetime) -> Scope:
 def request_hmac(node: LocalNode, request: EraseRequest) -> bytes:
     """The HMAC-SHA-256 stored instead of a request id, which can contain a person's name.
 
-    A credential for one scope has ids of its own, so that it cannot try those of others.
+    A credential for one scope has its own id namespace, so that it cannot probe the ids of others.
     """
     namespace = node.handle(request.bound) if request.bound else b""
     return _hmac(node, _REQUEST_LABEL + namespace, request.request_id)
@@ -394,8 +397,11 @@ async def _insert_intent(
 
 
 def _stated(node: LocalNode, request: EraseRequest) -> dict[str, object]:
-    """The scope that a selection was made in, whose officers may read about its erasure, and the
-    nodes that were not searched for it or did not find all of it. Of others, the approver."""
+    """Details of the request to store with the erasure.
+
+    For a selection: the scope that it was made in, whose officers may read the erasure, and the
+    nodes that were not searched or did not find all memories. Otherwise: the approver.
+    """
     if request.scope.kind is not ScopeKind.SELECTION:
         return {"approver": request.approver.hex()} if request.approver else {}
     within = {"within": node.handle(request.bound).hex()} if request.bound else {}
@@ -482,7 +488,7 @@ async def _read_status(ctx: ErasureContext, erasure_id: str, removed_now: int) -
 
 
 def _open_names(keys: KeyStore, sealed: Iterable[tuple[str, bytes | None]]) -> list[str | None]:
-    """The names behind (erasure id, sealed name), None where there is no name or key."""
+    """Decrypt the names of (erasure id, encrypted name) pairs; None without a name or key."""
     found = []
     for erasure_id, name in sealed:
         leaf_key = keys.leaf_key(erasure_id) if name else None
@@ -493,7 +499,7 @@ def _open_names(keys: KeyStore, sealed: Iterable[tuple[str, bytes | None]]) -> l
 async def _load_status(
     tx: Tx, own: NodeId, erasure_id: str, removed_now: int
 ) -> tuple[ErasureStatus, bytes | None]:
-    """The status without the name, and the sealed name."""
+    """The status without the name, and the encrypted name."""
     row: ErasureRow | None = await erasures.get(tx, erasure_id)
     if row is None:
         raise NotFound("erasure not found")

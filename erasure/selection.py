@@ -1,11 +1,14 @@
-"""Erasures of memories that people selected, such as those about a person, and logged questions.
+"""Erases a selection: hand-picked memories and logged queries, such as those about a person.
 
-The scope is the list of their ids. Nothing is written in it later, so its fence is no epoch but a
-tombstone for each memory, which refuses late copies. A member gets the signed tombstones of its
+The scope is the list of their ids. It gets no later writes, so its fence consists of one tombstone
+per memory, which blocks copies that arrive late. A member gets the signed tombstones of its
 projects in one record; memories that were never shared need none.
 
 Memories of agents at other nodes are erased with the consent of these nodes: each selects its own
 for the erasure, and signs the tombstones that other members need.
+
+A fence is a signed record that blocks writes of erased data. A notice asks a peer to erase its
+copies.
 """
 
 from __future__ import annotations
@@ -35,17 +38,17 @@ from storage.rows.maintenance import logged_recalls
 from storage.rows.tombstones import Fence
 
 EPOCH = 1
-"""A selection has no other: the same one again is the same erasure."""
+"""The only epoch of a selection: selecting the same memories again is the same erasure."""
 
 
 @dataclass(frozen=True, slots=True)
 class Consent:
-    """What another node lets this one erase, of the memories whose home it is."""
+    """Another node's permission to erase memories of its agents."""
 
     node_id: NodeId
     found: int  # memories and logged questions
     tombstones: tuple[SignedTombstone, ...]  # of the shared ones
-    not_found: int = 0  # of those that it was asked for: gone, moved, or out of this node's reach
+    not_found: int = 0  # requested, but deleted, moved, or not accessible to this node
 
 
 async def give_consent(
@@ -147,7 +150,7 @@ async def message_for(tx: Tx, ctx: ErasureContext, fence: Fence, receiver: NodeI
 def verify_fence(
     ctx: ErasureContext, fence: SelectionFence, signed: SignedRecord, wires: Sequence[bytes]
 ) -> list[SignedTombstone]:
-    """The tombstones of a peer's fence, each signed by a key that may end its memory.
+    """The tombstones of a peer's fence, each signed by a key that may delete its memory.
 
     For a worker thread. Raises Unverifiable, Void, BadSignature, InvalidRecord.
     """
@@ -191,7 +194,7 @@ def erasure_of(ctx: ErasureContext, scope: Scope) -> str:
 
 
 def _row(ctx: ErasureContext, scope: Scope, fence: SelectionFence, wire: bytes) -> Fence:
-    """Without projects, since members that pull fences would get it without its tombstones."""
+    """The fence's row. It lists no projects, or members would pull it without its tombstones."""
     handle, stamp = ctx.node.handle(scope), clock.from_bytes(fence.hlc)
     stamp = clock.bounded(stamp, clock.wall_ms(ctx.node.wall))
     return Fence(

@@ -1,4 +1,8 @@
-"""Settings of the section `erasure` in `agent.yaml`, with their bounds."""
+"""Settings of the section `erasure` in `agent.yaml`, with their bounds.
+
+An officer is a user who handles data protection requests. The closure is the signed final status of
+all peers. The hot graph is the in-memory HNSW index.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,10 @@
 
 They were under a legal hold, or come from a defect or a restored backup. The certificate stays as
 signed; an addendum states what was removed.
+
+A scope is the agent, project or set of memories to erase. An epoch is a generation of an agent or
+project, ended by an erasure. A tier is a table, cache or file that can contain copies. The closure
+is the signed final status of all peers. The hot graph is the in-memory HNSW index.
 """
 
 from __future__ import annotations
@@ -113,7 +117,7 @@ async def _next_without_hold(tx: Tx, run: ErasureRun, tier: TableTier) -> list[s
 
 
 async def _clear_memory(ctx: ErasureContext, run: ErasureRun) -> Found:
-    """Remove what hot graph, caches and files have of the scope; the records that were there."""
+    """Remove the scope from the hot graph, caches and files; returns the records found."""
     ids = tuple(await ctx.db.read(tombstones.ids_of_erasure, run.id))
     target = Target(run.scope, ids, run.whole_scope)
     found: Found = {}

@@ -1,4 +1,8 @@
-"""Answers that erase nothing: the counts of a dry run, and a signed statement of absence."""
+"""Erasure requests that delete nothing: dry runs, and signed statements that no data exists.
+
+A scope is the agent, project or set of memories to erase. A tier is a table, cache or file that can
+contain copies.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +38,7 @@ from storage.rows.scopes import Bounds
 
 
 class _RolledBack(MnemeshError):
-    """Rolls the transaction of a dry run back and carries its plan out: the leaves by tier."""
+    """Raised to roll back a dry run; contains its plan, the Merkle leaves by tier."""
 
     def __init__(self, plan: dict[str, list[LeafBatch]]) -> None:
         super().__init__("dry run")

@@ -3,6 +3,8 @@
 A table with a scope or memory column must be a tier or be listed in `EXEMPT`, and each name in
 `OTHER_TIERS` needs a MemoryTier; otherwise the node refuses to start. The composition root adds
 those of the layers above. Documents list the tiers that were searched, also those without a record.
+
+A scope is the agent, project or set of memories to erase.
 """
 
 from __future__ import annotations
@@ -176,9 +178,9 @@ class Target:
 class MemoryTier:
     """A cache, a queue or a folder of files, with the functions that search and clean it.
 
-    They read it themselves and share no code, so that none repeats an omission of
-    another. They run in a worker thread and must be idempotent. An exception stops the erasure
-    before its certificate; it is retried.
+    The functions share no code, so that an omission in one is not repeated in the others. They run
+    in a worker thread and must be idempotent. An exception stops the erasure before its
+    certificate; it is retried.
     """
 
     name: str  # one of `OTHER_TIERS`
@@ -212,7 +214,7 @@ OTHER_TIERS: Final[Mapping[str, tuple[str, str]]] = MappingProxyType(
 
 @dataclass(frozen=True, slots=True)
 class TierRegistry:
-    """The tiers of one node beside `TABLE_TIERS`."""
+    """The tiers of one node in addition to `TABLE_TIERS`."""
 
     graph: HotGraph | None = None
     memory: tuple[MemoryTier, ...] = ()  # several can be parts of one tier

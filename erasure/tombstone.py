@@ -1,8 +1,11 @@
-"""Forgets single memories: writes tombstones and purges rows, in the caller's transaction.
+"""Deletes ("forgets") memories: writes tombstones and purges rows, in the caller's transaction.
 
 A tombstone is inserted before the purge, so that copies that commit later are refused. Peers with
 copies get it through the outbox. The caller removes the memories from the hot graph after the
 commit.
+
+A scope is the agent, project or set of memories to erase. A notice asks a peer to erase its copies.
+The hot graph is the in-memory HNSW index.
 """
 
 from __future__ import annotations
@@ -37,7 +40,7 @@ from storage.rows.outbox import OutboxTopic
 from storage.rows.tombstones import Tombstone
 
 NOTICE_WAIT: Final = timedelta(days=1)
-"""A node that was restored from a backup gets no notices of earlier erasures."""
+"""How long erased rows wait for a notice; a restored node gets none for earlier erasures."""
 
 
 class NoSigningKey(Forbidden):
@@ -68,7 +71,7 @@ class SignedTombstone:
 
     @property
     def key(self) -> tuple[MemoryId, Handle, ProjectId]:
-        """What the tombstone ends: a memory of this agent in this project."""
+        """The memory, agent and project that the tombstone applies to."""
         return self.body.target, self.body.agent, self.body.project
 
     def row(self, now: datetime, *, held: bool) -> Tombstone:
@@ -204,10 +207,10 @@ async def apply_tombstones(
 async def check_rows(
     tx: Tx, node: LocalNode, received: Sequence[SignedTombstone]
 ) -> tuple[dict[MemoryId, Memory], list[SignedTombstone], list[SignedTombstone]]:
-    """The rows that tombstones of a peer name, the tombstones that fit, and the others.
+    """The rows that a peer's tombstones name, the matching tombstones, and the mismatched ones.
 
-    Those do not fit that name another agent or project than the row's. Locks the rows, and blocks
-    copies that others store.
+    A mismatched one names another agent or project than its row. Locks the rows, and blocks
+    concurrent transactions from storing copies.
     """
     ids = sorted({each.body.target for each in received})
     await memories.by_ids(tx, ids, lock=True)

@@ -1,12 +1,15 @@
 """Exchanges signed tree heads with peers, which are the witnesses of this node's ledger.
 
-A head comes with a proof that its log continues the head that the receiver signed before. The
-receiver stores the largest head of each log, and signs a new one only after the proof. A head
-without a proof from there is answered with the stored one, and its log sends another proof.
+A head is sent with a consistency proof from the head that the receiver last signed. The receiver
+stores the largest head of each log, and cosigns a new one only if the proof verifies. If the proof
+starts elsewhere, it replies with its stored head, and the sender makes a new proof.
 
-A log that cannot prove it has forked: entries were changed or removed, or its database is older.
-Witness and log both store the two heads, both signed by the log's own key. The witness signs no
-more heads, and the log's node no certificates, until a person has settled the fork there.
+A log without such a proof has forked: entries were changed or removed, or its database was rolled
+back. Both nodes store the two conflicting heads, which are signed by the log's own key. The witness
+signs no more heads, and the log's node no certificates, until an operator has resolved the fork on
+that node.
+
+The ledger is a node's append-only audit log.
 """
 
 from __future__ import annotations
@@ -169,7 +172,7 @@ async def publish(ctx: ErasureContext, erasure_id: str) -> None:
 
 
 async def settle(ctx: ErasureContext, log_of: bytes) -> int:
-    """Let a log go on after its fork; the number of forks that a person settled by this.
+    """Resolve the open forks of a log at an operator's request; returns their number.
 
     Its next head is taken as the first one. The heads stay as evidence, and the ledger gets an
     entry. Raises NotFound for a log without an open fork.
@@ -205,7 +208,7 @@ async def _read_newest(
 
 
 def _proven(newest: EntryRow, leaves: Sequence[bytes], size: int) -> bytes:
-    """The message with the newest head, and the proof from `size`; without one from 0."""
+    """The message with the newest head and a consistency proof from `size`, unless that is 0."""
     head = TreeHead.from_bytes(newest.head)
     if 0 < size < len(leaves):
         path = tuple(hashes.consistency_path(leaves, size))

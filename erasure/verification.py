@@ -1,8 +1,12 @@
-"""Searches for copies after a removal, and fixes the counts that the documents state.
+"""Searches for copies after a removal, and finalises the counts that the documents state.
 
 One hit prevents the certificate. The search uses other paths than the removal: counts over all
 tables of the catalog, the views and indexes that readers use, the search of the hot graph, and the
 bytes of ledger, outbox and document rows.
+
+A scope is the agent, project or set of memories to erase. A tier is a table, cache or file that can
+contain copies. The ledger is a node's append-only audit log. The hot graph is the in-memory HNSW
+index.
 """
 
 from __future__ import annotations
@@ -41,7 +45,7 @@ from storage.rows.maintenance import logged_recalls
 from storage.rows.scopes import ScopedTable
 from storage.words.terms import all_of
 
-CANARY_BYTES = 48  # shorter texts could occur in rows of others
+CANARY_BYTES = 48  # shorter texts could also occur in unrelated rows
 PAGE = 500
 """Leaves that are hashed at once."""
 NEIGHBOURS = 10
@@ -271,7 +275,7 @@ class TierRecords:
 
 
 def _count_records(planned: dict[str, list[LeafBatch]]) -> defaultdict[str, TierRecords]:
-    """The planned records by tier, an empty one for any other; takes the batches out."""
+    """The planned records by tier, empty for tiers without any. Consumes `planned`."""
     found: defaultdict[str, TierRecords] = defaultdict(TierRecords)
     while planned:
         tier, batches = planned.popitem()

@@ -1,1 +1,1 @@
-"""Gossip between nodes: diffs are sent from peer to peer, tombstones to every peer with a copy."""
+"""Gossip between nodes: replicates shared memories and propagates their deletions."""

@@ -1,6 +1,9 @@
 """The gossip state of one node, and its interface for upper layers.
 
-Drivers and cores share this object. One trio run owns it; no method blocks or opens a link.
+The modules of `gossip` share this object. One trio run owns it; no method blocks or opens a link.
+
+A diff is one signed version of a memory; a walk forwards it from peer to peer. A profile lists a
+node's interests as vectors.
 """
 
 from __future__ import annotations
@@ -86,9 +89,9 @@ class MeshHooks:
     agents_taken: Callable[[], Awaitable[None]]  # another node became the home of agents
     # in the transaction that stores a peer's memory, in the asyncio thread; may run again
     deliver: DeliverHook
-    # the best memories for a question that members of its project may know, best first; reads only
+    # searches the project's shared memories for a peer's question, best first; reads only
     search: SharedSearch
-    # the answer to an officer of a peer about what is in these projects; None: in no project
+    # answers a peer's officer from the data in these projects; None: data without a project
     find_subject: SubjectSearch
 
 
@@ -105,7 +108,7 @@ class MemberView:
     last_contact: datetime | None  # time of the last frame since this node started
     score: int  # points, at most 50; below -100 the peer is disconnected
     profile_entries: int  # 0 to 16 for each shared project
-    clock_ahead_s: int | None  # of this node's clock, when the link opened; negative: behind
+    clock_ahead_s: int | None  # relative to this node, when the link opened; negative: behind
     skipped: Mapping[str, int]  # records of the member that are not applied here, by reason
 
 
@@ -164,8 +167,8 @@ class GossipContext:
     full_pull_ms: dict[tuple[NodeId, ProjectId], int] = field(default_factory=dict, init=False)
     # digest of the access list that was announced last
     announced_acls: dict[ProjectId, bytes] = field(default_factory=dict, init=False)
-    # when the first pull of tombstones over the present link succeeded, or was given up; the time
-    # for it goes on over links that end without an answer, until the peer is dead
+    # when the first tombstone pull on the current link succeeded, or its deadline; the deadline is
+    # kept across links that close without an answer, until the peer is dead
     settled_ms: dict[tuple[NodeId, ProjectId], int] = field(default_factory=dict, init=False)
     asked_again_ms: int = field(default=-ASK_AGAIN_MS, init=False)
     announced_hlc: int = field(default=0, init=False)  # newest own agent card that was sent
@@ -201,9 +204,9 @@ class GossipContext:
         tombstones_kept_d: int = 90,
         ask: AskSettings | None = None,
     ) -> None:
-        """Apply reloaded settings; fields marked cold keep their effect until a restart.
+        """Apply reloaded settings; fields declared with `_cold` change only at a restart.
 
-        Another threshold is published with the next profiles, within 5 s.
+        A changed threshold is published with the next profiles, within 5 s.
         """
         if (settings.tau, settings.tau_floor) != (self.settings.tau, self.settings.tau_floor):
             for project, sent in self.published.items():
@@ -343,7 +346,7 @@ class GossipContext:
         """True while any project is in quarantine."""
         return bool(self.quarantines.quarantined)
 
-    # What people see
+    # Status reports
 
     def members(self) -> list[MemberView]:
         """All members of all projects without this node, by node id."""

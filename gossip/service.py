@@ -2,6 +2,9 @@
 
 `run` has started when the listener is bound. A failed pass of a loop is logged and tried again; a
 fault of a peer ends the link to that peer alone.
+
+A walk forwards a memory from peer to peer. A profile lists a node's interests as vectors. In
+quarantine, a node sends no content because it may have missed deletions.
 """
 
 from __future__ import annotations
@@ -79,7 +82,7 @@ async def start_quarantines(mesh: GossipContext, down_ms: int) -> None:
 
 
 async def hold_content(tx: Tx, project_id: ProjectId) -> None:
-    """Let a project that this node joins start without content, until its tombstones are here."""
+    """Quarantine a newly joined project: no content is exchanged until its tombstones arrive."""
     await node_state.put(
         tx, membership.quarantine_key(project_id), QuarantineCause.JOINED.value.encode()
     )
@@ -171,14 +174,14 @@ async def projects_changed(mesh: GossipContext) -> None:
 
 @dataclass(slots=True)
 class Ticks:
-    """The work of every 250 ms; a late tick shows a clock jump or a suspended process."""
+    """Periodic work, every 250 ms; a late tick indicates a clock jump or a suspended process."""
 
     mesh: GossipContext
     walks: WalkDriver
     last: Moment
 
     async def run(self) -> None:
-        """Clocks, liveness, quarantines, void digests, then the timers of walks."""
+        """Check clocks, liveness, quarantines and invalid digests, then run the timers of walks."""
         mesh, now = self.mesh, self.mesh.now()
         waited = now.mono_ms - self.last.mono_ms
         jump = now.wall_ms - self.last.wall_ms - waited
@@ -205,7 +208,7 @@ class RelaySweep:
 
     mesh: GossipContext
     seq: int  # last tombstone number that was applied
-    writes: int = -1  # of the database, before the last run
+    writes: int = -1  # the database's write counter before the last run
 
     async def run(self) -> None:
         """Apply all tombstones since the last run."""
@@ -243,7 +246,7 @@ async def _load_profiles(mesh: GossipContext) -> None:
 
 
 async def drop_profiles(mesh: GossipContext) -> None:
-    """Drop profiles of peers that were not renewed for 21 min, or not after a deletion there."""
+    """Drop peers' profiles that were not renewed for 21 min, or since a deletion on that peer."""
     now = mesh.node.wall()
     oldest = clock.from_millis(int(now.timestamp() * 1000) - profile.CURRENT_MS)
     for project in mesh.access.current.projects:

@@ -4,6 +4,9 @@
 starts with the full key. Fields made by `_hot` may change while the node runs; those made by
 `_cold` need a restart. What all nodes must agree on (cost constants, frame size, encodings) is in
 code.
+
+A diff is one signed version of a memory; a walk forwards it from peer to peer, within a budget
+called energy. Affinity is the similarity of a memory to a node's interests.
 """
 
 from __future__ import annotations

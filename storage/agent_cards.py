@@ -1,4 +1,7 @@
-"""Issues the cards of this node's agents, signed by the agent and then by the node."""
+"""Issues the cards of this node's agents, signed by the agent and then by the node.
+
+A card is a signed record of public keys.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Gives the agents of an earlier version ids that are made from their keys, once.
+"""One-time upgrade: replaces agent ids of earlier versions by ids derived from the agents' keys.
 
 Copies of other nodes are deleted, because their agents change their ids, too; repair fetches them
 again. Announcements and signed tombstones name the old ids and are signed again when a peer asks.
@@ -60,7 +60,7 @@ def _copy_keys(node: LocalNode, erased: set[AgentId]) -> dict[AgentId, AgentId]:
 def _rename_folders(files: Path, ids: Mapping[AgentId, AgentId]) -> None:
     new_names = {id_text(old): id_text(new) for old, new in ids.items()}
     for folder in list(files.iterdir()) if files.is_dir() else ():
-        old, dot, rest = folder.name.partition(".")  # a second one of an agent ends with `.old`
+        old, dot, rest = folder.name.partition(".")  # an agent's second folder ends with `.old`
         if old in new_names:
             folder.rename(folder.with_name(new_names[old] + dot + rest))
     if new_names and files.is_dir():

@@ -35,8 +35,10 @@ UNPRINTABLE: Final = (
     "\U000110bd\U000110cd\U00013430-\U0001343f\U0001bca0-\U0001bca3\U0001d173-\U0001d17a"
     "\U000e0000-\U000e007f\U000f0000-\U0010ffff"
 )
-"""Characters that no name has, as in a class of a regular expression: controls, invisible signs of
-formatting, blanks other than U+0020, and private use."""
+"""Characters forbidden in names, as a regex character class.
+
+Controls, invisible formatting characters, spaces other than U+0020, and private use.
+"""
 _UNPRINTABLE = re.compile(f"[{UNPRINTABLE}]")
 _JOINER = re.compile(r"(?<=[^\x00-\x7f])[\u200c\u200d](?=[^\x00-\x7f])")
 """Joiners inside words of scripts that are written with them, and inside emoji."""
@@ -46,8 +48,8 @@ _JOINER = re.compile(r"(?<=[^\x00-\x7f])[\u200c\u200d](?=[^\x00-\x7f])")
 class NormalContent:
     """A text as given and its stored forms.
 
-    Readers get `given`; words and vectors are made of `storage`. `normalized` is compared
-    for duplicates; it is never empty. `content_hash` is the SHA-256 of `normalized` in UTF-8, lower
+    Readers get `given`; words and vectors are computed from `storage`. `normalized` is compared for
+    duplicates; it is never empty. `content_hash` is the SHA-256 of `normalized` in UTF-8, lower
     hex. `folded_empty` means that the text consists of punctuation alone, so that `normalized` is
     the lowercased text.
     """
@@ -140,7 +142,7 @@ def check_name(value: str, field: str, max_length: int, *, is_tag: bool = False)
 
     Raises InvalidInput naming `field` for a name that is empty, longer than `max_length`
     characters, or contains `..`, `/` or a character that is not printable, and for one in the form
-    of an id, since an id always means the id. A tag may contain `/` and look like an id.
+    of an id, which would always be read as an id. A tag may contain `/` and look like an id.
     """
     name = normal_label(value, field)
     if not 0 < len(name) <= max_length:

@@ -12,7 +12,7 @@ import socket
 import ssl
 from typing import ClassVar, Final
 
-MAX_CAUSES: Final = 8  # of one error that are searched
+MAX_CAUSES: Final = 8  # most causes of one error that are examined
 
 
 class MnemeshError(Exception):

@@ -2,6 +2,8 @@
 
 Both rules exist twice, here for memories in the hot graph and in SQL for rows: `visible` is the
 function `memory_visible` of the schema, `passes` the function `memory_passes`.
+
+The hot graph is the in-memory HNSW index.
 """
 
 from __future__ import annotations

@@ -26,10 +26,13 @@ MAX_NAMESPACE: Final = 256
 """Characters of a namespace with its dots, and of a key."""
 MAX_FIELDS: Final = 32
 MAX_SEARCHED: Final = 1 << 16
-"""Characters of a value that words and the vector are made of."""
+"""Most characters of a value that are indexed and embedded."""
 MAX_LEVELS: Final = 100
-"""Levels of objects and arrays in a value. Parsers have limits of their own, which for Python's
-depend on its caller; within this one a value that was stored can be read anywhere."""
+"""Deepest nesting of a value.
+
+Parsers have their own limits, Python's depending on the call stack; within this one, a stored value
+can be read anywhere.
+"""
 _STEP: Final = r"(?:[^.\[\]]+|\[(?:\*|\d{1,6})\])"
 FIELD_PATH: Final = rf"\$|{_STEP}(?:\.?{_STEP})*"
 """The form of a path for `select`."""
@@ -55,10 +58,10 @@ def namespace_labels(text: str) -> tuple[str, ...]:
 
 
 def value_text(value: object) -> str:
-    """The text of a value, from which JSON gives an equal one.
+    """Serialise a value as JSON that parses back to an equal value.
 
-    Raises InvalidInput for what is not a JSON object, for numbers and characters that no row can
-    hold, and for more than 100 levels.
+    Raises InvalidInput for what is not a JSON object, for numbers and characters that PostgreSQL
+    cannot store, and for more than 100 levels.
     """
     if not isinstance(value, Mapping):
         raise InvalidInput("value must be an object")
@@ -141,7 +144,7 @@ def item_content(value: str, options: str | None, max_bytes: int = MAX_BYTES) ->
 
 
 def searched_text(resident: Resident) -> str:
-    """The text that the words of a resident are made of."""
+    """The text that is indexed for the full-text search of a resident."""
     details = resident.details
     if details is None or details.source_type != ITEM:
         return resident.content
@@ -155,7 +158,7 @@ def _searched_form(value: Any, options: str | None) -> str:
 
 
 def _searched_text(value: Any, paths: Sequence[str] | None) -> str:
-    """The texts of the fields; with the names beside them where there are several."""
+    """The texts of the fields, with the field names if there are several."""
     chosen = [value] if paths is None else [part for path in paths for part in select(value, path)]
     leaves: list[tuple[str, str]] = []
     size = 0

@@ -1,4 +1,7 @@
-"""What all layers share of this node: identity, keys, clock, scopes, and waking its tasks."""
+"""The node state that all layers share: identity, keys, clock, scopes and task wake-ups.
+
+A scope is an agent or a project.
+"""
 
 from __future__ import annotations
 
@@ -47,7 +50,7 @@ class LocalNode:
 
 
 class Notifier:
-    """An event that can be set again and again; for the trio thread only.
+    """An event that can be set repeatedly; for the trio thread only.
 
     A task reads `event` before its query for work and waits for that event afterwards, so work
     committed during the query is not missed.

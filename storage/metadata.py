@@ -1,8 +1,10 @@
 """Metadata of memories: a JSON object for each, kept as compact text, and conditions on it.
 
-A condition is a triple of key, comparison and value, for a key of the object itself. Conditions are
-checked here for the hot graph and by the SQL function `metadata_matches` for rows; both read
-numbers as decimals. Pure functions.
+A condition is a triple of key, comparison and value, for a top-level key. Conditions are checked
+here for the hot graph and by the SQL function `metadata_matches` for rows; both read numbers as
+decimals. Pure functions.
+
+The hot graph is the in-memory HNSW index.
 """
 
 from __future__ import annotations
@@ -36,7 +38,8 @@ COMPARISONS: Final = frozenset(("$eq", "$ne", *ORDERS))
 def metadata_text(value: object) -> str:
     """The text of a JSON object; empty for one without keys.
 
-    Raises InvalidInput for any other value, one above the limits, and what no row can hold.
+    Raises InvalidInput for any other value, one above the limits, and one that PostgreSQL cannot
+    store.
     """
     if not isinstance(value, Mapping):
         raise InvalidInput("metadata must be an object")
@@ -50,7 +53,7 @@ def parse_metadata(text: str) -> str:
 
 
 def metadata_object(text: str | None) -> dict[str, Any]:
-    """The object of a stored text."""
+    """Parse stored metadata."""
     found: dict[str, Any] = {} if text is None else json.loads(text)
     return found
 
@@ -132,7 +135,7 @@ def _holds(found: Any, comparison: str, wanted: Any) -> bool:
 
 
 def _are_equal(one: Any, other: Any) -> bool:
-    """Equality of JSON values; Python's own takes true for 1."""
+    """Equality of JSON values; unlike in Python, true does not equal 1."""
     if isinstance(one, bool) or isinstance(other, bool):
         return one is other
     if isinstance(one, dict) and isinstance(other, dict):

@@ -1,6 +1,8 @@
 """Ids and records that all layers use.
 
 Ids are 16 raw bytes in memory and in tables, UUID text in the API, lower hex in documents.
+
+A diff is one signed version of a memory. The hot graph is the in-memory HNSW index.
 """
 
 from __future__ import annotations
@@ -40,10 +42,10 @@ _ID: Final = re.compile(ID_FORM)
 
 class MemoryKind(StrEnum):
     CELL = "cell"  # a memory as an agent stored it
-    L1 = "l1"  # summary of a cluster of near memories
-    L2 = "l2"  # summary of near l1 clusters
+    L1 = "l1"  # summary of a cluster of similar memories
+    L2 = "l2"  # summary of similar l1 clusters
     BEACON = "beacon"  # l2 that was stable for 24 h
-    AGENT = "agent"  # the description of an agent, whose vector stands for its interests
+    AGENT = "agent"  # the description of an agent, whose vector represents its interests
 
 
 EXEMPT_KINDS = frozenset({MemoryKind.BEACON, MemoryKind.L2, MemoryKind.AGENT})
@@ -93,7 +95,7 @@ class Scope:
 
 
 def selection_of(ids: Iterable[MemoryId]) -> Scope:
-    """The scope of some memories; its id is the beginning of SHA-256 over their sorted ids."""
+    """The scope of the given memories; its id is the beginning of SHA-256 over their sorted ids."""
     return Scope(ScopeKind.SELECTION, sha256(b"".join(sorted(set(ids)))).digest()[:ID_BYTES])
 
 
@@ -109,7 +111,7 @@ class ReadPolicy(StrEnum):
 
 
 class Place(NamedTuple):
-    """The place of a memory in lists and exports."""
+    """The sort key of a memory in lists and exports, for keyset pagination."""
 
     created_at: datetime
     first_hlc: Hlc
@@ -129,7 +131,7 @@ class Memory:
     agent_id: AgentId
     project_id: ProjectId | None
     content: str  # as it was given
-    normalized_content: str  # as duplicates are compared
+    normalized_content: str  # the form compared to detect duplicates
     content_hash: str | None  # SHA-256 of normalized_content, hex; None for summaries
     created_at: datetime
     updated_at: datetime
@@ -137,9 +139,9 @@ class Memory:
     agent_epoch: int  # from 1
     project_epoch: int  # 0 without a project
     hlc: Hlc  # of the last change: the version, equal on every node
-    first_hlc: Hlc = 0  # the stamp when it was given; orders memories of one `created_at`
+    first_hlc: Hlc = 0  # timestamp of the first write; breaks ties of `created_at`
     hash_version: int = 1
-    scope_label: str | None = None  # free text that separates duplicates
+    scope_label: str | None = None  # free text; duplicates are detected within one label
     type: str = "fact"
     tags: tuple[str, ...] = ()
     who: str | None = None  # the speaker
@@ -159,11 +161,11 @@ class Memory:
     storage_form: str | None = None  # without runs of blanks; None when `content` is the same
     metadata: str | None = None  # a JSON object as text, see `storage/metadata.py`
     sequence: str | None = None  # the conversation or file that it is a part of
-    position: int | None = None  # its place there, from 0
+    position: int | None = None  # index in `sequence`, from 0
 
     @property
     def searched_text(self) -> str:
-        """The text that words and vectors are made of."""
+        """The text that is indexed and embedded."""
         return self.content if self.storage_form is None else self.storage_form
 
     @property
@@ -173,12 +175,12 @@ class Memory:
 
     @property
     def place(self) -> Place:
-        """Its place in lists, for the page after it."""
+        """Its sort key in lists: the cursor for the next page."""
         return Place(self.created_at, self.first_hlc, self.id)
 
     @property
     def place_in_sequence(self) -> Place:
-        """Its place in the list of its sequence, with microseconds since 1970 as the position."""
+        """Its sort key within its sequence; the position is encoded as microseconds since 1970."""
         position = LAST_POSITION if self.position is None else self.position
         return Place(EPOCH + timedelta(microseconds=position), self.first_hlc, self.id)
 
@@ -194,7 +196,7 @@ class Memory:
 
 
 class Details(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """The fields of `Memory` that most memories do not have, apart so that these stay small."""
+    """The rarely used fields of `Memory`, kept separately so that residents stay small."""
 
     source_type: str | None = None
     source_id: str | None = None
@@ -280,7 +282,7 @@ class Resident(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
     @property
     def expires_ms(self) -> int | None:
-        """The end of its time."""
+        """The expiry time in milliseconds since 1970, if any."""
         return None if self.details is None else self.details.expires_ms
 
 
@@ -375,7 +377,7 @@ def to_ms(moment: datetime) -> int:
 
 
 def version_text(stamp: Hlc) -> str:
-    """16 hex digits, since JSON numbers are exact up to 2^53 only; sorts like the stamp."""
+    """16 hex digits, since JSON numbers are exact up to 2^53 only; sorts like the timestamp."""
     return f"{stamp:016x}"
 
 
@@ -386,7 +388,7 @@ def id_text(raw: bytes) -> str:
 
 
 def name_key(name: str) -> str:
-    """What names are compared by: equal for names that differ only in case or composition."""
+    """The comparison key of a name; ignores case and Unicode composition."""
     text = name.strip()
     if text.isascii():
         return text.lower()

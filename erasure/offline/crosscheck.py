@@ -1,6 +1,10 @@
 """Checks the references between the documents of one erasure, and finds what is pending.
 
 Each document has a valid schema. Its signature was checked before; the report has the errors.
+
+A tier is a table, cache or file that can contain copies. A notice asks a peer to erase its copies.
+A receipt is a peer's signed confirmation of an erasure. The closure is the signed final status of
+all peers.
 """
 
 from __future__ import annotations
@@ -211,7 +215,7 @@ class Crosscheck:
     def _check_pending(
         self, addendum: SignedDocument, before: dict[str, Any], rows: list[str]
     ) -> None:
-        """Only a rewrite of all files ends what was pending before, and only time the backups.
+        """Check that only a full rewrite clears pending files, and only expiry clears backups.
 
         `rows` are the tiers whose rows were deleted and not rewritten since.
         """

@@ -2,6 +2,8 @@
 
 Trees and proofs follow RFC 9162, section 2.1. Records appear in documents only as Merkle roots over
 HMAC leaves. The labels are part of the document format.
+
+A tier is a table, cache or file that can contain copies.
 """
 
 from __future__ import annotations

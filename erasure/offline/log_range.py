@@ -1,9 +1,13 @@
 """Reads a part of a ledger, and finds the documents of an erasure that it lists.
 
 The part begins with the certificate's entry. Its first line has the number of that entry and the
-peaks of the tree before it, each further line is one entry. Every entry counts in the root of a
-tree head, so none can be left out, changed or moved unseen: what the part lists for the erasure up
-to a witnessed head is all that its node had signed and received by then.
+subtree roots (peaks) of the Merkle tree before it; each further line is one entry. The root of a
+tree head covers every entry, so omissions, changes and reordering are detected. Up to a head
+cosigned by another node, the part therefore lists every document of the erasure that its node had
+signed or received.
+
+The ledger is a node's append-only audit log. A receipt is a peer's signed confirmation of an
+erasure.
 """
 
 from __future__ import annotations
@@ -41,7 +45,7 @@ class LogRange:
 def read_range(lines: Iterable[bytes], erasure_id: str, sizes: Iterable[int]) -> LogRange:
     """The documents of an erasure in these lines, and the roots of the log at some sizes.
 
-    Raises Malformed for lines that are no part of a log.
+    Raises Malformed for lines that are not a valid range of a log.
     """
     remaining = iter(lines)
     found = checks.Findings()
@@ -62,7 +66,7 @@ def read_range(lines: Iterable[bytes], erasure_id: str, sizes: Iterable[int]) ->
         if tree.size in wanted:
             part.roots[tree.size] = tree.root
         kind = str(entry.get("kind"))
-        # A receipt of this node belongs to the evidence of the one that it answers.
+        # This node's own receipts belong to the evidence of the node that they were sent to.
         if kind in DOCUMENTS and entry.get("erasure_id") == erasure_id and "to" not in entry:
             part.listed[str(entry.get("document"))] = tree.size, kind
     part.size = tree.size
@@ -70,7 +74,7 @@ def read_range(lines: Iterable[bytes], erasure_id: str, sizes: Iterable[int]) ->
 
 
 def read_entry(payload: bytes, seq: int, prev: bytes | None) -> dict[str, Any]:
-    """The entry with this number after the one with the leaf hash `prev`, None for an unknown one.
+    """Parse entry `seq`, whose predecessor must have the leaf hash `prev` unless that is None.
 
     Raises Malformed.
     """

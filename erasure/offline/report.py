@@ -1,4 +1,8 @@
-"""The report of the offline verifier, as JSON and as lines for a terminal."""
+"""The report of the offline verifier, as JSON and as lines for a terminal.
+
+The ledger is a node's append-only audit log. A receipt is a peer's signed confirmation of an
+erasure.
+"""
 
 from __future__ import annotations
 
@@ -49,7 +53,7 @@ class PendingKind(StrEnum):
     BACKUP = "backup"  # copies are left in backups
     CLOSURE = "closure"  # the final statement on all recipients is not among the files
     FILE = "file"  # a file that was named does not exist
-    DOCUMENT = "document"  # the ledger lists one that is not among the files, or is not here itself
+    DOCUMENT = "document"  # a document listed in the ledger is missing, or the ledger is
     WITNESS = "witness"  # no other node cosigned a tree head that covers the certificate
 
 
@@ -166,7 +170,7 @@ class Report:
 
 
 def escaped(text: str) -> str:
-    """JSON text with DEL and the C1 controls escaped, which JSON allows and a terminal obeys."""
+    """JSON text with DEL and the C1 controls escaped, which JSON allows and terminals interpret."""
     return _CONTROL.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
 
 

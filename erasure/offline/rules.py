@@ -2,6 +2,10 @@
 
 Nodes apply them before signing and after receiving a document, and the offline verifier to every
 file. Signatures and references between documents are checked elsewhere.
+
+A tier is a table, cache or file that can contain copies. A receipt is a peer's signed confirmation
+of an erasure. The closure is the signed final status of all peers. The hot graph is the in-memory
+HNSW index.
 """
 
 from __future__ import annotations
@@ -124,7 +128,7 @@ def _run_rules(run: dict[str, Any], subject: str) -> Iterator[str]:
 
 
 def _claim_rules(run: dict[str, Any]) -> Iterator[str]:
-    """Claims that no node can keep, and places that every node must name."""
+    """Report impossible claims, and required tiers and locations that are missing."""
     tiers, left = run["tiers"], run["pending"]["physical"]
     if missing := sorted(LEAST_TIERS - set(tiers)):
         yield f"tiers lacks {', '.join(missing)}"

@@ -1,4 +1,8 @@
-"""The schema of the signed documents: their fields, types, order of lists, and enumerations."""
+"""The schema of the signed documents: their fields, types, order of lists, and enumerations.
+
+A tier is a table, cache or file that can contain copies. The closure is the signed final status of
+all peers.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +38,7 @@ LEVELS = ("L0", "L1", "L2", "L3")
 STANCES = frozenset({"beyond-use", "ciphertext", "none", "undeclared"})
 """On backups: kept beyond use until a date, encrypted, not made, or nothing declared."""
 ROWS = ("pg.", "agg.")
-"""Beginnings of the names of tiers in the database."""
+"""Name prefixes of the tiers in the database."""
 TREATMENTS = {
     "row-delete": (ROWS, "L1"),
     "recompute": (ROWS, "L1"),
@@ -142,7 +146,7 @@ class ReceiptStatus(StrEnum):
 
 
 class Graph(StrEnum):
-    """Treatments of the hot graph; links around an overwritten slot show that a vector existed."""
+    """How the hot graph was cleaned; links around an overwritten slot reveal that it was used."""
 
     REBUILT = "rebuilt"
     OVERWRITTEN = "overwritten"

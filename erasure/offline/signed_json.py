@@ -1,4 +1,4 @@
-"""Signed JSON: its canonical bytes after RFC 8785, and DSSE envelopes with Ed25519 signatures.
+"""Signed JSON: its canonical bytes as in RFC 8785, and DSSE envelopes with Ed25519 signatures.
 
 Signed and hashed JSON has no fractions and only ASCII keys. It is written with `encode` and read
 with `decode`, which accepts exactly one byte form of each value. Envelopes contain in-toto

@@ -1,4 +1,4 @@
-"""The file of trusted keys, and the signatures that they accept.
+"""The file of trusted keys, and the verification of signatures against it.
 
 A key is valid for one role, one node and a period; the time compared is the one that the document
 states. The file must come from another source than the documents.
@@ -106,8 +106,9 @@ class Trust:
     ) -> None:
         """Add errors to `report` unless a key of `node_id` in one of `roles` signed, valid at `at`.
 
-        If `only` is given, that key counts alone; others are witnesses. A wrong signature by a
-        trusted key is always an error. Beside a valid one, those of unknown keys are notes.
+        If `only` is given, only that key counts; others are witnesses. A wrong signature by a
+        trusted key is always an error. If there is a valid signature, those of unknown keys are
+        only noted.
         """
         good, wrong, objections = False, False, []
         for signature in signed.signatures:

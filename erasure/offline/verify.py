@@ -1,6 +1,9 @@
 """Verifies the documents of one erasure from files, without a node, database or network.
 
 The report confirms what the nodes signed; it cannot show copies that they do not know of.
+
+The ledger is a node's append-only audit log. A notice asks a peer to erase its copies. A receipt is
+a peer's signed confirmation of an erasure. The closure is the signed final status of all peers.
 """
 
 from __future__ import annotations

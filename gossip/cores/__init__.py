@@ -1,1 +1,1 @@
-"""Protocol cores: pure state machines without IO; clock and randomness are passed in."""
+"""Protocol state machines without IO; clock and randomness are passed in."""

@@ -1,9 +1,13 @@
-"""Whether a node wants a vector, in integers, so that all machines agree.
+"""Affinity: the cosine similarity of a vector to a node's interests, in parts per million (ppm).
+
+A node "wants", that is replicates, a memory whose affinity reaches its threshold `tau`.
 
 Sender, receiver and repair server decide separately who wants a diff, and a difference of one unit
 would make repair find the same diff missing in each round. Vectors are quantised once from their
 wire bytes; everything after that is integer arithmetic. Only the threshold `tau` is measured in
 floating point: a node publishes it, and all others use the published number.
+
+A diff is one signed version of a memory.
 """
 
 from __future__ import annotations
@@ -27,19 +31,21 @@ MAX_DIM = 4096
 TAU_PAIRS = 2_048
 """Random pairs of vectors whose cosines are measured."""
 TAU_MIN_VECTORS = 256
-"""Vectors below which the threshold is the configured one."""
+"""With fewer vectors than this, the configured threshold is used."""
 TAU_DEVIATIONS = 2.5
 """Standard deviations between the mean cosine and the threshold."""
 TAU_RISE = 0.25
-"""Share of the way to 1 by which local vectors may raise the threshold of their model. A node whose
-memories have one subject would else want hardly any more of it."""
+"""Fraction of the distance to 1 by which local vectors may raise their model's threshold.
+
+Without this cap, a node with memories on one subject would replicate hardly any more on it.
+"""
 
 _WIRE: dict[str, np.dtype[Any]] = {"f16": np.dtype("<f2"), "f32": np.dtype("<f4")}
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Quantised:
-    """The direction of a vector, one int8 per component; short `q`, its bytes `q8`."""
+    """The direction of a vector, one int8 per component; named `q`, and `q8` as bytes."""
 
     values: NDArray[np.int8]  # shape (d,)
     norm2: int  # squared norm, exact
@@ -143,7 +149,7 @@ def affinity(interests: Directions, q: Quantised) -> int:
 
 
 def nearest_cosine(a: Directions, b: Directions) -> float | None:
-    """The highest cosine between two sets of interests, for display; None if none can be taken."""
+    """The highest cosine between two sets of interests, for display; None if not comparable."""
     if a.dim is None or a.dim != b.dim:
         return None
     left, right = (m / np.linalg.norm(m, axis=1, keepdims=True) for m in (a._matrix, b._matrix))

@@ -1,12 +1,12 @@
-"""One question to the mesh, decided one event at a time: whom to ask, whom to wait for. No IO.
+"""State machine of one scatter-gather query: which members to ask and how long to wait. No IO.
 
     wave = AskWave(choice, deadline_ms, round_trips)
     effects = wave.handle(Begin(), now)
 
-The driver runs the effects: it sends a question for `SendAsk`, calls `handle(Wake(), now)` at the
-time of the last `WakeAt`, and is done at `Finish`. Each answer is a `Told`, each failure a
-`Failed`. What arrives after `Finish` gives no effects. Nothing here causes a question at the asked
-member, which answers from its own memories alone.
+The caller runs the effects: it sends the question for `SendAsk`, calls `handle(Wake(), now)` at the
+time of the last `WakeAt`, and stops at `Finish`. Each answer is a `MemberReply`, each failure a
+`Failed`. Events after `Finish` are ignored. Members answer from their own store and do not forward
+the question.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class Failed(NamedTuple):
 
 
 class Wake(NamedTuple):
-    """The time of a `WakeAt` has come."""
+    """The timer set by `WakeAt` expired."""
 
 
 class SendAsk(NamedTuple):
@@ -57,17 +57,17 @@ class WakeAt(NamedTuple):
 
 
 class AskedMember(NamedTuple):
-    """What became of the question at one member."""
+    """The outcome of the question at one member."""
 
     member: NodeId
-    bound: float  # score that its best memory could have
+    bound: float  # estimated highest score of its memories
     status: str  # `answered`, `late`, or the reason of `Failed`
     ms: int  # until the answer, the failure or the end
 
 
 @dataclass(frozen=True, slots=True)
 class Finish:
-    """The wave is over."""
+    """The query is finished."""
 
     asked: tuple[AskedMember, ...]  # in the order in which they were asked
     told: tuple[Told, ...]  # ordered by member
@@ -81,7 +81,7 @@ AskEffect: TypeAlias = SendAsk | WakeAt | Finish
 
 @dataclass(slots=True)
 class _Sent:
-    """A question that a member has."""
+    """A question that was sent to a member."""
 
     bound: float
     sent_ms: int
@@ -92,7 +92,7 @@ class _Sent:
 
 
 class AskWave:
-    """The members asked for one question."""
+    """The state of one question that is sent to several members in parallel."""
 
     def __init__(self, choice: MemberChoice, deadline_ms: int, round_trips: RoundTrips) -> None:
         """`deadline_ms` counts from `Begin`. `round_trips` are those of earlier questions."""
@@ -147,7 +147,7 @@ class AskWave:
         return [self._ask(self._choice.order[len(self._asked)], now)]
 
     def _settle(self, member: NodeId, status: str, now: Moment) -> bool:
-        """Note the answer of a member; False for one that was not asked or has answered."""
+        """Record the answer of a member; False for one that was not asked or has answered."""
         sent = self._asked.get(member)
         if sent is None or sent.status != LATE:
             return False

@@ -1,9 +1,9 @@
-"""Digests: what a member tells of its own memories, so that others know what to ask it.
+"""Digests: compact summaries of a member's memories, by which peers choose the members to query.
 
-Similar memories form up to 256 groups. A digest has for each group one bit for each component of
-the mean vector, and two bytes for each distinct stem. Words and meaning of the same few memories
-tell much more than those of a whole node, and coarse codes of many groups more than exact ones of
-few (`ops/dev bench ask`).
+Similar memories form up to 256 groups. For each group a digest has the sign bits of the mean
+vector, and a two-byte hash of each distinct word stem. Small groups predict hits much better than
+one summary of the whole node, and many coarse vectors better than a few exact ones (`ops/dev bench
+ask`).
 
 A digest is a pure function of the memories that it describes: `build` gives the same bytes for the
 same set, so after a removal the next digest is the one of a node that never had the memory.
@@ -37,19 +37,19 @@ from storage.words.terms import main_stems
 DOMAIN_DIGEST: Final = b"mnemesh/digest/v1"
 MAX_GROUPS: Final = 256
 MAX_DIGEST: Final = 48 * 1024
-"""Bytes of a digest that is accepted."""
+"""Largest accepted digest, in bytes."""
 DIGEST_BYTES: Final = 16 * 1024
-"""Bytes of a digest that is made, if `ask.digest_kib` says nothing else."""
+"""Default size limit of a built digest, in bytes; see `ask.digest_kib`."""
 HEAD_BYTES: Final = 384
-"""More than all fields but the groups take, with a model id of 200 characters."""
+"""Upper bound on the bytes of all fields except the groups, with a 200-character model id."""
 MOST_STEMS: Final = 128
-"""Stems of one memory, so that a long text leaves room for the others."""
+"""Most stems per memory, so that a long text leaves room for the others."""
 CODE_SHARES: Final = (1.0, 0.4, 0.25)
-"""The most of a digest that codes take: the first share that leaves room for nearly all stems."""
+"""Limits on the sign bits' share of a digest; the first that fits nearly all stems is used."""
 MOST_CUT: Final = 0.15
 """Stems that may be left out, as a share of those that fit."""
 ROUNDS: Final = 2
-"""Rounds of k-means; more find the same members."""
+"""Rounds of k-means; more do not change which members are chosen."""
 
 Codes = NDArray[np.uint8]
 Fingerprints = NDArray[np.uint16]
@@ -63,12 +63,12 @@ class DigestRow(NamedTuple):
 
 
 class DigestHead(NamedTuple):
-    """Whose digest it is, and of what."""
+    """The node, project, model and version of a digest."""
 
     node_id: NodeId
     project: ProjectId
     model: str  # id of the embedding model
-    version: Hlc  # stamp of the moment at which the rows were read
+    version: Hlc  # HLC timestamp at which the rows were read
 
 
 class DigestBody(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -198,9 +198,9 @@ class _Groups(NamedTuple):
 
 
 def _fitting(vectors: NDArray[np.float32], stems: Sequence[Fingerprints], room: int) -> _Groups:
-    """The groups of all memories in `room` bytes.
+    """Group the memories so that the encoding fits in `room` bytes.
 
-    Fewer groups share more stems. When few are still too large, they lose those that tell least.
+    Fewer groups repeat fewer stems. If that is not enough, the least informative stems are dropped.
     """
     if not stems:
         return _Groups(np.empty((0, 0), np.uint8), np.empty(0, np.int64), np.empty(0, np.int64))

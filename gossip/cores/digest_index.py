@@ -1,4 +1,7 @@
-"""The digests of a project as arrays, in which a question scores every group of memories. No IO."""
+"""An index over the digests of a project, to score their groups of memories for a query. No IO.
+
+A digest is a compact summary of a member's memories.
+"""
 
 from __future__ import annotations
 
@@ -15,11 +18,11 @@ from storage.words.segment import K1, B
 from storage.words.word_index import term_weights
 
 STRETCH: Final = 1.25
-"""Factor from the product with a code to the cosine: sqrt(pi / 2) for random directions."""
+"""Scales the dot product with sign bits to a cosine: sqrt(pi / 2) for random directions."""
 CROWD: Final = 0.1
-"""By the logarithm of its memories, how much more the best of a group scores than their mean."""
+"""How much a group's best memory scores above its mean, per unit of log(group size)."""
 PLANES: Final = 3
-"""Bits of a component of a question's vector, without its sign."""
+"""Bits of magnitude for each component of the query vector."""
 
 Codes64 = NDArray[np.uint64]
 Scores = NDArray[np.float32]
@@ -27,19 +30,19 @@ Scores = NDArray[np.float32]
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Question:
-    """What the choice needs to know of a question."""
+    """The parts of a question by which members are chosen."""
 
     project: ProjectId
     key: bytes  # `digest_key` of the project
     model: str
     vector: NDArray[np.float32]  # shape (d,), length 1
-    words: tuple[tuple[str, ...], ...]  # as of `storage.words.terms.query_words`
+    words: tuple[tuple[str, ...], ...]  # from `storage.words.terms.query_words`
 
 
 class DigestIndex:
     """The m groups of all digests of a project.
 
-    Codes count if they are of vectors of this model and dimension.
+    Sign bits (codes) of another embedding model or dimension are ignored.
     """
 
     def __init__(self, digests: Mapping[NodeId, MemberDigest], model: str, dimension: int) -> None:
@@ -50,7 +53,7 @@ class DigestIndex:
         self._total = int(counts.sum())
         self._firsts = np.cumsum(counts) - counts
         self.homes = np.repeat(np.arange(len(found)), counts)
-        """The place among `members` of each group's home, shape (m,)."""
+        """The index in `members` of each group's node, shape (m,)."""
         self.is_single = np.repeat(np.array([each.is_single for each in found], np.bool_), counts)
         """Whether each group is one memory."""
         crowds = [1 + CROWD * np.log(each.memories / len(each.codes)) for each in found]
@@ -83,7 +86,7 @@ class DigestIndex:
         return bits.astype(np.float32) * 2 - 1
 
     def score(self, question: Question, alpha: float) -> tuple[Scores, dict[str, float]]:
-        """The score that the best memory of each group can have, and the weight of each term."""
+        """The estimated best score in each group, and the weight of each term."""
         if not self.members:
             return np.empty(0, np.float32), {}
         coverage, weights = self._coverage(question)
@@ -92,14 +95,14 @@ class DigestIndex:
         return scores * self._crowds, weights
 
     def _cosines(self, vector: NDArray[np.float32]) -> Scores:
-        """About the cosine of the best memory of each group, 0 to 1; shape (m,)."""
+        """The estimated cosine of the best memory of each group, 0 to 1; shape (m,)."""
         largest = float(np.abs(vector).max(initial=0.0))
         if not largest:
             return np.zeros(self._total, np.float32)
         steps = np.rint(np.abs(vector) * ((1 << PLANES) - 1) / largest).astype(np.uint8)
         signs = _packed(np.packbits(vector > 0)[None])[:, 0]
-        others = self._codes ^ signs[:, None]  # components of the other sign
-        wrong = np.zeros(self._total, np.uint16)  # the sum of their steps, at most 7 * 4,096
+        others = self._codes ^ signs[:, None]  # components whose signs differ
+        wrong = np.zeros(self._total, np.uint16)  # their summed magnitudes, <= 7 * 4,096
         both, counts = np.empty_like(others[0]), np.empty(self._total, np.uint8)
         for bit in reversed(range(PLANES)):
             plane = _packed(np.packbits(steps >> bit & 1)[None])[:, 0]
@@ -138,7 +141,7 @@ class DigestIndex:
 
 
 def _lengths(digests: Sequence[MemberDigest]) -> Scores:
-    """What divides the words of each group, as BM25 does for the length of a text.
+    """The length normalisation of each group's word score, as in BM25.
 
     1 for groups of several memories, whose lengths are not known.
     """
@@ -152,13 +155,13 @@ def _lengths(digests: Sequence[MemberDigest]) -> Scores:
 
 
 def _ranges(starts: NDArray[np.int64], lengths: NDArray[np.int64]) -> NDArray[np.int64]:
-    """The numbers of all ranges, one after the other."""
+    """The integers of all ranges, concatenated."""
     ends = np.cumsum(lengths)
     return np.repeat(starts - ends + lengths, lengths) + np.arange(lengths.sum())
 
 
 def _packed(codes: NDArray[np.uint8]) -> Codes64:
-    """Rows of bytes as columns of words."""
+    """Byte rows packed into machine words, and transposed."""
     padded = np.zeros((len(codes), -(-codes.shape[1] // 8) * 8), np.uint8)
     padded[:, : codes.shape[1]] = codes
     return np.ascontiguousarray(padded.view(np.uint64).T)

@@ -3,6 +3,8 @@
 The origin signs a budget into the diff and each copy takes at least 1,000 milli-units from it,
 which bounds the number of copies. Costs are rounded up. Shares are rounded down with the remainder
 given to the first, so costs, shares and residue add up to the energy received.
+
+A diff is one signed version of a memory.
 """
 
 from __future__ import annotations
@@ -68,9 +70,9 @@ def budget(kappa: int, interested_members: int, members: int) -> int:
 
 
 def explorer_weight(eps_ppm: int, normal_picks: int) -> int:
-    """The explorer's weight in a split where each normal pick has 1,000,000.
+    """The weight of the recipient chosen for exploration, where each other one has 1,000,000.
 
-    With it the explorer gets the fraction `eps_ppm` of what is split.
+    That recipient then gets the fraction `eps_ppm` of the energy that is split.
     """
     if normal_picks == 0:
         return PPM

@@ -1,9 +1,12 @@
-"""The recipients of one copy: candidates, picks, costs and energy shares.
+"""Chooses the peers to which a diff is forwarded, and splits its energy among them.
 
-Reads facts and draws from the given generator; changes nothing. When a current profile of every
-live member is known (`View.complete`), no copy explores and a node that does not want the diff does
-not forward it: exploration only serves to reach members with unknown interests. What such a walk
-misses arrives by repair.
+Has no side effects except on the given random generator. Exploration sends a copy to a peer
+regardless of its interests, to reach members whose profile is unknown. When a current profile of
+every live member is known (`View.complete`), there is no exploration, and only interested nodes
+forward the diff. Members that are missed get it by anti-entropy repair.
+
+A diff is one signed version of a memory. Energy is a diff's forwarding budget. A profile lists a
+node's interests as vectors; affinity is a memory's similarity to them.
 """
 
 from __future__ import annotations
@@ -28,13 +31,13 @@ PREFIX_BYTES = 4
 
 @dataclass(frozen=True, slots=True)
 class Pick:
-    """A recipient and the branch fields of its hop header."""
+    """A chosen recipient, and the fields for the hop header of its copy."""
 
     peer: NodeId
     affinity_ppm: int  # affinity of its profile to the diff, 0 when unknown
     wants: bool
     explorer: bool = False  # chosen to explore, not by affinity
-    explore: int = 0  # hops in a row that did not get nearer, see `Hop.explore`
+    explore: int = 0  # consecutive hops without a gain in affinity, see `Hop.explore`
     best_ppm: int = -PPM  # highest affinity on this branch
 
 
@@ -49,7 +52,7 @@ class Fanout:
 
     @property
     def out(self) -> int:
-        """Milli-units that left this node's share of the budget."""
+        """Energy that this node spent or passed on, in milli-units."""
         return self.paid + sum(self.shares)
 
 
@@ -66,7 +69,7 @@ class FanoutPlanner:
     facts: Facts
 
     def plan(self, energy: int) -> Fanout:
-        """The copies that `energy` milli-units buy, or the reason for none."""
+        """The copies that `energy` milli-units pay for, or the reason for sending none."""
         diff, seen, header, facts = self.diff, self.seen, self.header, self.facts
         room = self.settings.fanout_cap - seen.fanout
         if seen.outcome in FINAL_STOPS:
@@ -127,7 +130,7 @@ class FanoutPlanner:
     def _pick_explorer(
         self, pool: Sequence[tuple[Candidate, int]], picked: Sequence[Pick]
     ) -> list[Pick]:
-        """One more peer of the random view: half of the time the nearest, else any.
+        """One more peer for exploration: the most similar one half of the time, else a random one.
 
         Always at the origin, elsewhere with probability 6 eps.
         """

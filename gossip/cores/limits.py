@@ -1,8 +1,11 @@
-"""Rates and scores of peers, and rates of local agents.
+"""Rate limits and reputation scores of peers, and rate limits of local agents.
 
 Beyond its rate a peer is read more slowly, and walk copies beyond the burst are dropped. A low
 score takes privileges away in steps. Tombstones are only delayed, never dropped, at any rate or
 score. Integer arithmetic; time is passed in as monotonic milliseconds; no IO.
+
+A diff is one signed version of a memory; a walk forwards it from peer to peer, within a budget
+called energy.
 """
 
 from __future__ import annotations
@@ -28,9 +31,9 @@ FRAMES_PER_S, FRAMES_BURST = 2_000, 8_000
 QUESTIONS_PER_S, QUESTIONS_BURST = 10, 20
 """Questions that one peer may ask."""
 ALL_QUESTIONS_PER_S, ALL_QUESTIONS_BURST = 50, 100
-"""The same of all peers."""
+"""The same for all peers together."""
 QUESTIONS_AT_ONCE = 4
-"""Questions of one peer that are being answered."""
+"""Most concurrent questions of one peer."""
 MAX_SCORE = 50 * MILLI
 NO_COPIES = -10 * MILLI
 REPAIR_ONLY = -50 * MILLI
@@ -69,7 +72,7 @@ class PeerGrade(StrEnum):
 
 
 class Traffic(StrEnum):
-    """The kinds of frame that have rates of their own."""
+    """The kinds of frame that have separate rate limits."""
 
     WALK = "walk"
     TOMBSTONE = "tombstone"
@@ -96,7 +99,7 @@ class TokenBucket:
         self._at = mono_ms
 
     def set_rates(self, rate: int, burst: int) -> None:
-        """Other rates from now on; tokens above the new burst are lost."""
+        """Change the rates; tokens above the new burst are discarded."""
         self.rate, self.burst = rate, burst
         self._milli = min(self._milli, burst * MILLI)
 
@@ -141,7 +144,7 @@ class PeerLimits:
         self._disconnected_at: int | None = None
 
     def set_rates(self, settings: LimitSettings) -> None:
-        """Take over other rates; score and tokens stay."""
+        """Change the rates; score and tokens are kept."""
         buckets = self._diffs, self._bytes, self._tombstones
         for bucket, rates in zip(buckets, _peer_rates(settings), strict=True):
             bucket.set_rates(*rates)
@@ -200,7 +203,7 @@ class PeerLimits:
         return PeerGrade.FULL
 
     def _decay(self, mono_ms: int) -> None:
-        """A tenth goes each minute, toward zero; the copy counts halve at a thousand."""
+        """Decay the score by 10 % a minute; the copy counts are halved when they reach 1,000."""
         minutes = max(0, mono_ms - self._scored_at) // MINUTE_MS
         for _ in range(min(minutes, 256)):
             self._score = abs(self._score) * 9 // 10 * (1 if self._score > 0 else -1)
@@ -228,14 +231,14 @@ def _agent_rates(settings: LimitSettings) -> tuple[tuple[int, int], tuple[int, i
 
 
 class AgentLimits:
-    """The rates of local agents, of the 4,096 latest."""
+    """The rate limits of the 4,096 most recently active local agents."""
 
     def __init__(self, settings: LimitSettings) -> None:
         self._settings = settings
         self._buckets: OrderedDict[AgentId, tuple[TokenBucket, TokenBucket]] = OrderedDict()
 
     def set_rates(self, settings: LimitSettings) -> None:
-        """Take over other rates; the tokens of agents stay."""
+        """Change the rates; the agents' tokens are kept."""
         self._settings = settings
         for buckets in self._buckets.values():
             for bucket, rates in zip(buckets, _agent_rates(settings), strict=True):
@@ -244,7 +247,8 @@ class AgentLimits:
     def grant(self, agent: AgentId, e0_milli: int, mono_ms: int) -> int | None:
         """The energy in milli-units that a new diff may start with; None when the agent must wait.
 
-        `e0_milli` is cut to what is left of the minute; less than 1,000 counts as nothing left.
+        `e0_milli` is capped at the agent's remaining budget per minute; less than 1,000 counts as
+        nothing left.
         """
         diffs, energy = self._of(agent, mono_ms)
         granted = min(e0_milli, energy.available(mono_ms))
@@ -266,7 +270,7 @@ class AgentLimits:
 
 
 class PeerScores:
-    """The rates and scores of all peers. A score outlives the link, not the process."""
+    """The rate limits and scores of all peers. Scores survive a reconnect, but not a restart."""
 
     def __init__(self, settings: LimitSettings) -> None:
         self._settings = settings
@@ -279,7 +283,7 @@ class PeerScores:
         return self._peers[peer]
 
     def set_rates(self, settings: LimitSettings) -> None:
-        """Take over other rates for all peers."""
+        """Change the rates of all peers."""
         self._settings = settings
         for peer in self._peers.values():
             peer.set_rates(settings)
@@ -298,7 +302,7 @@ class PeerScores:
 
 
 class QuestionRates:
-    """How often the peers of a node may ask it."""
+    """Rate limits on questions from peers."""
 
     def __init__(self) -> None:
         self._peers: dict[NodeId, TokenBucket] = {}

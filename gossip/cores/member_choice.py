@@ -1,9 +1,9 @@
 """Which members of a project can answer a question: resource selection by their digests. No IO.
 
-Each group of memories in a digest gets the score that the best of them can have. Up to three
-members are asked at once: those that together have the best groups, as their home or as copies. A
-member whose memories are far worse than its digest says is believed less, and soon not asked any
-more; nothing else is learned.
+Each group of memories in a digest gets a bound: the estimated score of its best memory. Up to three
+members are asked at once: those that together store the best groups, as originals or as replicas. A
+member whose hits score far below its bound is trusted less, and soon no longer asked; there is no
+other feedback.
 
 One `KnownDigests` a node:
 
@@ -13,6 +13,8 @@ One `KnownDigests` a node:
     known.version(peer, project)                     # for the next pull
     choice = known.choose(question, members, alpha, most, profiles)  # live members without self
     known.learn(member, bound, best, now)            # after the answer, for each asked member
+
+A digest is a compact summary of a member's memories.
 """
 
 from __future__ import annotations
@@ -37,25 +39,25 @@ ASKED: Final = 3
 LEAST_SHARE: Final = 0.4
 """A member is asked if its bound is at least this share of the best one."""
 SPARED_SHARE: Final = 0.9
-"""A node whose third hit has this share of the best bound need not ask."""
+"""No member is asked if the third-best local hit reaches this share of the best bound."""
 GOOD: Final = 0.5
 """Bound of a member that probably has an answer."""
 NEAREST: Final = 16
-"""Best groups of memories that the members should have together."""
+"""Number of top groups that the chosen members should cover."""
 LISTED: Final = 8
-"""Members after those to ask, for replacements and to explain a choice."""
+"""Runners-up that are listed, as replacements and to explain the choice."""
 COPIED: Final = 0.8
-"""How likely a member has a copy of what it wants."""
+"""Probability that a member has a replica of a memory that matches its interests."""
 SHARPNESS: Final = 8
-"""Power of a score in the choice, so that the best memories count most."""
+"""Exponent applied to scores, so that the best memories count most."""
 KEPT_SHARE: Final = 0.5
-"""An answer is worth its bound if its best hit has at least this share of it."""
+"""An answer is near its bound if its best hit reaches this share of it."""
 HALF_LIFE_MS: Final = 3_600_000
-"""Time in which earlier answers lose half of their weight: who was cut off is asked again soon."""
+"""Half-life of earlier answers' weight, so that a distrusted member is eventually asked again."""
 
 
 class MemberBound(NamedTuple):
-    """A member, and the score that the best memory it has can have, 0 to 1."""
+    """A member, and the estimated score of its best memory, 0 to 1."""
 
     member: NodeId
     bound: float
@@ -66,7 +68,7 @@ class MemberChoice:
     """The members that may answer a question, best first."""
 
     order: tuple[MemberBound, ...]
-    """The best ones; members without a known digest, whose bound is 0; the next best."""
+    """First the best ones, then members without a known digest (bound 0), then the runners-up."""
     wanted: int  # members to ask at once: the first of `order`
     weights: Mapping[str, float]
     """The weight of each term of the question by its rarity in the project, for
@@ -74,16 +76,16 @@ class MemberChoice:
 
     @property
     def is_weak(self) -> bool:
-        """Whether the digests say that no member has a good answer."""
+        """Whether the digests predict that no member has a good answer."""
         return max((each.bound for each in self.order), default=0.0) < GOOD
 
     def spares(self, third: float) -> bool:
-        """Whether a node whose own third hit has this score need not ask (reach `auto`)."""
+        """Whether a third-best local hit with this score makes asking needless (reach `auto`)."""
         return not self.order or third >= SPARED_SHARE * self.order[0].bound > 0
 
 
 class _Record(NamedTuple):
-    """How many answers of a member were worth their bound, both weighted by age."""
+    """Time-decayed counts of a member's answers: all, and those that came near their bound."""
 
     kept: float = 0.0
     asked: float = 0.0
@@ -95,12 +97,12 @@ class _Record(NamedTuple):
 
     @property
     def trust(self) -> float:
-        """1 for a member that keeps more than half of what it says, near 0 for one that lies."""
+        """1 if at least half of the answers came near their bound; tends to 0 if none did."""
         return min(1.0, (2 * (self.kept + 2) / (self.asked + 2)) ** 2)
 
 
 class KnownDigests:
-    """The newest digest of each member in each project, and how far members are believed."""
+    """The newest digest of each member in each project, and the trust in each member."""
 
     def __init__(self) -> None:
         self._digests: dict[ProjectId, dict[NodeId, MemberDigest]] = {}
@@ -116,7 +118,7 @@ class KnownDigests:
         return None if found is None else found.head.version
 
     def heads(self) -> list[DigestHead]:
-        """The heads of all known digests; for any thread."""
+        """The headers of all known digests; callable from any thread."""
         return [each.head for found in [*self._digests.values()] for each in [*found.values()]]
 
     def accept(self, digest: MemberDigest) -> bool:
@@ -199,7 +201,7 @@ class KnownDigests:
     ) -> Scores:
         """How likely each member has a copy of each group, shape (members, n).
 
-        0 for groups of several memories, of which it may want some.
+        0 for groups of several memories, since a member may replicate only some of them.
         """
         dimension = question.vector.size
         if not len(groups) or not any(profiles):
@@ -210,7 +212,7 @@ class KnownDigests:
         return wanting * index.is_single[groups].astype(np.float32) * np.float32(COPIED)
 
     def _trust(self, members: Sequence[NodeId]) -> Scores:
-        """How far each member is believed, 0 to 1."""
+        """The trust in each member, 0 to 1."""
         found = [self._records.get(member) for member in members]
         return np.array([1.0 if each is None else each.trust for each in found], np.float32)
 
@@ -225,10 +227,10 @@ class KnownDigests:
 
 
 def _cover(scores: Scores, has: Scores, most: int) -> list[int]:
-    """Up to `most` members that together have the best memories; the first of equal ones.
+    """Greedy set cover: up to `most` members that together store the best memories.
 
-    `has` is how likely each member has each memory. Stops when what is left is far worse than the
-    best.
+    `has` is the probability that each member stores each memory. Ties go to the first member. Stops
+    when the remaining scores are below LEAST_SHARE of the best.
     """
     picks: list[int] = []
     left = scores.copy()
@@ -243,7 +245,7 @@ def _cover(scores: Scores, has: Scores, most: int) -> list[int]:
 
 
 def _largest(scores: Scores, count: int) -> NDArray[np.int64]:
-    """The places of the `count` largest scores above 0, largest first, then by place."""
+    """The indices of the `count` largest scores above 0, largest first, ties by index."""
     if len(scores) > count:
         least = np.partition(scores, len(scores) - count)[-count]
         places = np.flatnonzero(scores >= max(least, 1e-9))

@@ -1,8 +1,8 @@
-"""Own hits and those of members as candidates of one ranking. No IO.
+"""Merges local hits and those of other members into the candidates of one ranking. No IO.
 
-Scores of different nodes are not comparable, so the asker scores each text anew: the cosine with
-its own vector of the question, the words with the weights of the choice. `merge` gives the arrays
-that `node.memory.ranking.fuse` ranks, and an answer from the mesh is ordered as one from here:
+Scores of different nodes are not comparable, so the querying node rescores each text: the cosine
+with its own query vector, the words with `MemberChoice.weights`. `merge` returns the arrays that
+`node.memory.ranking.fuse` ranks, so remote and local hits are ordered alike:
 
     merged = merge(own_hits, finish.told, partial(index.score, weights=choice.weights))
     ranked = fuse(merged.cosines, merged.words, alpha=..., min_score=..., limit=..., positions=...)
@@ -28,22 +28,22 @@ class MemberHit:
     version: Hlc  # of the memory
     text: str
     cosine: float  # of its vector and the question, computed by the asker
-    record: object = None  # what the driver makes the answer of; not read here
-    verified: bool = True  # its home signed it; an own row counts as verified
+    record: object = None  # opaque here; the caller builds the result from it
+    verified: bool = True  # signed by its author; local rows count as verified
 
 
 class Told(NamedTuple):
-    """A member answered. The driver left out hits that may not be shown."""
+    """The hits that one member returned, without those that the querying agent may not see."""
 
     member: NodeId
     hits: tuple[MemberHit, ...]
 
 
 class Merged(NamedTuple):
-    """Each memory once, by ascending id; all of the same length."""
+    """Parallel arrays with one entry per memory, by ascending id."""
 
     hits: tuple[MemberHit, ...]
-    via: tuple[tuple[NodeId, ...], ...]  # the members that gave it; empty for an own hit alone
+    via: tuple[tuple[NodeId, ...], ...]  # the members that returned it; empty if found only locally
     cosines: NDArray[np.float32]  # 0 to 1
     words: NDArray[np.float32]  # word score divided by the best one, 0 to 1
 
@@ -51,8 +51,8 @@ class Merged(NamedTuple):
 def merge(own: Iterable[MemberHit], told: Iterable[Told], score: Callable[[str], float]) -> Merged:
     """All hits, whatever the order of the answers. `score` is the word score of a text.
 
-    Of several versions of a memory a verified one counts before the others, then the newest, then
-    the own one.
+    Of several versions of a memory a verified one is preferred, then the newest, then the local
+    one.
     """
     best: dict[MemoryId, MemberHit] = {}
     via: dict[MemoryId, set[NodeId]] = {}

@@ -1,4 +1,4 @@
-"""The clock values that a core receives with each event; cores never read a clock."""
+"""The clock values passed to a state machine with each event; it never reads a clock itself."""
 
 from __future__ import annotations
 
@@ -8,7 +8,8 @@ from typing import NamedTuple
 class Moment(NamedTuple):
     """Wall and monotonic time of an event.
 
-    Expiry of signed stamps is compared with the wall clock; waits and rates use the monotonic one.
+    Expiry of signed timestamps is compared with the wall clock; waits and rates use the monotonic
+    one.
     """
 
     wall_ms: int  # milliseconds since 1970

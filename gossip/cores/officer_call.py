@@ -1,10 +1,12 @@
-"""The answer of a member to an officer of this node, put together from its pieces. No IO.
+"""Reassembles a member's chunked reply to a request of a local officer. No IO.
 
     call = OfficerCall(now)
     step = call.handle(piece, now)
 
 The driver passes on what arrives, calls `handle(Wake(), now)` at the time of the last `WakeAt`, and
 is done at `Answered` or `Unanswered`.
+
+An officer is a user who handles data protection requests.
 """
 
 from __future__ import annotations
@@ -18,9 +20,9 @@ from gossip.wire.messages import OfficerStatus, OfficerTell
 MAX_ANSWER: Final = 8 << 20
 """Bytes of a whole answer."""
 SILENT_MS: Final = 60_000
-"""Time for the next piece; the first one follows a search of the whole store."""
+"""Timeout for the next chunk; the first one follows a search of the whole store."""
 MOST_MS: Final = 300_000
-"""Time for the whole answer."""
+"""Timeout for the whole answer."""
 NOT_ALLOWED: Final = "it does not let officers of this node search, see erasure.officer_nodes"
 REASONS: Final = {
     OfficerStatus.BUSY: "it is busy; try again",
@@ -41,7 +43,7 @@ class Answered(NamedTuple):
 
 
 class Unanswered(NamedTuple):
-    """There is no answer, for a reason that people read."""
+    """The request failed, with a human-readable reason."""
 
     why: str
 
@@ -61,7 +63,7 @@ class OfficerCall:
         """What `handle` returned last."""
 
     def handle(self, event: CallEvent, now: Moment) -> CallStep:
-        """The next step; nothing changes after the end."""
+        """The next step; events after the final one are ignored."""
         if isinstance(self.step, WakeAt):
             self.step = self._next(event, now, self.step)
         return self.step

@@ -3,6 +3,9 @@
 A profile is a signed list of at most 16 quantised unit vectors for one project: the interests of
 the node's agents first, then the summaries of its clusters by weight. A receiver keeps only the
 newest version of each peer. Every live member of a project is a candidate of the view. No IO.
+
+A walk forwards a memory from peer to peer. Affinity is the similarity of a memory to a node's
+interests.
 """
 
 from __future__ import annotations
@@ -56,9 +59,9 @@ _Ppm = Annotated[int, Meta(ge=-PPM, le=PPM)]
 class ProfileEntryBody(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """One entry of the signed form."""
 
-    memory: _Id16  # id of the memory behind the direction
+    memory: _Id16  # id of the memory that the vector comes from
     q: Annotated[bytes, Meta(min_length=1, max_length=MAX_DIM)]  # int8 components
-    bias_ppm: Annotated[int, Meta(ge=-PPM, le=0)]  # 0 for the heaviest, `30,000 ln w` below
+    bias_ppm: Annotated[int, Meta(ge=-PPM, le=0)]  # `30,000 ln w` for the relative weight w
 
 
 class ProfileBody(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -93,7 +96,7 @@ class Profile:
     entries: tuple[ProfileEntry, ...]
     tau_ppm: int  # affinity from which the node wants a vector
     model: str
-    version: Hlc  # HLC stamp
+    version: Hlc  # HLC timestamp
     project: ProjectId  # only its members get the profile
     interests: Directions = field(init=False, repr=False, compare=False)
 
@@ -128,7 +131,7 @@ class ProfileCandidate:
 
 
 def select_entries(interests: Iterable[ProfileCandidate]) -> tuple[ProfileEntry, ...]:
-    """The entries of a profile: agents, beacons, l2, l1; within a kind the heaviest first.
+    """The entries of a profile: agents, then summaries from the top level down, each by weight.
 
     At most 16 entries and 15.5 KiB. Raises InvalidInput for another kind and for a weight outside
     (0, 1].
@@ -223,8 +226,11 @@ def moved(old: Profile, entries: tuple[ProfileEntry, ...]) -> bool:
 def should_publish(
     old: Profile | None, entries: tuple[ProfileEntry, ...], since_sent_ms: int
 ) -> bool:
-    """Whether to send the profile: the first one and one that has or lacks an interest at once, a
-    moved one after 1 min, any after 10 min."""
+    """Whether the profile is due to be sent.
+
+    At once if it is the first or an interest was added or removed, after 1 min if an interest
+    moved, otherwise after 10 min.
+    """
     if old is None or {each.memory_id for each in old.entries} != {e.memory_id for e in entries}:
         return True
     return since_sent_ms >= REFRESH_MS or (since_sent_ms >= MIN_PERIOD_MS and moved(old, entries))

@@ -3,13 +3,13 @@
 A node enters it after a long stop, a jump of its wall clock, `sync_s` without tombstone sync or a
 healed partition, and leaves it after tombstone syncs with `peers` live members. Receiving,
 tombstones, their repair and local writes continue, so a mesh whose nodes all restart at once leaves
-quarantine without an operator. A node that joined takes no content either, until it has the
+quarantine without an operator. A node that joined accepts no content either, until it has the
 tombstones of two members that are in sync, since one may be malicious, or of all linked members,
 one of them in sync. One state per project; no IO.
 
 A single peer that returns from dead pauses content to and from that peer alone, until its
 tombstones are here. So does the first contact with a member whose node started long after it was
-admitted; it counts as no heal.
+admitted; that does not count as a healed partition.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ HEAL_WINDOW_MS = 60_000
 HEAL_DIVISOR = 10
 """A partition has healed when 1/10 of the members return from dead within the window."""
 JOIN_SYNCS = 2
-"""Members in sync whose tombstones a node that joined needs at most."""
+"""A newly joined node needs the tombstones of at most this many members that are in sync."""
 LINK_WAIT_MS = 5_000
 """How long a node that joined waits for members without a link."""
 ANSWER_WAIT_MS = 60_000
@@ -80,7 +80,7 @@ class MemberChanged:
 
 @dataclass(frozen=True, slots=True)
 class MemberRemoved:
-    """A member was removed from the project for good."""
+    """A member was removed from the project permanently."""
 
     peer: NodeId
 
@@ -308,7 +308,7 @@ class Quarantines:
             each.handle(event, now)
 
     def unsaved(self) -> list[tuple[ProjectId, QuarantineCause | None]]:
-        """Causes that differ from what `mark_saved` noted last."""
+        """Causes that differ from what `mark_saved` recorded last."""
         return [
             (key, each.cause)
             for key, each in self._projects.items()

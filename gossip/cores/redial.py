@@ -29,7 +29,7 @@ class Redials:
     _budget: TokenBucket = field(default_factory=lambda: TokenBucket(DIALS_PER_S, DIALS_PER_S, 0))
 
     def due(self, targets: Collection[NodeId | str], mono_ms: int) -> bool:
-        """Whether all names of a peer may be dialled now."""
+        """Whether the back-off has expired for all targets (id, address) of a peer."""
         return all(self._waits.get(each, (0, 0))[0] <= mono_ms for each in targets)
 
     def waited_ms(self, target: NodeId | str) -> int:

@@ -16,7 +16,7 @@ class RoundTrips:
     _peers: dict[NodeId, tuple[int, int]] = field(default_factory=dict)
 
     def measure(self, peer: NodeId, ms: int) -> None:
-        """Add a round trip, or the time that was waited in vain."""
+        """Add a round-trip time, or the duration of a wait that timed out."""
         mean, deviation = self._peers.get(peer, (ms, 2 * ms // 3))
         self._peers[peer] = (7 * mean + ms) // 8, (3 * deviation + abs(mean - ms)) // 4
 

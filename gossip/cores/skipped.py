@@ -66,6 +66,6 @@ class SkippedRecords:
         self._again.discard(project)
 
     def ask_again(self) -> bool:
-        """Start the next pulls at the saved sequence numbers; False when all are verified."""
+        """Restart pulls at the saved sequence numbers; False if all records are verified."""
         self._again |= self._positions.keys()
         return bool(self._again)

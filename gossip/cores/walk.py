@@ -1,14 +1,16 @@
 """The walk of a diff through the mesh, decided one event at a time.
 
 `Walk.handle(event, now)` gets an event with all facts that it depends on and returns effects in
-order. Effects behind a `Persist` run after its commit, so no frame leaves without a record. The
-same seed and events give the same effects. No IO.
+order. Effects after a `Persist` run after its commit, so no frame leaves without a record. The same
+seed and events give the same effects. No IO.
 
 The energy budget of a diff is signed by its origin, the hop header is not. Received energy is
 therefore clamped to what honest nodes could have left after so many hops, and a second copy from
 the same peer adds none.
 
 The driver holds a lock per diff from reading the facts to the commit.
+
+A diff is one signed version of a memory; a walk forwards it from peer to peer.
 """
 
 from __future__ import annotations
@@ -190,10 +192,10 @@ class Walk:
     def _clamp(
         self, peer: NodeId, diff: WalkDiff, hop: Hop, facts: Facts
     ) -> tuple[int, list[OutEvent]]:
-        """The energy that this copy adds, and effects about its sender.
+        """The energy that this copy adds, and any penalty for its sender.
 
         An honest sender paid at least one unit a hop, so more than `e0` less the hops is forged.
-        The clamp also applies the ceiling of this project, without blame: two nodes may count
+        The clamp also applies the ceiling of this project, without a penalty: two nodes may count
         members differently.
         """
         notes: list[OutEvent] = []
@@ -216,7 +218,7 @@ class Walk:
         sender: NodeId | None,
         now: Moment,
     ) -> tuple[Persist, list[OutEvent]]:
-        """The seen row after this copy, and the sends that its energy (in `header`) buys."""
+        """The updated `seen` row, and the sends that the energy in `header` pays for."""
         seen = facts.seen or SeenWalk(diff.diff_id, facts.stamp, self._expires_ms(diff))
         energy = header.energy_milli
         planner = FanoutPlanner(self.self_id, self.settings, self.rng, diff, seen, header, facts)
@@ -332,7 +334,7 @@ def _age_ms(event: RecvCopy, now: Moment) -> int:
 
 
 def _score_sender(peer: NodeId, facts: Facts, wanted: bool) -> list[OutEvent]:
-    """The score of a first copy's sender.
+    """The change to the score of the peer that sent the first copy.
 
     An unwanted copy counts against it only when all profiles are known, since it had no reason to
     explore then.

@@ -30,7 +30,7 @@ class StopReason(StrEnum):
     TOMBSTONED = "tombstoned"  # the memory was forgotten
     FENCED = "fenced"  # the agent or project was erased
     OUTDATED = "outdated"  # a newer version of the memory is known
-    PATIENCE = "patience"  # `patience` hops in a row got no nearer
+    PATIENCE = "patience"  # `patience` consecutive hops without a gain in affinity
     INVALID = "invalid"  # the copy failed a check
     ACL = "acl"  # sender or origin is no member of the project
     RATE = "rate"  # the sender is beyond its rate
@@ -117,7 +117,7 @@ class SeenWalk:
     """What this node did in a walk, a row of the table `seen`. Later copies are duplicates."""
 
     diff_id: bytes
-    first_hlc: Hlc  # stamp of the first copy here
+    first_hlc: Hlc  # timestamp of the first copy here
     expires_ms: int  # wall milliseconds
     energy_in: int = 0  # milli-units received
     energy_out: int = 0  # milli-units spent and passed on, at most `energy_in`
@@ -160,7 +160,7 @@ class RecvCopy:
     peer: NodeId
     diff_id: bytes
     hop: Hop  # as received, not yet clamped
-    diff: WalkDiff | None  # None when the copy could not be opened
+    diff: WalkDiff | None  # None when the copy could not be decoded or verified
     facts: Facts
     read_ms: int | None = None  # monotonic time of its arrival, None when it did not wait
 
@@ -185,7 +185,7 @@ class TimerExpired:
 
 @dataclass(frozen=True, slots=True)
 class DeliveryIntent:
-    """A delivery row `intent` and a holder row, committed before the frame leaves."""
+    """The intent to send a copy to a peer, committed before the frame is sent."""
 
     peer: NodeId
     role: str  # `store` or `relay`: what the peer is expected to do
@@ -218,7 +218,7 @@ class PersistRefused:
 
 @dataclass(frozen=True, slots=True)
 class RecordDelivery:
-    """Record what became of a copy that was sent; ignored when the peer was sent none."""
+    """Record the outcome of a copy that was sent; ignored when the peer was sent none."""
 
     diff_id: bytes
     peer: NodeId

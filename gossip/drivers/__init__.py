@@ -1,1 +1,1 @@
-"""Links, sessions and services that run the cores over sockets and rows."""
+"""The IO side of gossip: runs the state machines of `gossip/cores` on sockets and the database."""

@@ -1,8 +1,8 @@
-"""Access lists between nodes: announced by version and digest, fetched without known members.
+"""Synchronises access lists, the signed member lists of projects, between nodes.
 
-A node whose list is older names the members that it has and gets the others in pages, so that no
-message contains the list of a large project. The project key signs the digest of the whole list;
-only a list with that digest is stored.
+A list is announced by version and hash. A node with an older one sends the ids of the members that
+it knows and gets the others in pages, so that no message contains the whole list of a large
+project. The project key signs the hash of the whole list; only a list with that hash is stored.
 """
 
 from __future__ import annotations
@@ -31,12 +31,12 @@ log = logging.getLogger(__name__)
 
 PULL_MS = 20_000
 PER_S, BURST = 5, 50
-"""Requests for lists and answers to them on one link; those beyond come 20 s later."""
+"""Rate limit of list requests and replies on one link; excess ones are retried after 20 s."""
 
 
 @dataclass(slots=True)
 class _Fetch:
-    """An announced list, and the members that the peer sent of it by their short ids."""
+    """An announced list, and its members received so far, by short id."""
 
     version: int
     digest: bytes
@@ -55,7 +55,7 @@ class AccessExchange:
     _budget: TokenBucket = field(default_factory=lambda: TokenBucket(PER_S, BURST, 0))
 
     def greet(self) -> list[Acl | AclPull]:
-        """Messages that follow from the two hellos, and from changes since this node's own."""
+        """The messages to send after the handshake, including changes since this node's hello."""
         projects = self.mesh.access.current.projects
         answers: list[Acl | AclPull | None] = [
             membership.announcement(projects[project])
@@ -72,9 +72,9 @@ class AccessExchange:
         return [self._pull(self.mesh.access.current.projects[key]) for key in late]
 
     def compare(self, theirs: Acl) -> Acl | AclPull | None:
-        """The answer to a peer's list: a request for a newer one, this node's for an older one.
+        """Request the peer's list if it is newer; announce the local one if the peer's is older.
 
-        Another list of the same version is refused by name in the log: the project key signed two.
+        A different list of the same version is refused and logged: the project key signed both.
         """
         own = self.mesh.access.current.projects.get(theirs.project)
         if own is None or theirs.digest == own.digest:
@@ -126,7 +126,7 @@ class AccessExchange:
         )
 
     async def take(self, page: AclPage) -> AclPull | None:
-        """Keep the members of a page and store the list when it is complete; the next request."""
+        """Add a page of members and store the list once complete; returns the next request."""
         own = self.mesh.access.current.projects.get(page.project)
         fetch = self._fetches.get(page.project)
         if own is None or fetch is None or not fetch.waiting or fetch.digest != page.digest:
@@ -210,6 +210,6 @@ def _by_short_id(digest: bytes, nodes: Iterable[AclNode]) -> dict[bytes, AclNode
 
 
 def _short_id(digest: bytes, node: AclNode) -> bytes:
-    """Eight bytes that name a member within one list; the key makes collisions unplannable."""
+    """An 8-byte id of a member within one list; keyed, so that collisions cannot be crafted."""
     text = f"{node.addr}\x00{node.domain}\x00".encode()
     return hashlib.blake2b(text + node.certificate, digest_size=8, key=digest).digest()

@@ -1,7 +1,10 @@
-"""Signs the diffs of local memories, also again for members that joined later.
+"""Signs the diffs of local memories, and re-signs them for members that joined later.
 
-Diffs expire; memories do not. Once an hour a peer may ask for everything that it wants; memories of
-this node that it is not known to have then get a new diff without energy, which repair transfers.
+Diffs expire; memories do not. Once an hour a peer may request all memories that match its
+interests. Local memories that it is not known to have then get a new diff, which is not pushed (its
+energy, the forwarding budget, is 0) but pulled by anti-entropy repair.
+
+A diff is one signed version of a memory; a walk forwards it from peer to peer.
 """
 
 from __future__ import annotations

@@ -2,7 +2,10 @@
 
 This is the only way by which a peer's memory is stored. The walk or repair decides whether it is
 wanted. Within the transaction it is refused when it was forgotten or erased. Of several versions of
-a memory the one with the highest stamp stays, in whatever order they arrive.
+a memory the one with the highest timestamp stays, in whatever order they arrive.
+
+A diff is one signed version of a memory; a walk forwards it from peer to peer. A withdrawal revokes
+the sharing of a memory. An agent's home is the node that hosts it. A holder is a peer with a copy.
 """
 
 from __future__ import annotations
@@ -40,7 +43,7 @@ from storage.rows.memories import StoredMemory
 from storage.rows.scopes import Epochs
 
 CREATED_AHEAD_MS = 86_400_000
-"""How much later than its diff a memory may claim to be made: clients state the time."""
+"""How far a memory's creation time, which clients set, may be after its diff's timestamp."""
 
 
 class CopyRefused(InvalidInput):
@@ -61,7 +64,7 @@ class Outdated(Tombstoned):
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Inbound:
-    """A diff of valid form; see `open_diff`."""
+    """A well-formed diff from a peer; see `open_diff`."""
 
     diff_id: bytes
     body: bytes  # signed bytes
@@ -72,11 +75,11 @@ class Inbound:
 
     @property
     def hlc(self) -> int:
-        """The HLC stamp."""
+        """The HLC timestamp."""
         return clock.from_bytes(self.record.hlc)
 
     def for_walk(self) -> WalkDiff:
-        """The part that the walk core reads."""
+        """The fields that `Walk` reads."""
         return WalkDiff(
             diff_id=self.diff_id,
             memory_id=self.record.memory,
@@ -103,7 +106,7 @@ def verify_copy(mesh: GossipContext, body: bytes, sig: bytes, peer: NodeId) -> I
 
 
 def open_diff(mesh: GossipContext, body: bytes, sig: bytes, peer: NodeId) -> Inbound:
-    """The verified diff in bytes from a peer, of any model and stamp.
+    """The verified diff in bytes from a peer, of any model and timestamp.
 
     Changes nothing. Raises CopyRefused with the first failed check.
     """
@@ -113,9 +116,9 @@ def open_diff(mesh: GossipContext, body: bytes, sig: bytes, peer: NodeId) -> Inb
 
 
 def read_diff(mesh: GossipContext, body: bytes, sig: bytes, peer: NodeId) -> Inbound:
-    """The diff in bytes from a peer of its project. Raises CopyRefused.
+    """Parse a diff sent by a member of its project. Raises CopyRefused.
 
-    Nothing says yet that its agent wrote it: `verify_diff` does.
+    The signature is not checked; `verify_diff` does that.
     """
     try:
         record = records.decode_diff(body)
@@ -136,7 +139,7 @@ def read_diff(mesh: GossipContext, body: bytes, sig: bytes, peer: NodeId) -> Inb
 
 
 def verify_diff(mesh: GossipContext, inbound: Inbound, *, signed: bool = True) -> None:
-    """Check signature and origin of a diff; the signature takes longer than all else.
+    """Check signature and origin of a diff; the signature is the most expensive check.
 
     Unless `signed`, it may be missing; a wrong one is refused in any case. Raises CopyRefused.
     """
@@ -173,8 +176,9 @@ async def lock_and_check(tx: Tx, mesh: GossipContext, inbound: Inbound) -> None:
     """Lock the memory's row and check for deletions before a peer's diff is stored.
 
     Tombstones wait until the commit; otherwise one that commits at the same time would miss the new
-    row and its holders. Those that other agents sent for the memory are void and deleted. Raises
-    ScopeErased, also when the memory's home left the project meanwhile, Tombstoned and Outdated.
+    row and its holders. Those that other agents sent for the memory are invalid and are deleted.
+    Raises ScopeErased, also when the memory's home left the project meanwhile, Tombstoned and
+    Outdated.
     """
     record = inbound.record
     await memories.by_ids(tx, [record.memory], lock=True)
@@ -355,7 +359,7 @@ async def _replace(tx: Tx, old: Memory, new: Memory, inbound: Inbound, *, is_hom
     if has_new_text and await tombstones.under_hold(tx, [old.id]):
         raise Conflict("the memory is under a hold")
     await diffs.purge_older(tx, new.id, new.hlc)
-    # The home compares its rows with new texts. It was restored from a backup then.
+    # Only the home detects duplicates by hash. It gets its own memories back after a restore.
     is_compared = is_home and old.content_hash is not None
     content_hash = normalize(new.content).content_hash if is_compared else None
     await memories.change(tx, replace(new, content_hash=content_hash))
@@ -440,7 +444,7 @@ def checked_content(inbound: Inbound, content: bytes) -> str:
 
 
 def _check_storable(record: DiffBody) -> None:
-    """Raises InvalidInput for a valid record that no row can hold."""
+    """Raises InvalidInput for a valid record that PostgreSQL cannot store."""
     meta = record.meta
     sources = map(records.or_none, (meta.source_type, meta.source_id, meta.sequence))
     labels = [each for each in (meta.who, meta.scope_label, *sources) if each is not None]
@@ -458,7 +462,7 @@ def _check_storable(record: DiffBody) -> None:
 
 
 def seen_from_row(seen: diffs.SeenRow | None, expires_ms: int) -> SeenWalk | None:
-    """The walk core's form of a seen row."""
+    """Convert a row of the table `seen` to a `SeenWalk`."""
     if seen is None:
         return None
     return SeenWalk(
@@ -474,7 +478,7 @@ def seen_from_row(seen: diffs.SeenRow | None, expires_ms: int) -> SeenWalk | Non
 
 
 async def save_seen(tx: Tx, seen: SeenWalk) -> None:
-    """Write the seen row as the walk core decided it."""
+    """Write a `SeenWalk` to the table `seen`."""
     expires_at = datetime.fromtimestamp(seen.expires_ms / 1000, UTC)
     await diffs.save_seen(
         tx,

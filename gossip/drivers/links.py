@@ -45,7 +45,7 @@ def _wall() -> datetime:
 
 @dataclass(slots=True)
 class Links:
-    """The open links, and what new ones need. For one trio run."""
+    """The open links, and the state needed to open new ones. For one trio run."""
 
     pinned: PinnedCertificates
     make_hello: Callable[[bytes, NodeId], Hello]  # from a nonce and the peer

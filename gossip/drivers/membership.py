@@ -2,6 +2,10 @@
 
 What peers send here is signed; what does not verify is counted and changes nothing. States are
 measured by each node and not sent.
+
+A profile lists a node's interests as vectors. An agent's home is the node that hosts it. A card is
+a signed record of public keys. In quarantine, a node sends no content because it may have missed
+deletions.
 """
 
 from __future__ import annotations
@@ -79,14 +83,14 @@ def card_messages(mesh: GossipContext, channel: PeerChannel) -> list[Cards]:
 
 
 def cards_of_removed_homes(mesh: GossipContext, project_id: ProjectId) -> list[Cards]:
-    """What a peer needs with an access list: these homes do not send the cards any more."""
+    """The cards of agents whose home was removed and can no longer send them itself."""
     project = mesh.access.current.projects[project_id]
     wires = [card.wire for card in project.cards.values() if card.home_node not in project.nodes]
     return [Cards(page) for page in paginate(wires, CARDS_PER_PAGE)]
 
 
 def announcement(project: ProjectAccess) -> Acl:
-    """Names the access list that this node has of a project."""
+    """The message that announces this node's version of a project's access list."""
     return Acl(project.project_id, project.acl.version, project.digest)
 
 
@@ -105,7 +109,7 @@ async def issue_missing_cards(
 ) -> None:
     """Issue and send the cards that agents of this node lack before they announce in a project.
 
-    The node's own agent is one: it owns the summaries of every project.
+    The node's own agent is among them: it owns the summaries of every project.
     """
     projects = mesh.access.current.projects
     missing = {
@@ -172,7 +176,7 @@ async def handle_profile(mesh: GossipContext, channel: PeerChannel, message: Pro
 
 
 async def _keep_profile(tx: Tx, mesh: GossipContext, received: Profile, body: bytes) -> bool:
-    """Save a profile; False when the project, or since then an agent of the peer, was erased."""
+    """Save a profile; False if its project is erased, or an agent of the peer was erased since."""
     scope = Scope(ScopeKind.PROJECT, received.project)
     row = await scopes.by_handle(tx, scope.kind, mesh.node.handle(scope))
     if row is not None and row.open_epoch is None:
@@ -201,7 +205,7 @@ async def handle_cards(mesh: GossipContext, channel: PeerChannel, message: Cards
         if known == card:
             continue
         if mesh.node.clock.observe(card.hlc) is not Stamp.ACCEPTED:
-            mesh.hooks.count("refused_total", "card")  # it would win against every later move
+            mesh.hooks.count("refused_total", "card")  # it would override every later move
             continue
         if await mesh.db.transact(_keep_card, mesh, card):
             changed = True
@@ -235,7 +239,7 @@ async def admit_members(mesh: GossipContext) -> None:
     access = await mesh.access.reload(mesh.db)
     own = mesh.node.node_id
     others = access.nodes().keys() - {own}
-    # Projects may have certificates of different age of one node.
+    # Projects may list older and newer certificates of the same node.
     pinned = [node.certificate for each in access.projects.values() for node in each.nodes.values()]
     await mesh.db.transact(_put_members, mesh)
     now = mesh.now()
@@ -308,7 +312,7 @@ def _agents_without_home(project: ProjectAccess) -> list[AgentId]:
 
 
 async def _purge_page(tx: Tx, mesh: GossipContext, project_id: ProjectId) -> list[MemoryId]:
-    """Delete memories of agents that have no home any more; the ids of one page.
+    """Delete memories of agents that have no home any more; returns the ids of one page.
 
     Those of an agent that was moving from here to the removed node stay for another move.
     """
@@ -339,7 +343,7 @@ def retired(mesh: GossipContext) -> set[NodeId]:
 
 
 async def release_retired(mesh: GossipContext) -> None:
-    """Give up the outbox rows and receipts that wait for removed nodes. Idempotent."""
+    """Abandon the outbox rows and erasure receipts pending for removed nodes. Idempotent."""
     for project in mesh.access.current.projects.values():
         for node_id in project.acl.retired:
             mesh.quarantines.handle(project.project_id, MemberRemoved(node_id), mesh.now())
@@ -351,7 +355,7 @@ async def release_retired(mesh: GossipContext) -> None:
 
 
 def update_liveness(mesh: GossipContext, event: LivenessEvent) -> list[NodeId]:
-    """Feed liveness and quarantines; returns the peers to ping."""
+    """Pass an event to the failure detector and the quarantines; returns the peers to ping."""
     pings: list[NodeId] = []
     for effect in mesh.liveness.handle(event, mesh.now()):
         if isinstance(effect, SendPing):
@@ -423,10 +427,10 @@ async def _take_node_card(mesh: GossipContext, channel: PeerChannel, wire: bytes
 
 
 async def _compare_clocks(mesh: GossipContext, peer: NodeId, theirs_ms: int) -> None:
-    """Note the clock of a peer that has just sent its time.
+    """Record the clock offset of a peer that has just sent its time.
 
-    Saves whether this node's stamps are ahead of most peers' clocks, see `node/future_stamps.py`.
-    They stay ahead when its own clock was set back since.
+    Saves whether this node's timestamps are ahead of most peers' clocks, see
+    `node/future_stamps.py`. They stay ahead when its own clock was set back since.
     """
     own_ms = clock.wall_ms(mesh.node.wall)
     ahead_s = round((theirs_ms - own_ms) / 1000)

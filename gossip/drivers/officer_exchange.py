@@ -1,8 +1,11 @@
-"""Asks members what they have about a person for an officer of this node, and answers theirs.
+"""Sends officers' searches for a person's data to members, and answers those of other nodes.
 
-A node answers officers of the nodes in `erasure.officer_nodes` alone. Its hello to them says so,
-and other members are never asked: a question names a person. The answering node logs who searched
-and when, never for whom.
+A node answers only the nodes in `erasure.officer_nodes`, and advertises that in its hello to them.
+Other members are never asked, because a request names a person. The answering node logs who
+searched and when, but not for whom.
+
+An officer is a user who handles data protection requests. The ledger is a node's append-only audit
+log.
 """
 
 from __future__ import annotations
@@ -94,7 +97,7 @@ def take_answer(mesh: GossipContext, member: NodeId, piece: OfficerTell) -> None
 
 
 def end_calls(mesh: GossipContext, member: NodeId) -> None:
-    """The link to a member ended."""
+    """Fail the open requests to a member whose link closed."""
     for running in mesh.officer_calls.values():
         if running.member == member:
             running.call.handle(LinkEnded(), mesh.now())
@@ -103,7 +106,7 @@ def end_calls(mesh: GossipContext, member: NodeId) -> None:
 
 async def answer_officer(mesh: GossipContext, channel: PeerChannel, asked: OfficerAsk) -> None:
     """Answer an officer of a peer, in pieces."""
-    CALLER.set(f"peer:{channel.peer_id.hex()}")  # who gets a share of the connections
+    CALLER.set(f"peer:{channel.peer_id.hex()}")  # limits its share of the database pool
     status, data = OfficerStatus.REFUSED, b""
     if channel.peer_id in mesh.erasure.settings.officer_nodes and not channel.tombstones_only:
         with mesh.question_rates.admit(channel.peer_id, mesh.mono_ms()) as admitted:
@@ -122,7 +125,7 @@ async def answer_officer(mesh: GossipContext, channel: PeerChannel, asked: Offic
 async def _answer(
     mesh: GossipContext, channel: PeerChannel, asked: OfficerAsk
 ) -> tuple[OfficerStatus, bytes]:
-    """Status and answer; errors are a status."""
+    """The status and the answer; errors are returned as a status."""
     peer, shared = channel.peer_id, channel.shared_projects
     within = shared & {asked.project} if asked.project else {*shared, None}
     try:
@@ -154,7 +157,7 @@ async def _consent(
 
 
 async def _record(mesh: GossipContext, peer: NodeId, asked: SubjectAsk) -> None:
-    """Append to the ledger who searched, before the answer leaves."""
+    """Record the requester in the ledger before the answer is sent."""
     now, ctx = mesh.node.wall(), mesh.erasure
     fields = {"node_id": peer, "requester": asked.requester}
     await ctx.db.transact(journal.append, ctx.node, LedgerKind.SEARCHED, now, fields)

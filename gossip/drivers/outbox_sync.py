@@ -1,8 +1,12 @@
-"""Sends the outbox rows of a peer and handles those that it sends.
+"""Sends the outbox, a durable message queue, to a peer, and handles the peer's outbox messages.
 
 Rows are durable and leave in the order fence, notice, tombstone, revision, document, tree head.
 Each is sent again until the peer has acknowledged it. Only this module and `repair` change their
 state.
+
+A scope is the agent, project or set of memories to erase. A fence is a signed record that blocks
+writes of erased data. A withdrawal revokes the sharing of a memory. A card is a signed record of
+public keys. A notice asks a peer to erase its copies.
 """
 
 from __future__ import annotations
@@ -63,7 +67,7 @@ MAX_SENT = 4_096
 """Sent tombstones that wait for an acknowledgement."""
 MAX_STAMP = 2**63 - 1
 DRIFT = "drift"
-"""The reason for a withdrawal whose stamp is too far in the future."""
+"""The reason for a withdrawal whose timestamp is too far in the future."""
 UNDECIDED = frozenset({Unverifiable.code, BadSignature.code, DRIFT})
 """Reasons that another access list or card, or time, can change."""
 MALFORMED = frozenset({InvalidRecord.code, NonCanonical.code})
@@ -74,14 +78,14 @@ MALFORMED = frozenset({InvalidRecord.code, NonCanonical.code})
 class SentTombstones:
     """Tombstones and withdrawals sent over one link that wait for an ack, at most 4,096.
 
-    A row that is pushed out is sent again after its back-off.
+    A row that is evicted is sent again after its back-off.
     """
 
     # record id to the row's subject, and to the version that a withdrawal ends
     subjects: OrderedDict[bytes, tuple[bytes, bytes | None]] = field(default_factory=OrderedDict)
 
     def record(self, record_id: bytes, subject: bytes, version: bytes | None = None) -> None:
-        """Note a record that is sent now."""
+        """Track a record that is being sent."""
         self.subjects[record_id] = subject, version
         self.subjects.move_to_end(record_id)
         while len(self.subjects) > MAX_SENT:
@@ -139,7 +143,7 @@ async def send_outbox(mesh: GossipContext, channel: PeerChannel, sent: SentTombs
 async def handle_tombs_ack(
     mesh: GossipContext, channel: PeerChannel, sent: SentTombstones, message: TombsAck
 ) -> None:
-    """Mark the rows of records as done that the peer applied or refused for good."""
+    """Mark outbox rows as done whose records the peer applied or permanently refused."""
     answered = [(each, reason) for each, reason in message.refused if each in sent.subjects]
     final = [each for each, reason in answered if reason not in UNDECIDED]
     acked = [sent.subjects.pop(each) for each in (*message.ids, *final) if each in sent.subjects]
@@ -205,7 +209,7 @@ async def apply_records(
 
 
 async def accept_fence(mesh: GossipContext, peer: NodeId, wire: bytes) -> str:
-    """Apply a fence; its verdict. A new one can settle records that were not verified before."""
+    """Apply a fence and return the result. A new one can resolve records skipped as unverified."""
     verdict = await notices.accept_fence(mesh.erasure, wire, peer)
     if verdict == notices.APPLIED:
         mesh.ask_again()
@@ -217,7 +221,7 @@ async def accept_fence(mesh: GossipContext, peer: NodeId, wire: bytes) -> str:
 async def _apply_tombstones(
     mesh: GossipContext, peer: NodeId, received: Sequence[tuple[SignedTombstone, SignedRecord]]
 ) -> dict[bytes, str]:
-    """The reasons of refused tombstones. One in an erased scope counts as applied."""
+    """Apply tombstones; returns the refusal reasons. One in an erased scope counts as applied."""
     refused = await trio.to_thread.run_sync(_verify_all, mesh, received)
     for each, _ in received:
         if each.wire in refused and await mesh.db.read(_covered, mesh, each.body, each.body.agent):
@@ -252,7 +256,7 @@ def _verify_all(
 def _note_refused(
     mesh: GossipContext, peer: NodeId, wires: Sequence[bytes], refused: Mapping[bytes, str]
 ) -> None:
-    """Count refused records, show them with their peer, and lower its score for malformed ones."""
+    """Count refused records, list them by peer, and lower its score for malformed ones."""
     skipped = mesh.skipped_of(peer)
     for wire in wires:
         reason, digest = refused.get(wire), records.record_id(b"", wire)
@@ -313,7 +317,7 @@ async def _accept(mesh: GossipContext, peer: NodeId, topic: Topic, body: bytes) 
 async def _apply_withdrawal(
     mesh: GossipContext, peer: NodeId, body: WithdrawalBody, signed: SignedRecord, wire: bytes
 ) -> str | None:
-    """The reason of a refused withdrawal. One in an erased scope counts as applied."""
+    """Apply a withdrawal; returns why it was refused. One in an erased scope counts as applied."""
     agent = mesh.node.handle(Scope(ScopeKind.AGENT, body.agent))
     try:
         verify_record(body, signed, mesh.access.current, mesh.node.scopes.handle_key)

@@ -2,7 +2,9 @@
 
 One task reads, one writes from the send queue, one pulls repairs, one sends the outbox, and four
 answer requests. The reader waits only for room in bounded queues, never for a writer, so two nodes
-that send much to each other cannot block. A fault ends this link alone.
+that send much to each other cannot deadlock. A fault ends this link alone.
+
+A diff is one signed version of a memory. A profile lists a node's interests as vectors.
 """
 
 from __future__ import annotations
@@ -139,7 +141,7 @@ class PeerSession:
         await membership.record_hello(mesh, self.channel)
         if self.channel.tombstones_only:
             mesh.hooks.count("old_peer_refused_total")
-        if self.channel.closed:  # for another link, whose queue must stay
+        if self.channel.closed:  # replaced by another link, whose send queue must stay
             return
         mesh.send_queues[peer] = self.queue
         membership.update_liveness(mesh, LinkUp(peer))
@@ -158,7 +160,7 @@ class PeerSession:
         finally:
             if mesh.send_queues.get(peer) is self.queue:
                 del mesh.send_queues[peer]
-                for project in self.synced:  # for others the next link does not extend the deadline
+                for project in self.synced:  # unsynced projects keep their deadline across links
                     mesh.settled_ms.pop((peer, project), None)
                 membership.update_liveness(mesh, LinkDown(peer))
                 self.questions.close()
@@ -245,7 +247,7 @@ class PeerSession:
             await work()
 
     def _enqueue(self, work: Work) -> None:
-        """Queue a request for the four servers, or answer Busy when 32 wait."""
+        """Queue a request for the four worker tasks, or answer Busy when 32 are queued."""
         try:
             self.work.send_nowait(work)
         except trio.WouldBlock:
@@ -286,7 +288,7 @@ class PeerSession:
         return self.mesh.scores.of(self.channel.peer_id, mono).admit(traffic, size, n, mono)
 
     def _note_report(self, pong: Pong) -> None:
-        """Note clock and quarantine of the peer; it read its clock about half a round trip ago."""
+        """Record the peer's clock, read about half a round trip ago, and its quarantine state."""
         now = self.mesh.now()
         trip = max(0, min(now.mono_ms - pong.seq, MINUTE * 1_000))
         ahead_ms = pong.wall_ms - now.wall_ms + trip // 2

@@ -2,6 +2,8 @@
 
 Queues hold 4 replies. A full one makes the reader wait, which slows the peer down. Replies without
 a request are dropped.
+
+A diff is one signed version of a memory. An officer is a user who handles data protection requests.
 """
 
 from __future__ import annotations
@@ -128,7 +130,7 @@ class RunningQuestion:
     arrived: trio.Event = field(default_factory=trio.Event)
 
     async def end(self) -> None:
-        """End it without the answers, and wait until nothing of them is left."""
+        """Cancel the question, and wait until its answers are discarded."""
         self.scope.cancel()
         await self.ended.wait()
 

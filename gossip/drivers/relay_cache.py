@@ -2,6 +2,8 @@
 
 Their bytes and age are limited; the oldest are removed first. The tombstone of a memory removes its
 diffs.
+
+A diff is one signed version of a memory.
 """
 
 from __future__ import annotations

@@ -4,6 +4,9 @@ Tombstones are numbered by the sender, so a pull asks for those after the last n
 diffs the peer sends pages of ids that match this node's profile, and this node fetches the missing
 ones. New versions also replace copies that this node has but does not want any more. `serve_*`
 answer requests of a peer, `pull_*` send them. Repair neither starts nor continues a walk.
+
+A diff is one signed version of a memory; a walk forwards it from peer to peer. A profile lists a
+node's interests as vectors. A holder is a peer with a copy.
 """
 
 from __future__ import annotations
@@ -77,7 +80,7 @@ class Pulled:
     asked: int = 0  # diffs that this node lacked
     kept: int = 0  # those of them that were stored
     retry_ms: int | None = None  # the peer was busy; ask again after so many milliseconds
-    cut: bool = False  # the peer's pages did not end
+    cut: bool = False  # stopped at the page limit
 
     @property
     def verdict(self) -> str:
@@ -112,7 +115,7 @@ async def serve_tombstones(mesh: GossipContext, channel: PeerChannel, request: T
 
 
 async def _is_in_sync(mesh: GossipContext, project: ProjectId, asker: NodeId) -> bool:
-    """Whether this node has the tombstones of every live member that it ever had them from.
+    """Whether tombstones are in sync with every live member that this node has synced with before.
 
     A member that does not answer for 60 s is left out.
     """
@@ -263,7 +266,7 @@ async def pull_diffs(
 
 
 async def wants(mesh: GossipContext, inbound: Inbound) -> bool:
-    """Whether this node stores a diff: its profile wants it, or it has or had another version."""
+    """Whether to store a diff: it matches this node's profile, or another version is known."""
     own = mesh.own_profile(inbound.record.project)
     if own is not None and own.wants(inbound.q):
         return True
@@ -284,7 +287,7 @@ async def store_copy(
         return AckStatus.RELAYED, ""
     age_ms = clock.wall_ms(mesh.node.wall) - clock.millis(inbound.hlc)
     is_old = age_ms > mesh.tombstones_kept_d * DAY_MS
-    if is_old and peer != inbound.record.origin:  # its tombstone may have been collected
+    if is_old and peer != inbound.record.origin:  # its tombstone may have been garbage-collected
         return AckStatus.REFUSED, Refusal.EXPIRED_CLOCK.value
     mesh.db.check_space()
     try:

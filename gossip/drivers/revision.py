@@ -1,11 +1,13 @@
 """New versions and withdrawals of this node's announced memories.
 
 A memory keeps its id when it changes. Its agent signs each change, and the version with the highest
-stamp is valid on every node. A new version is a diff that replaces the row. A withdrawal has no
+timestamp is valid on every node. A new version is a diff that replaces the row. A withdrawal has no
 content: peers delete their copies and refuse older versions, until a newer one is announced.
 
-Each holder gets an outbox row, which contains the stamp alone; the newest state is read when it is
-sent. All functions run in the caller's transaction, which has locked the rows of the memories.
+Each holder gets an outbox row, which contains the timestamp alone; the newest state is read when it
+is sent. All functions run in the caller's transaction, which has locked the rows of the memories.
+
+A holder is a peer with a copy.
 """
 
 from __future__ import annotations
@@ -32,7 +34,7 @@ async def announce(tx: Tx, node: LocalNode, diff: DiffRow) -> None:
 
 
 async def withdraw(tx: Tx, node: LocalNode, rows: Sequence[Memory]) -> None:
-    """Withdraw announced memories; each row has its new stamp. Raises NotHome."""
+    """Withdraw announced memories; each row has its new timestamp. Raises NotHome."""
     for row in rows:
         key = node.keys.agent(row.agent_id)
         if key is None or row.project_id is None:

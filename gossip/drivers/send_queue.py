@@ -1,11 +1,14 @@
 """The send queue of one link: acks, pings, profiles and walk copies.
 
 Posting never waits, so a slow peer delays neither other peers nor the reader of its own link.
-Messages beyond 512 are dropped and counted; retries and repair replace them. A memory that was
-forgotten while it waited is not sent.
+Messages beyond 512 are dropped and counted; retries and anti-entropy repair make up for them. A
+memory that was forgotten while it waited is not sent.
 
-Copies leave after all else, and at most 16 are unanswered: a peer that stores them slowly would
-otherwise read a tombstone after thousands of them.
+Copies have the lowest priority, and at most 16 are unacknowledged: a peer that stores them slowly
+would otherwise read a tombstone after thousands of them.
+
+A diff is one signed version of a memory; a walk forwards it from peer to peer. A profile lists a
+node's interests as vectors.
 """
 
 from __future__ import annotations
@@ -23,9 +26,9 @@ from gossip.drivers.relay_cache import RelayedDiff
 from gossip.wire.messages import Copy, Message
 
 MAX_WAITING = 512
-"""Messages, and as many copies."""
+"""Queue limit, for copies and for other messages each."""
 WINDOW = 16
-"""Copies that the peer has not answered."""
+"""Most unacknowledged copies in flight."""
 ANSWER_MS = 10_000
 """After that time a copy counts as answered."""
 
@@ -68,7 +71,7 @@ class SendQueue:
         return True
 
     def answered(self, diff_id: bytes) -> None:
-        """The peer has read a copy."""
+        """Record that the peer acknowledged a copy."""
         if self._unanswered.pop(diff_id, None) is not None:
             self._changed.set()
 

@@ -1,4 +1,4 @@
-"""What the messages of a peer count as in its rates."""
+"""The cost of each message type for the rate limits of a peer."""
 
 from __future__ import annotations
 

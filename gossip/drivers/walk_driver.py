@@ -1,7 +1,10 @@
-"""Runs the effects of walks: commits before frames, frames before their timers.
+"""Runs the effects of walks in order: commit, send frames, start their retry timers.
 
 A lock per diff is held from reading the facts to the commit. When a commit is refused the remaining
 effects are dropped, so no frame leaves without a record.
+
+A diff is one signed version of a memory; a walk forwards it from peer to peer. A holder is a peer
+with a copy.
 """
 
 from __future__ import annotations
@@ -73,7 +76,7 @@ class WalkDriver:
     _locks: dict[bytes, tuple[trio.Lock, int]] = field(default_factory=dict)
     _timers: list[tuple[int, bytes, NodeId]] = field(default_factory=list)
     _idle_at: tuple[int, list[ProjectId]] | None = None
-    """The writes of the database and the quarantines with which no diff was due."""
+    """The database's write counter and the quarantined projects when no diff was last due."""
 
     async def receive_copy(
         self, peer: NodeId, inbound: Inbound, hop: Hop, read_ms: int, content: str | None

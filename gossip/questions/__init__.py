@@ -1,1 +1,1 @@
-"""Questions to members of a project: digests, asking and answering."""
+"""Distributed search: querying the members of a project, and answering their queries."""

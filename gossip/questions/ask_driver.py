@@ -1,8 +1,10 @@
-"""Asks members of a project a question.
+"""Sends a search query (a question) to members of a project and collects their hits.
 
-`gossip/cores/member_choice.py` chooses the members by their digests, `gossip/cores/ask.py` waits
-for them. Each answers from its own store and asks nobody. What they tell is in memory for the time
-of the question alone.
+`gossip/cores/member_choice.py` chooses the members by their digests, `gossip/cores/ask.py` decides
+how long to wait. Each member answers from its own store and does not forward the question. The hits
+are kept in memory only until the question is finished.
+
+A digest is a compact summary of a member's memories.
 """
 
 from __future__ import annotations
@@ -42,33 +44,37 @@ DIGESTS_SHARE: Final = 0.5
 LINKS_SHARE: Final = 0.8
 """The same for the first link: without one there is nothing else to do."""
 RENEWED_MS: Final = 500
-"""Digests are asked for again when no member seems to have an answer, at most once in this time for
-each member: what was just remembered is in none."""
+"""Least interval between digest pulls from a member when no digest predicts an answer.
+
+They are pulled again because cached digests lack the newest memories.
+"""
 
 QUARANTINED: Final = TellStatus.QUARANTINED.value
 JOINING_S: Final = 0.2
-"""Pause before members are asked again that all are in quarantine, or see this node there: after a
-start that takes a moment."""
+"""Pause before a retry when all members report a quarantine, theirs or this node's.
+
+They briefly do after a start.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class MeshAnswer:
-    """What the members told; its hits must be checked, see `told_hits`."""
+    """The members' replies. Their hits are not verified yet, see `remote_hits`."""
 
     members: int
-    """Live members of the project beside this node."""
+    """Live members of the project other than this node."""
     partial: bool = False
     """Whether hits may be missing: a member did not answer, could not be asked, or had more than
     fit in a frame."""
     choice: MemberChoice | None = None
     finish: Finish | None = None
-    """None when nobody was asked."""
+    """None when no member was asked."""
     reason: str | None = None
-    """Why nobody was asked, or why no member's hits are in the answer."""
+    """Why no member was asked, or why the answer has no remote hits."""
 
 
 def members_to_ask(mesh: GossipContext, project: ProjectId) -> list[NodeId]:
-    """The live members with which content of a project may be exchanged, and which answer."""
+    """The live members that accept questions and may exchange content of the project."""
     barred = mesh.liveness.suspect_too_long(mesh.now())
     barred |= set(mesh.quarantines.paused(project)) | mesh.quarantined_peers
     found = []
@@ -109,10 +115,10 @@ async def ask(
     deadline_s: float,
     is_needed: Callable[[MemberChoice], bool] = lambda choice: True,
 ) -> MeshAnswer:
-    """What the members of a project that can best answer tell, within `deadline_s` seconds.
+    """Ask the most promising members of a project, and wait at most `deadline_s` seconds.
 
-    `is_needed` decides once the members are chosen. Raises Unsendable for a question that is too
-    long.
+    `is_needed` is called once the members are chosen, and decides whether to ask them. Raises
+    Unsendable for a question that is too long.
     """
     started = trio.current_time()
     project = question.project

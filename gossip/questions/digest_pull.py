@@ -1,7 +1,8 @@
-"""The digests of members, pulled when this node asks its project something.
+"""A cache of the members' digests, pulled on demand when this node queries a project.
 
-Nothing is pulled while nobody asks. A digest stays in memory until the link to its node ends or the
-node says that it is void.
+A digest stays in memory until the link to its node closes or that node invalidates it.
+
+A digest is a compact summary of a member's memories.
 """
 
 from __future__ import annotations
@@ -49,11 +50,11 @@ class MemberDigests:
         *,
         again_ms: int = AGAIN_MS,
     ) -> bool:
-        """Ask for digests that are missing or were asked for `again_ms` ago; whether it asked any.
+        """Pull digests that are missing or `again_ms` old; returns whether any were requested.
 
         Waits until the trio time `until` for those that are missing, once in a minute for each
-        member: one that makes its digest void again and again must not delay every question. With a
-        shorter `again_ms` it waits for all that it asked for.
+        member: one that keeps invalidating its digest must not delay every question. With a shorter
+        `again_ms` it waits for all that it asked for.
         """
         mono, missing, asked = mesh.mono_ms(), set(), False
         for member in members:
@@ -76,7 +77,7 @@ class MemberDigests:
         return asked
 
     def receive(self, mesh: GossipContext, channel: PeerChannel, message: DigestMsg) -> None:
-        """Take the answer to a pull, or the notice that a digest is void."""
+        """Handle the reply to a pull, or the invalidation of a digest."""
         key = peer, project = channel.peer_id, message.project
         entry = mesh.access.current.nodes().get(peer)
         if entry is None or project not in channel.shared_projects or key not in self.pulled_ms:

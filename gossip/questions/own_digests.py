@@ -1,8 +1,10 @@
-"""This node's digests, which its peers pull to know what they can ask it.
+"""This node's digests, which peers pull to decide whether to query it.
 
-A digest is built from the rows when a peer pulls it and stays in memory. It is void as soon as a
-memory in it was deleted, hidden or changed, or has expired; the peers that have it are told within
-a second. New memories enter it later: when they are a twentieth of all, or after 10 min.
+A digest is built from the rows when a peer pulls it, and is cached. It becomes invalid (void) as
+soon as a memory in it is deleted, hidden or changed, or expires; the peers that have it are
+notified within a second. New memories are added when they reach 5 % of all, or after 10 min.
+
+A digest is a compact summary of a member's memories.
 """
 
 from __future__ import annotations
@@ -25,17 +27,16 @@ if TYPE_CHECKING:
     from gossip.gossip_context import GossipContext
 
 NEW_SHARE: Final = 0.05
-"""Share of new memories from which on a digest is built again."""
+"""Share of new memories that triggers a rebuild of the digest."""
 LATEST_MS: Final = 600_000
-"""After that time it is built again for one new memory."""
+"""After this time a single new memory triggers a rebuild."""
 PAUSE: Final = 10
-"""Times the duration of a build that the next one comes later, so that builds take a tenth of one
-core at most."""
+"""Pause between builds, in multiples of the build time; limits them to 10 % of a core."""
 
 
 @dataclass(slots=True)
 class _Built:
-    """A digest as peers get it, and what makes it void."""
+    """A signed digest, and the state needed to invalidate it."""
 
     message: DigestMsg
     versions: dict[MemoryId, Hlc]
@@ -56,12 +57,12 @@ class OwnDigests:
     """The digests of one node by project. For the trio thread."""
 
     in_use: bool = False
-    """Whether a peer ever pulled a digest; else changes of memories need not be told."""
+    """Whether a peer ever pulled a digest; until then, changes need not be reported here."""
     _built: dict[ProjectId, _Built] = field(default_factory=dict)
     _peers: defaultdict[ProjectId, set[NodeId]] = field(default_factory=lambda: defaultdict(set))
     """Peers that have the digest."""
     _untold: set[tuple[ProjectId, NodeId]] = field(default_factory=set)
-    """Peers that have a void one."""
+    """Peers that must be notified that their digest is invalid."""
     _locks: defaultdict[ProjectId, trio.Lock] = field(
         default_factory=lambda: defaultdict(trio.Lock)
     )
@@ -72,7 +73,7 @@ class OwnDigests:
     _building: int = 0
     _drops: int = 0
 
-    # What the node stores and removes
+    # Local changes
 
     def stored(self, rows: Iterable[Memory], node_id: NodeId) -> None:
         """Memories were stored, changed or loaded again, after the commit."""
@@ -100,7 +101,7 @@ class OwnDigests:
                 self._void(project)
 
     def drop(self) -> None:
-        """Void all digests, also those that are being built."""
+        """Invalidate all digests, also those that are being built."""
         self._drops += 1
         for project in [*self._built]:
             self._void(project)
@@ -121,10 +122,10 @@ class OwnDigests:
             if not built.versions.keys().isdisjoint(ids)
         ]
 
-    # What peers get
+    # Messages to peers
 
     def tell_void(self, mesh: GossipContext) -> None:
-        """Void digests with expired memories, and tell the peers that have a void one.
+        """Invalidate digests with expired memories, and notify peers that have an invalid one.
 
         Called four times a second. A peer whose link ended has dropped the digest.
         """

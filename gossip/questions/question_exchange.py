@@ -1,4 +1,7 @@
-"""Questions, answers and digests on one link."""
+"""Dispatches the messages of distributed search on one link: questions, answers and digests.
+
+A digest is a compact summary of a member's memories.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,7 @@ QuestionMessage: TypeAlias = DigestPull | DigestMsg | Ask | Tell
 
 @dataclass(slots=True)
 class QuestionExchange:
-    """What both sides of one link ask each other."""
+    """The distributed search state of one link, in both directions."""
 
     mesh: GossipContext
     channel: PeerChannel
@@ -28,7 +31,7 @@ class QuestionExchange:
     _pulls: set[ProjectId] = field(default_factory=set)  # that are being answered
 
     def take(self, message: QuestionMessage, nursery: trio.Nursery) -> None:
-        """Handle a message; what takes time runs in the nursery of the link."""
+        """Handle a message; slow work runs as a task in the link's nursery."""
         match message:
             case DigestPull():
                 if message.project in self.channel.shared_projects - self._pulls:
@@ -43,7 +46,7 @@ class QuestionExchange:
                     self.mesh.questions[message.question].put(self.channel.peer_id, message)
 
     def close(self) -> None:
-        """The link ended: its peer cannot say any more that its digests are void."""
+        """Clean up after the link closed; the peer can no longer invalidate its digests."""
         self.mesh.digests.forget(self.channel.peer_id)
         for question in self.mesh.questions.values():
             question.put(self.channel.peer_id, None)
@@ -60,5 +63,5 @@ class QuestionExchange:
             self._pulls.remove(request.project)
 
     async def _answer(self, question: Ask) -> None:
-        CALLER.set(f"peer:{self.channel.peer_id.hex()}")  # who gets a share of the connections
+        CALLER.set(f"peer:{self.channel.peer_id.hex()}")  # limits its share of the database pool
         self.queue.post(await answer_question(self.mesh, self.channel, question))

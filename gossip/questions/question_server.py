@@ -1,8 +1,10 @@
 """Answers questions of peers from this node's own store.
 
-An answer changes nothing here: no row, no counter of a memory, no line in a log. Who may ask and
-how often is checked before the search; whether a memory may be told, in the search and again when
-it is read for the frame.
+Answering has no side effects: it writes no row, access counter or log line. Access and rate limits
+are checked before the search. Whether a memory may be shared is checked in the search, and again
+when it is read for the reply.
+
+A diff is one signed version of a memory. A digest is a compact summary of a member's memories.
 """
 
 from __future__ import annotations
@@ -25,10 +27,10 @@ from storage.rows.mesh.shared_rows import SharedMemory
 
 
 async def answer_question(mesh: GossipContext, channel: PeerChannel, asked: Ask) -> Tell:
-    """The answer to a question of a peer, within its budget; errors are a status."""
+    """Answer a peer's question within its time budget; errors are returned as a status."""
     status, omitted = access_of(mesh, channel, asked.project), 0
     hits: tuple[ToldHit, ...] = ()
-    if status is TellStatus.OK:  # a question without access does not count for the rates of others
+    if status is TellStatus.OK:  # unauthorised questions do not use up the shared rate limit
         with mesh.question_rates.admit(channel.peer_id, mesh.mono_ms()) as admitted:
             if admitted:
                 status, hits, omitted = await _answer(mesh, channel, asked)
@@ -76,10 +78,10 @@ def access_of(mesh: GossipContext, channel: PeerChannel, project: ProjectId) -> 
 
 
 def _told(mesh: GossipContext, project: ProjectId, rows: Sequence[SharedMemory]) -> list[ToldHit]:
-    """The memories as their agents announced them; those of this node are signed anew.
+    """The memories as signed diffs; those of local agents are signed again.
 
-    The signature of a copy is there for as long as its diff is kept. The text is added when the
-    diff has only its digest.
+    A replica has a signature only while its diff is retained. The text is added when the diff has
+    only its hash.
     """
     hits = []
     for memory, vector, body, sig in rows:

@@ -1,7 +1,9 @@
-"""The hits that members tell: read for the ranking, and checked before they are shown.
+"""Search hits returned by other members: decoded for ranking, verified before they are shown.
 
-To check a signature takes longer than to read, compare and rank a hit, and most hits are not shown.
-So `open_hits` reads all of them, and `forged` checks those that a ranking chose.
+Verifying a signature takes longer than decoding and ranking a hit, and most hits are not shown. So
+`open_hits` decodes all of them, and `forged` verifies only those that the ranking chose.
+
+An agent's home is the node that hosts it.
 """
 
 from __future__ import annotations
@@ -38,7 +40,7 @@ FEW: Final = 16
 
 
 async def run_beside(hits: int, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-    """The result of work on some hits: in a worker thread if they are more than a few.
+    """Run `work` inline for up to 16 hits, and in a worker thread for more.
 
     Python code in another thread is no faster, and waits up to 5 ms each time that it needs the
     interpreter lock.
@@ -63,12 +65,12 @@ class MeshQuestion:
     alpha: float
     """Weight of the cosine in a score."""
     accept: Callable[[Resident], bool]
-    """Whether the asking agent may see a memory, which is one of its project, and its filters."""
+    """Whether a memory of the project is visible to the asking agent and matches the filters."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class ToldRecord:
-    """The record of a hit that a member told of; each is another one for `forged`."""
+    """A decoded hit of a member. Compared by identity, so `forged` verifies each separately."""
 
     resident: Resident
     home: NodeId
@@ -78,7 +80,7 @@ class ToldRecord:
 def open_hits(
     mesh: GossipContext, question: MeshQuestion, member: NodeId, told: Sequence[ToldHit]
 ) -> tuple[MemberHit, ...]:
-    """The hits that are of the project and that the agent may see, not checked yet.
+    """Decode the hits that belong to the project and that the agent may see; not verified yet.
 
     Takes about 0.2 ms a hit.
     """
@@ -132,7 +134,7 @@ def records_of(told: Iterable[Told]) -> set[ToldRecord]:
 
 
 def without(told: Iterable[Told], wrong: Collection[ToldRecord]) -> list[Told]:
-    """What members told except these hits."""
+    """The replies without the hits in `wrong`."""
     return [
         each._replace(hits=tuple(hit for hit in each.hits if hit.record not in wrong))
         for each in told
@@ -144,7 +146,7 @@ async def outdated(
 ) -> set[ToldRecord]:
     """Those hits that were deleted, erased, withdrawn or changed, as far as this node knows now.
 
-    Raises what the database raises.
+    Database errors are propagated.
     """
     if not told:
         return set()

@@ -53,7 +53,7 @@ class Unsendable(WireError):
 
 
 PAGE_BYTES = MAX_FRAME - 1024  # of the records in a frame
-ITEM_BYTES = 8  # at most, that msgpack adds to a record
+ITEM_BYTES = 8  # highest msgpack overhead per record
 
 _decoder = msgspec.msgpack.Decoder(Message)
 _encoder = msgspec.msgpack.Encoder()

@@ -3,6 +3,10 @@
 A frame holds one message: an array whose first item is the integer tag. Tags are never reused and a
 published message never changes its fields; another layout is a new message. Signed bodies are
 opaque here. Sizes are bytes for `bytes` and code points for `str`.
+
+A diff is one signed version of a memory; a walk forwards it from peer to peer. Affinity is the
+similarity of a memory to a node's interests. A fence is a signed record that blocks writes of
+erased data. An officer is a user who handles data protection requests.
 """
 
 from __future__ import annotations
@@ -32,7 +36,7 @@ MAX_FORMS = 24
 """Terms of one word of a question: as it is written, and its stem in each language."""
 MAX_HITS_TOLD = 50
 MAX_CONDITIONS = 32
-"""Names of each kind that may lead to a person."""
+"""Most search conditions of each kind in a search for a person."""
 MAX_FOUND = 1_000
 """Memories about a person in one answer."""
 
@@ -295,7 +299,7 @@ class AclMember(_Fields, frozen=True):
 
 
 class AclPage(_Fields, frozen=True, tag=44):
-    """An access list with some of its members; the others are named alone."""
+    """An access list with some members in full; the others are listed only by short id."""
 
     project: Id16
     digest: Digest
@@ -306,7 +310,7 @@ class AclPage(_Fields, frozen=True, tag=44):
     retired: Annotated[tuple[Id16, ...], Meta(max_length=MAX_ADMITTED)]  # removed nodes
     epoch: Version  # the project's, since it was reopened after an erasure; 0 before
     order: Members  # all members
-    members: Annotated[tuple[AclMember, ...], Meta(max_length=MAX_MEMBERS)]  # not known, in part
+    members: Annotated[tuple[AclMember, ...], Meta(max_length=MAX_MEMBERS)]  # some unknown ones
 
 
 class Pull(_Fields, frozen=True, tag=50):
@@ -350,16 +354,16 @@ class DigestPull(_Fields, frozen=True, tag=60):
 
 
 class DigestMsg(_Fields, frozen=True, tag=61):
-    """The version of the sender's digest; all others are void. With the digest if it is new."""
+    """The sender's digest version, which invalidates all others; with the digest if it is new."""
 
     project: Id16
-    version: Count  # HLC stamp; 0: the sender answers no questions
+    version: Count  # HLC timestamp; 0: the sender answers no questions
     body: Annotated[bytes, Meta(max_length=MAX_BODY)]  # canonical msgpack; empty: not repeated
     sig: Annotated[bytes, Meta(max_length=64)]  # Ed25519, by the node; empty without a body
 
 
 class Ask(_Fields, frozen=True, tag=62):
-    """A question to one member, which answers it from its own store and passes it to nobody."""
+    """A question to one member, which answers it from its own store and does not forward it."""
 
     question: Id16  # random, repeated by the answer
     project: Id16
@@ -388,21 +392,21 @@ class Ask(_Fields, frozen=True, tag=62):
         Meta(max_length=64),
     ]
     limit: Annotated[int, Meta(ge=1, le=MAX_HITS_TOLD)]  # hits
-    budget_ms: Annotated[int, Meta(ge=1, le=60_000)]  # time until the asker waits no longer
+    budget_ms: Annotated[int, Meta(ge=1, le=60_000)]  # the sender's timeout
 
 
 class TellStatus(StrEnum):
     """How a member answered a question."""
 
     OK = "ok"
-    BUSY = "busy"  # over a rate, or the search was late
+    BUSY = "busy"  # rate limited, or the search timed out
     QUARANTINED = "quarantined"  # the member may have missed deletions
-    REFUSED = "refused"  # it does not serve, or not this peer or question
+    REFUSED = "refused"  # serving is disabled, or this peer or question is not allowed
     ERROR = "error"  # its search failed
 
 
 class ToldHit(_Fields, frozen=True):
-    """A memory as its agent announced it."""
+    """A search hit: the diff of a memory, with its agent's signature if that is still stored."""
 
     body: Annotated[bytes, Meta(min_length=1, max_length=MAX_BODY)]  # as in `Copy`
     sig: Annotated[bytes, Meta(max_length=64)]  # empty for a copy whose signature is not kept
@@ -419,7 +423,7 @@ class Tell(_Fields, frozen=True, tag=63):
 
 
 class SubjectAsk(_Fields, frozen=True, tag=70):
-    """An officer asks what the peer has about a person; what matches any condition is found."""
+    """An officer's search for the peer's data about a person; the conditions are ORed."""
 
     number: Id16  # random, repeated by the answer
     requester: Digest  # pseudonym of the officer, as in certificates
@@ -451,7 +455,7 @@ class OfficerStatus(StrEnum):
     """How a node answered an officer of a peer."""
 
     OK = "ok"
-    BUSY = "busy"  # over a rate
+    BUSY = "busy"  # rate limited
     REFUSED = "refused"  # it does not let officers of this peer search
     INVALID = "invalid"  # a condition that it does not accept
     ERROR = "error"  # its search failed

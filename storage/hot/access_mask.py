@@ -2,6 +2,8 @@
 
 The read rights of a reader are evaluated once for each class and kept in a mask, so that a search
 reads one byte for each neighbour instead of its record.
+
+The hot graph is the in-memory HNSW index; a resident is a memory in it.
 """
 
 from __future__ import annotations

@@ -3,6 +3,8 @@
 Rights are checked by access class and the bytes come from a cache by row, so that a search reads
 a record only when its bytes are not cached: ten hits would otherwise cost 100 cache misses of the
 processor.
+
+A resident is a memory loaded into the in-memory index.
 """
 
 from __future__ import annotations
@@ -30,7 +32,7 @@ SPARE_NEIGHBOURS: Final = 2
 class FastQuery:
     """What one reader may find: up to `k` residents with a cosine of at least `min_cosine`.
 
-    `agents` are the agents that `mask` lets pass, None for any. `is_removed(id)` excludes memories
+    `agents` are the agents that `mask` allows, None for any. `is_removed(id)` excludes memories
     whose removal is not finished; None while there are none. It runs with the lock held.
     """
 

@@ -1,4 +1,7 @@
-"""The hot graph: a bounded number of memories, searched in memory without PostgreSQL."""
+"""The hot graph: a bounded in-memory HNSW index of memories, searched without PostgreSQL.
+
+A resident is a memory loaded into the in-memory index.
+"""
 
 from __future__ import annotations
 

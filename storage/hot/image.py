@@ -1,6 +1,8 @@
 """A hot graph as plain arrays, for the snapshot file.
 
 Contains no vector of a memory that left the graph: the dead slots of the index are zeroed.
+
+The hot graph is the in-memory HNSW index; a resident is a memory in it.
 """
 
 from __future__ import annotations
@@ -45,7 +47,7 @@ CHUNK_RESIDENTS: Final = 8_192
 
 
 class Owned(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """The first fields of a Resident, which are read in half of the time."""
+    """The id, kind and owner fields of a Resident; decoded twice as fast as the whole record."""
 
     id: bytes
     kind: str

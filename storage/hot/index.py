@@ -1,4 +1,4 @@
-"""One hnswlib index of unit vectors, and the memory whose vector each dead slot still holds.
+"""Wraps one hnswlib index of unit vectors, and tracks which deleted vectors remain in its slots.
 
 The only importer of hnswlib. It handles what hnswlib leaves to its caller: `k` above the live
 count raises, an added label that is deleted already can stay searchable, NaN is accepted, and

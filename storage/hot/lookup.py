@@ -1,7 +1,9 @@
-"""Residents by label, for indexes beside the graph.
+"""Looks up residents by their hnswlib label, for secondary indexes.
 
-Such an index keeps the label of each memory, which is never used twice: a memory that left, or has
-another vector now, has another label or none.
+Such an index stores the label of each memory. Labels are never reused: a removed memory has none,
+and a changed vector gets a new one.
+
+A resident is a memory loaded into the in-memory index.
 """
 
 from __future__ import annotations

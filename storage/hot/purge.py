@@ -1,4 +1,7 @@
-"""Purges of a hot graph: erased memories leave no bytes in it."""
+"""Purges of a hot graph: erased memories leave no bytes in it.
+
+The hot graph is the in-memory HNSW index.
+"""
 
 from __future__ import annotations
 

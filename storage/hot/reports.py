@@ -1,4 +1,7 @@
-"""Results of the hot graph."""
+"""Result types of operations on the hot graph.
+
+The hot graph is the in-memory HNSW index; a resident is a memory in it.
+"""
 
 from __future__ import annotations
 
@@ -53,7 +56,7 @@ class LimitsReport:
 
 @dataclass(frozen=True, slots=True)
 class HotStats:
-    """Counts of one moment, and totals since the start."""
+    """Current counts, and totals since the start."""
 
     resident: int
     ceiling: int

@@ -1,7 +1,9 @@
 """The resident records by memory id and row, the rows of each agent, access classes and counts.
 
-An access class has the memories that are equal for `storage.filters.visible`: a graph has one for
+An access class groups the memories that `storage.filters.visible` treats alike: a graph has one for
 each combination of agent, project, kind and visibility, far fewer than memories.
+
+A resident is a memory loaded into the in-memory index.
 """
 
 from __future__ import annotations
@@ -49,7 +51,7 @@ _NO_PLAN: Final = np.empty(0, np.int64), np.empty(0, np.float64)
 class AccessClass(NamedTuple):
     """The attributes that `visible` reads, equal for all memories of the class.
 
-    `expires` means that the memory has an expiry, which has to be checked by itself.
+    `expires` means that the memory has an expiry, which has to be checked individually.
     """
 
     kind: MemoryKind
@@ -165,7 +167,7 @@ class _AgentRows:
 
 
 class Residents:
-    """Resident records by memory id, label and row; fills and clears their rows with them.
+    """Resident records by memory id, label and row; keeps `Rows` in step with them.
 
     Checks no limit. Not thread-safe: guarded by the graph's lock.
     """

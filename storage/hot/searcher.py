@@ -3,6 +3,8 @@
 Searches over many rows use the graph, which fetches more neighbours than wanted when a filter
 removes some. Over few rows, or when too few neighbours pass, a search compares exactly: by the
 int8 codes of all these rows, then by the vectors of the best.
+
+The hot graph is the in-memory HNSW index; a resident is a memory in it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Limits and HNSW parameters of the hot graph."""
+"""Limits and HNSW parameters of the hot graph.
+
+The hot graph is the in-memory HNSW index.
+"""
 
 from __future__ import annotations
 

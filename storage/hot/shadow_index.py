@@ -1,6 +1,6 @@
 """The index that a rebuild fills while the old one serves, with a journal of the writes meanwhile.
 
-Deletions leave bytes behind and cost recall and time, which only a new index gives back.
+Deletions leave bytes behind and lower recall and speed, which only a rebuild restores.
 """
 
 from __future__ import annotations

@@ -5,6 +5,8 @@
 The header is a canonical map with the owner, the stamp, and names and sizes in bytes of the
 columns. The file is replaced atomically. It is a cache: a file with any fault is refused, and the
 graph is filled from PostgreSQL.
+
+The hot graph is the in-memory HNSW index.
 """
 
 from __future__ import annotations

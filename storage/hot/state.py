@@ -2,6 +2,8 @@
 
 Lock order: `Rebuilder` (one rebuild at a time), `write_lock`, `lock`. A writer holds `lock` for a
 few rows at a time, so that a search never waits long.
+
+The hot graph is the in-memory HNSW index; a resident is a memory in it.
 """
 
 from __future__ import annotations

@@ -1,6 +1,8 @@
 """The writes of a hot graph: insert, evict, hide, forget.
 
-Each write works on a few rows in one hold of the graph's lock, so that searches run in between.
+Each write holds the graph's lock for only a few rows at a time, so that searches run in between.
+
+The hot graph is the in-memory HNSW index; a resident is a memory in it.
 """
 
 from __future__ import annotations
@@ -40,7 +42,7 @@ _Batch: TypeAlias = Sequence[tuple[Resident, NDArray[np.float32]]]
 
 
 class SliceSize:
-    """Rows that the next hold of the lock writes; guarded by the lock.
+    """The number of rows to write before the lock is released again; guarded by the lock.
 
     As many as take BUSY_S when there were searches since the last slice, else IDLE_S: at least 1,
     and at most MAX_SLICE or twice the last slice.

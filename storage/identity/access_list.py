@@ -2,7 +2,9 @@
 
 A project's access list is signed by the project key and contains the certificates of its nodes. An
 agent's card names its home node. `AccessList` is immutable; a new one is built when a list or a
-card changes. `record_verification.py` decides with it whose signature counts.
+card changes. `record_verification.py` uses it to decide which keys may sign a record.
+
+An agent's home is the node that hosts it.
 """
 
 from __future__ import annotations
@@ -35,7 +37,7 @@ class Project:
 
 @dataclass(frozen=True, slots=True)
 class Card:
-    """An agent's public key and home; `wire` is the record that both signed."""
+    """An agent's public key and home; `wire` is the record signed by agent and home."""
 
     agent_id: AgentId
     agent_handle: Handle
@@ -45,7 +47,7 @@ class Card:
     hlc: Hlc
     wire: bytes
     name: str | None = None
-    """For people; two agents can have the same."""
+    """Display name, not unique."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +88,7 @@ class ProjectAccess:
 
     @property
     def owners(self) -> tuple[bytes, ...]:
-        """Keys that may end the project and its memories: the project's and the operators'."""
+        """Keys that may erase the project and its memories: the project's and the operators'."""
         return (self.public_key, *self.acl.operators)
 
     def changed(self, key: Ed25519PrivateKey, **changes: Any) -> Project:

@@ -1,8 +1,8 @@
 """Hybrid logical clock: timestamps that order events across nodes and restarts.
 
-A stamp is one integer, 48 bits of milliseconds and 16 bits of counter. Conflicts are decided by the
-stamp, then by the node id, never by the wall clock.
-After Kulkarni et al., "Logical Physical Clocks", 2014.
+A timestamp is one integer, 48 bits of milliseconds and 16 bits of counter. Conflicts are decided by
+the timestamp, then by the node id, never by the wall clock. After Kulkarni et al., "Logical
+Physical Clocks", 2014.
 """
 
 from __future__ import annotations
@@ -19,17 +19,17 @@ COUNTER_BITS = 16
 COUNTER_MASK = (1 << COUNTER_BITS) - 1
 MAX_MILLIS = 1 << 47  # since 1970, in the year 6429
 DRIFT_MS = 5_000
-"""How far a stamp may be ahead of the wall clock to be accepted."""
+"""How far a timestamp may be ahead of the wall clock to be accepted."""
 PARK_MS = 60_000
-"""How far it may be ahead to be accepted later; a clock that made others is wrong."""
+"""How far it may be ahead to be accepted later; beyond that the sender's clock is wrong."""
 _TIME_ERROR = 5  # of ntp_adjtime(3): the clock is not synchronised
 
 
 class Stamp(Enum):
-    """What `HybridClock.observe` says of a received stamp."""
+    """How `HybridClock.observe` classifies a received timestamp."""
 
     ACCEPTED = "accepted"
-    EARLY = "early"  # accepted when it is due; the record can be sent again then
+    EARLY = "early"  # too far ahead for now; the record can be sent again later
     REFUSED = "refused"
 
 
@@ -60,19 +60,20 @@ def largest_error_ms() -> int | None:
 
 
 def millis(stamp: Hlc) -> int:
-    """The milliseconds since 1970 in a stamp."""
+    """The milliseconds since 1970 in a timestamp."""
     return stamp >> COUNTER_BITS
 
 
 def from_millis(ms: int, counter: int = 0) -> Hlc:
-    """The stamp of a time in milliseconds since 1970."""
+    """The timestamp of a time in milliseconds since 1970."""
     return ms << COUNTER_BITS | counter
 
 
 def bounded(stamp: Hlc, wall_ms: int) -> Hlc:
-    """`stamp`, or the time of the wall clock if it is more than 5 s ahead: that clock is wrong.
+    """`stamp`, or the wall clock's time if `stamp` is more than 5 s ahead of it.
 
-    A restart begins at the newest stored stamp, so a wrong one would set the clock ahead for good.
+    A restart begins at the newest stored timestamp, so a wrong one would set the clock ahead
+    permanently.
     """
     return stamp if stamp <= from_millis(wall_ms + DRIFT_MS) else from_millis(wall_ms)
 
@@ -83,7 +84,7 @@ def to_bytes(stamp: Hlc) -> bytes:
 
 
 def from_bytes(raw: bytes) -> Hlc:
-    """The stamp in 8 bytes. Raises ValueError for another length and for 2^47 ms or more."""
+    """The timestamp in 8 bytes. Raises ValueError for another length and for 2^47 ms or more."""
     if len(raw) != 8:
         raise ValueError("a stamp has 8 bytes")
     stamp = int.from_bytes(raw, "big")
@@ -93,10 +94,10 @@ def from_bytes(raw: bytes) -> Hlc:
 
 
 class HybridClock:
-    """Strictly increasing stamps of one node; thread-safe.
+    """Strictly increasing timestamps of one node; thread-safe.
 
-    `start` must be at or above the durable reserve of the last run, else a stamp could be issued
-    twice after a crash. See `storage/rows/node_state.py`.
+    `start` must be at or above the persisted upper bound (the reserve) of the last run, else a
+    timestamp could be issued twice after a crash. See `storage/rows/node_state.py`.
     """
 
     def __init__(self, wall_ms: Callable[[], int], start: Hlc = 0) -> None:
@@ -106,7 +107,7 @@ class HybridClock:
 
     @property
     def last(self) -> Hlc:
-        """The newest stamp that was issued or observed."""
+        """The newest timestamp that was issued or observed."""
         return self._last
 
     def now(self) -> Hlc:
@@ -116,15 +117,15 @@ class HybridClock:
             return self._last
 
     def set_back(self, stamp: Hlc) -> None:
-        """Go on after `stamp`; no record may have a later one."""
+        """Set the clock back to `stamp`; no record may have a later timestamp."""
         with self._lock:
             self._last = stamp
 
     def observe(self, stamp: Hlc) -> Stamp:
-        """Advance the clock to a received stamp.
+        """Advance the clock to a received timestamp.
 
-        A stamp more than 5 s ahead of the wall clock is not applied: EARLY up to 60 s, REFUSED
-        beyond. Past stamps are accepted.
+        A timestamp more than 5 s ahead of the wall clock is not applied: EARLY up to 60 s, REFUSED
+        beyond. Past timestamps are accepted.
         """
         ahead = millis(stamp) - self._wall_ms()
         if ahead > PARK_MS:

@@ -2,6 +2,8 @@
 
 Every read checks owner and mode. Writes go to a temporary file, which is synced and renamed, so
 that a crash leaves the old key or the new one. Keys are in no database backup, log or frame.
+
+A scope is an agent or a project.
 """
 
 from __future__ import annotations
@@ -199,7 +201,7 @@ class KeyStore:
         return self._signing_key(self.folder / "ledger.key", create=True)
 
     def witness_key(self) -> Ed25519PrivateKey:
-        """Cosigns tree heads, in the folder of a witness that is no node."""
+        """Cosigns tree heads; used by a standalone witness, which is not a node."""
         return self._signing_key(self.folder / "witness.key", create=True)
 
     def operator_key(self) -> Ed25519PrivateKey:

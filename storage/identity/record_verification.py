@@ -1,8 +1,11 @@
 """Verifies that the right key signed a record of a peer; no IO.
 
-`verify_record` checks every record that announces or ends memories, whether it came by walk,
-repair, a pull of tombstones or the outbox. An agent's id is the hash of its key, so that key signs
-for the agent in each project. The keys of a project sign for the memories in it, and end no agent.
+`verify_record` checks every record that announces or deletes memories, however it arrived. An
+agent's id is the hash of its key, so that key signs for the agent in each project. The keys of a
+project sign for the memories in it, but cannot erase an agent.
+
+A fence is a signed record that blocks writes of erased data. A withdrawal revokes the sharing of a
+memory. An agent's home is the node that hosts it. A card is a signed record of public keys.
 """
 
 from __future__ import annotations
@@ -50,7 +53,7 @@ class Void(InvalidRecord):
 def verify_record(
     record: Record, signed: SignedRecord, access: AccessList, handle_key: bytes
 ) -> None:
-    """Check that a key signed `record` that may decide about (agent, project) of its memories.
+    """Check that `record` is signed by a key authorised for its agent and project.
 
     `record` is the decoded content of `signed`. Raises Unverifiable, Void, BadSignature,
     InvalidRecord.
@@ -113,7 +116,7 @@ def _checked_name(name: str) -> str:
 
 
 def _verify_diff(diff: DiffBody | WithdrawalBody, signed: SignedRecord, access: AccessList) -> None:
-    """Only the agent announces and withdraws, from its home, and only ids that were made for it.
+    """Check that the agent signed the record, on its home, for a memory id derived from its own.
 
     What an earlier home signed before the move stays valid, and withdrawals also after the home was
     removed.
@@ -141,7 +144,7 @@ def _verify_tombstone(body: TombstoneBody, signed: SignedRecord, access: AccessL
     if project is None:
         raise Unverifiable("the tombstone is of no project that this node belongs to")
     card = project.cards_by_handle.get(body.agent)
-    is_earlier = card is not None and clock.from_bytes(body.hlc) < card.hlc  # than a move
+    is_earlier = card is not None and clock.from_bytes(body.hlc) < card.hlc  # before a move
     if card is not None and card.home_node != body.home and not is_earlier:
         raise Void("the tombstone names another home than the agent's")
     if card is not None and not may_own(card.agent_id, body.target):

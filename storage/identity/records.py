@@ -5,6 +5,9 @@ shortest form, floats and extension types are refused, so every value has exactl
 id is a BLAKE2b hash of its bytes under a domain label, and the signature is over that id. The
 original bytes are stored and forwarded. Which key may sign a record is decided by the caller.
 Frames between peers are encoded in `gossip/wire/codec.py`.
+
+A walk forwards a memory from peer to peer, within a budget called energy. An agent's home is the
+node that hosts it.
 """
 
 from __future__ import annotations
@@ -83,8 +86,8 @@ class BadSignature(InvalidInput):
 class DiffMeta(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The fields of an announced memory beside its text and vector.
 
-    `importance_ppm` is in millionths, times are milliseconds since 1970. What few memories have is
-    left out where it is missing.
+    `importance_ppm` is in millionths, times are milliseconds since 1970. Rarely used fields are
+    omitted when unset.
     """
 
     type: Annotated[str, Meta(max_length=64)] = "fact"
@@ -98,7 +101,7 @@ class DiffMeta(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     source_type: Label | UnsetType = UNSET
     source_id: Label | UnsetType = UNSET  # id in the system that it came from
     sequence: Label | UnsetType = UNSET  # the conversation or file that it is a part of
-    position: Annotated[int, Meta(ge=0, le=2**31 - 1)] | UnsetType = UNSET  # its place there
+    position: Annotated[int, Meta(ge=0, le=2**31 - 1)] | UnsetType = UNSET  # index in `sequence`
     # a JSON object as text, with the inline content at most 16 KiB
     metadata: Annotated[str, Meta(min_length=1, max_length=INLINE_BYTES)] | UnsetType = UNSET
 
@@ -113,9 +116,9 @@ class ContentRef(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 class DiffBody(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The announcement of a memory or of its new version.
 
-    `hlc` is the version: of two diffs of a memory the one with the higher stamp is valid. `emb` is
-    the vector in `emb_dtype`, little endian. `e0_milli` is the energy of the walk in thousandths,
-    `hop_max` its longest path.
+    `hlc` is the version: of two diffs of a memory the one with the higher timestamp is valid. `emb`
+    is the vector in `emb_dtype`, little endian. `e0_milli` is the energy of the walk in
+    thousandths, `hop_max` its longest path.
     """
 
     v: Literal[1] = 1
@@ -187,10 +190,10 @@ class TombstoneBody(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 class FenceBody(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The erasure of an agent or project, which ends its epoch.
 
-    `scope_handle` is a keyed hash of its id. Content with an epoch up to `epoch_floor` or a stamp
-    up to `hlc_floor` is refused for good. The fence of an agent contains the key that verifies it,
-    since the agent's card is erased, and the signature of its home, so that a member cannot fill
-    the tables of others with fences of agents that never existed.
+    `scope_handle` is a keyed hash of its id. Content with an epoch up to `epoch_floor` or a
+    timestamp up to `hlc_floor` is refused permanently. The fence of an agent contains the key that
+    verifies it, since the agent's card is erased, and the signature of its home, so that a member
+    cannot fill the tables of others with fences of agents that never existed.
     """
 
     v: Literal[1] = 1
@@ -201,7 +204,7 @@ class FenceBody(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     key: Digest32 | None = None  # public key of the agent; None for a project
     home_sig: Signature | None = None  # of the node `origin` over `scope_handle`; see `key`
     epoch_floor: Annotated[int, Meta(ge=1, le=2**31 - 1)]  # epochs up to it are refused
-    hlc_floor: Stamp8  # stamps up to it are refused
+    hlc_floor: Stamp8  # timestamps up to it are refused
     hlc: Stamp8  # of the fence itself
     origin: Id16
     nonce: Id16
@@ -228,7 +231,7 @@ class SelectionMessage(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
 
 
 class SelectionConsent(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What the home of some memories lets another node erase.
+    """A node's permission for another node to erase memories of its agents.
 
     `found` is the number of memories and logged questions; those that members have copies of come
     with their signed tombstones.
@@ -252,7 +255,7 @@ class AgentCard(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     project: Id16
     home: Id16
     hlc: Stamp8  # the newest card of an agent and project is valid
-    # for people; two agents can have the same
+    # display name, not unique
     name: Annotated[str, Meta(min_length=1, max_length=MAX_CARD_NAME)] | UnsetType = UNSET
 
 
@@ -316,7 +319,7 @@ def or_none(value: T | UnsetType) -> T | None:
 
 
 def encode(record: msgspec.Struct) -> bytes:
-    """Canonical bytes of a record, as of `pack`; missing optional fields are nil.
+    """Canonical bytes of a record, as from `pack`; missing optional fields are nil.
 
     Raises NonCanonical for lone surrogates and integers above 64 bits.
     """
@@ -327,7 +330,7 @@ def encode(record: msgspec.Struct) -> bytes:
 
 
 def decode(data: bytes, kind: type[R], *, max_bytes: int = MAX_BYTES) -> R:
-    """The record in canonical bytes, each `Stamp8` in it a valid stamp.
+    """The record in canonical bytes, each `Stamp8` in it a valid timestamp.
 
     Raises InvalidRecord, NonCanonical.
     """

@@ -98,7 +98,7 @@ class AsyncioThread:
         self._ended = False
         """Whether the loop takes no calls any more; those under way may still end."""
         self._dead = False
-        """Whether the thread has ended, and all callers with it."""
+        """Whether the thread has ended and all callers are released."""
         self._error: BaseException | None = None
         self._calls: set[_Waiter] = set()
         self._watchers: set[_Waiter] = set()

@@ -137,7 +137,7 @@ async def _dial(
 
 
 def _close_when_silent(connection: asyncpg.Connection) -> None:
-    """Let the kernel close the connection when the server's machine is gone.
+    """Let the kernel close the connection when the server's host stops responding.
 
     Otherwise a statement to a machine without power waits for its whole time-out.
     """

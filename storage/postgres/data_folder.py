@@ -137,9 +137,9 @@ def _check_cluster(data_dir: Path) -> None:
 
 
 def _take_over(data_dir: Path, account: Account) -> None:
-    """Give the data folder to the server's account if another one owned it, itself at last.
+    """Change the owner of the data folder to the server's account, the top folder last.
 
-    Follows no links; entries of third users stay as they are. Raises StartRefused for root's.
+    Follows no symlinks and skips files of other users. Raises StartRefused if root owns it.
     """
     former = data_dir.stat().st_uid
     if not account.foreign or former == account.uid:

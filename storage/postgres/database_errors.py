@@ -80,7 +80,7 @@ STATEMENT_LOST = frozenset({"26000", "42P05"})
 
 
 def translate(error: BaseException) -> DatabaseError:
-    """The error for one of asyncpg or of the network."""
+    """Translate an error of asyncpg or of the network."""
     if isinstance(error, asyncpg.PostgresError):
         state = error.sqlstate or "XX000"
         constraint = getattr(error, "constraint_name", None)

@@ -107,9 +107,9 @@ class EmbeddedServer:
             _stop(self.process, self._pipe, self.data_dir, self.settings.stop_timeout)
 
     async def watch(self) -> None:
-        """Start the server again whenever it ends, until the node stops it.
+        """Restart the server whenever it exits, until the node stops it.
 
-        A full disk ends it; callers get errors meanwhile, and the node goes on.
+        A full disk makes it exit; callers get errors meanwhile, and the node keeps running.
         """
         while not self._leaving:
             if self.process.poll() is None:

@@ -148,7 +148,7 @@ async def migrate(
     progress: Progress | None = None,
     compat: int = SCHEMA_COMPAT,
 ) -> tuple[str, ...]:
-    """Apply the missing migrations; their names. Called from trio.
+    """Apply the missing migrations; returns their names. Called from trio.
 
     `progress` is called with each name before the migration runs, in the asyncio thread. Raises
     StartRefused with one line; migrations before the failed one stay applied.

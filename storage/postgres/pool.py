@@ -1,9 +1,8 @@
 """Transactions on a connection pool.
 
 `Database.transact` and `Database.read` run a function with a `Tx` inside one transaction in the
-asyncio thread, so a whole transaction costs one change of threads. The function may await `tx`
-alone. It is repeated after a serialization failure or a deadlock, so it must change nothing but the
-database.
+asyncio thread, so a whole transaction costs one thread switch. The function may await only `tx`. It
+is repeated after a serialization failure or a deadlock, so it must change nothing but the database.
 
 Errors contain SQLSTATE, constraint and table. The server's messages quote row contents, so the new
 error has neither cause nor context.
@@ -147,7 +146,7 @@ class Tx:
             yield rows
 
     async def execute(self, query: Query, **params: Any) -> int:
-        """Execute a statement; the number of affected rows, 0 for other statements."""
+        """Execute a statement; returns the number of affected rows, 0 for other statements."""
         arguments = bind(query, params)
         status: str = await _translated(self._connection.execute, query.text, *arguments)
         count = status.rpartition(" ")[2]
@@ -172,10 +171,10 @@ class Tx:
 
 @dataclass(frozen=True, slots=True)
 class DatabaseFault:
-    """Why the database stores nothing now."""
+    """Why the database currently accepts no writes."""
 
     code: str
-    """`unavailable` or `no_space`, as of the errors that callers get."""
+    """`unavailable` or `no_space`, as in the errors that callers get."""
     text: str
     """For the operator; names servers and folders."""
     since: datetime
@@ -195,15 +194,17 @@ class Database:
         self.asyncio_thread = asyncio_thread
         self.fault: DatabaseFault | None = None
         self.writes = 0
-        """Units of work that may have changed rows, counted when they end. While it stays the same,
-        what polls for this node's changes needs no query."""
+        """Counts finished units of work that may have changed rows.
+
+        While it is unchanged, tasks that poll for local changes can skip their query.
+        """
         self._pool = pool
         self._settings = settings
         self._in_use: set[asyncpg.Connection] = set()
         self._reads: WeakValueDictionary[str, asyncio.Semaphore] = WeakValueDictionary()
 
     def set_fault(self, code: str, text: str) -> None:
-        """Set `fault`; its start stays while the code does. A full disk is the cause of others."""
+        """Set `fault`, keeping its start time if the code is the same. A full disk has priority."""
         former = self.fault
         if former is not None and former.code == NoSpace.code != code:
             return
@@ -273,7 +274,7 @@ class Database:
     async def maintain(self, query: Query) -> None:
         """Run a statement without parameters that may take an hour, such as VACUUM. From trio.
 
-        It is no part of a transaction and has a connection of its own. Waits LOCK_S for locks.
+        It runs outside a transaction, on a dedicated connection. Waits LOCK_S for locks.
         """
         await self.asyncio_thread.call(self._maintain, query.text)
 
@@ -391,7 +392,7 @@ async def _roll_back(connection: asyncpg.Connection) -> None:
 
 
 def _terminate(connection: asyncpg.Connection) -> None:
-    with suppress(asyncpg.InterfaceError):  # the pool has taken a lost one back already
+    with suppress(asyncpg.InterfaceError):  # the pool has already reclaimed a lost connection
         connection.terminate()
 
 
@@ -503,5 +504,5 @@ async def open_database(
     try:
         yield Database(asyncio_thread, pool, settings)
     finally:
-        with trio.CancelScope(shield=True), suppress(AsyncioThreadClosed):  # took its sockets along
+        with trio.CancelScope(shield=True), suppress(AsyncioThreadClosed):  # its sockets are closed
             await asyncio_thread.call(close_pool, pool, settings.close_grace)

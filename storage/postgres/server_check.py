@@ -62,7 +62,7 @@ def check_server(facts: ServerFacts) -> None:
 
 
 def missing_rights(facts: ServerFacts) -> str:
-    """One line for a role that may not migrate, with the statements that help."""
+    """An error message for a role that may not migrate, with the SQL that grants the rights."""
     role = facts.role.replace('"', '""')
     statements = []
     if facts.vector_installed is None:

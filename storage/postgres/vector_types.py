@@ -3,6 +3,8 @@
 A vector is sent as big-endian uint16 dimension, two zero bytes, big-endian float16 or float32
 values. The vectors of memories are `halfvec`; all nodes round them the same way, so that stored,
 resident and sent copies are equal. Centroids are `vector`.
+
+A resident is a memory loaded into the in-memory index.
 """
 
 from __future__ import annotations

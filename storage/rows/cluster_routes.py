@@ -1,4 +1,4 @@
-"""Which clusters of rows a search reads, and which one a new row belongs to."""
+"""Routes vector searches and new rows to clusters of similar vectors, as in an IVF index."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from storage.model import ProjectId
 from storage.rows.cluster_rows import Cluster
 
 MANY_CLUSTERS: Final = 2_048
-"""Clusters of a group from which on `nearest` uses pivots."""
+"""`nearest` uses pivots for groups with at least this many clusters."""
 PROBED: Final = 16
 """Pivots whose clusters `nearest` compares."""
 PIVOT_ROUNDS: Final = 2
@@ -82,7 +82,7 @@ class ClusterRoutes:
     def nearest(self, vector: NDArray[np.float32], group: ProjectId | None) -> int | None:
         """The nearest cluster of a group, for a new memory; None while the group has none.
 
-        Of MANY_CLUSTERS and more it is the nearest one around the PROBED nearest pivots.
+        With MANY_CLUSTERS or more, only the clusters of the PROBED nearest pivots are compared.
         """
         part = self._groups.get(group)
         if part is None:

@@ -1,12 +1,15 @@
-"""Rows of `clusters`: groups of near vectors, and their summaries.
+"""Rows of `clusters`: groups of similar vectors, and their summaries.
 
 Clusters of level 1 route the search of rows that are not in the hot graph. A cluster whose members
-all belong to one project and are visible there may have a summary: a memory of kind l1, l2 or
-beacon with the text of the medoid. Members refer to their cluster by `embeddings.cluster_id`,
-clusters to their parent by `parent_id`.
+all belong to one project and are visible there may have a summary: a memory of kind l1, l2 (its
+level) or beacon (a stable l2) with the text of the medoid. Members refer to their cluster by
+`embeddings.cluster_id`, clusters to their parent by `parent_id`.
 
 When a member is deleted or changed, triggers mark its cluster and the ancestors dirty and delete
 their summaries in the same transaction. A dirty cluster is not used until `recompute`.
+
+A diff is one signed version of a memory. A profile lists a node's interests as vectors. The hot
+graph is the in-memory HNSW index.
 """
 
 from __future__ import annotations
@@ -96,7 +99,7 @@ async def agent_counts(tx: Tx, model: str) -> dict[AgentId, int]:
 
 
 async def recompute(tx: Tx, now: datetime, limit: int = RECOMPUTE_BATCH) -> int:
-    """Recompute at most `limit` dirty clusters from their live members; their number.
+    """Recompute at most `limit` dirty clusters from their live members; returns their number.
 
     The old centroid is overwritten and kept nowhere. A cluster without members is deleted, and so
     is every dirty one above level 1, whose children are grouped again.
@@ -138,7 +141,7 @@ async def mark_dirty(tx: Tx, ids: Collection[int]) -> None:
 
 
 async def lock(tx: Tx, ids: Collection[int]) -> list[int]:
-    """Lock clusters until commit; the ids of those that exist and are clean."""
+    """Lock clusters until commit; returns the ids of those that exist and are clean."""
     return [row["cluster_id"] for row in await tx.fetch(SQL.lock_clean, ids=sorted(ids))]
 
 
@@ -157,14 +160,14 @@ async def members(tx: Tx, ids: Sequence[int]) -> list[ClusterMember]:
 
 
 async def insert(tx: Tx, model: str, project_id: ProjectId | None) -> int:
-    """Insert an empty cluster, dirty until `recompute`; its id."""
+    """Insert an empty cluster, dirty until `recompute`; returns its id."""
     return int(await tx.fetchval(SQL.insert_cluster, model=model, project_id=project_id))
 
 
 async def insert_parent(
     tx: Tx, model: str, project_id: ProjectId, below: Sequence[Cluster], now: datetime
 ) -> int:
-    """Insert a cluster of level 2 over clusters that the caller has locked; its id."""
+    """Insert a cluster of level 2 over clusters that the caller has locked; returns its id."""
     masses = np.array([cluster.size for cluster in below], np.float64)
     centroids = np.stack([cluster.centroid for cluster in below])
     cluster_id = int(
@@ -187,7 +190,7 @@ async def assign(
     rows: Sequence[tuple[MemoryId, int]],
     previous: int | None,
 ) -> int:
-    """Move (memory, cluster) pairs out of `previous`; the number that was still in it."""
+    """Move (memory, cluster) pairs out of `previous`; returns the number that was still in it."""
     return await tx.execute(
         SQL.assign,
         ids=[memory_id for memory_id, _ in rows],

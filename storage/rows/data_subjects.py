@@ -1,6 +1,8 @@
 """Finds what a node has about a person, in the memories and logged questions of all its agents.
 
 Deleted, expired and archived memories count too, since the node still has them.
+
+An agent's home is the node that hosts it.
 """
 
 from __future__ import annotations
@@ -27,10 +29,10 @@ NEAREST = 50
 
 @dataclass(frozen=True, slots=True)
 class SubjectTraces:
-    """What leads to a person; a memory that matches any of it is found."""
+    """Search conditions for a person; a memory that matches any of them is found."""
 
-    who: Sequence[str] = ()  # speakers, whole and in any case
-    texts: Sequence[str] = ()  # names and words, in texts with all their words and in labels
+    who: Sequence[str] = ()  # speakers; exact match, case-insensitive
+    texts: Sequence[str] = ()  # names and words; match labels, and texts with all their words
     near: Sequence[tuple[str, NDArray[np.float32]]] = ()  # texts with their vectors
     entities: Sequence[str] = ()  # canonical names of things in the knowledge graph
     metadata: str | None = None  # conditions of `storage/metadata.py`
@@ -42,7 +44,7 @@ class SearchedPart:
 
     agent: AgentId | None = None
     project: ProjectId | None = None
-    home: NodeId | None = None  # those of the agents that are at home at this node
+    home: NodeId | None = None  # only those of the agents hosted by this node
     within: Collection[ProjectId | None] | None = None  # their projects; None: without a project
 
 
@@ -71,7 +73,7 @@ async def search(
 ) -> list[SubjectMatch]:
     """Up to `limit` matches after an id, in id order.
 
-    Texts are cut after 200 characters unless they are to be `whole`.
+    Texts are cut after 200 characters unless `whole` is set.
     """
     covered = {
         "agent": part.agent,

@@ -1,4 +1,7 @@
-"""Rows of `deliveries` and `holders`: memories sent to peers and agents, and copies at peers."""
+"""Rows of `deliveries` and `holders`: memories sent to peers and agents, and copies at peers.
+
+A diff is one signed version of a memory.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +40,9 @@ async def record(
     now: datetime,
     again: bool = False,
 ) -> int | None:
-    """Append a delivery; its `seq`, or None when it exists: an intent for a peer, any for an agent.
+    """Append a delivery; returns its `seq`, or None for a duplicate.
+
+    Duplicates are a second `intent` for a peer, and any second delivery to an agent.
 
     Also None for an agent that this node does not have. With `again` a memory is delivered to an
     agent that had it before.

@@ -1,4 +1,7 @@
-"""Rows of `diffs` and `seen`: signed announcements of memories, and their walks at this node."""
+"""Rows of `diffs` and `seen`: signed announcements of memories, and their walks at this node.
+
+A walk forwards a memory from peer to peer.
+"""
 
 from __future__ import annotations
 
@@ -125,7 +128,7 @@ async def page(
 
 
 async def known(tx: Tx, ids: Sequence[bytes]) -> set[bytes]:
-    """Those of `ids` that are stored here or were refused for good."""
+    """Those of `ids` that are stored here or were refused permanently."""
     return {row["diff_id"] for row in await tx.fetch(SQL.known, ids=list(ids))}
 
 
@@ -143,7 +146,7 @@ async def without_walk(
 
 
 async def purge_of_memories(tx: Tx, ids: Sequence[MemoryId]) -> int:
-    """Delete the diffs of memories; their number."""
+    """Delete the diffs of memories; returns their number."""
     return len(await tx.fetch(SQL.purge_of_memories, ids=list(ids)))
 
 

@@ -55,7 +55,7 @@ class HeldMemory:
 
 
 async def add(tx: Tx, erasure_id: str, tier: str, items: Sequence[ErasureItem]) -> None:
-    """Add records of one tier to the plan, those with the same plan as one batch.
+    """Add records of one tier to the plan, those with the same planned action as one batch.
 
     A record that is there already counts once.
     """
@@ -80,7 +80,7 @@ async def add(tx: Tx, erasure_id: str, tier: str, items: Sequence[ErasureItem]) 
 
 
 async def discard(tx: Tx, erasure_id: str) -> None:
-    """Delete a plan that is not sealed, or whose records are removed and counted."""
+    """Delete a plan that is not final yet, or whose records are removed and counted."""
     await tx.execute(SQL.discard, erasure_id=erasure_id)
 
 
@@ -129,7 +129,7 @@ async def mark_removed(tx: Tx, erasure_id: str, tier: str, n: int) -> None:
 
 
 async def mark_tiers(tx: Tx, erasure_id: str, tiers: Sequence[str]) -> None:
-    """Mark all batches of some tiers as removed."""
+    """Mark all batches of the given tiers as removed."""
     await tx.execute(SQL.mark_tiers, erasure_id=erasure_id, tiers=list(tiers))
 
 

@@ -1,6 +1,10 @@
 """Rows of the erasure tables: erasures, planned records, recipients, documents and holds.
 
 Functions work inside their caller's transaction. The phases of an erasure are in `erasure/`.
+
+A scope is the agent, project or set of memories to erase. An epoch is a generation of an agent or
+project, ended by an erasure. A notice asks a peer to erase its copies. A receipt is a peer's signed
+confirmation of an erasure.
 """
 
 from __future__ import annotations
@@ -55,7 +59,7 @@ class ErasureRow:
 
 @dataclass(frozen=True, slots=True)
 class ErasureState:
-    """How far an erasure is, and whether this node started it."""
+    """The state of an erasure, and whether this node started it."""
 
     erasure_id: str
     state: str
@@ -185,7 +189,7 @@ async def page(
     before: tuple[datetime, str] | None,
     limit: int,
 ) -> list[Record]:
-    """Erasures with the kind of their scope and its sealed name, newest first."""
+    """Erasures with the kind of their scope and its encrypted name, newest first."""
     return await tx.fetch(
         SQL.page,
         handle=handle,
@@ -208,19 +212,19 @@ async def counts(tx: Tx) -> list[tuple[str, int, datetime | None]]:
 
 
 async def overdue(tx: Tx, now: datetime, limit: int) -> list[tuple[str, datetime, int]]:
-    """(id, promised end, nodes without an answer) of erasures that are open after it."""
+    """(id, due date, nodes without an answer) of erasures that are overdue."""
     rows = await tx.fetch(SQL.overdue, now=now, limit=limit)
     return [(row["erasure_id"], row["due_by"], row["waiting"]) for row in rows]
 
 
 async def unknown_fences(tx: Tx) -> list[tuple[str, int, int, Handle]]:
-    """(id, scope, epoch, handle) of erasures that only their fences show here."""
+    """(id, scope, epoch, handle) of erasures that have a fence here, but no row."""
     rows = await tx.fetch(SQL.unknown_fences)
     return [(r["erasure_id"], r["scope_id"], r["epoch_floor"], r["handle"]) for r in rows]
 
 
 async def lost(tx: Tx) -> list[tuple[str, int, int, Handle]]:
-    """As `unknown_fences`, of erasures that only the ledger shows here, oldest first."""
+    """As `unknown_fences`, for erasures that are recorded only in the ledger, oldest first."""
     rows = await tx.fetch(SQL.lost)
     return [(r["erasure_id"], r["scope_id"], r["epoch"], r["handle"]) for r in rows]
 
@@ -303,7 +307,7 @@ async def scope_hold(tx: Tx, scope_id: int) -> int | None:
 
 
 async def add_recipients(tx: Tx, erasure_id: str, nodes: Mapping[NodeId, str]) -> list[NodeId]:
-    """Add nodes, each with how it became known; those that are new."""
+    """Add recipients, each with the reason for notifying it; returns the new ones."""
     new = []
     for node_id, source in sorted(nodes.items()):
         added = await tx.fetchval(
@@ -340,7 +344,7 @@ async def recipients(tx: Tx, erasure_id: str) -> list[RecipientRow]:
 
 
 async def document_receivers(tx: Tx, erasure_id: str) -> list[NodeId]:
-    """The recipients of an own erasure; at a peer, the origins of its notices."""
+    """The recipients of an erasure that started here; at a peer, the origins of its notices."""
     return [row["node_id"] for row in await tx.fetch(SQL.document_receivers, erasure_id=erasure_id)]
 
 
@@ -411,7 +415,7 @@ async def allow_purging(tx: Tx) -> None:
 
 
 async def begin_removal(tx: Tx) -> None:
-    """`allow_purging`, and return from the commit before it is on disk.
+    """Call `allow_purging`, and make this transaction commit asynchronously.
 
     The next commit that waits for the disk makes this one durable, too.
     """
@@ -419,5 +423,5 @@ async def begin_removal(tx: Tx) -> None:
 
 
 async def sample(tx: Tx, ids: Sequence[MemoryId]) -> list[Record]:
-    """id, content of at most 500 characters, and vector of some memories."""
+    """id, content of at most 500 characters, and vector of the given memories."""
     return await tx.fetch(SQL.sample, ids=list(ids))

@@ -1,7 +1,10 @@
 """Full-text search of rows that are not in memory.
 
 A row has the same terms as a resident in the word index. BM25 ranks ids by the presence of terms;
-the caller scores the texts of the best again, so that a score does not depend on the tier.
+the caller scores the texts of the best again, so that a score does not depend on whether the memory
+is in RAM.
+
+A resident is a memory loaded into the in-memory index.
 """
 
 from __future__ import annotations
@@ -29,12 +32,14 @@ OLD_ROWS = 500
 """Rows whose terms are computed again in one transaction."""
 
 WORD_POOL = 8
-"""Matches of words whose cosines are compared, for each that is wanted. Hundreds of texts with the
-same word have nearly the same word score, and their meaning decides."""
+"""Full-text candidates whose cosines are compared, per requested hit.
+
+Hundreds of texts with the same word have nearly the same BM25 score, so the cosine decides.
+"""
 
 
 class TextMatches(NamedTuple):
-    """Rows by falling rank, and how many memories have each term, residents too, up to `cap`."""
+    """Rows, best first, and each term's document frequency, residents included, up to `cap`."""
 
     rows: Sequence[FoundRow]
     counts: Mapping[str, int]
@@ -89,7 +94,7 @@ async def search(
 
 
 async def make_old_terms(tx: Tx) -> int:
-    """Make the terms of the next rows of an earlier version; their number, 0 at the end."""
+    """Backfill the search terms of the next old rows; returns their number, 0 at the end."""
     after = await node_state.get(tx, PENDING)
     if not after:
         return 0

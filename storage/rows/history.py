@@ -15,7 +15,7 @@ from storage.postgres.queries import load
 SQL = load("history")
 
 EventPlace: TypeAlias = tuple[datetime, int]
-"""Where an event is in the history of its memory: its time, and its number among those of then."""
+"""The sort key of an event in a memory's history: its time, and its number within that time."""
 START: Final[EventPlace] = (EPOCH, 0)
 
 
@@ -83,7 +83,7 @@ async def page_of_memory(
     after: EventPlace | None = None,
     offset: int = 0,
 ) -> list[Event] | None:
-    """Events after a place, oldest first; None unless the memory is or was the agent's."""
+    """Events after a cursor, oldest first; None unless the memory is or was the agent's."""
     first = await _events(tx, memory_id, 1, START, 0)
     if not first or not agent.owns(first[0].agent_id, first[0].project_id):
         return None
@@ -93,7 +93,7 @@ async def page_of_memory(
 async def deleted(
     tx: Tx, ids: Sequence[MemoryId]
 ) -> dict[MemoryId, tuple[AgentId, ProjectId | None]]:
-    """Agent and project of those of `ids` that were deleted last, also without a row."""
+    """Agent and project of those `ids` whose last event is a deletion, even if the row is gone."""
     rows = await tx.fetch(SQL.deleted, ids=list(ids))
     return {row["memory_id"]: (row["agent_id"], row["project_id"]) for row in rows}
 

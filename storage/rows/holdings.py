@@ -1,4 +1,4 @@
-"""What this node holds of an agent, or of some memories: counts, copies at peers, legal holds."""
+"""Inventory of an agent's data, or of given memories: counts, copies at peers, legal holds."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ MAX_HOLDS = 1_000
 
 @dataclass(frozen=True, slots=True)
 class MemoryCount:
-    """Memories that agree in agent, kind, visibility, project and state."""
+    """The number of memories with the same agent, kind, visibility, project and state."""
 
     agent_id: AgentId
     kind: str
@@ -27,7 +27,7 @@ class MemoryCount:
     n: int
     oldest: datetime  # `created_at`
     newest: datetime
-    expiring: int  # how many have an end
+    expiring: int  # how many have an expiry time
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +52,7 @@ class LegalHold:
 
 @dataclass(frozen=True, slots=True)
 class HeldMemories:
-    """What a node has of some memories: counts, copies at peers and legal holds."""
+    """The inventory of a set of memories: counts, copies at peers and legal holds."""
 
     groups: Sequence[MemoryCount] = ()
     copies: Sequence[PeerCopies] = ()
@@ -62,7 +62,7 @@ class HeldMemories:
 async def held(
     tx: Tx, agent: AgentId | None, ids: Sequence[MemoryId], now: datetime
 ) -> HeldMemories:
-    """What this node has of the memories of an agent, and of those with these ids."""
+    """The inventory of an agent's memories, and of those with these ids."""
     return HeldMemories(
         await memories(tx, agent, ids, now),
         await copies(tx, agent, ids),

@@ -1,4 +1,7 @@
-"""Rows of `issued_tokens`: the bearer tokens of this node, never their text."""
+"""Rows of `issued_tokens`: the bearer tokens of this node, never their text.
+
+A scope is an agent or a project.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,9 @@
-"""Rows of `memories` that are items; see `storage/item_values.py`.
+"""Rows of `memories` that are items of the key-value store; see `storage/item_values.py`.
 
 An item belongs to an agent in one project, and only that agent reads it by its key.
+
+A scope is an agent or a project. An epoch is a generation of an agent or project, ended by an
+erasure.
 """
 
 from __future__ import annotations
@@ -26,7 +29,7 @@ from storage.rows.scopes import ExpectedEpoch
 
 SQL = load("items")
 ANY: Final = "*"
-"""Stands for any one label in a pattern of namespaces."""
+"""Wildcard for one label in a namespace pattern."""
 _LAST: Final = "\U0010ffff" * (MAX_NAMESPACE + 1)
 """Sorts after all namespaces."""
 
@@ -66,13 +69,13 @@ async def search(
 ) -> list[FoundItem]:
     """Items in a namespace and below that meet conditions of `storage/metadata.py`.
 
-    With a unit vector the nearest first, compared with all of them; else the last changed first.
+    With a unit vector, nearest first by exact search; otherwise most recently changed first.
     """
     equal, others = _split(conditions)
     given = {
         **_owner(agent, now),
         "first": prefix,
-        "last": f"{prefix}/" if prefix else _LAST,  # the slash is next to the dot
+        "last": f"{prefix}/" if prefix else _LAST,  # "/" sorts directly after "."
         "prefix": f"{prefix}." if prefix else "",
         "equal": equal,
         "conditions": others,
@@ -159,7 +162,7 @@ def _found(row: Record) -> FoundItem:
 
 
 def _split(conditions: str | None) -> tuple[str | None, str | None]:
-    """Conditions that fields have a text, number or truth value, as one object; and the others.
+    """Split conditions into scalar equalities, as one JSON object, and the rest.
 
     PostgreSQL checks such an object in a third of the time.
     """

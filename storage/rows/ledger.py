@@ -65,7 +65,7 @@ async def append(
 ) -> None:
     """Append an entry after `lock_head`; `prev` is the leaf before it.
 
-    Raises TransactionConflict when the ledger has another end.
+    Raises TransactionConflict when the ledger ends with a different entry.
     """
     await tx.execute(
         SQL.append,
@@ -140,18 +140,18 @@ class ForkRow:
     size: int  # of `head`
     root: bytes
     head: bytes  # the one that a witness had signed
-    rival: bytes  # the newest that does not continue it
+    rival: bytes  # the newest head that is inconsistent with it
     seen_at: datetime
     settled_at: datetime | None
 
 
 async def forks(tx: Tx) -> list[ForkRow]:
-    """All forks, those that wait for a person first."""
+    """All forks, unresolved ones first."""
     return [ForkRow(**dict(row)) for row in await tx.fetch(SQL.forks)]
 
 
 async def has_open_fork(tx: Tx, log_id: bytes) -> bool:
-    """Whether a fork of this log waits for a person."""
+    """Whether this log has a fork that an operator must resolve."""
     return bool(await tx.fetchval(SQL.has_open_fork, log_id=log_id))
 
 
@@ -164,7 +164,7 @@ async def add_fork(
     *,
     settled: bool = False,
 ) -> None:
-    """Store a fork, unless it is known; `settled` for one that needs no person."""
+    """Store a fork, unless it is known; `settled` for one that needs no operator."""
     await tx.execute(
         SQL.insert_fork,
         log_id=log_id,
@@ -178,12 +178,12 @@ async def add_fork(
 
 
 async def restored_at(tx: Tx) -> str:
-    """When this node's ledger last went on after a restore or a settled fork, "" for never."""
+    """When this node's ledger last resumed after a restore or a resolved fork; "" for never."""
     return str(await tx.fetchval(SQL.restored_at) or "")
 
 
 async def settle_forks(tx: Tx, log_id: bytes, now: datetime) -> int:
-    """Mark the open forks of a log as settled, and take its next head as the first; their number.
+    """Resolve a log's open forks, so that its next head needs no proof; returns their number.
 
     The forks stay as evidence. For this node's own log, no peer counts as a witness any more.
     """
@@ -193,5 +193,5 @@ async def settle_forks(tx: Tx, log_id: bytes, now: datetime) -> int:
 
 
 async def forget_cosigned(tx: Tx) -> None:
-    """Take no peer as a witness of this node's log any more."""
+    """Discard the record of which peers cosigned this node's log."""
     await tx.execute(SQL.forget_cosigned)

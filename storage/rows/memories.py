@@ -230,7 +230,7 @@ async def find_duplicate(tx: Tx, memory: Memory) -> Memory | None:
 
 
 async def count_seen_again(tx: Tx, memory_id: MemoryId) -> None:
-    """Count a repeated store of a memory."""
+    """Increment the count of how often a memory was stored."""
     await tx.execute(SQL.increment_seen, id=memory_id)
 
 
@@ -293,7 +293,7 @@ async def unannounced(
     after: bytes,
     limit: int,
 ) -> list[StoredMemory]:
-    """Shared memories of this node without a diff that the peer does not store, after `after`."""
+    """Shared local memories after `after` that have no diff and that the peer does not store."""
     rows = await tx.fetch(
         SQL.unannounced,
         project_id=project_id,
@@ -313,12 +313,12 @@ async def load_order(tx: Tx, model: str, now: datetime, limit: int) -> list[Memo
 
 
 async def has_other_vectors(tx: Tx, model: str, now: datetime) -> bool:
-    """Whether a live row has a vector of another model alone; its words are found nevertheless."""
+    """Whether a live row has only another model's vector; full-text search still finds it."""
     return bool(await tx.fetchval(SQL.has_other_vectors, model=model, now=now))
 
 
 def split_ids(whole: bytes) -> list[MemoryId]:
-    """The ids of a concatenation, which crosses the connection faster than a row for each."""
+    """Split concatenated ids, which are faster to transfer than one row per id."""
     return [whole[at : at + ID_BYTES] for at in range(0, len(whole), ID_BYTES)]
 
 
@@ -331,9 +331,9 @@ async def count_access(tx: Tx, accesses: Mapping[MemoryId, int]) -> None:
 async def soft_delete(
     tx: Tx, ids: Sequence[MemoryId], now: datetime, actor: str, version: Hlc | None = None
 ) -> list[MemoryId]:
-    """Mark rows as deleted; the ids of those that were not.
+    """Mark rows as deleted; returns the ids of those newly marked.
 
-    `version` is the new stamp of this node's memories; those of others keep theirs.
+    `version` is the new timestamp of this node's memories; those of others keep theirs.
     """
     rows = await tx.fetch(SQL.soft_delete, ids=list(ids), now=now, actor=actor, version=version)
     return [row["id"] for row in rows]
@@ -346,7 +346,7 @@ async def supersede(
     actor: str,
     version: Hlc,
 ) -> None:
-    """Note which memories replace others; None: they are current again."""
+    """Record which memories replace others; None: they are current again."""
     await tx.execute(
         SQL.supersede,
         ids=list(successors),
@@ -365,7 +365,7 @@ async def change(tx: Tx, memory: Memory) -> None:
 
 
 async def purge(tx: Tx, ids: Sequence[MemoryId]) -> list[MemoryId]:
-    """Delete rows and their vectors; the ids of the rows that existed."""
+    """Delete rows and their vectors; returns the ids of the rows that existed."""
     await purge_vectors(tx, ids)
     rows = await tx.fetch(SQL.delete_memories, ids=list(ids))
     return [row["id"] for row in rows]
@@ -385,13 +385,13 @@ async def description_memory(tx: Tx, agent_id: AgentId) -> Memory | None:
 async def ids_of_agents(
     tx: Tx, project_id: ProjectId, agents: Sequence[AgentId], limit: int
 ) -> list[MemoryId]:
-    """Memories of some agents in a project, locked."""
+    """Memories of the given agents in a project, locked."""
     rows = await tx.fetch(SQL.ids_of_agents, project_id=project_id, agents=agents, limit=limit)
     return [row["id"] for row in rows]
 
 
 async def take_over(tx: Tx, agent_id: AgentId, node_id: NodeId, limit: int) -> int:
-    """Make this node the origin of up to `limit` memories of an agent; their number."""
+    """Make this node the origin of up to `limit` memories of an agent; returns their number."""
     return await tx.execute(SQL.take_over, agent_id=agent_id, node_id=node_id, limit=limit)
 
 

@@ -30,7 +30,7 @@ from storage.rows.memories import from_row, reader_arguments
 SQL = load("memory_lists")
 
 LABEL: Final = 200
-"""Characters of a text beside its place on a map."""
+"""Characters of a memory's label on a map."""
 NEIGHBOUR_BYTES: Final = 16 << 10
 """Longest text that is context of a hit; an answer has up to 300 of them."""
 NEWEST: Final = 5_000
@@ -39,7 +39,7 @@ NEWEST: Final = 5_000
 
 @dataclass(frozen=True, slots=True)
 class MapLabel:
-    """What is shown of a memory on a map."""
+    """The label of a memory on a map, a plot of memories as points."""
 
     id: MemoryId
     content: str
@@ -102,7 +102,7 @@ async def page(
 ) -> list[Memory]:
     """Visible memories, newest first, those of one sequence by their position.
 
-    `after` is the place of the last row before, for a sequence its `place_in_sequence`.
+    `after` is the sort key of the previous page's last row, for a sequence its `place_in_sequence`.
     """
     await tx.execute(memories.SQL.plan_for_values)
     if filters.sequence is None:

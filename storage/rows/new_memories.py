@@ -6,6 +6,8 @@ resolves it with `memories.find_duplicate`.
 
 A text that was stored in parts is a group of memories of source type `chunk`, whose source ids are
 `GROUP:NUMBER`. The first part has the idempotency key of the whole text.
+
+A diff is one signed version of a memory. A scope is an agent or a project.
 """
 
 from __future__ import annotations
@@ -50,9 +52,9 @@ class NewMemory:
 
 @dataclass(frozen=True, slots=True)
 class SourceState:
-    """What the source of a memory gave last: a digest of its fields, and the visibility.
+    """A hash of the fields, and the visibility, from the last import of a memory.
 
-    It travels with the memory, so that the next import of the source keeps what was changed since.
+    It is exported with the memory, so that importing the source again keeps later edits.
     """
 
     digest: Annotated[bytes, Meta(min_length=8, max_length=256)]
@@ -100,18 +102,18 @@ async def request_digest(tx: Tx, memory_id: MemoryId) -> bytes | None:
 
 
 async def source_digests(tx: Tx, ids: Sequence[MemoryId]) -> dict[MemoryId, bytes]:
-    """Digests of the fields that the last import gave to memories; without unknown ones."""
+    """Hashes of the fields from the last import of each memory, where known."""
     rows = await tx.fetch(SQL.source_digests, ids=list(ids))
     return {row["id"]: row["source_digest"] for row in rows}
 
 
 async def set_source_digest(tx: Tx, memory_id: MemoryId, digest: bytes) -> None:
-    """Replace the digest of the fields that the last import gave to a memory."""
+    """Replace the hash of the fields from the last import of a memory."""
     await tx.execute(SQL.set_source_digest, id=memory_id, digest=digest)
 
 
 async def source_states(tx: Tx, ids: Sequence[MemoryId]) -> dict[MemoryId, SourceState]:
-    """What the sources of memories gave last; without unknown ones."""
+    """The `SourceState` of each memory, where known."""
     rows = await tx.fetch(SQL.source_states, ids=list(ids))
     return {
         row["id"]: SourceState(bytes(row["digest"]), Visibility(row["visibility"])) for row in rows
@@ -119,7 +121,7 @@ async def source_states(tx: Tx, ids: Sequence[MemoryId]) -> dict[MemoryId, Sourc
 
 
 async def set_source_states(tx: Tx, states: Mapping[MemoryId, SourceState]) -> None:
-    """Set what the sources of new memories gave last, as their export says."""
+    """Set the `SourceState` of new memories from their export."""
     if states:
         await tx.execute(
             SQL.set_source_states,
@@ -130,7 +132,7 @@ async def set_source_states(tx: Tx, states: Mapping[MemoryId, SourceState]) -> N
 
 
 def are_short(memories: Sequence[NewMemory]) -> bool:
-    """Whether `statement_arguments` may run in an event loop."""
+    """Whether the texts are short enough to run `statement_arguments` in an event loop."""
     return sum(len(new.memory.content) for new in memories) <= INLINE_CHARACTERS
 
 

@@ -1,11 +1,13 @@
 """Rows of `node_state`: keys with binary values, and the reserve of the hybrid logical clock.
 
-The node issues no stamp at or above the reserve, which is up to 4 s ahead of the wall clock. It is
-raised within a second of a new stamp, else every 3 s, first in the database, then in a file beside
-the ledger. After a crash the clock starts at the reserve, so no stamp is issued twice, and peers
-accept the next ones, which are less than 5 s ahead. A database whose reserve is below that of the
-file was restored from a backup; the node refuses to start, because later deletions are missing in
-it.
+The reserve is a persisted, exclusive upper bound on the node's timestamps, up to 4 s ahead of the
+wall clock. It is raised within a second of a new timestamp, else every 3 s, first in the database,
+then in a file beside the ledger. After a crash the clock starts at the reserve, so no timestamp is
+issued twice, and peers accept the next ones, which are less than 5 s ahead. A database whose
+reserve is below that of the file was restored from a backup; the node refuses to start, because
+later deletions are missing in it.
+
+The ledger is a node's append-only audit log.
 """
 
 from __future__ import annotations
@@ -34,7 +36,7 @@ CLOCK_AHEAD = "clock_ahead"
 RESTORED = "restored"
 """The key that exists until a restored node has the deletions of its peers."""
 GAP = 1_000_000_000
-"""More deletions than a node has between a backup and its restore."""
+"""Upper bound on the number of deletions on a node between a backup and its restore."""
 
 
 class DatabaseRestored(StartRefused):
@@ -51,7 +53,7 @@ class DatabaseTaken(StartRefused):
 
 @dataclass(frozen=True, slots=True)
 class ClockStart:
-    """The first stamp after a start, and the wall time at which the node last ran, in ms."""
+    """The first timestamp after a start, and the wall time at which the node last ran, in ms."""
 
     start: Hlc
     last_seen_ms: int | None
@@ -63,12 +65,12 @@ class ClockReserve:
 
     end: Hlc
     last: Hlc
-    """The clock's newest stamp when the reserve was raised."""
+    """The clock's newest timestamp when the reserve was raised."""
 
     def is_due(self, last: Hlc, now_ms: int) -> bool:
-        """Whether to raise it: after new stamps, when it ends soon, or when the clock was set back.
+        """Whether to raise it: after new timestamps, near its end, or after the clock went back.
 
-        New stamps raise it because a backup from before a deletion must be older than the file.
+        New timestamps raise it because a backup from before a deletion must be older than the file.
         """
         ahead_ms = millis(self.end) - now_ms
         return last != self.last or not LEAST_AHEAD_MS <= ahead_ms <= AHEAD_MS
@@ -76,12 +78,12 @@ class ClockReserve:
 
 @dataclass(frozen=True, slots=True)
 class ServerState:
-    """The PostgreSQL server as an operator sees it."""
+    """The state of the PostgreSQL server, for status reports."""
 
     version: str
     fsync: bool  # whether commits survive a crash of the machine
     standby: bool  # whether it takes no writes
-    ahead_s: float  # its clock less that of this machine
+    ahead_s: float  # its clock minus that of this machine
 
 
 async def server_state(tx: Tx) -> ServerState:
@@ -94,14 +96,14 @@ async def server_state(tx: Tx) -> ServerState:
 
 @dataclass(frozen=True, slots=True)
 class DatabaseFacts:
-    """The database as a backup finds it; `snapshot` is for pg_dump."""
+    """The database's metadata at the time of a backup; `snapshot` is for pg_dump."""
 
     snapshot: str
     postgresql: int  # such as 180004
     schema: int  # newest migration
     compat: int  # oldest schema version whose code can use the database
     memories: int
-    owner: str  # the node's id and place
+    owner: str  # the node's id and location
     mesh_id: str
 
 

@@ -1,8 +1,10 @@
 """Rows of `outbox`: frames that must reach a peer.
 
 A frame is inserted in the transaction that causes it. Only gossip changes its state. Bodies of
-tombstones and fences contain no vector and no text; that of a revision is its stamp alone, and the
-newest state of the memory is read when it is sent.
+tombstones and fences contain no vector and no text; that of a revision is its timestamp alone, and
+the newest state of the memory is read when it is sent.
+
+A fence is a signed record that blocks writes of erased data.
 """
 
 from __future__ import annotations
@@ -19,7 +21,7 @@ SQL = load("outbox")
 
 
 class OutboxTopic(StrEnum):
-    """The content of a frame, by priority."""
+    """The kinds of frame, in order of priority."""
 
     FENCE = "gossip.fence"
     NOTICE = "erasure.notice"
@@ -43,7 +45,7 @@ async def enqueue(
     now: datetime,
     replace: bool = False,
 ) -> int:
-    """Add a frame for each peer; the number of new rows.
+    """Add a frame for each peer; returns the number of new rows.
 
     `replace` overwrites the body of an existing frame about the same subject and sends it again.
     """
@@ -79,7 +81,7 @@ async def mark_sent(tx: Tx, ids: Sequence[int], retry_at: datetime) -> None:
 async def mark_done(
     tx: Tx, topic: OutboxTopic, peer: NodeId, subjects: Sequence[bytes], now: datetime
 ) -> int:
-    """Record the acknowledgement of a peer; the number of frames that it settled."""
+    """Record a peer's acknowledgement; returns the number of frames marked as done."""
     rows = await tx.fetch(
         SQL.mark_done, topic=topic.value, peer=peer, subjects=list(subjects), now=now
     )
@@ -99,7 +101,7 @@ async def make_due(tx: Tx, peer: NodeId, now: datetime) -> None:
 
 
 async def release(tx: Tx, peers: Collection[NodeId], now: datetime) -> None:
-    """Give up the frames of peers that left for good."""
+    """Abandon the frames of peers that left permanently."""
     await tx.execute(SQL.release, peers=list(peers), now=now)
 
 
@@ -113,7 +115,7 @@ async def counts(tx: Tx) -> list[tuple[str, str, int, datetime]]:
 async def late_deletions(
     tx: Tx, before: datetime, limit: int
 ) -> list[tuple[NodeId, int, datetime]]:
-    """(peer, number, creation of the oldest) of deletions from before a time that wait for it."""
+    """(peer, count, oldest creation time) of unacknowledged deletions from before a time."""
     rows = await tx.fetch(SQL.late_deletions, before=before, limit=limit)
     return [(row["peer"], row["n"], row["oldest"]) for row in rows]
 
@@ -125,5 +127,5 @@ async def progress(tx: Tx, topic: OutboxTopic, subject: bytes) -> dict[NodeId, s
 
 
 async def drop_done(tx: Tx, before: datetime, limit: int) -> int:
-    """Delete at most `limit` frames that were settled before a time; their number."""
+    """Delete at most `limit` frames that were finished before a time; returns their number."""
     return len(await tx.fetch(SQL.delete_done, before=before, limit=limit))

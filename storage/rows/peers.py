@@ -1,4 +1,7 @@
-"""Rows of `peers`, `profiles`, `members` and `sync_marks`: nodes of the projects of this node."""
+"""Rows of `peers`, `profiles`, `members` and `sync_marks`: nodes of the projects of this node.
+
+A profile lists a node's interests as vectors. An agent's home is the node that hosts it.
+"""
 
 from __future__ import annotations
 
@@ -71,12 +74,12 @@ async def set_status(tx: Tx, node_id: NodeId, status: str) -> None:
 
 
 async def decommission(tx: Tx, project_id: ProjectId, nodes: Collection[NodeId]) -> None:
-    """Remove members from a project for good. Idempotent."""
+    """Remove members from a project permanently. Idempotent."""
     await tx.execute(SQL.decommission, project_id=project_id, nodes=list(nodes))
 
 
 async def members_among(tx: Tx, project_id: ProjectId, ids: Collection[NodeId]) -> list[NodeId]:
-    """Those of some nodes that have not been removed from a project here."""
+    """Those of the given nodes that have not been removed from a project here."""
     rows = await tx.fetch(SQL.members_among, project_id=project_id, ids=list(ids))
     return [row["node_id"] for row in rows]
 

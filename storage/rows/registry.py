@@ -1,4 +1,7 @@
-"""Rows of `agents`, `projects` and `agent_cards`, and the access list that they make up."""
+"""Rows of `agents`, `projects` and `agent_cards`, and the access list that they make up.
+
+An agent's home is the node that hosts it. A card is a signed record of public keys.
+"""
 
 from __future__ import annotations
 
@@ -106,7 +109,7 @@ async def card(tx: Tx, agent_id: AgentId, project_id: ProjectId) -> Card | None:
 
 
 async def read_access(tx: Tx, before: AccessList) -> AccessList:
-    """The access list of the stored projects and cards; `before` saves parsing what is the same.
+    """The access list of the stored projects and cards; `before` avoids reparsing unchanged ones.
 
     Raises BadSignature when a stored list does not verify.
     """

@@ -2,6 +2,8 @@
 
 Changes since a snapshot are found by transaction ids. Times would miss a transaction that began
 before the snapshot and committed after it.
+
+The hot graph is the in-memory HNSW index.
 """
 
 from __future__ import annotations
@@ -25,13 +27,13 @@ class ResidentState:
     """Why a memory is not live; all False but `has_row` for a live one."""
 
     has_row: bool
-    deleted: bool  # recoverably
+    deleted: bool  # soft-deleted
     tombstoned: bool  # forgotten
     fenced: bool  # its agent or project was erased
 
 
 async def stamp(tx: Tx, hlc: Hlc) -> SnapshotStamp:
-    """The state of the database that a snapshot contains; `hlc` is the clock's newest stamp."""
+    """The state of the database that a snapshot contains; `hlc` is the clock's newest timestamp."""
     row = await tx.fetchrow(SQL.stamp)
     assert row is not None  # a row of sub-queries
     return SnapshotStamp(row["system"], row["xid"], row["recv_seq"], row["ledger_seq"], hlc)
@@ -71,12 +73,12 @@ async def with_wrong_owner(tx: Tx, limit: int) -> list[MemoryId]:
 
 
 async def correct_owner(tx: Tx, ids: Sequence[MemoryId]) -> int:
-    """Copy agent and project from memories to their vectors; the number of vectors."""
+    """Copy agent and project from memories to their vectors; returns the number of vectors."""
     return await tx.execute(SQL.correct_owner, ids=list(ids))
 
 
 async def drop_orphans(tx: Tx, ids: Sequence[MemoryId]) -> int:
-    """Delete vectors without a memory; their number."""
+    """Delete vectors without a memory; returns their number."""
     return await tx.execute(SQL.delete_orphans, ids=list(ids))
 
 

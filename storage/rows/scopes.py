@@ -1,8 +1,8 @@
 """Scopes in the database: whether an agent or project accepts writes, and which rows are its own.
 
-A scope is an agent or a project. Its raw id is the id of that; its handle, a keyed hash of the id,
-stays after an erasure. Its epoch is a number that each erasure raises; every row has the one under
-which it was written.
+A scope is an agent or a project. Its raw id is the agent's or project's id; its handle, a keyed
+hash of the id, stays after an erasure. Its epoch is a number that each erasure raises; every row
+has the one under which it was written.
 
 Every writer of content checks the row of `scopes` inside its transaction and reads it FOR SHARE. An
 erasure that closes the epoch takes the row FOR UPDATE, so it waits for writers under way, and later
@@ -11,6 +11,8 @@ ones see it closed.
 An erasure uses the queries `plan_*` and `remove_*`. The verification finds the tables in the system
 catalog instead, so that it does not repeat an omission of the erasure. Identifiers in generated
 statements come from the catalog and must match `[a-z_][a-z0-9_]*`.
+
+An agent's home is the node that hosts it. A tier is a table, cache or file that can contain copies.
 """
 
 from __future__ import annotations
@@ -66,7 +68,7 @@ class ScopeRow:
 
 @dataclass(frozen=True, slots=True)
 class Move:
-    """An agent that moved away; cards of its new home have a stamp above `hlc`."""
+    """An agent that moved away; cards of its new home have a timestamp above `hlc`."""
 
     agent_id: AgentId
     handle: Handle
@@ -104,7 +106,7 @@ class OpenEpochs(NamedTuple):
 
 
 def drop_epochs(epochs: dict[ScopeKey, OpenEpochs], scope_id: bytes) -> None:
-    """Remove what is known of an agent or project that was erased or removed; for any thread."""
+    """Drop the cached epochs of an erased or removed agent or project; from any thread."""
     for key in [*epochs]:
         if scope_id in key:
             epochs.pop(key, None)
@@ -154,7 +156,7 @@ class Scopes:
     ) -> None:
         """Check that content of these scopes may exist, before a node stores or sends it.
 
-        Raises ScopeErased when its epoch is closed here or a fence refuses its epoch or stamp,
+        Raises ScopeErased when its epoch is closed here or a fence refuses its epoch or timestamp,
         Tombstoned when the memory is tombstoned.
         """
         agent = Scope(ScopeKind.AGENT, agent_id).handle(self.handle_key)
@@ -213,7 +215,7 @@ class Scopes:
         return row
 
     def name_handle(self, kind: str, name: str) -> Handle:
-        """The keyed hash that stays of the name of an agent or project after its erasure."""
+        """The keyed hash of an agent's or project's name, which is kept after its erasure."""
         raw = name_key(name).encode("utf-8", "surrogatepass")
         return scope_handle(self.handle_key, f"{kind}-name", raw)
 
@@ -292,7 +294,7 @@ async def by_name(tx: Tx, name_handle: Handle) -> ScopeRow | None:
 
 
 async def set_move(tx: Tx, scope_id: int, home: NodeId | None, hlc: Hlc | None) -> None:
-    """Refuse local writes of an agent that moves to another node; None: it is at home here."""
+    """Refuse local writes of an agent that moves to another node; None: it is hosted here."""
     await tx.execute(SQL.set_move, scope_id=scope_id, home=home, hlc=hlc)
 
 
@@ -373,7 +375,7 @@ async def select_records(
 
 
 async def delete_records(tx: Tx, query: Query, rids: Sequence[str]) -> int:
-    """Delete records of one tier; the number of rows."""
+    """Delete records of one tier; returns the number of rows."""
     return await tx.execute(query, rids=list(rids))
 
 
@@ -387,7 +389,7 @@ async def scoped_tables(tx: Tx) -> list[ScopedTable]:
 
 
 async def missing_tables(tx: Tx, names: Sequence[str]) -> list[str]:
-    """Those of some tables that do not exist."""
+    """Those of the given tables that do not exist."""
     return [row["name"] for row in await tx.fetch(SQL.missing_tables, names=list(names))]
 
 
@@ -430,7 +432,7 @@ async def count_deliveries(tx: Tx, ids: Sequence[MemoryId]) -> int:
 
 
 async def count_marks(tx: Tx, erasure_id: str) -> int:
-    """The number of marks of an erasure's diffs."""
+    """The number of rows in `diff_marks` for an erasure's diffs."""
     return int(await tx.fetchval(SQL.count_marks, erasure_id=erasure_id))
 
 
@@ -452,7 +454,7 @@ async def count_words(tx: Tx, ids: Sequence[MemoryId], queries: Sequence[str]) -
 async def count_canaries(
     tx: Tx, erasure_id: str, canaries: Sequence[bytes], *, intent_seq: int, since: datetime
 ) -> dict[str, int]:
-    """Rows written since the intent with one of these byte strings, by table."""
+    """Count rows written since the erasure began that contain one of these samples, by table."""
     row = await tx.fetchrow(
         SQL.count_canaries,
         erasure_id=erasure_id,

@@ -1,4 +1,9 @@
-"""Rows of `tombstones` and `fences`, which refuse late copies of deleted memories."""
+"""Rows of `tombstones` and `fences`, which refuse late copies of deleted memories.
+
+A scope is the agent, project or set of memories to erase. An epoch is a generation of an agent or
+project, ended by an erasure. A withdrawal revokes the sharing of a memory. An agent's home is the
+node that hosts it.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +20,7 @@ SQL = load("tombstones")
 
 @dataclass(frozen=True, slots=True)
 class Tombstone:
-    """A new tombstone: the memory of this agent and project is deleted for good.
+    """A new tombstone: the memory of this agent and project is deleted permanently.
 
     `wire` is the signed record that is sent to peers. `purged_at` is None while the row of the
     memory exists.
@@ -50,7 +55,7 @@ class TombstoneStatus:
 
 @dataclass(frozen=True, slots=True)
 class Fence:
-    """Refuses rows of a scope up to an epoch or up to a stamp, for good."""
+    """Refuses rows of a scope up to an epoch or up to a timestamp, permanently."""
 
     scope_kind: str
     scope_handle: Handle
@@ -60,7 +65,7 @@ class Fence:
     wire: bytes
     hlc: Hlc
     projects: Sequence[ProjectId]  # whose members get it
-    home: NodeId | None = None  # of the agent, or that selected memories; None for a project
+    home: NodeId | None = None  # the agent's home, or the selecting node; None for a project
 
 
 async def lock(tx: Tx) -> None:
@@ -74,7 +79,7 @@ async def lock_shared(tx: Tx) -> None:
 
 
 async def insert(tx: Tx, tombstone: Tombstone) -> int | None:
-    """Insert a tombstone; its `recv_seq`, or None when it is known."""
+    """Insert a tombstone; returns its `recv_seq`, or None when it is known."""
     await lock(tx)
     seq = await tx.fetchval(SQL.insert_tombstone, **asdict(tombstone))
     return int(seq) if seq is not None else None
@@ -121,12 +126,12 @@ async def ids_of_erasure(tx: Tx, erasure_id: str) -> list[MemoryId]:
 
 
 async def select_memories(tx: Tx, ids: Sequence[MemoryId], erasure_id: str) -> None:
-    """Enter memories as those of a selection, whichever erasure their tombstones are of."""
+    """Record memories as selected for an erasure, even if another one tombstoned them."""
     await tx.execute(SQL.select_memories, ids=list(ids), erasure_id=erasure_id)
 
 
 async def selected_memories(tx: Tx, erasure_id: str) -> list[MemoryId]:
-    """The memories of a selection, until their tombstones are collected; none of other erasures."""
+    """The memories selected for an erasure, until their tombstones are garbage-collected."""
     rows = await tx.fetch(SQL.selected_memories, erasure_id=erasure_id)
     return [row["memory_id"] for row in rows]
 
@@ -158,7 +163,7 @@ async def count_evidence(
 
 
 async def newer(tx: Tx, project_id: ProjectId, home: NodeId, hlc: Hlc) -> bool:
-    """Whether a memory that `home` had written and announced was deleted after a stamp."""
+    """Whether a memory that `home` had written and announced was deleted after a timestamp."""
     return bool(await tx.fetchval(SQL.newer, project_id=project_id, home=home, hlc=hlc))
 
 
@@ -170,7 +175,7 @@ async def existing(tx: Tx, ids: Sequence[MemoryId]) -> set[MemoryId]:
 async def known(
     tx: Tx, keys: Sequence[tuple[MemoryId, Handle, ProjectId]]
 ) -> set[tuple[MemoryId, Handle, ProjectId]]:
-    """Those of some (memory, agent handle, project) that are tombstoned."""
+    """Those of the given (memory, agent handle, project) that are tombstoned."""
     ids, handles, projects = ([key[n] for key in keys] for n in range(3))
     rows = await tx.fetch(SQL.known, ids=ids, handles=handles, projects=projects)
     return {(row["memory_id"], row["agent_handle"], row["project_id"]) for row in rows}
@@ -185,7 +190,7 @@ async def of_memories(
 
 
 async def drop_others(tx: Tx, key: tuple[MemoryId, Handle, ProjectId]) -> None:
-    """Delete tombstones of a memory by other agents or projects, now that its own are known."""
+    """Delete a memory's tombstones that name another agent or project than its actual one."""
     await tx.execute(SQL.delete_others, memory_id=key[0], agent_handle=key[1], project_id=key[2])
 
 
@@ -196,7 +201,7 @@ async def get(tx: Tx, memory_id: MemoryId) -> TombstoneStatus | None:
 
 
 async def under_hold(tx: Tx, ids: Sequence[MemoryId]) -> set[MemoryId]:
-    """Those of some memories that are under an open hold and must not be purged."""
+    """Those of the given memories that are under an open hold and must not be purged."""
     return {row["id"] for row in await tx.fetch(SQL.under_hold, ids=list(ids))}
 
 
@@ -210,7 +215,7 @@ async def purge(
     """Delete memories with their vectors, diffs and texts in the history; the ids that existed.
 
     Their tombstones are marked as purged. With `changed_by`, each deletion is an event of the
-    history. Reasons go with the texts, since they can repeat them.
+    history. Reasons are deleted too, since they may quote the texts.
     """
     rows = await tx.fetch(SQL.purge, ids=list(ids), now=now, changed_by=changed_by)
     return [row["id"] for row in rows]
@@ -262,7 +267,7 @@ async def count_pending(tx: Tx) -> int:
 
 
 async def insert_fence(tx: Tx, fence: Fence) -> int | None:
-    """Insert a fence; its `recv_seq`, or None when the epoch has one."""
+    """Insert a fence; returns its `recv_seq`, or None when the epoch has one."""
     await lock(tx)
     seq = await tx.fetchval(
         SQL.insert_fence,
@@ -291,7 +296,7 @@ async def count_fences(tx: Tx, home: NodeId | None) -> int:
 
 
 async def fenced_after(tx: Tx, project_id: ProjectId, home: NodeId, hlc: Hlc) -> bool:
-    """Whether an agent of `home` was erased in a project after a stamp."""
+    """Whether an agent of `home` was erased in a project after a timestamp."""
     return bool(await tx.fetchval(SQL.fenced_after, project_id=project_id, home=home, hlc=hlc))
 
 
@@ -304,7 +309,7 @@ async def fence_covers(
     project_epoch: int,
     hlc: Hlc,
 ) -> bool:
-    """Whether a fence of the agent or the project refuses these epochs or this stamp."""
+    """Whether a fence of the agent or the project refuses these epochs or this timestamp."""
     return bool(
         await tx.fetchval(
             SQL.fence_covers,

@@ -30,7 +30,7 @@ class Withdrawal:
 
 
 async def put(tx: Tx, withdrawal: Withdrawal) -> bool:
-    """Store a withdrawal; False when one of the memory is as new."""
+    """Store a withdrawal; False when the memory has one that is at least as new."""
     await tombstones.lock(tx)
     return await tx.fetchval(SQL.upsert_withdrawal, **asdict(withdrawal)) is not None
 
@@ -53,7 +53,7 @@ async def wire_of(tx: Tx, memory_id: MemoryId, version: Hlc) -> bytes | None:
 
 
 async def drop(tx: Tx, ids: Sequence[MemoryId]) -> None:
-    """Delete the withdrawals of some memories, before they get older stamps."""
+    """Delete the withdrawals of the given memories, before they get older timestamps."""
     await tx.execute(SQL.delete_withdrawals, ids=list(ids))
 
 

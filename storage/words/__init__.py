@@ -1,1 +1,1 @@
-"""The word index of the memories in the hot graph."""
+"""The in-memory full-text index of the memories in the vector index (`storage/hot`)."""

@@ -1,4 +1,7 @@
-"""A word index as plain arrays, for the snapshot file of the hot graph."""
+"""A word index as plain arrays, for the snapshot file of the hot graph.
+
+The hot graph is the in-memory HNSW index.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +31,7 @@ Column = NDArray[Any]
 
 @dataclass(frozen=True, slots=True)
 class SavedWords:
-    """All documents of an index, and what it counted of them."""
+    """All documents of an index, and its statistics."""
 
     segments: Sequence[Segment] = ()
     words: int = 0

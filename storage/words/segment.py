@@ -4,6 +4,8 @@ A term is kept as its key, a hash. A posting has the number of a
 document in its part, and its impact: the BM25 weight of the term in the document without the
 inverse document frequency, in one byte (Anh and Moffat, "Pruned query evaluation using pre-computed
 impacts", SIGIR 2006).
+
+The hot graph is the in-memory HNSW index.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ MAX_WEIGHT: Final = 255
 
 
 class Postings(NamedTuple):
-    """Postings of several terms, by the place of the term in the call; all of shape (n,)."""
+    """Postings of several terms, by the term's index in the request; all of shape (n,)."""
 
     terms: NDArray[np.intp]
     documents: NDArray[np.intp]

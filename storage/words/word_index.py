@@ -1,9 +1,9 @@
 """An inverted index in memory: BM25 over stems and exact forms.
 
-Its documents are the residents: the memories in the hot graph, the HNSW index in RAM.
-New documents are found at once, in a buffer. `merge` turns full buffers into segments and joins
-segments of similar size, as a log-structured merge tree does (O'Neil et al., 1996). A memory that
-left the graph is known by its label, which is never used twice, so nothing is done when it leaves.
+Its documents are the residents: the memories in the hot graph, the HNSW index in RAM. New documents
+are found at once, in a buffer. `merge` turns full buffers into segments and joins segments of
+similar size, as a log-structured merge tree does (O'Neil et al., 1996). Removing a memory from the
+graph needs no update here: labels are never reused, so stale ones are recognised.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ class Document(NamedTuple):
 
 
 class WordHits(NamedTuple):
-    """Labels by falling score, both of shape (n,), and the weight of each term of the query."""
+    """Labels by descending score, both of shape (n,), and the weight of each term of the query."""
 
     labels: Labels
     scores: NDArray[np.float32]

@@ -1,4 +1,7 @@
-"""Assertions: what somebody said about an entity, read with the text and state of its memory."""
+"""Assertions: attributed statements about an entity, read with the text and state of their memory.
+
+A claim is a stored statement about an entity.
+"""
 
 from __future__ import annotations
 
@@ -75,7 +78,7 @@ async def page(
     limit: int = 1,
     offset: int = 0,
 ) -> list[Assertion]:
-    """Assertions, the newest first; what is None selects all."""
+    """Assertions, newest first; a filter of None matches all."""
     rows = await tx.fetch(
         SQL.assertions_page,
         graphs=list(graphs),
@@ -92,14 +95,14 @@ async def page(
 
 
 async def link(tx: Tx, assertion_id: MemoryId, claim_id: MemoryId) -> None:
-    """Note the claim that an assertion is about."""
+    """Record the claim that an assertion is about."""
     await tx.execute(SQL.link_assertion, id=assertion_id, claim_id=claim_id)
 
 
 async def move(
     tx: Tx, source: bytes, target: bytes, ids: Sequence[MemoryId] | None = None
 ) -> list[MemoryId]:
-    """Give the assertions about an entity to another one, or only those of `ids`; their ids."""
+    """Reassign an entity's assertions, or only `ids`, to another entity; returns their ids."""
     given = None if ids is None else list(ids)
     rows = await tx.fetch(SQL.move_assertions, source=source, target=target, ids=given)
     return [row["id"] for row in rows]

@@ -1,6 +1,9 @@
 """Claims: rows of `entity_attributes`, read together with the text and state of their memories.
 
 A slot is an aspect with a kind, a group and a claim key; it contains the versions of one statement.
+
+A claim is a stored statement about an entity. An aspect groups the statements about an entity by
+topic.
 """
 
 from __future__ import annotations
@@ -23,7 +26,7 @@ SUPERSEDED = "superseded"
 
 @dataclass(frozen=True, slots=True)
 class Slot:
-    """Where the values of one statement are."""
+    """The key shared by all versions of one statement."""
 
     aspect_id: bytes
     kind: str
@@ -60,7 +63,7 @@ class Claim:
 
     @property
     def slot(self) -> Slot:
-        """Where it is."""
+        """The slot that the claim belongs to."""
         return Slot(self.aspect_id, self.kind, self.group_key, self.claim_key)
 
     @property
@@ -83,7 +86,7 @@ async def by_id(tx: Tx, graphs: Sequence[int], claim_id: MemoryId) -> Claim | No
 async def in_slots(
     tx: Tx, graphs: Sequence[int], aspects: Collection[bytes], keys: Collection[str]
 ) -> list[Claim]:
-    """The active values of all slots with some keys in some aspects, and the newest of each slot.
+    """The active claims and the newest claim of each slot with these aspects and keys.
 
     The newest version comes first.
     """
@@ -94,7 +97,7 @@ async def in_slots(
 
 
 async def active(tx: Tx, graphs: Sequence[int], aspects: Sequence[bytes]) -> list[Claim]:
-    """The active claims of some aspects."""
+    """The active claims of the given aspects."""
     rows = await tx.fetch(SQL.active_of, graphs=list(graphs), aspects=list(aspects))
     return [from_record(Claim, row) for row in rows]
 
@@ -108,7 +111,7 @@ async def count_active(tx: Tx, aspects: Collection[bytes]) -> dict[bytes, int]:
 async def move(
     tx: Tx, source: bytes, target: bytes, ids: Sequence[MemoryId] | None = None
 ) -> list[MemoryId]:
-    """Give the claims of an aspect to another one, or only those of `ids`; their ids."""
+    """Reassign an aspect's claims, or only `ids`, to another aspect; returns their ids."""
     given = None if ids is None else list(ids)
     rows = await tx.fetch(SQL.move_claims, source=source, target=target, ids=given)
     return [row["id"] for row in rows]
@@ -161,7 +164,7 @@ async def contradictions(
     limit: int = 1,
     offset: int = 0,
 ) -> list[Contradiction]:
-    """Contradictions, the newest first; what is None selects all."""
+    """Contradictions, newest first; a filter of None matches all."""
     rows = await tx.fetch(
         SQL.contradictions,
         graphs=list(graphs),

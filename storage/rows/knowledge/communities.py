@@ -13,7 +13,7 @@ from storage.rows.knowledge.entities import from_record
 
 SQL = load("communities")
 MAX_PAIRS: Final = 100_000
-"""Linked pairs of a graph that communities are made of, the strongest."""
+"""Most linked pairs used for community detection; the strongest are taken."""
 MAX_NAMES: Final = 5
 """Members and types of links that describe a community."""
 

@@ -1,6 +1,9 @@
-"""What was made of a memory: claims and quotes, which are memories themselves, and links.
+"""Data derived from a memory: claims and quotes, which are memories too, and entity links.
 
-They are forgotten with it, and so are the names that nothing else is known about.
+They are deleted with their source, and so are entities that have no other data left.
+
+A claim is a stored statement about an entity. An aspect groups the statements about an entity by
+topic.
 """
 
 from __future__ import annotations
@@ -19,29 +22,29 @@ SQL = load("derived_memories")
 
 @dataclass(frozen=True, slots=True)
 class Traces:
-    """Entities and aspects that may be unknown once some memories are forgotten."""
+    """Entities and aspects that may be orphaned once the memories are deleted."""
 
     entities: frozenset[bytes]
     aspects: frozenset[bytes]
 
 
 async def derive(tx: Tx, graph: int, made: Sequence[tuple[MemoryId, MemoryId]]) -> None:
-    """Record which memories were made of which; pairs of the new one and its source."""
+    """Record derivations, as pairs of the derived memory and its source."""
     if made:
         new, sources = zip(*made, strict=True)
         await tx.execute(SQL.derive, ids=new, sources=sources, graph=graph)
 
 
 async def made_of(tx: Tx, ids: Sequence[MemoryId]) -> list[MemoryId]:
-    """Other memories that were made of some, also by several steps."""
+    """The memories derived from `ids`, directly or transitively."""
     found = await tx.fetch(SQL.derived_from, ids=list(ids))
     return [row["memory_id"] for row in found if row["memory_id"] not in set(ids)]
 
 
 async def take(tx: Tx, ids: Sequence[MemoryId]) -> tuple[list[MemoryId], Traces]:
-    """Other memories that were made of some, also by several steps, before all are forgotten.
+    """Prepare the deletion of `ids`; returns the derived memories and the possible orphans.
 
-    Deletes the links that were made of them, with their history; `drop` does the rest afterwards.
+    Deletes the derived links with their history; call `drop` after deleting the memories.
     """
     made = await made_of(tx, ids)
     rows = await tx.fetch(SQL.traces, ids=[*ids, *made], derived=made)
@@ -53,6 +56,6 @@ async def take(tx: Tx, ids: Sequence[MemoryId]) -> tuple[list[MemoryId], Traces]
 
 
 async def drop(tx: Tx, left: Traces) -> None:
-    """Delete the aspects and entities of which nothing is known any more."""
+    """Delete the aspects and entities that have no data left."""
     await tx.execute(SQL.drop_empty_aspects, ids=list(left.aspects))
     await mentions.drop_unknown(tx, left.entities)

@@ -1,6 +1,9 @@
-"""Rows for a drawing of graphs, each kind with its own limit.
+"""Rows for the visualisation of knowledge graphs, with a separate limit for each kind.
 
-There can be thousands, so they are tuples, made of the columns in their order.
+There can be thousands, so they are tuples in column order.
+
+A claim is a stored statement about an entity. An aspect groups the statements about an entity by
+topic.
 """
 
 from __future__ import annotations
@@ -15,7 +18,7 @@ from storage.postgres.queries import load
 
 SQL = load("drawn_rows")
 MAX_COUNTED: Final = 1_000
-"""The highest number of operations in one state that is told."""
+"""Cap on the reported number of operations in one state."""
 
 
 class DrawnEntity(NamedTuple):
@@ -28,7 +31,7 @@ class DrawnEntity(NamedTuple):
     canonical_name: str
     entity_type: str
     mentions: int
-    """Texts that name it."""
+    """Number of texts that mention it."""
     pinned_at: datetime | None
     proposal_id: bytes
 
@@ -60,7 +63,7 @@ class DrawnClaim(NamedTuple):
     source_kind: str | None
     source_path: str | None
     evidence: int
-    """Entries of its evidence, as below."""
+    """Number of its evidence entries."""
 
 
 class DrawnLink(NamedTuple):
@@ -76,7 +79,7 @@ class DrawnLink(NamedTuple):
 
 
 class NetworkEntity(NamedTuple):
-    """An entity as a point."""
+    """An entity as a vertex of the network view."""
 
     id: bytes
     agent_id: AgentId
@@ -84,11 +87,11 @@ class NetworkEntity(NamedTuple):
     name: str
     entity_type: str
     mentions: int
-    """Texts that name it."""
+    """Number of texts that mention it."""
 
 
 class NetworkLink(NamedTuple):
-    """A link between two entities of a list, named by their places in it, from 0."""
+    """A link between two entities of a list, given as indices into it."""
 
     source: int
     target: int
@@ -109,7 +112,7 @@ class DrawnAssertion(NamedTuple):
 
 
 class ProposalCounts(NamedTuple):
-    """Operations that wait, and those that were applied or failed lately, up to MAX_COUNTED."""
+    """Numbers of pending and of recently applied or failed operations, up to MAX_COUNTED."""
 
     pending: int
     applied: int
@@ -119,13 +122,13 @@ class ProposalCounts(NamedTuple):
 async def shared_graphs(
     tx: Tx, agents: Collection[AgentId], project: ProjectId | None
 ) -> tuple[int, ...]:
-    """The graphs of some agents in one project, or those without one."""
+    """The graphs of the given agents in one project, or those without one."""
     rows = await tx.fetch(SQL.shared_graphs, agents=sorted(agents), project=project)
     return tuple(row["graph_id"] for row in rows)
 
 
 async def one_entity(tx: Tx, graphs: Sequence[int], entity_id: bytes) -> list[bytes]:
-    """The id itself, if some graphs have this active entity."""
+    """The given id, if it is an active entity in one of these graphs."""
     return [row["id"] for row in await tx.fetch(SQL.one_entity, graphs=list(graphs), id=entity_id)]
 
 
@@ -136,7 +139,7 @@ async def entities(tx: Tx, ids: Sequence[bytes]) -> list[DrawnEntity]:
 
 
 async def aspects(tx: Tx, entity_ids: Sequence[bytes], limit: int) -> list[DrawnAspect]:
-    """The heaviest aspects of each entity."""
+    """The aspects of each entity with the highest weights."""
     rows = await tx.fetch(SQL.drawn_aspects, entities=list(entity_ids), limit=limit)
     return [DrawnAspect(*row.values()) for row in rows]
 
@@ -150,19 +153,19 @@ async def claims(
 
 
 async def links(tx: Tx, entity_ids: Sequence[bytes], limit: int) -> list[DrawnLink]:
-    """The strongest links between some entities."""
+    """The strongest links between the given entities."""
     rows = await tx.fetch(SQL.drawn_links, entities=list(entity_ids), limit=limit)
     return [DrawnLink(*row.values()) for row in rows]
 
 
 async def network_entities(tx: Tx, graphs: Sequence[int], limit: int) -> list[NetworkEntity]:
-    """The most important entities of some graphs."""
+    """The most important entities of the given graphs."""
     rows = await tx.fetch(SQL.network_entities, graphs=list(graphs), limit=limit)
     return [NetworkEntity(*row.values()) for row in rows]
 
 
 async def network_links(tx: Tx, entity_ids: Sequence[bytes], limit: int) -> list[NetworkLink]:
-    """The strongest links between some entities."""
+    """The strongest links between the given entities."""
     rows = await tx.fetch(SQL.network_links, entities=list(entity_ids), limit=limit)
     return [NetworkLink(*row.values()) for row in rows]
 
@@ -170,13 +173,13 @@ async def network_links(tx: Tx, entity_ids: Sequence[bytes], limit: int) -> list
 async def assertions(
     tx: Tx, entity_ids: Sequence[bytes], reader: Mapping[str, Any], limit: int
 ) -> list[DrawnAssertion]:
-    """The newest assertions about some entities; `reader` as for `claims`."""
+    """The newest assertions about the given entities; `reader` as for `claims`."""
     rows = await tx.fetch(SQL.drawn_assertions, entities=list(entity_ids), limit=limit, **reader)
     return [DrawnAssertion(*row.values()) for row in rows]
 
 
 async def count_proposals(tx: Tx, graphs: Sequence[int], since: datetime) -> ProposalCounts:
-    """The operations of some graphs by state."""
+    """The operations of the given graphs by state."""
     row = await tx.fetchrow(SQL.count_proposals, graphs=list(graphs), since=since, most=MAX_COUNTED)
     assert row is not None
     return ProposalCounts(*row.values())

@@ -59,14 +59,14 @@ class Alias:
 
 
 def from_record(kind: type[T], row: Record) -> T:
-    """A dataclass of the columns that have the names of its fields."""
+    """Build a dataclass from the columns named like its fields."""
     return kind(**{name: row[name] for name in kind.__dataclass_fields__})  # type: ignore[attr-defined]
 
 
 async def write(tx: Tx, query: Query, rows: Collection[Any], **others: Any) -> None:
     """Execute a statement for all rows, if there are any.
 
-    Its parameters are arrays of their fields, and some values that all have.
+    Its parameters are arrays of their fields, and values common to all rows.
     """
     if rows:
         own = [name for name in query.params if name not in others]
@@ -76,7 +76,7 @@ async def write(tx: Tx, query: Query, rows: Collection[Any], **others: Any) -> N
 
 
 async def add(tx: Tx, graph: int, rows: Collection[Entity]) -> None:
-    """Insert entities, whose names and types no active one has."""
+    """Insert entities; no active one may have the same name and type."""
     await write(tx, SQL.insert_entities, rows, graph=graph)
 
 
@@ -87,7 +87,7 @@ async def by_id(tx: Tx, graphs: Sequence[int], entity_id: bytes) -> Entity | Non
 
 
 async def named(tx: Tx, graphs: Sequence[int], names: Collection[str]) -> dict[str, list[Entity]]:
-    """Active entities by canonical name; where none has a name, the one with that alias."""
+    """Active entities by canonical name, falling back to aliases."""
     found: dict[str, list[Entity]] = {name: [] for name in names}
     for row in await tx.fetch(SQL.entities_named, graphs=list(graphs), names=list(names)):
         same = found[row["wanted"]]
@@ -140,23 +140,23 @@ async def aliases(tx: Tx, entity_id: bytes) -> list[Alias]:
 async def move_aliases(
     tx: Tx, source: bytes, target: bytes, ids: Sequence[bytes] | None = None
 ) -> list[bytes]:
-    """Give the aliases of an entity to another one, or only those of `ids`; their ids."""
+    """Reassign an entity's aliases, or only `ids`, to another entity; returns their ids."""
     given = None if ids is None else list(ids)
     rows = await tx.fetch(SQL.move_aliases, source=source, target=target, ids=given)
     return [row["id"] for row in rows]
 
 
 async def add_aspects(tx: Tx, graph: int, rows: Collection[Aspect]) -> None:
-    """Insert aspects, whose names their entities do not have yet."""
+    """Insert aspects; each name must be new for its entity."""
     await write(tx, SQL.insert_aspects, rows, graph=graph)
 
 
 async def aspects(tx: Tx, graphs: Sequence[int], of: Collection[bytes]) -> list[Aspect]:
-    """All aspects of some entities by falling weight, archived ones included."""
+    """All aspects of the given entities by descending weight, archived ones included."""
     rows = await tx.fetch(SQL.aspects_of, entities=list(of), graphs=list(graphs))
     return [from_record(Aspect, row) for row in rows]
 
 
 async def update_aspects(tx: Tx, rows: Collection[Aspect]) -> None:
-    """Store changed aspects, also under other entities."""
+    """Update aspects, including the entity that they belong to."""
     await write(tx, SQL.update_aspects, rows)

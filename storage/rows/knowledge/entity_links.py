@@ -30,7 +30,7 @@ class EntityLink:
     confidence: float
     reason: str | None
     memory_id: MemoryId | None
-    """The memory that said it last, with which it is forgotten."""
+    """The memory that last stated the link; the link is deleted with it."""
     proposal_id: bytes
     created_at: datetime
     updated_at: datetime
@@ -40,7 +40,7 @@ class EntityLink:
 
     @property
     def key(self) -> LinkKey:
-        """What no other link has."""
+        """The unique key: source, target and type."""
         return self.source_entity_id, self.target_entity_id, self.dependency_type
 
 
@@ -60,12 +60,12 @@ class LinkEvent:
 
 
 async def put(tx: Tx, graph: int, rows: Collection[EntityLink]) -> None:
-    """Insert links, or store them in place of those with the same ends and type."""
+    """Upsert links by source, target and type."""
     await write(tx, SQL.put_links, rows, graph=graph)
 
 
 async def between(tx: Tx, ends: Collection[LinkKey]) -> dict[LinkKey, EntityLink]:
-    """Those of the links with some ends and types that exist, in any state."""
+    """The existing links with these keys, in any state."""
     sources, targets, types = zip(*ends, strict=True)
     rows = await tx.fetch(SQL.links_between, sources=sources, targets=targets, types=types)
     found = [from_record(EntityLink, row) for row in rows]
@@ -85,7 +85,7 @@ async def of_entity(tx: Tx, graphs: Sequence[int], entity_id: bytes) -> list[Ent
 
 
 async def update(tx: Tx, link: EntityLink) -> None:
-    """Store a changed link, whose ends and type no other link has."""
+    """Update a link; its source, target and type must stay unique."""
     await write(tx, SQL.update_links, [link])
 
 

@@ -1,4 +1,8 @@
-"""A walk over the knowledge graph: from entities to their claims, one link further at most."""
+"""A traversal (walk) of the knowledge graph: from entities to their claims, at most one hop.
+
+A claim is a stored statement about an entity. An aspect groups the statements about an entity by
+topic.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,7 @@ SQL = load("graph_walk")
 MAX_FOCAL: Final = 20
 """Entities where a walk begins; pinned ones are always among them."""
 MAX_PROJECTS: Final = 5
-"""Projects that have a folder in their name."""
+"""Most project entities that are matched by a folder name."""
 MAX_BRANCHES: Final = 4
 """Links that are followed from each of them, the strongest first."""
 MAX_ASPECTS: Final = 20
@@ -34,7 +38,7 @@ STARTS: Final = ("pinned", "given", "folder", "name")
 
 @dataclass(frozen=True, slots=True)
 class WalkStart:
-    """Where a walk begins, beside pinned entities: the first of these that there is."""
+    """The start of a walk, besides pinned entities; the first field with a match is used."""
 
     entities: Sequence[bytes] = ()
     """Ids."""
@@ -53,7 +57,7 @@ class Visited:
     hop: int
     """Links between it and the entities where the walk began, 0 or 1."""
     start: int
-    """For the first ones their place in `STARTS`."""
+    """For a start entity, the index of its reason in `STARTS`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,8 +77,9 @@ class WalkedClaim:
 
 
 async def walk(tx: Tx, reader: Reader, start: WalkStart) -> tuple[list[Visited], list[WalkedClaim]]:
-    """The entities where a walk begins with those that their strongest links lead to, and what is
-    known of them: constraints, which count for no limit, attributes, and texts that name them.
+    """The start entities and their most strongly linked neighbours, with their claims.
+
+    Returns constraints, which no limit applies to, attributes, and texts that mention the entities.
 
     The nearer entities are first.
     """

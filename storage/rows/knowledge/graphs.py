@@ -2,6 +2,9 @@
 
 Every row of the other tables of the graph names its graph, so that these numbers alone decide which
 rows a request may read and which ones an erasure removes.
+
+A scope is an agent or a project. An epoch is a generation of an agent or project, ended by an
+erasure. A claim is a stored statement about an entity.
 """
 
 from __future__ import annotations
@@ -46,7 +49,7 @@ async def owners(tx: Tx) -> set[AgentId]:
 
 
 async def lock(tx: Tx, reader: Reader, epochs: Epochs) -> OpenGraphs:
-    """The graphs of an agent, locked until the commit, so that its writers take turns.
+    """The graphs of an agent, locked until the commit, so that its writers are serialised.
 
     `epochs` are those of `Scopes.epochs_for_write`. Inserts the graph of its project if missing.
     """

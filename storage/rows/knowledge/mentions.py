@@ -1,6 +1,8 @@
-"""Rows of `memory_entity_mentions`: which memories name which entities.
+"""Rows of `memory_entity_mentions`: which memories mention which entities of the knowledge graph.
 
 Memory and entity are of the same agent, project and epoch.
+
+An epoch is a generation of an agent or project, ended by an erasure.
 """
 
 from __future__ import annotations
@@ -64,12 +66,12 @@ async def link_texts(tx: Tx, graph: int, named: Sequence[tuple[bytes, str]]) -> 
 
 
 async def unlink(tx: Tx, ids: Sequence[MemoryId]) -> list[bytes]:
-    """Delete the links of memories; the entity of each."""
+    """Delete the mentions of memories; returns the entity of each."""
     return [row["entity_id"] for row in await tx.fetch(SQL.unlink, ids=list(ids))]
 
 
 async def copy(tx: Tx, source: bytes, target: bytes) -> None:
-    """Link an entity to the memories that name another one, which is merged into it."""
+    """Copy the mentions of an entity to the entity that it is merged into."""
     await tx.execute(SQL.copy_links, source=source, target=target)
 
 
@@ -79,7 +81,7 @@ async def drop_copies(tx: Tx, source: bytes, target: bytes) -> None:
 
 
 async def drop_unknown(tx: Tx, entities: Collection[bytes]) -> int:
-    """Delete those of some entities of which only the name is left; their number.
+    """Delete those of the entities that have nothing but a name left; returns their number.
 
     Locks their graphs, so that no writer adds to them meanwhile.
     """

@@ -1,4 +1,8 @@
-"""Summaries of the knowledge graph for lists and trees; all counts are of active rows."""
+"""Summaries of the knowledge graph for lists and trees; all counts are of active rows.
+
+A claim is a stored statement about an entity. An aspect groups the statements about an entity by
+topic.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,7 @@ MAX_LINKS: Final = 500  # of one entity
 
 @dataclass(frozen=True, slots=True)
 class EntitySummary:
-    """An entity with the numbers of what belongs to it."""
+    """An entity with the counts of its related rows."""
 
     entity: Entity
     aspects: int
@@ -31,7 +35,7 @@ class EntitySummary:
     """Links from other entities."""
     outgoing: int
     mentions: int
-    """Texts that name it."""
+    """Number of texts that mention it."""
     task: Task | None
     """Set for a task."""
 
@@ -91,7 +95,7 @@ class GraphTotals:
     texts: int
     """Memories that name an entity."""
     used: int
-    """Those of them that are a claim, or of which one was made."""
+    """Those of them that are a claim or the source of one."""
     weight: float
     """The mean weight of aspects."""
 
@@ -114,10 +118,10 @@ async def ranked(
     limit: int,
     offset: int = 0,
 ) -> list[bytes]:
-    """Ids of active entities, pinned ones first, then those that most texts name.
+    """Ids of active entities, pinned ones first, then the most mentioned.
 
-    No type means all; `part` is a part of the canonical name; `pinned` leaves all others out, and
-    `min_mentions` those that fewer texts name. With `latest` those that changed last are first.
+    No type means all; `part` is a substring of the canonical name; `pinned` selects only pinned
+    ones; `min_mentions` is a lower limit. With `latest` the most recently changed are first.
     """
     rows = await tx.fetch(
         SQL.ranked_entities,
@@ -134,7 +138,7 @@ async def ranked(
 
 
 async def summaries(tx: Tx, graphs: Sequence[int], ids: Sequence[bytes]) -> list[EntitySummary]:
-    """Entities with the numbers of what belongs to them, in the order of `ids`."""
+    """Entities with the counts of their related rows, in the order of `ids`."""
     rows = await tx.fetch(SQL.entity_summaries, graphs=list(graphs), ids=list(ids))
     counts = ("aspects", "attributes", "constraints", "incoming", "outgoing", "mentions")
     return [
@@ -148,7 +152,7 @@ async def summaries(tx: Tx, graphs: Sequence[int], ids: Sequence[bytes]) -> list
 
 
 async def slots(tx: Tx, graphs: Sequence[int], aspects: Sequence[bytes]) -> list[SlotSummary]:
-    """The slots of some aspects by group and claim key."""
+    """The slots of the given aspects by group and claim key."""
     rows = await tx.fetch(SQL.slots_of, graphs=list(graphs), aspects=list(aspects), preview=PREVIEW)
     return [from_record(SlotSummary, row) for row in rows]
 
@@ -166,7 +170,7 @@ async def claims(
     limit: int,
     offset: int = 0,
 ) -> list[Claim]:
-    """Claims of an aspect, the newest first; what is None selects all."""
+    """Claims of an aspect, newest first; a filter of None matches all."""
     rows = await tx.fetch(
         SQL.claims_page,
         graphs=list(graphs),

@@ -1,4 +1,4 @@
-"""Rows of `ontology_proposals`: operations that wait for a decision, and the log of all others."""
+"""Rows of `ontology_proposals`: pending and past changes to the knowledge graph."""
 
 from __future__ import annotations
 
@@ -23,8 +23,7 @@ FAILED: Final = "failed"
 class Proposal:
     """An operation with its reasons and its result.
 
-    Payload, rationale and evidence are empty after a memory was forgotten whose text they can
-    repeat.
+    Payload, rationale and evidence are cleared when a memory that they may quote is deleted.
     """
 
     id: bytes
@@ -46,7 +45,7 @@ class Proposal:
     """Who applied or rejected it."""
     result: Mapping[str, Any] | None
     memory_ids: Sequence[MemoryId]
-    """Memories whose text the payload can repeat."""
+    """Memories whose text the payload may quote."""
     created_at: datetime
     updated_at: datetime
 
@@ -89,7 +88,7 @@ async def by_id(tx: Tx, graphs: Sequence[int], proposal_id: bytes) -> Proposal |
 
 
 async def by_ids(tx: Tx, graphs: Sequence[int], ids: Sequence[bytes]) -> dict[bytes, Proposal]:
-    """Those of some proposals that exist."""
+    """The existing proposals with these ids."""
     rows = await tx.fetch(SQL.proposals_by_ids, ids=list(ids), graphs=list(graphs))
     return {row["id"]: _from_row(row) for row in rows}
 
@@ -111,7 +110,7 @@ async def page(
     limit: int,
     offset: int,
 ) -> list[Proposal]:
-    """Proposals, those that changed last first."""
+    """Proposals, most recently changed first."""
     rows = await tx.fetch(
         SQL.proposals_page,
         graphs=list(graphs),

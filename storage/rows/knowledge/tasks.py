@@ -1,4 +1,7 @@
-"""Rows of `task_meta`: entities that are tasks."""
+"""Rows of `task_meta`: entities of the knowledge graph that are tasks.
+
+A claim is a stored statement about an entity.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,7 @@ FINISHED: Final = ("done", "cancelled")
 
 @dataclass(frozen=True, slots=True)
 class Task:
-    """How far a task is."""
+    """The status and deadlines of a task."""
 
     status: str
     """`open`, `in_progress`, `blocked`, `done` or `cancelled`."""
@@ -30,7 +33,7 @@ class Task:
 
 
 async def of_entity(tx: Tx, entity_id: bytes) -> Task | None:
-    """The task that an entity is, if it is one."""
+    """The task state of an entity; None if it is not a task."""
     row = await tx.fetchrow(SQL.task_of, entity_id=entity_id)
     return None if row is None else from_record(Task, row)
 
@@ -48,17 +51,17 @@ async def put(tx: Tx, entity_id: bytes, task: Task) -> None:
 
 
 async def due(tx: Tx, before: datetime, limit: int) -> list[bytes]:
-    """Entities of finished tasks whose time is over; their graphs are locked."""
+    """Entities of finished tasks whose retention has ended; their graphs are locked."""
     graphs = [row["graph_id"] for row in await tx.fetch(SQL.lock_due_graphs, before=before)]
     rows = await tx.fetch(SQL.due_tasks, before=before, graphs=graphs, limit=limit)
     return [row["entity_id"] for row in rows]
 
 
 async def texts(tx: Tx, entities: Sequence[bytes]) -> list[MemoryId]:
-    """The memories that are claims and quotes about some entities."""
+    """The memories that are claims and quotes about the given entities."""
     return [row["id"] for row in await tx.fetch(SQL.texts_of, entities=list(entities))]
 
 
 async def delete(tx: Tx, entities: Sequence[bytes]) -> None:
-    """Delete entities with all that belongs to them but their memories."""
+    """Delete entities and their dependent rows, except their memories."""
     await tx.execute(SQL.delete_tasks, entities=list(entities))

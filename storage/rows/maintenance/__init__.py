@@ -1,1 +1,1 @@
-"""Changes of many rows: by retention, for another embedding model, and after a wrong clock."""
+"""Bulk changes of rows: retention, re-embedding, and repair after a wrong clock."""

@@ -1,4 +1,4 @@
-"""Rows of `a2a_tasks`: what other agents asked for over A2A, with ids and without texts."""
+"""Rows of `a2a_tasks`: requests over the Agent2Agent (A2A) protocol; ids only, no texts."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ OPEN: Final = "working"
 MAX_OPEN: Final = 1_000
 """Open tasks of an agent."""
 MAX_ENDED: Final = 10_000
-"""Ended tasks of an agent that are kept; they are in no quota."""
+"""Ended tasks of an agent that are kept; they count toward no quota."""
 DROPPED_AT_ONCE: Final = 1_000
 MAX_COUNTED: Final = 10_000
-"""Tasks up to which those of all pages are counted."""
+"""Cap on the total count of a task list."""
 
 TaskPlace: TypeAlias = tuple[datetime, str]
-"""The last change of a task, and its id: its place in a list."""
+"""The sort key of a task: the time of its last change, and its id."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -41,18 +41,18 @@ class StoredTask:
 
     @property
     def place(self) -> TaskPlace:
-        """Its place in a list."""
+        """Its sort key, for keyset pagination."""
         return self.updated_at, self.task_id
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskFilter:
-    """Which tasks of an agent are wanted; None: all."""
+    """Filters on the tasks of an agent; None matches all."""
 
     state: str | None = None
     context: str | None = None
     since: datetime | None = None
-    """The time of the last change, or a later one."""
+    """Only tasks last changed at or after this time."""
 
 
 async def insert(tx: Tx, task: StoredTask) -> bool:
@@ -85,7 +85,7 @@ async def get(tx: Tx, task_id: str) -> StoredTask | None:
 async def page(
     tx: Tx, agent: AgentProfile, wanted: TaskFilter, before: TaskPlace | None, limit: int
 ) -> tuple[list[StoredTask], int]:
-    """Tasks of an agent, last changed first, and the number on all pages, up to MAX_COUNTED."""
+    """Tasks of an agent, last changed first, and their total number, up to MAX_COUNTED."""
     given = {
         "agent_id": agent.id,
         "project_id": agent.project_id,
@@ -106,7 +106,7 @@ async def cancel(tx: Tx, task_id: str, now: datetime) -> bool:
 
 
 async def note_delivery(tx: Tx, task_id: str, after: int, now: datetime) -> bool:
-    """Note up to which delivery a subscription was read; False when the task has ended."""
+    """Record up to which delivery a subscription was read; False when the task has ended."""
     return bool(await tx.execute(SQL.note_delivery, task_id=task_id, after=after, now=now))
 
 

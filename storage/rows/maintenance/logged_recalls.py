@@ -1,4 +1,4 @@
-"""Rows of `recall_log`: questions of agents with the ids of what they found."""
+"""Rows of `recall_log`: the search queries (recalls) of agents, with the ids of their hits."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from storage.postgres.queries import load
 SQL = load("logged_recalls")
 
 MOST: Final = 100_000
-"""Rows that are kept whatever their age."""
+"""Most rows that are kept, however recent they are."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,7 +39,7 @@ class StoredRecall(LoggedRecall):
 
 
 async def insert(tx: Tx, recalls: Sequence[LoggedRecall]) -> None:
-    """Log recalls, without those that found what was forgotten meanwhile."""
+    """Log recalls, except those with a hit that was deleted meanwhile."""
     for each in recalls:
         values = asdict(each)
         await tx.execute(SQL.insert_recall, question=values.pop("query"), **values)
@@ -54,7 +54,7 @@ async def page(
     limit: int,
     offset: int,
 ) -> list[StoredRecall]:
-    """Logged recalls, newest first; of one agent, and only those without hits, if asked for."""
+    """Logged recalls, newest first; optionally only of one agent, or only those without hits."""
     rows = await tx.fetch(
         SQL.page_of_recalls,
         agent_id=agent_id,
@@ -75,10 +75,10 @@ async def owners(
 
 
 async def count_finding(tx: Tx, ids: Sequence[MemoryId]) -> int:
-    """The number of logged recalls that found one of some memories."""
+    """The number of logged recalls that found one of the given memories."""
     return int(await tx.fetchval(SQL.count_finding, ids=list(ids)))
 
 
 async def drop_old(tx: Tx, before: datetime, limit: int) -> int:
-    """Delete old recalls, and the oldest above 100,000; their number."""
+    """Delete old recalls, and the oldest above 100,000; returns their number."""
     return await tx.execute(SQL.delete_recalls, before=before, most=MOST, limit=limit)

@@ -1,6 +1,6 @@
-"""Rows of `memory_jobs`: one for each memory that the pipeline has judged, or will.
+"""Rows of `memory_jobs`: the queue of new memories to compare with earlier ones.
 
-They have ids and what was decided, no contents.
+`node/pipeline` runs the jobs. Rows contain ids and decisions, no content.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ SQL = load("memory_jobs")
 
 @dataclass(frozen=True, slots=True)
 class LeasedJob:
-    """A memory to judge."""
+    """A job leased by a worker, for one memory."""
 
     id: int
     memory_id: MemoryId
@@ -39,7 +39,7 @@ class DecisionRow:
 
 @dataclass(frozen=True, slots=True)
 class DeadJob:
-    """A memory that could not be judged, and the code of the last error."""
+    """A job that failed permanently, and the code of its last error."""
 
     memory_id: MemoryId
     error: str
@@ -54,7 +54,7 @@ async def newest(tx: Tx) -> datetime | None:
 
 
 async def enqueue(tx: Tx, since: datetime, agents: Sequence[AgentId], limit: int) -> list[datetime]:
-    """Add jobs for memories stored since a time, the oldest first; when each was stored."""
+    """Add jobs for memories stored since a time, the oldest first; returns their times."""
     rows = await tx.fetch(SQL.enqueue, since=since, agents=list(agents), limit=limit)
     return [row["created_at"] for row in rows]
 
@@ -68,7 +68,7 @@ async def release(
 
 
 async def lease(tx: Tx, limit: int) -> list[LeasedJob]:
-    """The oldest pending jobs, which count one more attempt."""
+    """Lease the oldest pending jobs, and increment their attempt counts."""
     return [LeasedJob(**dict(row)) for row in await tx.fetch(SQL.lease, limit=limit)]
 
 
@@ -79,13 +79,13 @@ async def complete(
     payload: dict[str, Any],
     target_id: MemoryId | None = None,
 ) -> None:
-    """Note one decision for some jobs."""
+    """Complete these jobs with the same decision."""
     text = json.dumps(payload)
     await tx.execute(SQL.complete, ids=list(ids), now=now, payload=text, target_id=target_id)
 
 
 async def settle(tx: Tx, memory_id: MemoryId, settled: str) -> None:
-    """Note the answer of a person to a decision."""
+    """Record a reviewer's verdict on a decision."""
     await tx.execute(SQL.settle, memory_id=memory_id, settled=settled)
 
 
@@ -123,10 +123,10 @@ async def counts(tx: Tx) -> dict[str, int]:
 
 
 async def dead(tx: Tx, limit: int) -> list[DeadJob]:
-    """The newest jobs that failed for good."""
+    """The newest jobs that failed permanently."""
     return [DeadJob(**dict(row)) for row in await tx.fetch(SQL.dead, limit=limit)]
 
 
 async def revive(tx: Tx) -> int:
-    """Put all dead jobs back into the queue; their number."""
+    """Put all dead jobs back into the queue; returns their number."""
     return await tx.execute(SQL.revive)

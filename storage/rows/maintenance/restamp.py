@@ -1,4 +1,8 @@
-"""Changes of rows that have stamps of the future, after the clock of this node was ahead."""
+"""Corrects timestamps that lie in the future because this node's clock was ahead.
+
+A fence is a signed record that blocks writes of erased data. A withdrawal revokes the sharing of a
+memory. An agent's home is the node that hosts it. A card is a signed record of public keys.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +19,7 @@ SQL = load("restamp")
 async def restamp_memories(
     tx: Tx, node_id: NodeId, latest: Hlc, base: Hlc, ahead: timedelta, now: datetime, limit: int
 ) -> list[MemoryId]:
-    """Replace the stamps after `latest` of up to `limit` memories of this node, in their order.
+    """Replace the timestamps after `latest` of up to `limit` memories of this node, in their order.
 
     The new ones follow `base`. Times after `now` become earlier by `ahead`. Returns the ids.
     """
@@ -33,21 +37,21 @@ async def restamp_memories(
 
 
 async def memories_after(tx: Tx, latest: Hlc, limit: int) -> list[MemoryId]:
-    """Up to `limit` memories with a stamp after `latest`, locked."""
+    """Up to `limit` memories with a timestamp after `latest`, locked."""
     rows = await tx.fetch(SQL.memories_after, latest=latest, limit=limit)
     return [row["id"] for row in rows]
 
 
 async def drop_withdrawals(tx: Tx, latest: Hlc) -> None:
-    """Delete withdrawals with a stamp after `latest`."""
+    """Delete withdrawals with a timestamp after `latest`."""
     await tx.execute(SQL.drop_withdrawals, latest=latest)
 
 
 async def limit_deletions(tx: Tx, latest: Hlc) -> None:
-    """Lower the stored stamps of tombstones and fences to `latest`; the signed records stay."""
+    """Lower the stored timestamps of tombstones and fences to `latest`; the signed records stay."""
     await tx.execute(SQL.limit_deletions, latest=latest)
 
 
 async def drop_cards(tx: Tx, latest: Hlc) -> None:
-    """Delete cards with a stamp after `latest`; their homes issue new ones."""
+    """Delete cards with a timestamp after `latest`; their homes issue new ones."""
     await tx.execute(SQL.drop_cards, latest=latest)

@@ -2,6 +2,9 @@
 
 Rows that are locked, under a hold or of a scope that is being erased are skipped. The DELETE
 repeats the condition of the selection. Ages are decided by the caller.
+
+A diff is one signed version of a memory. A scope is an agent or a project. A holder is a peer with
+a copy.
 """
 
 from __future__ import annotations
@@ -49,13 +52,13 @@ async def count_deferred(
 async def count_due(
     tx: Tx, node_id: NodeId, cutoffs: Mapping[str, datetime]
 ) -> dict[str, tuple[int, int]]:
-    """(rows past their time, those of them that stay for now) by step; `cutoffs` by kind."""
+    """(overdue rows, deferred ones among them) by step; `cutoffs` are by kind."""
     rows = await tx.fetch(SQL.count_due, node_id=node_id, **cutoffs)
     return {row["step"]: (int(row["due"]), int(row["held"])) for row in rows}
 
 
 async def oldest_unacknowledged(tx: Tx, node_id: NodeId) -> datetime | None:
-    """When the oldest tombstone was written that a member does not have yet."""
+    """The write time of the oldest tombstone that a member has not acknowledged."""
     found: datetime | None = await tx.fetchval(SQL.oldest_unacknowledged, node_id=node_id)
     return found
 
@@ -69,7 +72,7 @@ async def unlink(tx: Tx, ids: Sequence[MemoryId], before: datetime) -> list[byte
 
 
 async def drop_vectors(tx: Tx, ids: Sequence[MemoryId], before: datetime) -> int:
-    """Delete the vectors of those of `ids` that are still soft-deleted; their number."""
+    """Delete the vectors of those of `ids` that are still soft-deleted; returns their number."""
     due = await _still_deleted(tx, ids, before)
     return await tx.execute(SQL.delete_vectors, ids=due, before=before)
 
@@ -93,24 +96,24 @@ async def drop_deleted(
 
 
 async def drop_history(tx: Tx, before: datetime, limit: int) -> int:
-    """Delete old events; their number."""
+    """Delete old events; returns their number."""
     return await tx.execute(SQL.delete_history, before=before, limit=limit)
 
 
 async def drop_graph_history(tx: Tx, before: datetime, limit: int) -> int:
-    """Delete old finished operations on graphs, and old changes of links; their number."""
+    """Delete old finished operations on graphs, and old changes of links; returns their number."""
     await tx.execute(SQL.allow_purging)
     count = await tx.execute(SQL.delete_operations, before=before, limit=limit)
     return count + await tx.execute(SQL.delete_link_events, before=before, limit=limit)
 
 
 async def drop_erasure_names(tx: Tx, before: datetime, limit: int) -> int:
-    """Delete names in the list of erasures whose time ended; their number."""
+    """Delete expired names from the list of erasures; returns their number."""
     return await tx.execute(SQL.delete_erasure_names, before=before, limit=limit)
 
 
 async def drop_leaves(tx: Tx, keyed: Sequence[str], before: datetime, limit: int) -> list[str]:
-    """Delete leaves and sealed names of erasures completed before a time; their ids.
+    """Delete Merkle leaves and encrypted names of old completed erasures; returns their ids.
 
     `keyed` are the erasures with a leaf key, which the caller destroys after the commit.
     """
@@ -120,18 +123,18 @@ async def drop_leaves(tx: Tx, keyed: Sequence[str], before: datetime, limit: int
 
 
 async def drop_registers(tx: Tx, before: datetime, limit: int) -> int:
-    """Delete persons' requests answered, and holds released, before a time; their number."""
+    """Delete old answered data subject requests and old released holds; returns their number."""
     requests = await tx.execute(SQL.delete_requests, before=before, limit=limit)
     return requests + await tx.execute(SQL.delete_holds, before=before, limit=limit)
 
 
 async def drop_completed_jobs(tx: Tx, before: datetime, limit: int) -> int:
-    """Delete old completed jobs; their number."""
+    """Delete old completed jobs; returns their number."""
     return await tx.execute(SQL.delete_completed_jobs, before=before, limit=limit)
 
 
 async def drop_dead_jobs(tx: Tx, before: datetime, limit: int) -> int:
-    """Delete old failed jobs; their number."""
+    """Delete old failed jobs; returns their number."""
     return await tx.execute(SQL.delete_dead_jobs, before=before, limit=limit)
 
 
@@ -150,12 +153,12 @@ async def compact_deliveries(tx: Tx, before: datetime, limit: int) -> int:
 
 
 async def end_idle_a2a_tasks(tx: Tx, now: datetime, limit: int) -> int:
-    """Let tasks fail that were open for 7 days without a change; their number."""
+    """Fail tasks that were open for 7 days without a change; returns their number."""
     return await tx.execute(SQL.end_idle_a2a_tasks, now=now, limit=limit)
 
 
 async def drop_a2a_tasks(tx: Tx, before: datetime, limit: int) -> int:
-    """Delete old tasks in a final state; their number."""
+    """Delete old tasks in a final state; returns their number."""
     return await tx.execute(SQL.delete_a2a_tasks, before=before, limit=limit)
 
 
@@ -165,8 +168,8 @@ async def collect_tombstones(
     """Delete old tombstones that all members have, with their holders and deliveries.
 
     Withdrawals that all members have are deleted after the same time. Returns the memories of the
-    tombstones. Those of a project are deleted in the order of their stamps; the stamp reached, its
-    floor, is saved and never falls.
+    tombstones. Those of a project are deleted in the order of their timestamps; the timestamp
+    reached, its floor, is saved and never falls.
     """
     stamp = clock.from_millis(int(before.timestamp() * 1000))
     await withdrawals.collect(tx, node_id, stamp, limit)

@@ -19,12 +19,12 @@ CLEARS_STATISTICS: Final = 180_000
 
 @dataclass(frozen=True, slots=True)
 class LogKeeping:
-    """Version and clock of the server, and whether it has copies of its log elsewhere."""
+    """The server's version and clock, and whether its WAL is archived or replicated."""
 
     version: int
     now: datetime  # its clock
-    archives: bool  # segments of the log are copied elsewhere
-    replicates: bool  # another server follows, or may
+    archives: bool  # WAL archiving is on
+    replicates: bool  # a standby or a replication slot exists
 
 
 async def server(tx: Tx) -> LogKeeping:
@@ -33,12 +33,12 @@ async def server(tx: Tx) -> LogKeeping:
 
 
 async def older_transactions(tx: Tx, since: datetime) -> int:
-    """Transactions from before a time; rows that were deleted since are still in their view."""
+    """Transactions that began before a time, and can still see rows deleted since."""
     return int(await tx.fetchval(SQL.older_transactions, since=since))
 
 
 async def files(tx: Tx) -> dict[str, int]:
-    """The number of the file of each table; another one after a rewrite."""
+    """The file node of each table, which changes with a rewrite."""
     return {row["name"]: row["file"] for row in await tx.fetch(SQL.files)}
 
 
@@ -58,7 +58,7 @@ async def rewrite_tables(db: Database) -> None:
 
 
 async def renew_log(db: Database, since: datetime) -> int:
-    """Write a segment of the write-ahead log and drop old ones; those left from before `since`."""
+    """Write a WAL segment and checkpoint; returns how many from before `since` remain."""
     await db.maintain(SQL.fill_log)
     await db.maintain(SQL.checkpoint)
     return await db.read(_older_segments, since)

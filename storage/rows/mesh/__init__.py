@@ -1,1 +1,1 @@
-"""Rows that members of a project may know, and what describes them."""
+"""Queries on the memories shared with the members of a project, and on agents' interests."""

@@ -33,7 +33,7 @@ async def announced_vectors(
     now: datetime,
     limit: int,
 ) -> list[NDArray[np.float32]]:
-    """As `agent_vectors`, only of memories that peers in the project may know."""
+    """As `agent_vectors`, only of memories shared in the project."""
     rows = await tx.fetch(
         SQL.announced_vectors,
         agent_id=agent_id,
@@ -49,7 +49,7 @@ async def announced_vectors(
 async def sample_vectors(
     tx: Tx, project_id: ProjectId, model: str, now: datetime, limit: int
 ) -> list[NDArray[np.float32]]:
-    """Vectors that peers in a project may know, in id order, which is random."""
+    """Vectors of memories shared in a project, in id order, which is random."""
     rows = await tx.fetch(
         SQL.sample_vectors, project_id=project_id, model=model, now=now, limit=limit
     )

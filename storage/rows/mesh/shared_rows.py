@@ -1,4 +1,7 @@
-"""Reads of what the members of a project may know: for digests, and for hits that members tell."""
+"""Reads the memories shared in a project, to build digests and to serve and check remote hits.
+
+A diff is one signed version of a memory. A digest is a compact summary of a member's memories.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,7 @@ DESCRIBED_CHARACTERS: Final = 4_096
 
 
 class DescribedMemory(NamedTuple):
-    """A memory of this node, as a digest needs it."""
+    """The fields of a local memory from which a digest is built."""
 
     memory_id: MemoryId
     version: Hlc
@@ -42,7 +45,7 @@ class SharedMemory(NamedTuple):
 
 
 class ToldMemory(NamedTuple):
-    """What identifies a version of a memory that a member told of."""
+    """Identifies the version of a memory that a member returned as a hit."""
 
     memory_id: MemoryId
     agent_id: AgentId
@@ -80,7 +83,7 @@ async def described(
 async def told(
     tx: Tx, ids: Collection[MemoryId], project_id: ProjectId, model: str, now: datetime
 ) -> list[SharedMemory]:
-    """Those of some memories that members of a project may know now, in the order of `ids`."""
+    """Those of `ids` that are currently shared in a project, in the same order."""
     rows = await tx.fetch(SQL.told, ids=list(ids), project_id=project_id, model=model, now=now)
     found = {
         row["id"]: SharedMemory(memories.from_row(row), row["vector"], row["body"], row["sig"])

@@ -1,1 +1,1 @@
-"""Legal holds, restrictions and the register of persons' requests."""
+"""Legal holds, restrictions and the register of data subject requests (GDPR)."""

@@ -24,7 +24,7 @@ class Hold:
     hold_id: int
     covers: str
     ext_id: bytes | None  # of the agent or project; None for memories, and after an erasure
-    memories: int  # that it names; 0 for an agent or project
+    memories: int  # number of memories covered; 0 for an agent or project
     ground: str
     placed_by: str
     placed_at: datetime
@@ -34,7 +34,7 @@ class Hold:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HoldFacts:
-    """Why a hold is placed, by whom, and when a person looks at it again."""
+    """Why a hold is placed, by whom, and when it is due for review."""
 
     ground: str
     placed_by: str
@@ -47,7 +47,7 @@ async def block_holds(tx: Tx) -> None:
 
 
 async def place_on_scope(tx: Tx, scope_id: int, facts: HoldFacts, now: datetime) -> int:
-    """Place a hold on an agent or project; its number."""
+    """Place a hold on an agent or project; returns its number."""
     hold_id = await _next(tx)
     await tx.execute(
         SQL.place_on_scope,
@@ -64,7 +64,7 @@ async def place_on_scope(tx: Tx, scope_id: int, facts: HoldFacts, now: datetime)
 async def place_on_memories(
     tx: Tx, ids: Sequence[MemoryId], facts: HoldFacts, now: datetime
 ) -> tuple[int, set[MemoryId]]:
-    """Place one hold on those of `ids` that exist; its number and their ids."""
+    """Place one hold on those of `ids` that exist; returns its number and their ids."""
     hold_id = await _next(tx)
     rows = await tx.fetch(
         SQL.place_on_memories,
@@ -97,7 +97,7 @@ async def page(
     before: int | None = None,
     limit: int = 1,
 ) -> list[Hold]:
-    """Holds by falling number: the one with `hold_id`, or those below `before`."""
+    """Holds by descending number: the one with `hold_id`, or those below `before`."""
     rows = await tx.fetch(SQL.page, hold_id=hold_id, released=released, before=before, limit=limit)
     return [Hold(**dict(row)) for row in rows]
 

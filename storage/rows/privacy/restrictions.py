@@ -1,4 +1,7 @@
-"""Restricted memories: rows that stay, and that only officers and erasures read."""
+"""Restriction of processing (GDPR): memories that are kept, but read only by officers and erasures.
+
+An officer is a user who handles data protection requests.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +29,7 @@ class RestrictedMemory:
 async def restrict(
     tx: Tx, ids: Sequence[MemoryId], hidden: Sequence[MemoryId], now: datetime
 ) -> list[MemoryId]:
-    """Restrict memories; those that were not restricted before.
+    """Restrict memories; returns those that were not restricted before.
 
     `hidden` are those that this transaction soft-deleted, which come back with `lift`.
     """
@@ -35,7 +38,7 @@ async def restrict(
 
 
 async def lift(tx: Tx, memory_id: MemoryId) -> bool | None:
-    """Lift a restriction; whether it alone hid the memory, None for one that is not restricted."""
+    """Lift a restriction; returns whether only it hid the memory, None if not restricted."""
     row = await tx.fetchrow(SQL.lift, id=memory_id)
     return bool(row["was_live"]) if row else None
 

@@ -1,4 +1,4 @@
-"""Rows of `subject_requests`: the register of what persons asked about their data."""
+"""Rows of `subject_requests`: the register of data subject requests (GDPR)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ class SubjectRequest:
     """A request. `decided_at` is None until it is answered."""
 
     number: int
-    reference: str  # of the file that has the person's name
+    reference: str  # of the case file, which has the person's name
     basis: str  # legal basis, such as gdpr-15
     received_at: datetime
     due_at: datetime
@@ -48,7 +48,7 @@ async def insert(
     received_at: datetime,
     identity_checked_at: datetime | None,
 ) -> int:
-    """Enter a request that is due in a month; its number."""
+    """Enter a request that is due in a month; returns its number."""
     return int(
         await tx.fetchval(
             SQL.insert,
@@ -76,7 +76,7 @@ async def page(
     before: int | None = None,
     limit: int = 1,
 ) -> list[SubjectRequest]:
-    """Requests by falling number: the one with `number`, or those below `before`."""
+    """Requests by descending number: the one with `number`, or those below `before`."""
     rows = await tx.fetch(SQL.page, number=number, answered=answered, before=before, limit=limit)
     return [SubjectRequest(**dict(row)) for row in rows]
 
@@ -87,14 +87,14 @@ async def check_identity(tx: Tx, number: int, now: datetime) -> None:
 
 
 async def extend(tx: Tx, number: int, due_at: datetime, reason: str) -> None:
-    """Set a later due day."""
+    """Extend the due date."""
     await tx.execute(SQL.extend, number=number, due_at=due_at, reason=reason)
 
 
 async def decide(
     tx: Tx, number: int, decision: str, refusal_ground: str | None, now: datetime
 ) -> None:
-    """Record the decision, which ends the time of the request."""
+    """Record the decision, which closes the request."""
     await tx.execute(
         SQL.decide, number=number, decision=decision, refusal_ground=refusal_ground, now=now
     )
@@ -106,6 +106,6 @@ async def add_erasure(tx: Tx, number: int, erasure_id: str) -> None:
 
 
 async def waiting(tx: Tx, now: datetime, limit: int) -> list[WaitingRequest]:
-    """Unanswered requests, the first due first."""
+    """Unanswered requests, by due date."""
     rows = await tx.fetch(SQL.waiting, now=now, limit=limit)
     return [WaitingRequest(**dict(row)) for row in rows]

@@ -24,7 +24,7 @@ from storage.postgres.database_errors import DatabaseError
 from storage.postgres.pool import Tx
 from storage.rows import erasures
 from storage.rows.maintenance import rewrite
-from storage.rows.maintenance.rewrite import LogKeeping
+from storage.rows.maintenance.rewrite import WalRetention
 
 log = logging.getLogger(__name__)
 
@@ -106,7 +106,7 @@ async def _sign(
 async def _rewrite_tables(
     ctx: ErasureContext, evidence: list[Evidence], not_covered: set[str]
 ) -> None:
-    server: LogKeeping = await ctx.db.read(rewrite.server)
+    server: WalRetention = await ctx.db.read(rewrite.server)
     await _await_transactions(ctx, server.now)
     evidence.append(Evidence("transactions", "pg_stat_activity", ctx.node.wall(), "none is older"))
     before = await ctx.db.read(rewrite.files)
@@ -135,7 +135,7 @@ async def _await_transactions(ctx: ErasureContext, since: datetime) -> None:
 
 async def _renew_log(ctx: ErasureContext, evidence: list[Evidence], not_covered: set[str]) -> None:
     """Write new WAL segments until all older ones are replaced."""
-    server: LogKeeping = await ctx.db.read(rewrite.server)
+    server: WalRetention = await ctx.db.read(rewrite.server)
     if server.archives or server.replicates:
         not_covered.add(COPIES)
     log.info("the write-ahead log is renewed")

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple, TypeAlias
 
 from gossip.cores.member_choice import MemberBound, MemberChoice
-from gossip.cores.merge_hits import Told
+from gossip.cores.merge_hits import MemberReply
 from gossip.cores.moment import Moment
 from gossip.cores.round_trip import RoundTrips
 from storage.model import NodeId
@@ -70,12 +70,12 @@ class Finish:
     """The query is finished."""
 
     asked: tuple[AskedMember, ...]  # in the order in which they were asked
-    told: tuple[Told, ...]  # ordered by member
+    told: tuple[MemberReply, ...]  # ordered by member
     best_unasked: float  # bound of the best member that was not asked, 0 without one
     partial: bool  # an asked member did not answer, or a live member has no digest
 
 
-AskEvent: TypeAlias = Begin | Told | Failed | Wake
+AskEvent: TypeAlias = Begin | MemberReply | Failed | Wake
 AskEffect: TypeAlias = SendAsk | WakeAt | Finish
 
 
@@ -100,7 +100,7 @@ class AskWave:
         self._deadline_ms = deadline_ms
         self._round_trips = round_trips
         self._asked: dict[NodeId, _Sent] = {}
-        self._told: dict[NodeId, Told] = {}
+        self._told: dict[NodeId, MemberReply] = {}
         self._is_over = False
 
     def handle(self, event: AskEvent, now: Moment) -> list[AskEffect]:
@@ -112,7 +112,7 @@ class AskWave:
             case Begin():
                 self._deadline_ms += now.mono_ms
                 effects += [self._ask(each, now) for each in self._first()]
-            case Told(member):
+            case MemberReply(member):
                 if self._settle(member, ANSWERED, now):
                     self._told[member] = event
             case Failed(member, why):

@@ -32,7 +32,7 @@ class MemberHit:
     verified: bool = True  # signed by its author; local rows count as verified
 
 
-class Told(NamedTuple):
+class MemberReply(NamedTuple):
     """The hits that one member returned, without those that the querying agent may not see."""
 
     member: NodeId
@@ -48,7 +48,9 @@ class Merged(NamedTuple):
     words: NDArray[np.float32]  # word score divided by the best one, 0 to 1
 
 
-def merge(own: Iterable[MemberHit], told: Iterable[Told], score: Callable[[str], float]) -> Merged:
+def merge(
+    own: Iterable[MemberHit], told: Iterable[MemberReply], score: Callable[[str], float]
+) -> Merged:
     """All hits, whatever the order of the answers. `score` is the word score of a text.
 
     Of several versions of a memory a verified one is preferred, then the newest, then the local

@@ -30,10 +30,10 @@ from gossip.cores.ask import (
 from gossip.cores.digest import digest_key
 from gossip.cores.digest_index import Question
 from gossip.cores.member_choice import MemberChoice
-from gossip.cores.merge_hits import Told
+from gossip.cores.merge_hits import MemberReply
 from gossip.drivers.pending_replies import RunningQuestion
 from gossip.gossip_context import GossipContext
-from gossip.questions.told_hits import MeshQuestion, open_hits, run_beside
+from gossip.questions.remote_hits import MeshQuestion, open_hits, run_beside
 from gossip.wire.codec import encode
 from gossip.wire.hello import ANSWERS_QUESTIONS
 from gossip.wire.messages import Ask, TellStatus
@@ -245,4 +245,4 @@ async def _drive(
             hits = await run_beside(
                 len(answer.hits), open_hits, mesh, question, member, answer.hits
             )
-            events.append(Told(member, hits))
+            events.append(MemberReply(member, hits))

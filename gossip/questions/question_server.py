@@ -16,9 +16,9 @@ import trio
 from gossip.drivers.channel import PeerChannel
 from gossip.drivers.diff_signing import encode_diff
 from gossip.gossip_context import GossipContext
-from gossip.questions.told_hits import run_beside
+from gossip.questions.remote_hits import run_beside
 from gossip.wire.codec import ITEM_BYTES, PAGE_BYTES
-from gossip.wire.messages import MAX_CHUNK, Ask, Tell, TellStatus, ToldHit
+from gossip.wire.messages import MAX_CHUNK, Ask, Tell, TellStatus, WireHit
 from storage.errors import InvalidInput, MnemeshError
 from storage.identity import records
 from storage.model import ProjectId
@@ -29,7 +29,7 @@ from storage.rows.mesh.shared_rows import SharedMemory
 async def answer_question(mesh: GossipContext, channel: PeerChannel, asked: Ask) -> Tell:
     """Answer a peer's question within its time budget; errors are returned as a status."""
     status, omitted = access_of(mesh, channel, asked.project), 0
-    hits: tuple[ToldHit, ...] = ()
+    hits: tuple[WireHit, ...] = ()
     if status is TellStatus.OK:  # unauthorised questions do not use up the shared rate limit
         with mesh.question_rates.admit(channel.peer_id, mesh.mono_ms()) as admitted:
             if admitted:
@@ -42,7 +42,7 @@ async def answer_question(mesh: GossipContext, channel: PeerChannel, asked: Ask)
 
 async def _answer(
     mesh: GossipContext, channel: PeerChannel, asked: Ask
-) -> tuple[TellStatus, tuple[ToldHit, ...], int]:
+) -> tuple[TellStatus, tuple[WireHit, ...], int]:
     """Status, hits and the number of omitted ones."""
     try:
         with trio.move_on_after(asked.budget_ms / 1_000):
@@ -56,7 +56,7 @@ async def _answer(
     return TellStatus.BUSY, (), 0
 
 
-async def _search(mesh: GossipContext, asked: Ask) -> tuple[list[ToldHit], int]:
+async def _search(mesh: GossipContext, asked: Ask) -> tuple[list[WireHit], int]:
     ids = await mesh.hooks.search(asked)
     now = mesh.node.wall()
     rows = await mesh.db.read_committed(shared_rows.told, ids, asked.project, mesh.model, now)
@@ -77,7 +77,7 @@ def access_of(mesh: GossipContext, channel: PeerChannel, project: ProjectId) -> 
     return TellStatus.OK
 
 
-def _told(mesh: GossipContext, project: ProjectId, rows: Sequence[SharedMemory]) -> list[ToldHit]:
+def _told(mesh: GossipContext, project: ProjectId, rows: Sequence[SharedMemory]) -> list[WireHit]:
     """The memories as signed diffs; those of local agents are signed again.
 
     A replica has a signature only while its diff is retained. The text is added when the diff has
@@ -101,11 +101,11 @@ def _told(mesh: GossipContext, project: ProjectId, rows: Sequence[SharedMemory])
             key = mesh.node.keys.agent(memory.agent_id)
             sig = b"" if key is None else records.sign(key, records.DOMAIN_DIFF, body)
         text = memory.content.encode()
-        hits.append(ToldHit(body, sig, b"" if text in body else text))
+        hits.append(WireHit(body, sig, b"" if text in body else text))
     return hits
 
 
-def _fitting(hits: Sequence[ToldHit]) -> tuple[list[ToldHit], int]:
+def _fitting(hits: Sequence[WireHit]) -> tuple[list[WireHit], int]:
     """The hits that fit a frame, and how many do not."""
     room, kept = PAGE_BYTES, []
     for hit in hits:

@@ -34,7 +34,7 @@ IDS_PER_FETCH = 64
 MAX_WORDS_ASKED = 64
 MAX_FORMS = 24
 """Terms of one word of a question: as it is written, and its stem in each language."""
-MAX_HITS_TOLD = 50
+MAX_REPLY_HITS = 50
 MAX_CONDITIONS = 32
 """Most search conditions of each kind in a search for a person."""
 MAX_FOUND = 1_000
@@ -391,7 +391,7 @@ class Ask(_Fields, frozen=True, tag=62):
         ],
         Meta(max_length=64),
     ]
-    limit: Annotated[int, Meta(ge=1, le=MAX_HITS_TOLD)]  # hits
+    limit: Annotated[int, Meta(ge=1, le=MAX_REPLY_HITS)]  # hits
     budget_ms: Annotated[int, Meta(ge=1, le=60_000)]  # the sender's timeout
 
 
@@ -405,7 +405,7 @@ class TellStatus(StrEnum):
     ERROR = "error"  # its search failed
 
 
-class ToldHit(_Fields, frozen=True):
+class WireHit(_Fields, frozen=True):
     """A search hit: the diff of a memory, with its agent's signature if that is still stored."""
 
     body: Annotated[bytes, Meta(min_length=1, max_length=MAX_BODY)]  # as in `Copy`
@@ -418,8 +418,8 @@ class Tell(_Fields, frozen=True, tag=63):
 
     question: Id16
     status: TellStatus
-    hits: Annotated[tuple[ToldHit, ...], Meta(max_length=MAX_HITS_TOLD)]  # best first
-    omitted: Annotated[int, Meta(ge=0, le=MAX_HITS_TOLD)]  # hits that the frame had no room for
+    hits: Annotated[tuple[WireHit, ...], Meta(max_length=MAX_REPLY_HITS)]  # best first
+    omitted: Annotated[int, Meta(ge=0, le=MAX_REPLY_HITS)]  # hits that the frame had no room for
 
 
 class SubjectAsk(_Fields, frozen=True, tag=70):

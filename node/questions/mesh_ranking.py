@@ -1,6 +1,6 @@
 """Local and remote hits, ranked as one list with the score of a local recall.
 
-Remote hits (`Told`, `ToldRecord`) are those in the TELL replies of members.
+Remote hits (`MemberReply`, `RemoteRecord`) are those in the TELL replies of members.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from functools import partial
 import numpy as np
 import trio
 
-from gossip.cores.merge_hits import MemberHit, Merged, Told, merge
-from gossip.questions.told_hits import ToldRecord, records_of, without
+from gossip.cores.merge_hits import MemberHit, MemberReply, Merged, merge
+from gossip.questions.remote_hits import RemoteRecord, records_of, without
 from node.memory.memory_context import MemoryContext
 from node.memory.ranking import HitOrigin, RecallHit, Scored, Source, fuse, source_of
 from node.memory.recall import sequence_positions
@@ -33,10 +33,10 @@ class MeshRanking:
     """Those of `merged`, in its order."""
     scored: Sequence[Scored]
     """By falling score."""
-    contested: Collection[ToldRecord]
+    contested: Collection[RemoteRecord]
     """Remote hits of which members sent different versions, or a newer one than the local row."""
 
-    def deciding(self, limit: int) -> set[ToldRecord]:
+    def deciding(self, limit: int) -> set[RemoteRecord]:
         """The remote hits among the first `limit`, and those on which their scores depend.
 
         These are the best one by BM25, others of the same document or conversation, those that
@@ -54,7 +54,7 @@ class MeshRanking:
         records = [
             self.merged.hits[place].record for place in {*first, *near, *best.values(), *by_words}
         ]
-        return {*self.contested, *(each for each in records if isinstance(each, ToldRecord))}
+        return {*self.contested, *(each for each in records if isinstance(each, RemoteRecord))}
 
     def best_of(self, member: NodeId) -> float:
         """The score of the best hit that a member sent; 0 without one."""
@@ -67,7 +67,7 @@ class MeshRanking:
         found, memory = self.merged.hits[place], self.memories[place]
         cosine, words = float(self.merged.cosines[place]), float(self.merged.words[place])
         origin = HitOrigin(home, self.merged.via[place], found.verified)
-        if isinstance(found.record, ToldRecord):
+        if isinstance(found.record, RemoteRecord):
             origin = replace(origin, home=found.record.home)
         known = self.own.get(memory.id)
         source, tier, claim = source_of(cosine, words), "mesh", ""
@@ -81,11 +81,11 @@ class MeshRanking:
 async def rank_checked(
     context: MemoryContext,
     own: Collection[RecallHit],
-    told: Collection[Told],
+    told: Collection[MemberReply],
     weights: Mapping[str, float],
     limit: int,
-    outdated: Callable[[Collection[ToldRecord]], Awaitable[set[ToldRecord]]],
-    forged: Callable[[Collection[ToldRecord]], Awaitable[set[ToldRecord]]],
+    outdated: Callable[[Collection[RemoteRecord]], Awaitable[set[RemoteRecord]]],
+    forged: Callable[[Collection[RemoteRecord]], Awaitable[set[RemoteRecord]]],
 ) -> MeshRanking:
     """`rank`, with no outdated or forged hit among or affecting the first `limit`.
 
@@ -93,7 +93,7 @@ async def rank_checked(
     ones, and the others only if one of these is dropped. Raises what `outdated` raises.
     """
     every = records_of(told)
-    ranked: list[tuple[MeshRanking, set[ToldRecord], set[ToldRecord]]] = []
+    ranked: list[tuple[MeshRanking, set[RemoteRecord], set[RemoteRecord]]] = []
 
     async def rank_all() -> None:
         ranking = rank(context, own, told, weights)
@@ -101,7 +101,7 @@ async def rank_checked(
         ranked.append((ranking, first, await forged(first)))
 
     failure: MnemeshError | None = None
-    gone: set[ToldRecord] = set()
+    gone: set[RemoteRecord] = set()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(rank_all)
         try:
@@ -121,7 +121,7 @@ async def rank_checked(
 def rank(
     context: MemoryContext,
     own: Collection[RecallHit],
-    told: Collection[Told],
+    told: Collection[MemberReply],
     weights: Mapping[str, float],
 ) -> MeshRanking:
     """Rank what this node and members found; `weights` are those of the terms of the question."""
@@ -136,7 +136,9 @@ def rank(
         partial(context.residency.words.score, weights=weights),
     )
     memories = [
-        each.record.resident if isinstance(each.record, ToldRecord) else here[each.memory_id].memory
+        each.record.resident
+        if isinstance(each.record, RemoteRecord)
+        else here[each.memory_id].memory
         for each in merged.hits
     ]
     scored = fuse(

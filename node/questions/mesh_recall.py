@@ -18,7 +18,7 @@ from gossip.cores.ask import Finish
 from gossip.cores.member_choice import MemberChoice
 from gossip.gossip_context import GossipContext
 from gossip.questions.ask_driver import MeshAnswer, ask
-from gossip.questions.told_hits import MeshQuestion, forged, outdated
+from gossip.questions.remote_hits import MeshQuestion, forged, outdated
 from node.memory.memory_context import MemoryContext
 from node.memory.ranking import HitOrigin
 from node.memory.recall import RecallResult, recall

@@ -29,7 +29,7 @@ from gossip.cores.digest import (
 )
 from gossip.cores.digest_index import Question
 from gossip.cores.member_choice import ASKED, KnownDigests, MemberChoice
-from gossip.cores.merge_hits import MemberHit, Merged, Told, merge
+from gossip.cores.merge_hits import MemberHit, MemberReply, Merged, merge
 from gossip.cores.moment import Moment
 from gossip.cores.profile import Profile
 from gossip.cores.round_trip import RoundTrips
@@ -206,7 +206,7 @@ class SimulatedMesh:
             for effect in effects:
                 match effect:
                     case SendAsk(member) if self._rng.random() >= self.silent:
-                        told = Told(member, self._told(member, text, vector))
+                        told = MemberReply(member, self._told(member, text, vector))
                         at = self._now_ms + self._rng.randint(*ROUND_TRIP_MS)
                         heapq.heappush(events, (at, next(numbers), told))
                     case WakeAt(at):

@@ -6,7 +6,7 @@ import pytest
 
 from gossip.gossip_context import GossipContext
 from gossip.questions.ask_driver import MeshAnswer
-from gossip.questions.told_hits import MeshQuestion
+from gossip.questions.remote_hits import MeshQuestion
 from node.agentport import listener
 from node.client.wire import messages
 from node.memory.recall_query import RecallQuery

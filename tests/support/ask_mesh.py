@@ -30,9 +30,9 @@ from gossip.cores.ask import (
 )
 from gossip.cores.digest import DIGEST_BYTES, MemberDigest, build, decode
 from gossip.cores.member_choice import ASKED, KnownDigests, MemberChoice
-from gossip.cores.merge_hits import MemberHit, Merged, Told, merge
+from gossip.cores.merge_hits import MemberHit, MemberReply, Merged, merge
 from gossip.cores.round_trip import RoundTrips
-from gossip.questions.told_hits import ToldRecord, records_of, without
+from gossip.questions.remote_hits import RemoteRecord, records_of, without
 from node.memory.ranking import RecallHit, Source
 from node.questions.mesh_ranking import MeshRanking, rank, rank_checked
 from storage.model import MemoryKind, ProjectId, Resident, Visibility
@@ -244,7 +244,7 @@ class AskMesh:
             found = {each: text for each, text in self.written.items() if self._is_forgotten(each)}
             found[asked.memory] = f"{asked.text} and more"
         hits = [told_hit(asked, memory, text, other) for memory, text in found.items()]
-        answer: AskEvent = Told(node(other.number), tuple(hits))
+        answer: AskEvent = MemberReply(node(other.number), tuple(hits))
         if self.faults.loss and self.rng.random() < 0.1:
             answer = Failed(node(other.number), "busy")
         self.send(lambda: self._handle(asked, answer))
@@ -278,16 +278,16 @@ class AskMesh:
             for memory, text in asker.texts_of(project_of(question.memory)).items()
         ]
 
-        def is_gone(told: ToldRecord) -> bool:
+        def is_gone(told: RemoteRecord) -> bool:
             return number_of(told.resident.id) in asker.gone
 
-        def is_forged(told: ToldRecord) -> bool:
+        def is_forged(told: RemoteRecord) -> bool:
             return told.resident.content != self.written[number_of(told.resident.id)]
 
-        async def outdated(told: Collection[ToldRecord]) -> set[ToldRecord]:
+        async def outdated(told: Collection[RemoteRecord]) -> set[RemoteRecord]:
             return {*filter(is_gone, told)}
 
-        async def forged(told: Collection[ToldRecord]) -> set[ToldRecord]:
+        async def forged(told: Collection[RemoteRecord]) -> set[RemoteRecord]:
             return {*filter(is_forged, told)}
 
         wrong = {each for each in records_of(end.told) if is_gone(each) or is_forged(each)}
@@ -338,7 +338,7 @@ def own_hit(asked: Question, memory: int, text: str) -> RecallHit:
 
 def told_hit(asked: Question, memory: int, text: str, home: AskingNode) -> MemberHit:
     inbound: Any = SimpleNamespace(diff_id=(memory, text))
-    record = ToldRecord(_resident(memory, text), node(home.number), inbound)
+    record = RemoteRecord(_resident(memory, text), node(home.number), inbound)
     return MemberHit(node(memory), 0, text, _cosine(asked, text), record)
 
 

@@ -37,13 +37,13 @@ from gossip.wire.messages import (
     SubjectAsk,
     Tell,
     TellStatus,
-    ToldHit,
     TombPull,
     Tombs,
     TombsAck,
     TombSynced,
     Topic,
     WantContent,
+    WireHit,
 )
 
 NODE = bytes(range(16))
@@ -103,7 +103,7 @@ EXAMPLES: dict[str, Message] = {
     "ask": Ask(
         NONCE, PROJECT, "m2v", b"f16!", (("deploys", "deploy"),), (("type", "fact"),), 10, 250
     ),
-    "tell": Tell(NONCE, TellStatus.OK, (ToldHit(b"body", SIGNATURE, b""),), 2),
+    "tell": Tell(NONCE, TellStatus.OK, (WireHit(b"body", SIGNATURE, b""),), 2),
     "tell_busy": Tell(NONCE, TellStatus.BUSY, (), 0),
     "subject_ask": SubjectAsk(
         NONCE,

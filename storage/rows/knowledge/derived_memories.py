@@ -21,7 +21,7 @@ SQL = load("derived_memories")
 
 
 @dataclass(frozen=True, slots=True)
-class Traces:
+class OrphanCandidates:
     """Entities and aspects that may be orphaned once the memories are deleted."""
 
     entities: frozenset[bytes]
@@ -41,7 +41,7 @@ async def made_of(tx: Tx, ids: Sequence[MemoryId]) -> list[MemoryId]:
     return [row["memory_id"] for row in found if row["memory_id"] not in set(ids)]
 
 
-async def take(tx: Tx, ids: Sequence[MemoryId]) -> tuple[list[MemoryId], Traces]:
+async def take(tx: Tx, ids: Sequence[MemoryId]) -> tuple[list[MemoryId], OrphanCandidates]:
     """Prepare the deletion of `ids`; returns the derived memories and the possible orphans.
 
     Deletes the derived links with their history; call `drop` after deleting the memories.
@@ -52,10 +52,12 @@ async def take(tx: Tx, ids: Sequence[MemoryId]) -> tuple[list[MemoryId], Traces]
     await tx.execute(SQL.allow_purging)
     ends = await tx.fetch(SQL.drop_links, ids=sorted(set(ids) - held))
     aspects = {row["aspect_id"] for row in rows} - {None}
-    return made, Traces(frozenset(row["entity_id"] for row in [*rows, *ends]), frozenset(aspects))
+    return made, OrphanCandidates(
+        frozenset(row["entity_id"] for row in [*rows, *ends]), frozenset(aspects)
+    )
 
 
-async def drop(tx: Tx, left: Traces) -> None:
+async def drop(tx: Tx, left: OrphanCandidates) -> None:
     """Delete the aspects and entities that have no data left."""
     await tx.execute(SQL.drop_empty_aspects, ids=list(left.aspects))
     await mentions.drop_unknown(tx, left.entities)

@@ -18,7 +18,7 @@ CLEARS_STATISTICS: Final = 180_000
 
 
 @dataclass(frozen=True, slots=True)
-class LogKeeping:
+class WalRetention:
     """The server's version and clock, and whether its WAL is archived or replicated."""
 
     version: int
@@ -27,9 +27,9 @@ class LogKeeping:
     replicates: bool  # a standby or a replication slot exists
 
 
-async def server(tx: Tx) -> LogKeeping:
+async def server(tx: Tx) -> WalRetention:
     """The state of the server."""
-    return LogKeeping(**dict(await tx.fetchrow(SQL.server) or {}))
+    return WalRetention(**dict(await tx.fetchrow(SQL.server) or {}))
 
 
 async def older_transactions(tx: Tx, since: datetime) -> int:

@@ -44,7 +44,7 @@ class SharedMemory(NamedTuple):
     sig: bytes | None
 
 
-class ToldMemory(NamedTuple):
+class RemoteVersion(NamedTuple):
     """Identifies the version of a memory that a member returned as a hit."""
 
     memory_id: MemoryId
@@ -93,7 +93,7 @@ async def told(
 
 
 async def outdated(
-    tx: Tx, told_of: Sequence[ToldMemory], project_id: ProjectId, project_handle: Handle
+    tx: Tx, told_of: Sequence[RemoteVersion], project_id: ProjectId, project_handle: Handle
 ) -> set[MemoryId]:
     """Those memories that were forgotten, erased, withdrawn or replaced by a newer version."""
     if not told_of:

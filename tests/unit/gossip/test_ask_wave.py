@@ -11,7 +11,7 @@ from gossip.cores.ask import (
     Wake,
     WakeAt,
 )
-from gossip.cores.merge_hits import Told
+from gossip.cores.merge_hits import MemberReply
 from gossip.cores.round_trip import RoundTrips
 from tests.support.ask_cores import at, choice, hit, node
 
@@ -22,8 +22,8 @@ def wave(*bounds: float, wanted: int = 3, trips: RoundTrips | None = None) -> As
     return AskWave(choice(*bounds, wanted=wanted), DEADLINE_MS, trips or RoundTrips())
 
 
-def told(member: int, *hits: int) -> Told:
-    return Told(node(member), tuple(hit(number) for number in hits))
+def told(member: int, *hits: int) -> MemberReply:
+    return MemberReply(node(member), tuple(hit(number) for number in hits))
 
 
 def sent(effects: object) -> list[int]:

@@ -3,13 +3,13 @@
 import numpy as np
 import pytest
 
-from gossip.cores.merge_hits import MemberHit, Merged, Told, merge
+from gossip.cores.merge_hits import MemberHit, MemberReply, Merged, merge
 from tests.support.ask_cores import hit, node
 
 
 def merged(own: list[MemberHit], *told: list[MemberHit]) -> Merged:
     """The hits with the length of a text as its word score; members are 1, 2 ..."""
-    answers = [Told(node(member), tuple(hits)) for member, hits in enumerate(told, 1)]
+    answers = [MemberReply(node(member), tuple(hits)) for member, hits in enumerate(told, 1)]
     return merge(own, answers, len)
 
 
@@ -39,9 +39,9 @@ def test_the_newest_verified_version_counts(own: MemberHit, member: MemberHit, t
 
 def test_the_order_of_answers_changes_nothing() -> None:
     answers = [
-        Told(node(1), (hit(1, "one"), hit(2, "b"))),
-        Told(node(2), (hit(1, "two", verified=False), hit(3, "c", version=4))),
-        Told(node(3), (hit(1, "three", version=1), hit(3, "cc", version=4))),
+        MemberReply(node(1), (hit(1, "one"), hit(2, "b"))),
+        MemberReply(node(2), (hit(1, "two", verified=False), hit(3, "c", version=4))),
+        MemberReply(node(3), (hit(1, "three", version=1), hit(3, "cc", version=4))),
     ]
     first, second = merge([], answers, len), merge([], answers[::-1], len)
     assert (first.hits, first.via) == (second.hits, second.via)

@@ -7,8 +7,8 @@ from collections.abc import Collection
 from types import SimpleNamespace
 from typing import Any, NamedTuple
 
-from gossip.cores.merge_hits import MemberHit, Told
-from gossip.questions.told_hits import ToldRecord
+from gossip.cores.merge_hits import MemberHit, MemberReply
+from gossip.questions.remote_hits import RemoteRecord
 from node.memory.ranking import RecallHit, Source
 from node.questions.mesh_ranking import MeshRanking, rank, rank_checked
 from storage.model import Details, MemoryKind, Resident, Visibility
@@ -67,16 +67,16 @@ def own_hit(form: Form) -> RecallHit:
 
 def told_hit(form: Form) -> MemberHit:
     inbound: Any = SimpleNamespace(diff_id=form)
-    record = ToldRecord(form.resident(), node(1), inbound)
+    record = RemoteRecord(form.resident(), node(1), inbound)
     return MemberHit(node(form.memory), form.version, str(form.words), form.cosine, record)
 
 
-def answers(told: list[list[Form]]) -> list[Told]:
+def answers(told: list[list[Form]]) -> list[MemberReply]:
     """What members 0, 1 ... told."""
-    return [Told(node(at), tuple(map(told_hit, each))) for at, each in enumerate(told)]
+    return [MemberReply(node(at), tuple(map(told_hit, each))) for at, each in enumerate(told)]
 
 
-def form_of(record: ToldRecord) -> Form:
+def form_of(record: RemoteRecord) -> Form:
     form: Any = record.inbound.diff_id
     assert isinstance(form, Form)
     return form
@@ -87,7 +87,7 @@ def first(ranking: MeshRanking) -> list[tuple[bytes, float]]:
     return [(ranking.memories[each.place].id, round(each.score, 6)) for each in found]
 
 
-async def none(_: Collection[ToldRecord]) -> set[ToldRecord]:
+async def none(_: Collection[RemoteRecord]) -> set[RemoteRecord]:
     """No hit is outdated."""
     return set()
 
@@ -95,7 +95,7 @@ async def none(_: Collection[ToldRecord]) -> set[ToldRecord]:
 async def test_false_hits_change_nothing_although_few_are_checked() -> None:
     """The answer is the one without them; a false hit may hide a true one, or lift or lower it."""
 
-    async def forged(records: Collection[ToldRecord]) -> set[ToldRecord]:
+    async def forged(records: Collection[RemoteRecord]) -> set[RemoteRecord]:
         return {each for each in records if form_of(each).is_forged}
 
     for seed in range(600):
@@ -108,7 +108,7 @@ async def test_false_hits_change_nothing_although_few_are_checked() -> None:
 
 
 async def test_a_member_gets_no_credit_for_a_false_hit_that_is_not_shown() -> None:
-    async def forged(records: Collection[ToldRecord]) -> set[ToldRecord]:
+    async def forged(records: Collection[RemoteRecord]) -> set[RemoteRecord]:
         return {each for each in records if form_of(each).is_forged}
 
     honest = [Form(number, 1, 9, 0.9, None) for number in range(5)]
@@ -120,7 +120,7 @@ async def test_a_member_gets_no_credit_for_a_false_hit_that_is_not_shown() -> No
 async def test_hits_that_are_not_shown_are_not_checked() -> None:
     checked = []
 
-    async def forged(records: Collection[ToldRecord]) -> set[ToldRecord]:
+    async def forged(records: Collection[RemoteRecord]) -> set[RemoteRecord]:
         checked.append(len(records))
         return set()
 

@@ -17,7 +17,7 @@ import numpy as np
 import trio
 from numpy.typing import NDArray
 
-from gossip.cores.merge_hits import MemberHit, Told
+from gossip.cores.merge_hits import MemberHit, MemberReply
 from gossip.drivers.inbound import (
     CopyRefused,
     Inbound,
@@ -27,10 +27,10 @@ from gossip.drivers.inbound import (
     verify_diff,
 )
 from gossip.gossip_context import GossipContext
-from gossip.wire.messages import ToldHit
+from gossip.wire.messages import WireHit
 from storage.model import AgentId, NodeId, ProjectId, Resident, Scope, ScopeKind
 from storage.rows.mesh import shared_rows
-from storage.rows.mesh.shared_rows import ToldMemory
+from storage.rows.mesh.shared_rows import RemoteVersion
 
 T = TypeVar("T")
 P = ParamSpec("P")
@@ -69,7 +69,7 @@ class MeshQuestion:
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class ToldRecord:
+class RemoteRecord:
     """A decoded hit of a member. Compared by identity, so `forged` verifies each separately."""
 
     resident: Resident
@@ -78,7 +78,7 @@ class ToldRecord:
 
 
 def open_hits(
-    mesh: GossipContext, question: MeshQuestion, member: NodeId, told: Sequence[ToldHit]
+    mesh: GossipContext, question: MeshQuestion, member: NodeId, told: Sequence[WireHit]
 ) -> tuple[MemberHit, ...]:
     """Decode the hits that belong to the project and that the agent may see; not verified yet.
 
@@ -98,7 +98,7 @@ def _open(
     mesh: GossipContext,
     question: MeshQuestion,
     member: NodeId,
-    hit: ToldHit,
+    hit: WireHit,
     is_own: Callable[[AgentId], bool],
 ) -> MemberHit | None:
     """None for a memory that the agent may not see, or of an agent whose home is here."""
@@ -114,7 +114,7 @@ def _open(
         memory.hlc,
         memory.searched_text,
         _cosine(mesh, question, inbound),
-        ToldRecord(resident, record.origin, inbound),
+        RemoteRecord(resident, record.origin, inbound),
         verified=bool(hit.sig),
     )
 
@@ -127,13 +127,13 @@ def _cosine(mesh: GossipContext, question: MeshQuestion, inbound: Inbound) -> fl
     return max(0.0, float(vector @ question.vector) / float(np.linalg.norm(vector)))
 
 
-def records_of(told: Iterable[Told]) -> set[ToldRecord]:
+def records_of(told: Iterable[MemberReply]) -> set[RemoteRecord]:
     """The records of all hits."""
     records = {hit.record for each in told for hit in each.hits}
-    return {each for each in records if isinstance(each, ToldRecord)}
+    return {each for each in records if isinstance(each, RemoteRecord)}
 
 
-def without(told: Iterable[Told], wrong: Collection[ToldRecord]) -> list[Told]:
+def without(told: Iterable[MemberReply], wrong: Collection[RemoteRecord]) -> list[MemberReply]:
     """The replies without the hits in `wrong`."""
     return [
         each._replace(hits=tuple(hit for hit in each.hits if hit.record not in wrong))
@@ -142,8 +142,8 @@ def without(told: Iterable[Told], wrong: Collection[ToldRecord]) -> list[Told]:
 
 
 async def outdated(
-    mesh: GossipContext, project: ProjectId, told: Collection[ToldRecord]
-) -> set[ToldRecord]:
+    mesh: GossipContext, project: ProjectId, told: Collection[RemoteRecord]
+) -> set[RemoteRecord]:
     """Those hits that were deleted, erased, withdrawn or changed, as far as this node knows now.
 
     Database errors are propagated.
@@ -156,12 +156,12 @@ async def outdated(
     return {each for each in told if each.resident.id in gone}
 
 
-async def forged(mesh: GossipContext, told: Collection[ToldRecord]) -> set[ToldRecord]:
+async def forged(mesh: GossipContext, told: Collection[RemoteRecord]) -> set[RemoteRecord]:
     """Those hits that their agent did not sign."""
     return await run_beside(len(told), _forged, mesh, told)
 
 
-def _forged(mesh: GossipContext, told: Collection[ToldRecord]) -> set[ToldRecord]:
+def _forged(mesh: GossipContext, told: Collection[RemoteRecord]) -> set[RemoteRecord]:
     """Takes about 0.2 ms a hit."""
     found = set()
     for each in told:
@@ -173,9 +173,9 @@ def _forged(mesh: GossipContext, told: Collection[ToldRecord]) -> set[ToldRecord
     return found
 
 
-def _told_of(mesh: GossipContext, told: ToldRecord) -> ToldMemory:
+def _told_of(mesh: GossipContext, told: RemoteRecord) -> RemoteVersion:
     record = told.inbound.record
-    return ToldMemory(
+    return RemoteVersion(
         record.memory,
         record.agent,
         mesh.node.handle(Scope(ScopeKind.AGENT, record.agent)),

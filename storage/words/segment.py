@@ -4,6 +4,8 @@ A term is kept as its key, a hash. A posting has the number of a
 document in its part, and its impact: the BM25 weight of the term in the document without the
 inverse document frequency, in one byte (Anh and Moffat, "Pruned query evaluation using pre-computed
 impacts", SIGIR 2006).
+
+The hot graph is the in-memory HNSW index.
 """
 
 from __future__ import annotations

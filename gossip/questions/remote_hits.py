@@ -1,7 +1,9 @@
-"""The hits that members tell: read for the ranking, and checked before they are shown.
+"""Search hits returned by other members: decoded for ranking, verified before they are shown.
 
-To check a signature takes longer than to read, compare and rank a hit, and most hits are not shown.
-So `open_hits` reads all of them, and `forged` checks those that a ranking chose.
+Verifying a signature takes longer than decoding and ranking a hit, and most hits are not shown. So
+`open_hits` decodes all of them, and `forged` verifies only those that the ranking chose.
+
+An agent's home is the node that hosts it.
 """
 
 from __future__ import annotations
@@ -15,7 +17,7 @@ import numpy as np
 import trio
 from numpy.typing import NDArray
 
-from gossip.cores.merge_hits import MemberHit, Told
+from gossip.cores.merge_hits import MemberHit, MemberReply
 from gossip.drivers.inbound import (
     CopyRefused,
     Inbound,
@@ -25,10 +27,10 @@ from gossip.drivers.inbound import (
     verify_diff,
 )
 from gossip.gossip_context import GossipContext
-from gossip.wire.messages import ToldHit
+from gossip.wire.messages import WireHit
 from storage.model import AgentId, NodeId, ProjectId, Resident, Scope, ScopeKind
 from storage.rows.mesh import shared_rows
-from storage.rows.mesh.shared_rows import ToldMemory
+from storage.rows.mesh.shared_rows import RemoteVersion
 
 T = TypeVar("T")
 P = ParamSpec("P")
@@ -38,7 +40,7 @@ FEW: Final = 16
 
 
 async def run_beside(hits: int, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-    """The result of work on some hits: in a worker thread if they are more than a few.
+    """Run `work` inline for up to 16 hits, and in a worker thread for more.
 
     Python code in another thread is no faster, and waits up to 5 ms each time that it needs the
     interpreter lock.
@@ -63,12 +65,12 @@ class MeshQuestion:
     alpha: float
     """Weight of the cosine in a score."""
     accept: Callable[[Resident], bool]
-    """Whether the asking agent may see a memory, which is one of its project, and its filters."""
+    """Whether a memory of the project is visible to the asking agent and matches the filters."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class ToldRecord:
-    """The record of a hit that a member told of; each is another one for `forged`."""
+class RemoteRecord:
+    """A decoded hit of a member. Compared by identity, so `forged` verifies each separately."""
 
     resident: Resident
     home: NodeId
@@ -76,9 +78,9 @@ class ToldRecord:
 
 
 def open_hits(
-    mesh: GossipContext, question: MeshQuestion, member: NodeId, told: Sequence[ToldHit]
+    mesh: GossipContext, question: MeshQuestion, member: NodeId, told: Sequence[WireHit]
 ) -> tuple[MemberHit, ...]:
-    """The hits that are of the project and that the agent may see, not checked yet.
+    """Decode the hits that belong to the project and that the agent may see; not verified yet.
 
     Takes about 0.2 ms a hit.
     """
@@ -96,7 +98,7 @@ def _open(
     mesh: GossipContext,
     question: MeshQuestion,
     member: NodeId,
-    hit: ToldHit,
+    hit: WireHit,
     is_own: Callable[[AgentId], bool],
 ) -> MemberHit | None:
     """None for a memory that the agent may not see, or of an agent whose home is here."""
@@ -112,7 +114,7 @@ def _open(
         memory.hlc,
         memory.searched_text,
         _cosine(mesh, question, inbound),
-        ToldRecord(resident, record.origin, inbound),
+        RemoteRecord(resident, record.origin, inbound),
         verified=bool(hit.sig),
     )
 
@@ -125,14 +127,14 @@ def _cosine(mesh: GossipContext, question: MeshQuestion, inbound: Inbound) -> fl
     return max(0.0, float(vector @ question.vector) / float(np.linalg.norm(vector)))
 
 
-def records_of(told: Iterable[Told]) -> set[ToldRecord]:
+def records_of(told: Iterable[MemberReply]) -> set[RemoteRecord]:
     """The records of all hits."""
     records = {hit.record for each in told for hit in each.hits}
-    return {each for each in records if isinstance(each, ToldRecord)}
+    return {each for each in records if isinstance(each, RemoteRecord)}
 
 
-def without(told: Iterable[Told], wrong: Collection[ToldRecord]) -> list[Told]:
-    """What members told except these hits."""
+def without(told: Iterable[MemberReply], wrong: Collection[RemoteRecord]) -> list[MemberReply]:
+    """The replies without the hits in `wrong`."""
     return [
         each._replace(hits=tuple(hit for hit in each.hits if hit.record not in wrong))
         for each in told
@@ -140,11 +142,11 @@ def without(told: Iterable[Told], wrong: Collection[ToldRecord]) -> list[Told]:
 
 
 async def outdated(
-    mesh: GossipContext, project: ProjectId, told: Collection[ToldRecord]
-) -> set[ToldRecord]:
+    mesh: GossipContext, project: ProjectId, told: Collection[RemoteRecord]
+) -> set[RemoteRecord]:
     """Those hits that were deleted, erased, withdrawn or changed, as far as this node knows now.
 
-    Raises what the database raises.
+    Database errors are propagated.
     """
     if not told:
         return set()
@@ -154,12 +156,12 @@ async def outdated(
     return {each for each in told if each.resident.id in gone}
 
 
-async def forged(mesh: GossipContext, told: Collection[ToldRecord]) -> set[ToldRecord]:
+async def forged(mesh: GossipContext, told: Collection[RemoteRecord]) -> set[RemoteRecord]:
     """Those hits that their agent did not sign."""
     return await run_beside(len(told), _forged, mesh, told)
 
 
-def _forged(mesh: GossipContext, told: Collection[ToldRecord]) -> set[ToldRecord]:
+def _forged(mesh: GossipContext, told: Collection[RemoteRecord]) -> set[RemoteRecord]:
     """Takes about 0.2 ms a hit."""
     found = set()
     for each in told:
@@ -171,9 +173,9 @@ def _forged(mesh: GossipContext, told: Collection[ToldRecord]) -> set[ToldRecord
     return found
 
 
-def _told_of(mesh: GossipContext, told: ToldRecord) -> ToldMemory:
+def _told_of(mesh: GossipContext, told: RemoteRecord) -> RemoteVersion:
     record = told.inbound.record
-    return ToldMemory(
+    return RemoteVersion(
         record.memory,
         record.agent,
         mesh.node.handle(Scope(ScopeKind.AGENT, record.agent)),

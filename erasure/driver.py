@@ -158,7 +158,7 @@ async def _step(ctx: ErasureContext, run: ErasureRun) -> None:
         if run.bounds.selected:
             await trio.to_thread.run_sync(removal.hide_ids, ctx, run.id, run.bounds.selected)
         elif run.scope is not None and run.whole_scope:
-            ctx.scope_closed(run.scope)  # first, so that no insert follows the removal
+            await ctx.scope_closed(run.scope)  # first, so that no insert follows the removal
             await trio.to_thread.run_sync(removal.hide_scope, ctx, run.id, run.scope)
         await ctx.db.transact(erasures.set_state, run.id, State.QUIESCED.value)
     elif state is State.QUIESCED:

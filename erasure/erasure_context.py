@@ -145,7 +145,7 @@ def _no_metrics(name: str, label: str = "", n: float = 1) -> None:
     """Default of `count`."""
 
 
-def _no_scope_caches(scope: Scope) -> None:
+async def _no_scope_caches(scope: Scope) -> None:
     """Default of `scope_closed`."""
 
 
@@ -172,7 +172,7 @@ class ErasureContext:
     """Services, settings and in-memory state of a node's erasures; one per node.
 
     `scope_closed` drops the caches of the layers above for a scope whose last epoch was closed.
-    Called on the trio thread after the commit; must not block, may run twice.
+    Awaited after the commit; may run twice.
     `clusters_changed` reloads cluster centroids into memory. Awaited after the commit that
     recomputed them; may run twice.
     `checkpoint` gets the name of each committed state, and `batch:` with the place after each
@@ -186,7 +186,7 @@ class ErasureContext:
     tiers: TierRegistry
     ledger_dir: Path  # file copy of the ledger, outside PostgreSQL
     software: Software  # version and commit in every signed document
-    scope_closed: Callable[[Scope], None] = _no_scope_caches
+    scope_closed: Callable[[Scope], Awaitable[None]] = _no_scope_caches
     clusters_changed: Callable[[], Awaitable[None]] = _no_clusters
     count: Count = _no_metrics  # called after the commit of what it counts
     not_covered: tuple[str, ...] = ()  # added to `parts.NOT_COVERED` in documents

@@ -66,7 +66,7 @@ async def accept_fence(ctx: ErasureContext, wire: bytes, peer: NodeId) -> str:
         return f"refused:{error.code}"
     if scope is not None:
         if old_ids is None:
-            ctx.scope_closed(scope)
+            await ctx.scope_closed(scope)
             await trio.to_thread.run_sync(removal.hide_scope, ctx, body.erasure_id, scope)
         else:
             await trio.to_thread.run_sync(removal.hide_ids, ctx, body.erasure_id, old_ids)

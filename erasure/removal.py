@@ -38,7 +38,6 @@ from storage.model import MemoryId, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows import erasure_items, erasures, scopes, tombstones
 from storage.rows.erasure_items import ErasureItem
-from storage.rows.privacy import holds
 from storage.rows.scopes import Bounds
 
 SAMPLES = 20
@@ -281,8 +280,6 @@ def _items(run: ErasureRun, name: str, rids: Iterable[str]) -> list[ErasureItem]
 async def _remove_batch(tx: Tx, node: LocalNode, run: ErasureRun, tier: TableTier, n: int) -> int:
     """Delete the rows of a batch that are under no hold; returns their number."""
     await erasures.begin_removal(tx)
-    if tier.name in MEMORY_TIERS:
-        await holds.block_holds(tx)
     rids = await erasure_items.batch(tx, run.id, tier.name, n)
     if tier.name in MEMORY_TIERS:
         held = {

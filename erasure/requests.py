@@ -52,6 +52,7 @@ from storage.model import (
     Scope,
     ScopeKind,
     id_text,
+    iso_time,
     parse_id,
 )
 from storage.postgres.pool import Tx
@@ -125,7 +126,7 @@ class ErasureStatus:
             "recipients": [
                 {"node_id": node_id.hex(), "status": status} for node_id, status in self.recipients
             ],
-            "due_by": self.due_by.isoformat() if self.due_by else None,
+            "due_by": iso_time(self.due_by),
             "waits_for": self.waits_for,
             "absence": _envelope(self.absence),
             "held": [

@@ -41,7 +41,6 @@ from storage.model import MemoryId, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows import erasure_items, erasures, scopes, tombstones
 from storage.rows.erasure_items import HELD, LeafBatch, split
-from storage.rows.maintenance import logged_recalls
 from storage.rows.scopes import ScopedTable
 from storage.words.terms import all_of
 
@@ -161,9 +160,8 @@ async def _count_ids(
         for table, left in (await scopes.count_by_memory(tx, part, wanted)).items():
             counts.add_residue(f"rows of {table} by memory", len(wanted), left)
     counts.add_hits("list", len(ids), await scopes.count_live(tx, ids))
-    delivered = await scopes.count_deliveries(tx, ids)
+    delivered, found = await scopes.count_references(tx, ids)
     counts.add_residue("deliveries to agents", len(ids), delivered)
-    found = await logged_recalls.count_finding(tx, ids)
     counts.add_residue("hits of logged recalls", len(ids), found)
 
 

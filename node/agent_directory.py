@@ -5,7 +5,10 @@ An agent's home is the node that owns it and accepts its writes.
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Iterable
+
+import trio
 
 from node.identity_files import put_identity_away
 from node.workspace import Workspace
@@ -57,6 +60,7 @@ class AgentDirectory:
         self._erased: set[Handle] = set()  # of ids and names
         self._moved: set[Handle] = set()  # of ids and names
         self._leaving: dict[AgentId, AgentProfile] = {}
+        self._moving = threading.Lock()
         self._unknown_id = node.new_id()
 
     def put(self, agent: AgentProfile) -> None:
@@ -74,24 +78,32 @@ class AgentDirectory:
 
     def remove(self, agent_id: AgentId) -> None:
         """Remove an agent and move its identity files aside. Can be retried after OSError."""
+        self._move_files(agent_id)
+        self._unlist(agent_id)
+
+    def _move_files(self, agent_id: AgentId) -> None:
         agent, own = self._by_id.get(agent_id), self.own
-        if agent is None:
+        if agent is not None:
+            is_own = own is not None and own.id == agent_id
+            with self._moving:
+                put_identity_away(self._workspace, agent, is_own=is_own)
+
+    def _unlist(self, agent_id: AgentId) -> None:
+        if self._by_id.pop(agent_id, None) is None:
             return
-        is_own = own is not None and own.id == agent_id
-        put_identity_away(self._workspace, agent, is_own=is_own)
-        del self._by_id[agent_id]
         self._by_name = {
             name: other for name, other in self._by_name.items() if other.id != agent_id
         }
         self.name_changes += 1
 
-    def erase(self, agent_id: AgentId) -> None:
-        """`remove` for an agent whose erasure has started."""
+    async def erase(self, agent_id: AgentId) -> None:
+        """`remove` for an agent whose erasure has started; a thread moves the files."""
         agent = self._by_id.get(agent_id) or self._leaving.pop(agent_id, None)
         self._erased.add(self._node.handle(Scope(ScopeKind.AGENT, agent_id)))
         if agent is not None:
             self._erased |= self._handles(agent)
-            self.remove(agent_id)
+            await trio.to_thread.run_sync(self._move_files, agent_id)
+            self._unlist(agent_id)
 
     def add_erased(self, handles: Iterable[Handle]) -> None:
         """Record the handles (keyed hashes) of the ids and names of erased agents.

@@ -83,7 +83,7 @@ def build_tiers(
     )
 
 
-def drop_scope(
+async def drop_scope(
     residency: Residency,
     relay: RelayCache,
     agents: AgentDirectory,
@@ -91,7 +91,7 @@ def drop_scope(
     last_walks: dict[AgentId, WalkReport],
     scope: Scope,
 ) -> None:
-    """Drop the caches of a scope whose epoch was closed, and refuse its inserts. Never blocks."""
+    """Drop the caches of a scope whose epoch was closed, and refuse its inserts."""
     residency.fence(scope)
     if relay.size_bytes:
         relay.drop(relay.ids_of_scope(scope.id))
@@ -100,7 +100,7 @@ def drop_scope(
     drop_epochs(epochs, scope.id)
     last_walks.clear()  # those of other agents can name entities of the scope
     if scope.kind is ScopeKind.AGENT:
-        agents.erase(scope.id)
+        await agents.erase(scope.id)
 
 
 def _relayed(relay: RelayCache) -> MemoryTier:

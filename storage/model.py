@@ -371,6 +371,14 @@ def position_at(moment: datetime) -> int:
     return min((moment - EPOCH) // timedelta(microseconds=1), LAST_POSITION)
 
 
+def iso_time(moment: datetime | None) -> str | None:
+    """ISO 8601 in UTC with milliseconds and `Z`."""
+    if moment is None:
+        return None
+    text = moment.astimezone(UTC).isoformat(timespec="milliseconds")
+    return f"{text.removesuffix('+00:00')}Z"
+
+
 def to_ms(moment: datetime) -> int:
     """Milliseconds since 1970, rounded down."""
     return (moment - EPOCH) // timedelta(milliseconds=1)

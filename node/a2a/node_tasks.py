@@ -43,10 +43,10 @@ from node.a2a.skills import Sender, ShownTask
 from node.a2a.task_feed import TaskFeed, subscribe
 from node.http import problems
 from node.http.endpoint import count_refusal
-from node.http.views import iso_time
 from node.operations.a2a import CANCEL_TASK, LIST_TASKS, TaskListInput
 from node.operations.inputs import parse
 from storage.errors import Conflict, NotFound
+from storage.model import iso_time
 
 if TYPE_CHECKING:
     from node.services import Services

@@ -112,7 +112,7 @@ def _sign_offline(path: str | None, ttl_s: int | None) -> dict[str, str | None]:
     from node.access.authority import Authority
     from node.access.tokens import ALL, TokenSecret
     from node.config.load import load_config
-    from node.http.views import iso_time
+    from storage.model import iso_time
 
     if ttl_s is not None and ttl_s > OFFLINE_TTL_S:
         raise Failure("--ttl: --offline signs tokens for a day at most, 24h")

@@ -9,7 +9,6 @@ from gossip.gossip_context import MemberView
 from node.http.endpoint import Exchange, Route
 from node.http.erasures import begun_erasure
 from node.http.holdings import held_view
-from node.http.views import iso_time
 from node.operations.data_subjects import (
     ERASE_SELECTION,
     REPORT_SUBJECT,
@@ -20,7 +19,7 @@ from node.operations.data_subjects import (
 )
 from node.operations.operation import project_label
 from node.subjects.finder import SubjectHoldings, SubjectPage
-from storage.model import AgentId, id_text
+from storage.model import AgentId, id_text, iso_time
 
 
 def subject_page_view(

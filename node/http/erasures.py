@@ -11,7 +11,6 @@ from erasure.erasure_context import State, reached
 from erasure.offline.signed_json import Envelope
 from erasure.requests import ErasureStatus
 from node.http.endpoint import JSON, Exchange, Reply, Route
-from node.http.views import iso_time
 from node.operations.erasures import (
     CLEAN_FILES,
     ERASE,
@@ -29,7 +28,7 @@ from node.operations.erasures import (
     ReopenInput,
 )
 from storage.errors import NotFound
-from storage.model import id_text
+from storage.model import id_text, iso_time
 
 DSSE: Final = "application/vnd.dsse+json"
 HTML: Final = "text/html; charset=utf-8"
@@ -37,12 +36,12 @@ HTML: Final = "text/html; charset=utf-8"
 
 def erasure_view(exchange: Exchange[ErasureId], erasure: ErasureStatus) -> dict[str, Any]:
     """The state of an erasure, with its certificate once it exists."""
-    return erasure.as_json() | {"due_by": iso_time(erasure.due_by)}
+    return erasure.as_json()
 
 
 def begun_erasure(exchange: Exchange[Any], erasure: ErasureStatus) -> Reply:
     """A requested erasure: 202 until its certificate exists."""
-    body = erasure.as_json() | {"due_by": iso_time(erasure.due_by)}
+    body = erasure.as_json()
     if erasure.erasure_id is None:
         return Reply(body)
     done = reached(erasure.state, State.CERTIFIED)

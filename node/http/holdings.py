@@ -6,12 +6,11 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
 from node.http.endpoint import Exchange
-from node.http.views import iso_time
 from node.operations.agents import AgentName
 from node.operations.holdings import AgentHoldings
 from node.operations.memory_reads import CopiesInput, MemoryCopies
 from node.operations.operation import project_label
-from storage.model import AgentId, id_text
+from storage.model import AgentId, id_text, iso_time
 from storage.rows.holdings import HeldMemories
 
 if TYPE_CHECKING:

@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from node.http.endpoint import Exchange, Route
-from node.http.views import iso_time
 from node.operations.items import (
     DELETE_ITEMS,
     GET_ITEMS,
@@ -18,7 +17,7 @@ from node.operations.items import (
     SearchItemsInput,
 )
 from storage.item_values import namespace_labels
-from storage.model import id_text
+from storage.model import id_text, iso_time
 from storage.rows.items import FoundItem
 
 

@@ -13,7 +13,6 @@ from typing import Any
 
 from node.http.endpoint import Exchange
 from node.http.problems import body_of, status_of
-from node.http.views import iso_time
 from node.knowledge.navigation import (
     ClaimPage,
     ClaimRecord,
@@ -37,7 +36,7 @@ from node.operations.knowledge import (
 )
 from node.operations.ontology import ChangeBatchInput, ChangeInput, ProposalListInput
 from storage.errors import MnemeshError, NotFound
-from storage.model import id_text
+from storage.model import id_text, iso_time
 from storage.rows.knowledge.assertions import Assertion
 from storage.rows.knowledge.claims import Claim, Contradiction
 from storage.rows.knowledge.communities import Community

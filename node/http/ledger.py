@@ -7,7 +7,6 @@ from typing import Any, Final
 
 from node.http.endpoint import NDJSON, Exchange, Reply, Route
 from node.http.erasures import DSSE
-from node.http.views import iso_time
 from node.operations.erasures import ErasureId
 from node.operations.inputs import Nothing
 from node.operations.ledger import (
@@ -22,6 +21,7 @@ from node.operations.ledger import (
     LedgerReport,
     LedgerSizes,
 )
+from storage.model import iso_time
 
 
 def head_reply(exchange: Exchange[Nothing], data: bytes) -> Reply:

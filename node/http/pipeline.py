@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from node.http.endpoint import Exchange, Route
-from node.http.views import iso_time, memory_view
+from node.http.views import memory_view
 from node.operations.pipeline import (
     LIST_DECISIONS,
     PIPELINE_STATE,
@@ -15,7 +15,7 @@ from node.operations.pipeline import (
     PipelineState,
 )
 from node.pipeline.decisions import Decided
-from storage.model import id_text
+from storage.model import id_text, iso_time
 
 
 def state_view(exchange: Exchange[Any], state: PipelineState) -> dict[str, Any]:

@@ -5,10 +5,9 @@ from __future__ import annotations
 from typing import Any, Final
 
 from node.http.endpoint import Exchange, Reply, Route
-from node.http.views import iso_time
 from node.operations.operation import project_label
 from node.operations.projection import MAP_MEMORIES, MapInput, MapPage
-from storage.model import id_text
+from storage.model import id_text, iso_time
 
 AXES: Final = ("x", "y", "z")
 

@@ -40,7 +40,7 @@ from node.http.transfer import (
     taken_view,
     watch_reply,
 )
-from node.http.views import agent_view, iso_time, project_view
+from node.http.views import agent_view, project_view
 from node.memory.reads import MAX_PAGE
 from node.memory.recall_query import MAX_QUERY_CHARACTERS
 from node.memory.remove_agent import RemovedAgent
@@ -103,7 +103,7 @@ from node.operations.status import (
 from node.operations.transfer import CHECK_IMPORT, EXPORT, IMPORT, WATCH
 from node.workers.retention_gc import StepState
 from storage.errors import InvalidInput
-from storage.model import AgentProfile, ScopeKind, id_text
+from storage.model import AgentProfile, ScopeKind, id_text, iso_time
 from storage.rows.issued_tokens import IssuedToken
 
 ETAG: Final = re.compile(r'"([0-9a-f]{16})"')

@@ -6,7 +6,6 @@ from dataclasses import asdict
 from typing import Any, Final
 
 from node.http.endpoint import Exchange, Route
-from node.http.views import iso_time
 from node.operations.telemetry import (
     LATENCY,
     RECALL_LOG,
@@ -15,7 +14,7 @@ from node.operations.telemetry import (
     RecallLogInput,
     RecallPage,
 )
-from storage.model import id_text
+from storage.model import id_text, iso_time
 
 
 def recalls_view(exchange: Exchange[RecallLogInput], page: RecallPage) -> dict[str, Any]:

@@ -41,19 +41,19 @@ from node.operations.memory_reads import (
 from node.operations.operation import project_label
 from node.operations.search import RecallInput
 from storage.identity.access_list import ProjectAccess
-from storage.model import NO_DETAILS, AgentProfile, Memory, Resident, id_text, version_text
+from storage.model import (
+    NO_DETAILS,
+    AgentProfile,
+    Memory,
+    Resident,
+    id_text,
+    iso_time,
+    version_text,
+)
 from storage.rows.history import Event
 
 if TYPE_CHECKING:
     from node.services import Services
-
-
-def iso_time(moment: datetime | None) -> str | None:
-    """ISO 8601 in UTC with milliseconds and `Z`."""
-    if moment is None:
-        return None
-    text = moment.astimezone(UTC).isoformat(timespec="milliseconds")
-    return f"{text.removesuffix('+00:00')}Z"
 
 
 def iso_time_ms(milliseconds: int | None) -> str | None:

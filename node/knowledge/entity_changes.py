@@ -11,7 +11,7 @@ from node.knowledge.entity_names import ENTITY_TYPES, UNKNOWN, canonical, stored
 from node.knowledge.ontology_change import OntologyChange
 from node.knowledge.payload import Payload
 from storage.errors import Conflict, InvalidInput, NotFound
-from storage.model import find_id, id_text
+from storage.model import find_id, id_text, iso_time
 from storage.rows.knowledge import claims, entities
 from storage.rows.knowledge.entities import Entity
 
@@ -110,7 +110,7 @@ async def pin_entity(change: OntologyChange, given: SelectEntity) -> dict[str, A
     return {
         "entityId": id_text(entity.id),
         "pinned": True,
-        "pinnedAt": pinned_at.isoformat(timespec="milliseconds").replace("+00:00", "Z"),
+        "pinnedAt": iso_time(pinned_at),
     }
 
 

@@ -30,7 +30,7 @@ from node.operations.memory_reads import GET, HISTORY, LIST, HistoryPage, Memory
 from node.operations.search import RECALL
 from node.operations.status import READY, STATUS, NodeStatus
 from storage.errors import InvalidInput
-from storage.model import id_text
+from storage.model import id_text, iso_time
 
 if TYPE_CHECKING:
     pass
@@ -273,7 +273,7 @@ async def _status(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     lines = ["ready" if reason is None else f"not ready: {reason}"]
     if Permission.RECALL in credential.permissions:
         newest: MemoryPage = await call.run(LIST, {"limit": 1})
-        fields["newest"] = views.iso_time(newest.rows[0].created_at) if newest.rows else None
+        fields["newest"] = iso_time(newest.rows[0].created_at) if newest.rows else None
         lines.append(f"newest memory: {fields['newest'] or 'none'}")
     fields["permissions"] = sorted(credential.permissions)
     if Permission.DIAGNOSTICS in credential.permissions:

@@ -415,7 +415,7 @@ async def allow_purging(tx: Tx) -> None:
 
 
 async def begin_removal(tx: Tx) -> None:
-    """Call `allow_purging`, and make this transaction commit asynchronously.
+    """Call `allow_purging` and `block_holds`, and make this transaction commit asynchronously.
 
     The next commit that waits for the disk makes this one durable, too.
     """

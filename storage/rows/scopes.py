@@ -426,9 +426,10 @@ async def count_by_memory(
     return {name: int(value) for name, value in row.items()} if row else {}
 
 
-async def count_deliveries(tx: Tx, ids: Sequence[MemoryId]) -> int:
-    """The number of deliveries of these memories to agents."""
-    return int(await tx.fetchval(SQL.count_deliveries, ids=list(ids)))
+async def count_references(tx: Tx, ids: Sequence[MemoryId]) -> tuple[int, int]:
+    """The deliveries of these memories to agents, and the logged recalls that found one of them."""
+    ((delivered, found),) = await tx.fetch(SQL.count_references, ids=list(ids))
+    return delivered, found
 
 
 async def count_marks(tx: Tx, erasure_id: str) -> int:

@@ -285,7 +285,7 @@ async def test_an_agent_that_was_erased_is_cut_off(port: Port) -> None:
     agent = await port.edge.world.agent("bob")
     async with port.client("bob") as client:
         await client.ping()
-        port.edge.world.context.agents.erase(agent.id)
+        await port.edge.world.context.agents.erase(agent.id)
         with pytest.raises(Refused, match="gone"):
             await client.recall("x", vector=np.ones(256), fast=True)
 

@@ -269,7 +269,7 @@ async def test_a_watch_ends_with_its_agent(port: Port) -> None:
     _, (_, bob) = await sailors(world, "ada", "bob")
     async with port.client("bob") as client, client.watch() as deliveries:
         await deliveries.ready()
-        world.context.agents.erase(bob.id)
+        await world.context.agents.erase(bob.id)
         world.context.deliveries.notify([bob.id])
         with pytest.raises(Refused, match="gone"):
             await deliveries.__anext__()

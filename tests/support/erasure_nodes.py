@@ -118,6 +118,10 @@ def make_node(db: Database, folder: Path, wall: Wall, **settings: Any) -> Erasur
     )
     graph = HotGraph(DIM, HotSettings(ceiling=1000), wall.ms)
     closed: list[Scope] = []
+
+    async def note_closed(scope: Scope) -> None:
+        closed.append(scope)
+
     return ErasureNode(
         ErasureContext(
             node=node,
@@ -130,7 +134,7 @@ def make_node(db: Database, folder: Path, wall: Wall, **settings: Any) -> Erasur
             ),
             ledger_dir=folder / "ledger",
             software=SOFTWARE,
-            scope_closed=closed.append,
+            scope_closed=note_closed,
         ),
         graph,
         wall,

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from node.http.endpoint import Exchange, Route
-from node.http.views import iso_time
 from node.operations.holds import (
     LIST_HOLDS,
     PLACE_HOLD,
@@ -16,7 +15,7 @@ from node.operations.holds import (
     HoldPage,
 )
 from node.operations.operation import project_label
-from storage.model import ScopeKind
+from storage.model import ScopeKind, iso_time
 from storage.rows.privacy.holds import Hold
 
 if TYPE_CHECKING:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any, Final
 
 from node.http.endpoint import Exchange, Route
-from node.http.views import iso_time
 from node.operations.holds import (
     LIFT_RESTRICTION,
     LIST_RESTRICTED,
@@ -16,7 +15,7 @@ from node.operations.holds import (
 )
 from node.operations.operation import project_label
 from node.restriction import Restricted
-from storage.model import id_text
+from storage.model import id_text, iso_time
 
 
 def placed_view(exchange: Exchange[RestrictionInput], found: Restricted) -> dict[str, Any]:

@@ -6,7 +6,6 @@ from typing import Any, Final
 
 from node.http.endpoint import Exchange, Reply, Route
 from node.http.privacy.answer_letter import letter
-from node.http.views import iso_time
 from node.operations.subject_requests import (
     ADD_REQUEST,
     CHANGE_REQUEST,
@@ -17,6 +16,7 @@ from node.operations.subject_requests import (
     RequestNumber,
     RequestPage,
 )
+from storage.model import iso_time
 from storage.rows.privacy.subject_requests import SubjectRequest
 
 TEXT: Final = "text/plain; charset=utf-8"

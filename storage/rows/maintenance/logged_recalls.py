@@ -74,11 +74,6 @@ async def owners(
     return {row["question_id"]: (row["agent_id"], row["project_id"]) for row in rows}
 
 
-async def count_finding(tx: Tx, ids: Sequence[MemoryId]) -> int:
-    """The number of logged recalls that found one of the given memories."""
-    return int(await tx.fetchval(SQL.count_finding, ids=list(ids)))
-
-
 async def drop_old(tx: Tx, before: datetime, limit: int) -> int:
     """Delete old recalls, and the oldest above 100,000; returns their number."""
     return await tx.execute(SQL.delete_recalls, before=before, most=MOST, limit=limit)

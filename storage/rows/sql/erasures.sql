@@ -189,8 +189,9 @@ WHERE (h.agent_id = :agent OR h.project_id = :project OR h.memory_id = ANY (:sel
 SELECT set_config('mnemesh.purging', 'on', true);
 
 -- name: begin_removal
--- As `allow_purging`, in a transaction whose commit need not be on disk before the next state of the erasure.
-SELECT set_config('mnemesh.purging', 'on', true), set_config('synchronous_commit', 'off', true);
+-- As `allow_purging` and `block_holds`, in a transaction whose commit need not be on disk before the next state of the erasure.
+SELECT set_config('mnemesh.purging', 'on', true), set_config('synchronous_commit', 'off', true),
+       pg_advisory_xact_lock_shared(776116);
 
 -- name: sample
 -- Contents, cut at 500 characters, and vectors of memories, as probes for the verification.

@@ -17,10 +17,6 @@ ORDER BY id DESC LIMIT :limit OFFSET :offset;
 -- Whose questions some are.
 SELECT question_id, agent_id, project_id FROM recall_log WHERE question_id = ANY (:ids::bytea[]);
 
--- name: count_finding
--- The number of logged recalls that found one of some memories.
-SELECT count(*) FROM recall_log WHERE memory_ids && :ids::bytea[];
-
 -- name: delete_recalls
 -- Delete old recalls, and those above the largest number.
 DELETE FROM recall_log WHERE id IN (

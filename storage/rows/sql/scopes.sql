@@ -328,9 +328,10 @@ GROUP BY m.name ORDER BY m.name;
 -- Those of some tables that do not exist.
 SELECT DISTINCT name FROM unnest(:names::text[]) AS n (name) WHERE to_regclass(name) IS NULL ORDER BY name;
 
--- name: count_deliveries
--- Deliveries of these memories to agents.
-SELECT count(*) FROM deliveries WHERE recipient_kind = 'agent' AND memory_id = ANY (:ids::bytea[]);
+-- name: count_references
+-- Deliveries of these memories to agents, and logged recalls that found one of them.
+SELECT (SELECT count(*) FROM deliveries WHERE recipient_kind = 'agent' AND memory_id = ANY (:ids::bytea[])),
+       (SELECT count(*) FROM recall_log WHERE memory_ids && :ids::bytea[]);
 
 -- name: count_marks
 -- Marks of planned diffs.

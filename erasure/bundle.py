@@ -8,15 +8,16 @@ import trio
 
 from erasure import log_entries
 from erasure.certificates import read
-from erasure.erasure_context import ErasureContext
+from erasure.erasure_context import ErasureContext, Role
 from erasure.offline import signed_json
 from erasure.offline.log_range import write_range
-from erasure.offline.signed_json import keyid, public_bytes
+from erasure.offline.signed_json import Envelope, keyid, public_bytes
 from erasure.offline.trust import KeyRole
 from storage.errors import NotFound
 from storage.model import NodeId
 from storage.postgres.pool import Tx
 from storage.rows import erasures, ledger, peers
+from storage.rows.erasures import DocumentRow
 
 
 async def collect(ctx: ErasureContext, erasure_id: str) -> dict[str, Any]:
@@ -76,14 +77,17 @@ async def read_part(tx: Tx, first: int, limit: int | None) -> list[bytes]:
 async def _collect(
     tx: Tx, node_id: NodeId, erasure_id: str, own: dict[KeyRole, bytes]
 ) -> dict[str, Any]:
-    if await erasures.get(tx, erasure_id) is None:
+    row = await erasures.get(tx, erasure_id)
+    if row is None:
         raise NotFound("erasure not found")
     documents = await erasures.documents(tx, erasure_id)
-    # Two origins of one erasure have two certificates: take this node's own, else the other's.
+    # Any member can send a certificate: an origin shows its own, a peer that of the first notice.
     certificates = [one for one in documents if one.doc == "certificate"]
-    certificates.sort(key=lambda one: one.node_id != node_id)
-    issuer = certificates[0].node_id if certificates else node_id
+    first = {one.node_id for one in documents if one.sha256 == row.notice_sha256}
+    certificates.sort(key=lambda one: one.node_id not in first)
+    issuer = certificates[0].node_id if certificates and row.role == Role.PEER else node_id
     other_issuers = {one.node_id for one in certificates} - {issuer}
+    certificates = [one for one in certificates if one.node_id == issuer]
     closures = [one for one in documents if one.doc == "closure" and one.node_id == issuer]
     notices = [
         one
@@ -112,7 +116,7 @@ async def _collect(
         ],
         "proof": proof,
         "head": head,
-        "trust": signed_json.encode(await _trust(tx, node_id, own)),
+        "trust": signed_json.encode(await _trust(tx, node_id, own, documents)),
     }
 
 
@@ -134,8 +138,20 @@ async def _read_proof(tx: Tx, seq: int, log: bytes) -> tuple[bytes | None, bytes
     return signed_json.encode(proof), head
 
 
-async def _trust(tx: Tx, node_id: NodeId, own: dict[KeyRole, bytes]) -> dict[str, Any]:
-    keys = [(node_id, role, public) for role, public in own.items()]
+async def _trust(
+    tx: Tx, node_id: NodeId, own: dict[KeyRole, bytes], documents: list[DocumentRow]
+) -> dict[str, Any]:
+    """The known keys by id.
+
+    Peers publish keys without proof of possession, so own keys and those that signed a document
+    of their node win over other claims.
+    """
+    signers = {
+        (one.node_id, KeyRole.ERASURE, signature.keyid)
+        for one in documents
+        for signature in Envelope.from_bytes(one.envelope).signatures
+    }
+    keys = []
     for peer in await peers.all_peers(tx):
         for role, public in (
             (KeyRole.ERASURE, peer.erasure_key),
@@ -143,6 +159,8 @@ async def _trust(tx: Tx, node_id: NodeId, own: dict[KeyRole, bytes]) -> dict[str
         ):
             if public is not None:
                 keys.append((peer.peer_id, role, public))
+    keys.sort(key=lambda one: (one[0], one[1], keyid(one[2])) in signers)
+    keys += [(node_id, role, public) for role, public in own.items()]
     return {
         keyid(public): {
             "public_hex": public.hex(),

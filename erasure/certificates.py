@@ -307,11 +307,14 @@ class ReceivedDocument:
         return None if value is None else bytes.fromhex(value)
 
     def signed_by(self, public: bytes | None) -> bool:
-        """Whether a signature by this 32-byte public key verifies."""
-        if public is None:
+        """Whether all signatures are valid ones by this 32-byte public key.
+
+        A false one in the name of another node would make the verifier refuse all evidence.
+        """
+        if public is None or not self.envelope.signatures:
             return False
         wanted = signed_json.keyid(public)
-        return any(
+        return all(
             one.keyid == wanted
             and signed_json.verify(public, STATEMENT_PAYLOAD, self.envelope.payload, one.sig)
             for one in self.envelope.signatures

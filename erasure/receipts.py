@@ -15,7 +15,7 @@ from erasure import addenda, certificates, issue, journal, tree_heads
 from erasure.addenda import LateChange
 from erasure.certificates import DocumentRefused, ReceivedDocument
 from erasure.erasure_context import ErasureContext, Role, State
-from erasure.log_entries import LedgerKind
+from erasure.log_entries import LedgerKind, log_id
 from erasure.offline.crosscheck import Crosscheck, SignedDocument
 from erasure.offline.report import Report
 from erasure.offline.schema import AddendumKind, Doc, ReceiptStatus, RecipientStatus
@@ -54,6 +54,9 @@ async def record_document(ctx: ErasureContext, peer: NodeId, data: bytes) -> str
             raise DocumentRefused("unexpected_document")
         if document.node_id == ctx.node.node_id:
             raise DocumentRefused("own_document")
+        own_log = log_id(await trio.to_thread.run_sync(ctx.node.keys.ledger_key))
+        if document.predicate["ledger"]["log_id"] == own_log:
+            raise DocumentRefused("contradicts_others")
         key = await trio.to_thread.run_sync(ctx.node.keys.erasure_key)
         verdict = await ctx.db.transact(_record, ctx, document, key)
     except DocumentRefused as refusal:
@@ -138,6 +141,8 @@ def _fits(own: NodeId, stored: list[DocumentRow], addendum: ReceivedDocument) ->
     known = [one for one in stored if one.doc in parts.get(one.node_id, ())]
     if any(one.doc == "certificate" and one.node_id == addendum.node_id for one in stored):
         return True  # another origin, whose addenda belong to its own certificate
+    if addendum.predicate["recipients"]:
+        return False  # only an origin states what others answered
     if {"certificate", "receipt"} - {one.doc for one in known}:
         return False  # it is sent again
     known.sort(key=lambda one: one.doc != "certificate")

@@ -16,9 +16,10 @@ from typing import Any, Final
 from erasure.offline.__main__ import verify_folder
 from erasure.offline.glossary import LEVELS, PENDING_ITEMS, TIERS
 from erasure.offline.report import Report, Verdict, printable
+from erasure.offline.schema import Doc
 
 STATES: Final = {
-    Verdict.COMPLETE: "Complete: every node has deleted its copies, and nothing is pending.",
+    Verdict.COMPLETE: "Complete: nothing is pending. What was kept or not reached is below.",
     Verdict.PENDING: "Valid. What is still pending is listed below.",
 }
 """The other results mean that the documents contradict each other."""
@@ -64,13 +65,11 @@ def certificate_page(
 ) -> str:
     """The page for a certificate; `report` is that of the verifier on all documents."""
     stated = _predicate(certificate)
-    answers = {
-        one["node_id"]: one["status"]
-        for one in map(_predicate, receipts)
-        if "status" in one  # a notice has none
-    }
-    if closure is not None:
-        answers |= {one["node_id"]: one["status"] for one in _predicate(closure)["recipients"]}
+    closed = _predicate(closure)["recipients"] if closure else ()
+    answers = {one["node_id"]: ANSWERS[one["status"]] for one in closed}
+    for one in map(_statement, receipts):  # also notices, and receipts after the closure
+        if one["predicateType"] == Doc.RECEIPT.predicate_type:
+            answers[one["predicate"]["node_id"]] = _answer(one["predicate"])
     kinds = dict.fromkeys(item.kind.value for item in report.pending)
     sections = (
         ("What was asked", _facts(_request(stated))),
@@ -96,10 +95,19 @@ def certificate_page(
     )
 
 
+def _statement(envelope: bytes) -> Any:
+    return json.loads(base64.b64decode(json.loads(envelope)["payload"]))
+
+
 def _predicate(envelope: bytes) -> dict[str, Any]:
-    payload = base64.b64decode(json.loads(envelope)["payload"])
-    found: dict[str, Any] = json.loads(payload)["predicate"]
+    found: dict[str, Any] = _statement(envelope)["predicate"]
     return found
+
+
+def _answer(receipt: Mapping[str, Any]) -> str:
+    held = sum(tier["retained"] for tier in receipt["tiers"].values())
+    note = f"; a legal hold kept {held} records at that time" if held else ""
+    return ANSWERS[receipt["status"]] + note
 
 
 def _text(value: object) -> str:
@@ -161,7 +169,7 @@ def _tiers(tiers: Mapping[str, Mapping[str, Any]]) -> str:
 
 def _nodes(answers: Mapping[str, str], expected: int) -> str:
     missing = max(expected - len(answers), 0)
-    rows = [(f"Node {node_id}", ANSWERS[status]) for node_id, status in sorted(answers.items())]
+    rows = [(f"Node {node_id}", answer) for node_id, answer in sorted(answers.items())]
     if missing:
         rows.append((f"{missing} more", "no answer yet"))
     return _facts(rows) or "<p>No other node had to be told.</p>"

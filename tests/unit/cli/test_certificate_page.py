@@ -22,7 +22,7 @@ def page_of(folder: Folder) -> str:
 def test_the_page_says_what_was_asked_found_and_answered(tmp_path: Path) -> None:
     page = page_of(Folder(tmp_path))
     for text in (
-        "Complete: every node has deleted its copies",
+        "Complete: nothing is pending",
         "everything of an agent",
         "<td>memories, and the entry of an agent</td><td class=n>6</td><td class=n>5</td>",
         "L1: unreachable: no query, search or peer gets it",

@@ -1,0 +1,95 @@
+"""A hostile member cannot spoil the evidence of others, and the page claims no more than it."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from typing import Any
+
+from erasure import addenda, bundle, driver, receipts, requests
+from erasure.log_entries import log_id
+from erasure.offline.schema import AddendumKind, RecipientStatus
+from erasure.offline.signed_json import Envelope, Signature, keyid, public_bytes, seal
+from erasure.parts import Recipient
+from node.subjects.certificate_page import verified_page
+from storage.rows import erasures, peers
+from tests.postgres.erasure.test_mesh import drive_all, shared_agent
+from tests.support.erasure_nodes import ErasureNode, agent, carry, request
+
+VALID = "Valid. What is still pending"
+
+
+async def erased(origin: ErasureNode, peer: ErasureNode, agent_id: bytes) -> str:
+    """The id of an erasure whose receipt waits in the outbox of the peer."""
+    done = await requests.erase(origin.ctx, request(agent(agent_id)))
+    await carry(origin, peer)
+    await drive_all(peer)
+    return done.erasure_id or ""
+
+
+async def page(node: ErasureNode, erasure_id: str) -> str:
+    return verified_page(await bundle.read_files(node.ctx, erasure_id)).decode()
+
+
+def changed(signer: ErasureNode, document: bytes, **fields: Any) -> bytes:
+    statement = json.loads(Envelope.from_bytes(document).payload)
+    statement["predicate"] |= fields
+    return seal(statement, signer.ctx.node.keys.erasure_key()).to_bytes()
+
+
+async def test_a_member_cannot_spoil_evidence_with_the_keys_of_others(
+    origin: ErasureNode, peer: ErasureNode
+) -> None:
+    erasure_id = await erased(origin, peer, (await shared_agent(origin, peer))[1])
+    keys = origin.ctx.node.keys
+    own = public_bytes(keys.erasure_key())
+    true = await peer.one("SELECT body FROM outbox WHERE topic = 'erasure.document'")
+    signed = Envelope.from_bytes(true)
+    for lie in (
+        replace(
+            signed, signatures=(*signed.signatures, Signature(keyid(own), bytes(64)))
+        ).to_bytes(),
+        changed(peer, true, ledger={"log_id": log_id(keys.ledger_key()), "entry": 1}),
+    ):
+        await receipts.record_document(origin.ctx, peer.id, lie)
+        assert VALID in await page(origin, erasure_id)
+    assert await receipts.record_document(origin.ctx, peer.id, true) == "accepted"
+    third = Recipient(bytes(16), RecipientStatus.ACKED, bytes(32), peer.wall())
+    change = addenda.LateChange(AddendumKind.LATE_RECEIPT, "a lie", recipients=(third,))
+    row = await peer.db.read(erasures.get, erasure_id)
+    assert row is not None
+    await peer.db.transact(addenda.add, peer.ctx, row, peer.ctx.node.keys.erasure_key(), change)
+    assert ("erasure.document", "refused:contradicts_others") in await carry(peer, origin)
+    theirs = public_bytes(peer.ctx.node.keys.erasure_key())
+    await origin.db.transact(peers.set_keys, b"\xff" * 16, theirs, public_bytes(keys.ledger_key()))
+    assert VALID in await page(origin, erasure_id)
+
+
+async def test_a_planted_certificate_does_not_replace_that_of_the_origin(
+    origin: ErasureNode, peer: ErasureNode
+) -> None:
+    erasure_id = await erased(origin, peer, (await shared_agent(origin, peer))[1])
+    true = (await bundle.collect(peer.ctx, erasure_id))["certificate"]
+    liar, key = bytes(16), public_bytes(origin.ctx.node.keys.erasure_key())
+    await peer.db.transact(peers.set_keys, liar, key, bytes(32))
+    planted = changed(origin, true, node_id=liar.hex())
+    assert await receipts.record_document(peer.ctx, liar, planted) == "accepted"
+    assert (await bundle.collect(peer.ctx, erasure_id))["certificate"] == true
+
+
+async def test_the_page_has_late_answers_and_what_a_peer_kept(
+    origin: ErasureNode, peer: ErasureNode
+) -> None:
+    _, agent_id = await shared_agent(origin, peer)
+    await peer.sql(
+        "INSERT INTO erasure_holds (memory_id, ground, placed_by) "
+        "SELECT id, 'legal', 'officer' FROM memories LIMIT 1"
+    )
+    erasure_id = await erased(origin, peer, agent_id)
+    origin.wall.pass_(days=31)
+    await driver.drive(origin.ctx, erasure_id)
+    await carry(peer, origin)
+    files = await bundle.read_files(origin.ctx, erasure_id)
+    assert b"has deleted its copies; a legal hold kept" in verified_page(files)
+    files["receipts/lie.json"] = changed(origin, files["receipts/notices-0001.json"], status="<b>")
+    assert b"<b>" not in verified_page(files)

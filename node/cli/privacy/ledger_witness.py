@@ -1,4 +1,4 @@
-"""A witness without a node: cosigns a tree head that fits the largest one it signed before.
+"""A witness without a node: cosigns a tree head that continues the largest one it signed before.
 
 Its folder has its key, and that head for each log.
 """
@@ -67,20 +67,22 @@ def _check_signature(head: TreeHead, trust: Trust) -> None:
     key = trust.keys.get(head.log)
     if key is None or key.role is not KeyRole.LEDGER or head.signature_by(key.public) is None:
         raise Failure("the head is not signed by a trusted key of its ledger", REFUSED)
-    if objection := key.objection(head.at):
+    # A thief of a revoked key chooses the time in the head.
+    if objection := key.objection(key.revoked_at or head.at):
         raise Failure(objection, REFUSED)
 
 
 def _keep(head: TreeHead, folder: Path, log: Path | None) -> None:
-    """Store the largest head of a log durably. Raises Failure unless `head` fits the stored one."""
+    """Store the head of a log durably. Raises Failure unless it continues the stored one."""
     place = folder / f"{head.log}.json"
     kept = TreeHead.from_bytes(_read(place)) if place.exists() else head
     if not _fits(head, kept, log):
         evidence = folder / f"{head.log}.fork-{head.root.hex()}.json"
         write_file(evidence, head.signed.to_bytes())
         raise Failure(f"the ledger has forked: {evidence} contradicts {place}", INCONSISTENT)
-    if head.size >= kept.size:
-        write_file(place, head.signed.to_bytes())
+    if head.size < kept.size:  # evidence under it could omit the later documents
+        raise Failure(f"a head of size {kept.size} was signed before; get new evidence", REFUSED)
+    write_file(place, head.signed.to_bytes())
 
 
 def _fits(head: TreeHead, kept: TreeHead, log: Path | None) -> bool:

@@ -27,7 +27,9 @@ def ledger(kinds: str) -> tuple[bytes, str]:
     return b"\n".join(write_range(1, [], entries)), tree.root.hex()
 
 
-def witness(folder: Path, kinds: str, shown: str, key: Ed25519PrivateKey = KEY) -> int:
+def witness(
+    folder: Path, kinds: str, shown: str, key: Ed25519PrivateKey = KEY, **limits: str
+) -> int:
     """The exit code for the head of one ledger with the export of another."""
     at, root = "2026-01-01T00:00:00Z", ledger(kinds)[1]
     payload = encode({"v": 1, "at": at, "log_id": LOG, "root": root, "size": len(kinds)})
@@ -38,7 +40,7 @@ def witness(folder: Path, kinds: str, shown: str, key: Ed25519PrivateKey = KEY) 
     (folder / "log").write_bytes(ledger(shown)[0])
     entry = {"public_hex": public_bytes(KEY).hex(), "role": "ledger", "node_id": "a" * 32}
     times = dict.fromkeys(("not_before", "not_after", "revoked_at"))
-    (folder / "trust").write_text(json.dumps({LOG: entry | times}))
+    (folder / "trust").write_text(json.dumps({LOG: entry | times | limits}))
     options = [f"--{name}={folder / name}" for name in ("keys", "trust", "log")]
     code = CliRunner().invoke(cli, ["ledger", "witness", str(head), *options]).exit_code
     assert len(Envelope.from_bytes(head.read_bytes()).signatures) == (1 if code else 2)
@@ -51,7 +53,7 @@ def test_a_witness_signs_only_heads_of_one_history(tmp_path: Path) -> None:
         ("abc", "", 3),
         ("abc", "abc", 0),
         ("ab", "ab", 3),
-        ("ab", "abc", 0),
+        ("ab", "abc", 3),
         ("abx", "abx", 5),
         ("abxd", "abxd", 5),
         ("abxd", "abcd", 3),
@@ -62,3 +64,7 @@ def test_a_witness_signs_only_heads_of_one_history(tmp_path: Path) -> None:
 
 def test_a_witness_refuses_a_head_that_the_ledger_did_not_sign(tmp_path: Path) -> None:
     assert witness(tmp_path, "ab", "ab", Ed25519PrivateKey.generate()) == 3
+
+
+def test_a_witness_refuses_a_backdated_head_of_a_revoked_key(tmp_path: Path) -> None:
+    assert witness(tmp_path, "ab", "ab", revoked_at="2026-02-01T00:00:00Z") == 3

@@ -51,7 +51,8 @@ class Sender:
     request_id: str
 
     def call(self, operation: Operation[Any, Any]) -> Call:
-        """An admitted call. Raises AccessDenied, TooManyRequests, Unavailable."""
+        """An admitted call. Raises Unauthenticated, AccessDenied, TooManyRequests, Unavailable."""
+        self.authority.check(self.credential)  # a stream can outlive its token
         call = Call(self.services, self.authority, self.credential, operation)
         call.admit(size=self.size)
         return call

@@ -166,7 +166,9 @@ async def keep_task(
 async def _insert(tx: Tx, node: LocalNode, task: StoredTask) -> None:
     await node.scopes.epochs_for_write(tx, task.agent_id, task.project_id)
     if not await a2a_tasks.insert(tx, task):
-        raise Conflict(f"the agent has {MAX_OPEN} open tasks; cancel some")
+        raise Conflict(
+            f"at most {MAX_OPEN} open tasks, half of them by one credential; cancel some"
+        )
     if task.task_id.endswith(TRIM_SUFFIX):
         await a2a_tasks.drop_surplus(tx, task.agent_id)
 

@@ -13,7 +13,8 @@ import trio
 from a2a.types import a2a_pb2 as types
 from a2a.utils.errors import TaskNotCancelableError, TaskNotFoundError
 
-from node.a2a import bindings, node_tasks, task_feed
+from erasure import driver
+from node.a2a import bindings, node_tasks, skills, task_feed
 from node.a2a.skills import Sender
 from node.access.authority import TRUSTED_LOCAL
 from node.http.application import Application
@@ -354,3 +355,37 @@ async def test_the_card_is_open_and_says_when_the_extra_is_missing(
     assert "pip install 'mnemesh[a2a]'" in missing.json()["error"]
     with trio.fail_after(5):
         assert (await edge.get("/health")).status_code == 200
+
+
+async def test_a_revoked_token_follows_an_erasure_no_further(
+    edge: Edge, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(node_tasks, "POLL_S", 0)
+    await edge.world.agent("bob")
+    begun = await task(edge, "erase", {"scope": {"kind": "agent", "id": "bob"}})
+    read = skills.read_to_follow
+
+    async def then_revoked(sender: Sender, task_id: str) -> skills.ShownTask:
+        found = await read(sender, task_id)
+        edge.authority.revoke(["thief"])
+        await driver.drive(edge.services.erasure, task_id)
+        return found
+
+    monkeypatch.setattr(skills, "read_to_follow", then_revoked)
+    stream = await edge.get(
+        f"/a2a/rest/tasks/{begun['id']}:subscribe",
+        token=edge.token("officer", id="thief"),
+        headers={"A2A-Version": "1.0"},
+    )
+    assert "payloadType" not in stream.text
+    assert "token revoked" in stream.text
+
+
+async def test_one_token_leaves_open_tasks_for_others(
+    edge: Edge, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(a2a_tasks, "MAX_OPEN", 2)
+    await edge.world.agent("bob")
+    for who, code in (("a", ""), ("a", "conflict"), ("b", ""), ("c", "conflict")):
+        token = edge.token("readonly", {"agent": "bob"}, id=who)
+        assert refused_for(await task(edge, "watch", {}, token=token)) == code, who

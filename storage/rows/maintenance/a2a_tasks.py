@@ -16,7 +16,7 @@ SQL = load("a2a_tasks")
 OPEN: Final = "working"
 """The state of a task that has not ended."""
 MAX_OPEN: Final = 1_000
-"""Open tasks of an agent."""
+"""Open tasks of an agent; one credential has half of them at most."""
 MAX_ENDED: Final = 10_000
 """Ended tasks of an agent that are kept; they are in no quota."""
 DROPPED_AT_ONCE: Final = 1_000
@@ -56,7 +56,7 @@ class TaskFilter:
 
 
 async def insert(tx: Tx, task: StoredTask) -> bool:
-    """Store a task; False when it is open and the agent has MAX_OPEN open ones."""
+    """Store a task; False for an open one beyond the limits of MAX_OPEN."""
     return bool(
         await tx.execute(
             SQL.insert_task,

@@ -1,10 +1,12 @@
 -- name: insert_task
--- Store a task, unless it is open and the agent has too many open ones.
+-- Store a task, unless it is open and the agent has too many open ones, or half of these by its credential.
 INSERT INTO a2a_tasks (task_id, agent_id, project_id, state, payload, created_at, updated_at)
 SELECT :task_id::text, :agent_id::bytea, :project_id::bytea, :state::text, :payload::jsonb, :now::timestamptz,
        :now::timestamptz
 WHERE :state::text <> 'working'
-   OR (SELECT count(*) FROM a2a_tasks WHERE agent_id = :agent_id::bytea AND state = 'working') < :most;
+   OR (SELECT count(*) < :most
+              AND 2 * count(*) FILTER (WHERE payload->>'made_by' = :payload::jsonb->>'made_by') < :most
+       FROM a2a_tasks WHERE agent_id = :agent_id::bytea AND state = 'working');
 
 -- name: drop_surplus
 -- Delete the oldest ended tasks of an agent above a number.

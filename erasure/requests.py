@@ -84,6 +84,7 @@ class EraseRequest:
     memories: tuple[MemoryId, ...] = ()  # those of a selection, whose scope is `selection_of` them
     consents: tuple[Consent, ...] = ()  # of the homes of memories that are elsewhere
     not_searched: tuple[NodeId, ...] = ()  # nodes that can have more about the person
+    not_found: int = 0  # of `memories`: unknown here, and not listed for another node
     dry_run: bool = False  # only count
     assert_absent: bool = False  # for an unknown scope, sign its absence instead of NotFound
 
@@ -399,12 +400,12 @@ def _stated(node: LocalNode, request: EraseRequest) -> dict[str, object]:
     if request.scope.kind is not ScopeKind.SELECTION:
         return {"approver": request.approver.hex()} if request.approver else {}
     within = {"within": node.handle(request.bound).hex()} if request.bound else {}
+    missing = {each.node_id: each.not_found for each in request.consents}
+    missing[node.node_id] = request.not_found
     return {
         **within,
         "not_searched": sorted(each.hex() for each in request.not_searched),
-        "not_found": {
-            each.node_id.hex(): each.not_found for each in request.consents if each.not_found
-        },
+        "not_found": {node_id.hex(): n for node_id, n in missing.items() if n},
     }
 
 

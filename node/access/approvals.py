@@ -11,6 +11,7 @@ from erasure.erasure_context import ApprovalRequired
 from erasure.requests import EraseRequest
 from node.access.authority import Authority, Credential
 from node.access.refusals import AccessDenied, Unauthenticated
+from storage.model import Scope
 
 VALID_FOR: Final = timedelta(hours=24)
 
@@ -40,13 +41,19 @@ class Approvals:
         self._waiting[key] = _Unapproved(request, credential, now)
         return key
 
+    def drop(self, scope: Scope) -> None:
+        """End the requests for a reopened project: they were about its former epoch."""
+        self._waiting = {
+            key: each for key, each in self._waiting.items() if each.request.scope != scope
+        }
+
     def approve(
         self, key: str, second: EraseRequest, authority: Authority, now: datetime
     ) -> EraseRequest:
         """The waiting request, with the requester of `second` as its approver.
 
-        It keeps its request id, so a repeat returns the same erasure, also after the project was
-        reopened. Raises ApprovalRequired, AccessDenied.
+        It keeps its request id, so a repeat returns the same erasure. Raises ApprovalRequired,
+        AccessDenied.
         """
         found = self._waiting.get(key)
         if found is None or found.request.scope != second.scope or now - found.at >= VALID_FOR:

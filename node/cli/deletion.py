@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import base64
+import json
 import sys
 from typing import Any
 
@@ -116,7 +118,12 @@ def _erase(
     answer = request_erasure(
         node, "/api/erasures/selection", request, "certified", WAIT_S, quiet=as_json
     )
-    click.get_current_context().exit(print_erasure(node, answer, as_json))
+    code = print_erasure(node, answer, as_json)
+    if signed := answer.get("certificate"):
+        for line in json.loads(base64.b64decode(signed["payload"]))["predicate"]["not_covered"]:
+            if line.endswith("did not find"):
+                click.echo(safe(f"not covered: {line}"), err=True)
+    click.get_current_context().exit(code)
 
 
 def _remove(node: Node, command: str, key: str, given: dict[str, Any]) -> None:

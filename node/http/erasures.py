@@ -33,6 +33,8 @@ from storage.model import id_text
 
 DSSE: Final = "application/vnd.dsse+json"
 HTML: Final = "text/html; charset=utf-8"
+PAGE_POLICY: Final = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'"
+"""The page of a certificate has texts of other nodes; it runs and loads nothing."""
 
 
 def erasure_view(exchange: Exchange[ErasureId], erasure: ErasureStatus) -> dict[str, Any]:
@@ -177,7 +179,9 @@ ERASURE_ROUTES: Final[tuple[Route[Any, Any], ...]] = (
         "GET",
         "/api/erasures/{id}/page",
         ERASURE_PAGE,
-        lambda _, page: Reply(raw=page, media_type=HTML),
+        lambda _, page: Reply(
+            raw=page, headers={"Content-Security-Policy": PAGE_POLICY}, media_type=HTML
+        ),
         answers=(HTML,),
     ),
     Route("POST", "/api/scopes/reopen", REOPEN, reopened_view),

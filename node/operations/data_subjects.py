@@ -164,8 +164,16 @@ async def erase_selection(call: Call, given: EraseSelectionInput) -> ErasureStat
         memories=ids,
         consents=() if is_known else await _ask_homes(call, scope, ids, given),
         not_searched=tuple(given.not_searched),
+        not_found=await call.services.db.read(_count_unknown, sorted({*ids} - foreign)),
     )
     return await start_erasure(call, request, given)
+
+
+async def _count_unknown(tx: Tx, ids: Sequence[MemoryId]) -> int:
+    """The number of ids without a memory, a logged question or a tombstone on this node."""
+    known = {*await data_subjects.homes(tx, ids), *await logged_recalls.owners(tx, ids)}
+    known.update(memory_id for memory_id, _, _ in await tombstones.of_memories(tx, ids))
+    return len(ids) - len(known)
 
 
 async def _ask_homes(

@@ -37,7 +37,7 @@ from node.operations.inputs import (
 )
 from node.operations.operation import Call, Operation
 from node.subjects.certificate_page import verified_page
-from storage.errors import Conflict, NotFound
+from storage.errors import Conflict, NotFound, ScopeErased
 from storage.model import (
     OWNERS,
     Handle,
@@ -169,7 +169,7 @@ async def erase(call: Call, given: EraseInput) -> ErasureStatus:
 
 
 async def erase_self(call: Call, given: EraseSelfInput) -> ErasureStatus:
-    """Erase the agent that the token is for, or return its running or finished erasure."""
+    """Erase the agent that the token is for, or return the erasure that this token began."""
     own, context = call.credential.bound, call.services.erasure
     if own is None or own.agent_id is None:
         raise AccessDenied("the operation needs a token for one agent")
@@ -177,12 +177,18 @@ async def erase_self(call: Call, given: EraseSelfInput) -> ErasureStatus:
     agent = call.services.agents.get(own.id)
     if agent is None:  # erased, removed, or at another home: the token begins nothing
         known = await context.db.read(_newest_erasure, call.services.local.handle(own))
-        return await requests.status(context, known)
-    if await context.db.read(restrictions.page, after=b"", limit=1, agent=own.id):
+        found = await requests.status(context, known)
+    elif await context.db.read(restrictions.page, after=b"", limit=1, agent=own.id):
         raise Conflict("only an admin or officer can erase this agent now")
-    stated = RequestInput()
-    request = replace(await read_request(call, stated, own), name=agent.name)
-    return await start_erasure(call, request, stated)
+    else:
+        stated = RequestInput()
+        request = replace(await read_request(call, stated, own), name=agent.name)
+        found = await start_erasure(call, request, stated)
+    row = await context.db.read(erasures.get, found.erasure_id or "")
+    requester = requests.requester_of(context.node, call.credential.actor)
+    if row is None or row.requester != requester.hex():
+        raise ScopeErased()  # who asked, and on which ground, is for officers
+    return found
 
 
 async def _newest_erasure(tx: Tx, agent: Handle) -> str:
@@ -294,6 +300,7 @@ async def reopen(call: Call, given: ReopenInput) -> Reopened:
     if isinstance(scope, str):
         raise InvalidScope("only the hash of this name is left: give the id of the agent")
     epoch = await requests.reopen(call.services.erasure, scope)
+    call.services.approvals.drop(scope)
     await service.projects_changed(call.services.mesh)
     return Reopened(scope, epoch)
 

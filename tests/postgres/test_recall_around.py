@@ -73,3 +73,15 @@ async def test_a_deleted_turn_is_no_neighbour(edge: Edge) -> None:
     await say(edge, 2)
     (await edge.post("/api/memory/delete", {"ids": [await say(edge, 3)]})).raise_for_status()
     assert await around(edge) == []
+
+
+async def test_turns_whose_rows_must_stay_are_no_neighbours(edge: Edge) -> None:
+    restricted, forgotten, _, selected, _ = [await say(edge, each) for each in range(5)]
+    for path, body in (
+        ("restrictions", {"memories": [restricted]}),
+        ("holds", {"memories": [forgotten], "ground": "law"}),
+        ("memory/forget", {"id": forgotten}),
+        ("erasures/selection", {"memories": [selected]}),
+    ):
+        (await edge.post(f"/api/{path}", body)).raise_for_status()
+    assert await around(edge, around=3) == [TURNS[4]]

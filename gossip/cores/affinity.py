@@ -166,6 +166,28 @@ def wants(interests: Directions, q: Quantised, tau_ppm: int) -> bool:
     return interests.dim == q.values.size and affinity(interests, q) >= tau_ppm
 
 
+def wants_each(interests: Directions, q8s: Sequence[bytes], tau_ppm: int) -> list[bool]:
+    """`wants` for the bytes of many vectors, none of them zero, with one matrix product.
+
+    Products and norms are exact in float64. Only a vector whose affinity is within the rounding of
+    `isqrt` from the threshold is compared in integers.
+    """
+    wanted = [False] * len(q8s)
+    fitting = [at for at, raw in enumerate(q8s) if len(raw) == interests.dim]
+    if not fitting:
+        return wanted
+    joined = np.frombuffer(b"".join([q8s[at] for at in fitting]), np.int8)
+    vectors = joined.reshape(len(fitting), -1).astype(np.float64)
+    squares = np.einsum("ij,ij->i", vectors, vectors)
+    norms = np.sqrt(np.outer(squares, [each.norm2 for each in interests.directions]))
+    cosines = PPM * (vectors @ interests._matrix.T.astype(np.float64)) / norms
+    margins = (cosines + interests.biases_ppm).max(axis=1) - tau_ppm
+    are_near = np.abs(margins) <= 2 * PPM / norms.min(axis=1) + 2
+    for at, margin, is_near in zip(fitting, margins.tolist(), are_near.tolist(), strict=True):
+        wanted[at] = wants(interests, from_q8(q8s[at]), tau_ppm) if is_near else margin > 0
+    return wanted
+
+
 def _cosine_ppm(dot: int, norm2_a: int, norm2_b: int) -> int:
     return PPM * dot // isqrt(norm2_a * norm2_b)
 

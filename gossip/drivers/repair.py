@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 
-from gossip.cores.affinity import from_q8
+from gossip.cores.affinity import from_q8, wants_each
 from gossip.cores.walk_events import Refusal
 from gossip.drivers.channel import PeerChannel
 from gossip.drivers.diff_signing import HOUR_MS, reannounce
@@ -180,9 +180,10 @@ async def serve_page(mesh: GossipContext, channel: PeerChannel, request: Pull) -
     revised: list[tuple[bytes, MemoryId]] = []
     while True:
         rows = await mesh.db.read(diffs.page, request.project, place, SCAN_PAGE)
-        for row in rows:
+        matching = wants_each(profile.interests, [row.q8 for row in rows], profile.tau_ppm)
+        for row, matches in zip(rows, matching, strict=True):
             place = (row.hlc, row.diff_id)
-            if row.model == profile.model and profile.wants(from_q8(row.q8)):
+            if row.model == profile.model and matches:
                 wanted.append(row.diff_id)
             elif row.model == profile.model and row.kind == REVISE:
                 revised.append((row.diff_id, row.memory_id))

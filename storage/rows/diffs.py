@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from typing import NamedTuple
 
 from storage.model import AgentId, Handle, Hlc, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Tx
@@ -57,8 +58,7 @@ class SignedDiff:
     expires_at: datetime
 
 
-@dataclass(frozen=True, slots=True)
-class DiffSummary:
+class DiffSummary(NamedTuple):
     """The columns of a diff by which a repair finds those that a peer lacks."""
 
     diff_id: bytes
@@ -124,7 +124,7 @@ async def page(
     rows = await tx.fetch(
         SQL.page, project_id=project_id, after_hlc=after[0], after_id=after[1], limit=limit
     )
-    return [DiffSummary(**dict(row)) for row in rows]
+    return [DiffSummary(*row) for row in rows]
 
 
 async def known(tx: Tx, ids: Sequence[bytes]) -> set[bytes]:

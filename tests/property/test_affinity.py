@@ -17,6 +17,7 @@ from gossip.cores.affinity import (
     quantise_wire,
     tau_range,
     wants,
+    wants_each,
 )
 from gossip.settings import GossipSettings
 from storage.errors import InvalidInput
@@ -137,3 +138,12 @@ def test_tau_with_one_seed_is_one_number():
 )
 def test_tau_stays_near_that_of_its_model(configured, of_model, expected):
     assert tau_range(GossipSettings(tau=configured), of_model) == pytest.approx(expected)
+
+
+@given(int8_rows(6), st.integers(-100_000, 0), st.integers(-2, 2))
+def test_many_vectors_are_wanted_as_each_alone_also_at_the_threshold(rows, bias, above):
+    interests = Directions(tuple(map(packed, rows[:2])), (0, bias))
+    vectors = [*map(packed, rows[2:]), packed([1] * 65)]
+    tau = affinity(interests, vectors[0]) + above
+    expected = [wants(interests, each, tau) for each in vectors]
+    assert expected == wants_each(interests, [each.raw for each in vectors], tau)

@@ -225,7 +225,8 @@ def leaves(leaf_key: bytes, tier: str, rids: Iterable[str]) -> Iterator[bytes]:
     inner.update(length_prefixed(_LEAF_LABEL, tier.encode("utf-8")))
     for rid in rids:
         inside, outside = inner.copy(), outer.copy()
-        inside.update(length_prefixed(rid.encode("utf-8")))
+        raw = rid.encode("utf-8")
+        inside.update(len(raw).to_bytes(4, "big") + raw)
         outside.update(inside.digest())
         yield outside.digest()
 

@@ -13,7 +13,7 @@ import random
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from typing import Final
 
 import numpy as np
@@ -46,7 +46,7 @@ MAX_PLACED: Final = 20_000
 """Rows without a cluster that one pass assigns."""
 ROWS_PER_COMMIT: Final = 500
 """Rows that one transaction changes."""
-MAX_SPLITS: Final = 400
+MAX_SPLITS: Final = 1_000
 """Clusters that one pass splits."""
 SPLITS_PER_MOVE: Final = 32
 """Clusters that are split before the rows around them are moved."""
@@ -116,7 +116,7 @@ class Consolidation:
         self._rng = random.Random(int.from_bytes(node.random_bytes(8), "big"))
         self._whole: dict[int, int] = {}
         """Members of each cluster when it could not be split, since their vectors are equal."""
-        self._refined = (datetime.min.replace(tzinfo=UTC), 0)
+        self._refined = (node.wall(), 0)
         self._one_pass = trio.Lock()
         self._limiter = trio.CapacityLimiter(1)
 

@@ -267,6 +267,16 @@ def test_a_much_lower_ceiling_is_reached_in_steps(graph, resident, rng):
     assert [len(hot.evict_excess(10)) for _ in range(3)] == [10, 3, 0]
 
 
+def test_rows_whose_memory_was_returned_are_used_again(graph, resident, rng):
+    hot, vectors = graph(ceiling=2_000), rng.normal(size=(2_000, 8))
+    everyone = [resident(n) for n in range(2_000)]
+    hot.insert(everyone, vectors)
+    hot.evict([each.id for each in everyone[1:1_900]])
+    hot.rebuild()
+    hot.insert(everyone[1:1_900], vectors[1:1_900])
+    assert (len(hot), hot.faulty(each.id for each in everyone)) == (2_000, [])
+
+
 def test_a_ceiling_too_low_for_the_exempt_kinds_changes_nothing(graph, resident, rng):
     hot = graph(ceiling=20)
     kept = [resident(n, kind=MemoryKind.L2) for n in range(8)]

@@ -339,7 +339,7 @@ class GossipContext:
         """The energy in milli-units that the origin signs into a diff with this vector."""
         live = self.peers_of(project) & self.liveness.live()
         view = self.profiles.view(project, live, self.model, self.mono_ms())
-        interested = energy.estimate_interested(1 + len(live), *view.count_wanting(from_q8(q8)))
+        interested = energy.estimate_interested(1 + len(live), *view.count_interested(from_q8(q8)))
         return energy.budget(self.settings.kappa, interested, 1 + len(live))
 
     def quarantined(self) -> bool:

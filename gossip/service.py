@@ -196,7 +196,7 @@ class Ticks:
                 mesh.post(peer, Ping(now.mono_ms))
         linked = frozenset(channel.peer_id for channel in mesh.links.live())
         mesh.quarantines.handle_all(QuarantineTick(linked), now)
-        mesh.own_digests.tell_void(mesh)
+        mesh.own_digests.send_invalidations(mesh)
         await membership.save_quarantines(mesh)
         await membership.save_states(mesh)
         await self.walks.run_timers()

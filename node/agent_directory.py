@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 
 import trio
 
-from node.identity_files import put_identity_away
+from node.identity_files import archive_identity
 from node.workspace import Workspace
 from storage.errors import NotFound, NotHome, ScopeErased
 from storage.local_node import LocalNode
@@ -86,7 +86,7 @@ class AgentDirectory:
         if agent is not None:
             is_own = own is not None and own.id == agent_id
             with self._moving:
-                put_identity_away(self._workspace, agent, is_own=is_own)
+                archive_identity(self._workspace, agent, is_own=is_own)
 
     def _unlist(self, agent_id: AgentId) -> None:
         if self._by_id.pop(agent_id, None) is None:

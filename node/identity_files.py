@@ -84,7 +84,7 @@ def identity_folder(workspace: Workspace, agent: AgentProfile, *, is_own: bool) 
     return None
 
 
-def put_identity_away(workspace: Workspace, agent: AgentProfile, *, is_own: bool) -> None:
+def archive_identity(workspace: Workspace, agent: AgentProfile, *, is_own: bool) -> None:
     """Move a removed agent's files to a folder named after its id. Idempotent."""
     folder, target = workspace.root, workspace.agents / id_text(agent.id)
     while target.exists():

@@ -135,9 +135,9 @@ class SecretStore:
         return key
 
     @staticmethod
-    def _checked(key: bytes, complaint: str) -> bytes:
+    def _checked(key: bytes, error_text: str) -> bytes:
         if len(key) != KEY_BYTES:
-            raise SecretsLocked(complaint)
+            raise SecretsLocked(error_text)
         return key
 
     def _read(self) -> dict[str, Secret]:

@@ -70,7 +70,7 @@ class Finish:
     """The query is finished."""
 
     asked: tuple[AskedMember, ...]  # in the order in which they were asked
-    told: tuple[MemberReply, ...]  # ordered by member
+    replies: tuple[MemberReply, ...]  # ordered by member
     best_unasked: float  # bound of the best member that was not asked, 0 without one
     partial: bool  # an asked member did not answer, or a live member has no digest
 
@@ -100,7 +100,7 @@ class AskWave:
         self._deadline_ms = deadline_ms
         self._round_trips = round_trips
         self._asked: dict[NodeId, _Sent] = {}
-        self._told: dict[NodeId, MemberReply] = {}
+        self._replies: dict[NodeId, MemberReply] = {}
         self._is_over = False
 
     def handle(self, event: AskEvent, now: Moment) -> list[AskEffect]:
@@ -114,7 +114,7 @@ class AskWave:
                 effects += [self._ask(each, now) for each in self._first()]
             case MemberReply(member):
                 if self._settle(member, ANSWERED, now):
-                    self._told[member] = event
+                    self._replies[member] = event
             case Failed(member, why):
                 if self._settle(member, why, now):
                     effects += self._replace(self._asked[member], now)
@@ -123,7 +123,7 @@ class AskWave:
                     if sent.status == LATE and now.mono_ms >= sent.silent_ms:
                         effects += self._replace(sent, now)
         waiting = [sent for sent in self._asked.values() if sent.status == LATE]
-        enough = len(self._told) >= self._choice.wanted
+        enough = len(self._replies) >= self._choice.wanted
         if enough or not waiting or now.mono_ms >= self._deadline_ms:
             return [self._finish(now)]
         silent = [sent.silent_ms for sent in waiting if not sent.is_replaced]
@@ -167,7 +167,7 @@ class AskWave:
                 AskedMember(member, sent.bound, sent.status, sent.ms)
                 for member, sent in self._asked.items()
             ),
-            tuple(self._told[member] for member in sorted(self._told)),
+            tuple(self._replies[member] for member in sorted(self._replies)),
             max((each.bound for each in unasked), default=0.0),
-            len(self._told) < len(self._asked) or any(not each.bound for each in unasked),
+            len(self._replies) < len(self._asked) or any(not each.bound for each in unasked),
         )

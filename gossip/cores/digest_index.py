@@ -17,9 +17,9 @@ from storage.model import NodeId, ProjectId
 from storage.words.segment import K1, B
 from storage.words.word_index import term_weights
 
-STRETCH: Final = 1.25
+SIGN_SCALE: Final = 1.25
 """Scales the dot product with sign bits to a cosine: sqrt(pi / 2) for random directions."""
-CROWD: Final = 0.1
+SIZE_BONUS: Final = 0.1
 """How much a group's best memory scores above its mean, per unit of log(group size)."""
 PLANES: Final = 3
 """Bits of magnitude for each component of the query vector."""
@@ -56,8 +56,8 @@ class DigestIndex:
         """The index in `members` of each group's node, shape (m,)."""
         self.is_single = np.repeat(np.array([each.is_single for each in found], np.bool_), counts)
         """Whether each group is one memory."""
-        crowds = [1 + CROWD * np.log(each.memories / len(each.codes)) for each in found]
-        self._crowds = np.repeat(np.array(crowds, np.float32), counts)
+        bonuses = [1 + SIZE_BONUS * np.log(each.memories / len(each.codes)) for each in found]
+        self._size_bonuses = np.repeat(np.array(bonuses, np.float32), counts)
         width = -(-dimension // 8)
         same = [each.head.model == model and each.codes.shape[1] == width for each in found]
         self._comparable = np.repeat(np.array(same, np.float32), counts)
@@ -92,7 +92,7 @@ class DigestIndex:
         coverage, weights = self._coverage(question)
         share = self._comparable * np.float32(alpha if question.words else 1.0)
         scores = share * self._cosines(question.vector) + (1 - share) * coverage
-        return scores * self._crowds, weights
+        return scores * self._size_bonuses, weights
 
     def _cosines(self, vector: NDArray[np.float32]) -> Scores:
         """The estimated cosine of the best memory of each group, 0 to 1; shape (m,)."""
@@ -110,7 +110,7 @@ class DigestIndex:
             for word, mask in zip(others, plane, strict=True):
                 np.bitwise_and(word, mask, out=both)
                 wrong += np.bitwise_count(both, out=counts)
-        scale = STRETCH * largest / ((1 << PLANES) - 1) / np.sqrt(vector.size)
+        scale = SIGN_SCALE * largest / ((1 << PLANES) - 1) / np.sqrt(vector.size)
         agreed = np.float32(steps.sum(dtype=np.int64)) - 2 * wrong.astype(np.float32)
         cosines: Scores = np.clip(agreed * np.float32(scale), 0.0, 1.0)
         return cosines

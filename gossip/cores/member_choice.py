@@ -38,7 +38,7 @@ ASKED: Final = 3
 """Members that a question goes to at once, at most."""
 LEAST_SHARE: Final = 0.4
 """A member is asked if its bound is at least this share of the best one."""
-SPARED_SHARE: Final = 0.9
+SUFFICIENT_SHARE: Final = 0.9
 """No member is asked if the third-best local hit reaches this share of the best bound."""
 GOOD: Final = 0.5
 """Bound of a member that probably has an answer."""
@@ -81,7 +81,7 @@ class MemberChoice:
 
     def spares(self, third: float) -> bool:
         """Whether a third-best local hit with this score makes asking needless (reach `auto`)."""
-        return not self.order or third >= SPARED_SHARE * self.order[0].bound > 0
+        return not self.order or third >= SUFFICIENT_SHARE * self.order[0].bound > 0
 
 
 class _Record(NamedTuple):

@@ -4,7 +4,7 @@ Scores of different nodes are not comparable, so the querying node rescores each
 with its own query vector, the words with `MemberChoice.weights`. `merge` returns the arrays that
 `node.memory.ranking.fuse` ranks, so remote and local hits are ordered alike:
 
-    merged = merge(own_hits, finish.told, partial(index.score, weights=choice.weights))
+    merged = merge(own_hits, finish.replies, partial(index.score, weights=choice.weights))
     ranked = fuse(merged.cosines, merged.words, alpha=..., min_score=..., limit=..., positions=...)
 """
 
@@ -49,7 +49,7 @@ class Merged(NamedTuple):
 
 
 def merge(
-    own: Iterable[MemberHit], told: Iterable[MemberReply], score: Callable[[str], float]
+    own: Iterable[MemberHit], replies: Iterable[MemberReply], score: Callable[[str], float]
 ) -> Merged:
     """All hits, whatever the order of the answers. `score` is the word score of a text.
 
@@ -60,7 +60,7 @@ def merge(
     via: dict[MemoryId, set[NodeId]] = {}
     for hit in own:
         best[hit.memory_id] = hit
-    for member, hits in sorted(told, key=lambda each: each.member):
+    for member, hits in sorted(replies, key=lambda each: each.member):
         for hit in hits:
             via.setdefault(hit.memory_id, set()).add(member)
             known = best.get(hit.memory_id)

@@ -252,7 +252,7 @@ class View:
     candidates: tuple[Candidate, ...] = ()
     complete: bool = False  # a current profile of every live member is known
 
-    def count_wanting(self, q: Quantised) -> tuple[int, int]:
+    def count_interested(self, q: Quantised) -> tuple[int, int]:
         """The profiles that want the vector, and all known ones."""
         asked = [each.profile for each in self.candidates if each.profile is not None]
         return sum(profile.wants(q) for profile in asked), len(asked)

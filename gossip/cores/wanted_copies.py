@@ -13,7 +13,7 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from gossip.cores.digest_index import STRETCH
+from gossip.cores.digest_index import SIGN_SCALE
 from gossip.cores.profile import Profile
 from gossip.settings import PPM
 
@@ -54,7 +54,7 @@ class WantedCopies:
 
         `signs` are those of the memories' vectors, 1 and -1, shape (n, dimension).
         """
-        cosines = self._rows @ signs.T * np.float32(STRETCH / np.sqrt(self._dimension))
+        cosines = self._rows @ signs.T * np.float32(SIGN_SCALE / np.sqrt(self._dimension))
         likely = np.clip(0.5 + (cosines - self._least[:, None]) / np.float32(RAMP), 0, 1)
         found = np.zeros((len(self._profiles), len(signs)), np.float32)
         if len(self._owners):

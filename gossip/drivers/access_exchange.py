@@ -54,7 +54,7 @@ class AccessExchange:
     _fetches: dict[ProjectId, _Fetch] = field(default_factory=dict)
     _budget: TokenBucket = field(default_factory=lambda: TokenBucket(PER_S, BURST, 0))
 
-    def greet(self) -> list[Acl | AclPull]:
+    def initial_messages(self) -> list[Acl | AclPull]:
         """The messages to send after the handshake, including changes since this node's hello."""
         projects = self.mesh.access.current.projects
         answers: list[Acl | AclPull | None] = [

@@ -275,7 +275,7 @@ async def store_diff(
             memory.id,
             record.project,
             memory.hlc,
-            knowing=[record.origin] if sender is None else [record.origin, sender],
+            exclude=[record.origin] if sender is None else [record.origin, sender],
         )
     return StoredMemory(memory, inbound.vector)
 
@@ -400,7 +400,7 @@ async def apply_withdrawal(
     await tombstone.purge(tx, older, now=mesh.node.wall(), actor=f"peer:{peer.hex()}", reason=None)
     await diffs.purge_older(tx, record.memory, version)
     await revision.send_to_holders(
-        tx, mesh.node, record.memory, record.project, version, knowing=[record.origin, peer]
+        tx, mesh.node, record.memory, record.project, version, exclude=[record.origin, peer]
     )
     return [row.id for row in older]
 

@@ -259,7 +259,7 @@ async def admit_members(mesh: GossipContext) -> None:
             mesh.reannounced_ms.pop((node_id, project_id), None)
             mesh.full_pull_ms.pop((node_id, project_id), None)
             mesh.settled_ms.pop((node_id, project_id), None)
-    mesh.digests.forget_strangers(mesh)
+    mesh.digests.drop_non_members(mesh)
     await _purge_agents_without_home(mesh)
     await _decommission(mesh)
     mesh.ask_again()

@@ -185,7 +185,7 @@ class PeerSession:
     async def _repair_loop(self) -> None:
         """Send this node's state, then repair at once and whenever it is due."""
         mesh = self.mesh
-        for greeting in self.access.greet():
+        for greeting in self.access.initial_messages():
             await self.channel.send(greeting)
         await membership.send_state(mesh, self.channel)
         while True:

@@ -294,7 +294,7 @@ async def store_copy(
         stored = await mesh.db.transact(_store, mesh, inbound, content, peer)
     except Outdated:
         # Remembered, so that it is not fetched again.
-        await mesh.db.transact(_refuse_for_good, mesh, inbound)
+        await mesh.db.transact(_refuse_permanently, mesh, inbound)
         return AckStatus.DUP, ""
     except (ScopeErased, Tombstoned) as error:
         mesh.hooks.count("resurrection_blocked_total", "G4")
@@ -326,7 +326,7 @@ async def _store(
     return await store_diff(tx, mesh, inbound, content, sender=peer)
 
 
-async def _refuse_for_good(tx: Tx, mesh: GossipContext, inbound: Inbound) -> None:
+async def _refuse_permanently(tx: Tx, mesh: GossipContext, inbound: Inbound) -> None:
     outcome = f"refused:{Refusal.OUTDATED.value}"
     seen = diffs.SeenRow(inbound.diff_id, inbound.hlc, 0, 0, 0, (), (), outcome)
     await diffs.save_seen(tx, seen, mesh.node.wall() + SEEN_FOR)

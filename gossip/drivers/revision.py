@@ -62,7 +62,7 @@ async def send_to_holders(
     project_id: ProjectId,
     version: Hlc,
     *,
-    knowing: Collection[NodeId] = (),
+    exclude: Collection[NodeId] = (),
 ) -> None:
     """Add an outbox row for each peer with a copy, except those that know this version."""
     holders = await deliveries.holders_of(tx, [memory_id])
@@ -70,7 +70,7 @@ async def send_to_holders(
     await outbox.enqueue(
         tx,
         OutboxTopic.REVISION,
-        sorted(peers - {node.node_id, *knowing}),
+        sorted(peers - {node.node_id, *exclude}),
         memory_id,
         clock.to_bytes(version),
         project_id=project_id,

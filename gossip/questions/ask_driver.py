@@ -152,7 +152,7 @@ async def ask(
         finish = await _run(mesh, question, choice, started + deadline_s - trio.current_time())
         if finish is None:
             return MeshAnswer(live, True, choice, reason="an erasure ended the question")
-        is_new = not finish.told and any(each.status == QUARANTINED for each in finish.asked)
+        is_new = not finish.replies and any(each.status == QUARANTINED for each in finish.asked)
         if not is_new or trio.current_time() + JOINING_S >= started + deadline_s:
             break
         await trio.sleep(JOINING_S)

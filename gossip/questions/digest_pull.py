@@ -118,7 +118,7 @@ class MemberDigests:
                 self.pulled_ms.pop(key, None)
                 self._unanswered.discard(key)
 
-    def forget_strangers(self, mesh: GossipContext) -> None:
+    def drop_non_members(self, mesh: GossipContext) -> None:
         """Drop the digests of nodes that left a project, and of projects that this node left."""
         for peer, project in [*self.pulled_ms]:
             if peer not in mesh.peers_of(project):

@@ -61,7 +61,7 @@ class OwnDigests:
     _built: dict[ProjectId, _Built] = field(default_factory=dict)
     _peers: defaultdict[ProjectId, set[NodeId]] = field(default_factory=lambda: defaultdict(set))
     """Peers that have the digest."""
-    _untold: set[tuple[ProjectId, NodeId]] = field(default_factory=set)
+    _unnotified: set[tuple[ProjectId, NodeId]] = field(default_factory=set)
     """Peers that must be notified that their digest is invalid."""
     _locks: defaultdict[ProjectId, trio.Lock] = field(
         default_factory=lambda: defaultdict(trio.Lock)
@@ -108,7 +108,7 @@ class OwnDigests:
 
     def _void(self, project: ProjectId) -> None:
         del self._built[project]
-        self._untold |= {(project, peer) for peer in self._peers.pop(project, ())}
+        self._unnotified |= {(project, peer) for peer in self._peers.pop(project, ())}
 
     def described(self) -> dict[ProjectId, Collection[MemoryId]]:
         """The memories in the digest of each project."""
@@ -124,7 +124,7 @@ class OwnDigests:
 
     # Messages to peers
 
-    def tell_void(self, mesh: GossipContext) -> None:
+    def send_invalidations(self, mesh: GossipContext) -> None:
         """Invalidate digests with expired memories, and notify peers that have an invalid one.
 
         Called four times a second. A peer whose link ended has dropped the digest.
@@ -133,10 +133,10 @@ class OwnDigests:
         for project, built in [*self._built.items()]:
             if built.expires_at is not None and built.expires_at <= now:
                 self._void(project)
-        for project, peer in [*self._untold]:
+        for project, peer in [*self._unnotified]:
             notice = DigestMsg(project, mesh.node.clock.now(), b"", b"")
             if mesh.channel(peer) is None or mesh.post(peer, notice):
-                self._untold.discard((project, peer))
+                self._unnotified.discard((project, peer))
 
     async def pull(
         self, mesh: GossipContext, peer: NodeId, project: ProjectId, known: Hlc
@@ -151,7 +151,7 @@ class OwnDigests:
                 await trio.sleep(max(0, self._next_ms.get(project, 0) - mesh.mono_ms()) / 1_000)
                 built = await self._build(mesh, project)
         self._peers[project].add(peer)
-        self._untold.discard((project, peer))
+        self._unnotified.discard((project, peer))
         if built.message.version == known:
             return DigestMsg(project, known, b"", b"")
         return built.message

@@ -59,8 +59,8 @@ async def _answer(
 async def _search(mesh: GossipContext, asked: Ask) -> tuple[list[WireHit], int]:
     ids = await mesh.hooks.search(asked)
     now = mesh.node.wall()
-    rows = await mesh.db.read_committed(shared_rows.told, ids, asked.project, mesh.model, now)
-    return _fitting(await run_beside(len(rows), _told, mesh, asked.project, rows))
+    rows = await mesh.db.read_committed(shared_rows.for_reply, ids, asked.project, mesh.model, now)
+    return _fitting(await run_beside(len(rows), _wire_hits, mesh, asked.project, rows))
 
 
 def access_of(mesh: GossipContext, channel: PeerChannel, project: ProjectId) -> TellStatus:
@@ -77,7 +77,9 @@ def access_of(mesh: GossipContext, channel: PeerChannel, project: ProjectId) -> 
     return TellStatus.OK
 
 
-def _told(mesh: GossipContext, project: ProjectId, rows: Sequence[SharedMemory]) -> list[WireHit]:
+def _wire_hits(
+    mesh: GossipContext, project: ProjectId, rows: Sequence[SharedMemory]
+) -> list[WireHit]:
     """The memories as signed diffs; those of local agents are signed again.
 
     A replica has a signature only while its diff is retained. The text is added when the diff has

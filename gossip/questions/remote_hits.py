@@ -78,7 +78,7 @@ class RemoteRecord:
 
 
 def open_hits(
-    mesh: GossipContext, question: MeshQuestion, member: NodeId, told: Sequence[WireHit]
+    mesh: GossipContext, question: MeshQuestion, member: NodeId, wire_hits: Sequence[WireHit]
 ) -> tuple[MemberHit, ...]:
     """Decode the hits that belong to the project and that the agent may see; not verified yet.
 
@@ -86,7 +86,7 @@ def open_hits(
     """
     found = []
     is_own = cache(mesh.node.keys.has_agent)  # looks for a file
-    for hit in told[: question.limit]:
+    for hit in wire_hits[: question.limit]:
         try:
             found.append(_open(mesh, question, member, hit, is_own))
         except CopyRefused as error:
@@ -127,44 +127,44 @@ def _cosine(mesh: GossipContext, question: MeshQuestion, inbound: Inbound) -> fl
     return max(0.0, float(vector @ question.vector) / float(np.linalg.norm(vector)))
 
 
-def records_of(told: Iterable[MemberReply]) -> set[RemoteRecord]:
+def records_of(replies: Iterable[MemberReply]) -> set[RemoteRecord]:
     """The records of all hits."""
-    records = {hit.record for each in told for hit in each.hits}
+    records = {hit.record for each in replies for hit in each.hits}
     return {each for each in records if isinstance(each, RemoteRecord)}
 
 
-def without(told: Iterable[MemberReply], wrong: Collection[RemoteRecord]) -> list[MemberReply]:
+def without(replies: Iterable[MemberReply], wrong: Collection[RemoteRecord]) -> list[MemberReply]:
     """The replies without the hits in `wrong`."""
     return [
         each._replace(hits=tuple(hit for hit in each.hits if hit.record not in wrong))
-        for each in told
+        for each in replies
     ]
 
 
 async def outdated(
-    mesh: GossipContext, project: ProjectId, told: Collection[RemoteRecord]
+    mesh: GossipContext, project: ProjectId, records: Collection[RemoteRecord]
 ) -> set[RemoteRecord]:
     """Those hits that were deleted, erased, withdrawn or changed, as far as this node knows now.
 
     Database errors are propagated.
     """
-    if not told:
+    if not records:
         return set()
     handle = mesh.node.handle(Scope(ScopeKind.PROJECT, project))
-    named = [_told_of(mesh, each) for each in told]
+    named = [_version_of(mesh, each) for each in records]
     gone = await mesh.db.read_committed(shared_rows.outdated, named, project, handle)
-    return {each for each in told if each.resident.id in gone}
+    return {each for each in records if each.resident.id in gone}
 
 
-async def forged(mesh: GossipContext, told: Collection[RemoteRecord]) -> set[RemoteRecord]:
+async def forged(mesh: GossipContext, records: Collection[RemoteRecord]) -> set[RemoteRecord]:
     """Those hits that their agent did not sign."""
-    return await run_beside(len(told), _forged, mesh, told)
+    return await run_beside(len(records), _forged, mesh, records)
 
 
-def _forged(mesh: GossipContext, told: Collection[RemoteRecord]) -> set[RemoteRecord]:
+def _forged(mesh: GossipContext, records: Collection[RemoteRecord]) -> set[RemoteRecord]:
     """Takes about 0.2 ms a hit."""
     found = set()
-    for each in told:
+    for each in records:
         try:
             verify_diff(mesh, each.inbound, signed=False)
         except CopyRefused as error:
@@ -173,13 +173,13 @@ def _forged(mesh: GossipContext, told: Collection[RemoteRecord]) -> set[RemoteRe
     return found
 
 
-def _told_of(mesh: GossipContext, told: RemoteRecord) -> RemoteVersion:
-    record = told.inbound.record
+def _version_of(mesh: GossipContext, remote: RemoteRecord) -> RemoteVersion:
+    record = remote.inbound.record
     return RemoteVersion(
         record.memory,
         record.agent,
         mesh.node.handle(Scope(ScopeKind.AGENT, record.agent)),
         record.agent_epoch,
         record.project_epoch,
-        told.inbound.hlc,
+        remote.inbound.hlc,
     )

@@ -139,11 +139,11 @@ def mesh_report(result: RecallResult) -> values.MeshReport:
         return values.MeshReport()
     asked = mesh.finish.asked if mesh.finish else ()
     origins = [hit.origin for hit in result.hits if hit.origin]
-    told = Counter(member for origin in origins for member in origin.via)
+    hit_counts = Counter(member for origin in origins for member in origin.via)
     return values.MeshReport(
         mesh.members,
         tuple(
-            values.AskedNode(member.hex(), status, bound, ms, told[member])
+            values.AskedNode(member.hex(), status, bound, ms, hit_counts[member])
             for member, bound, status, ms in asked
         ),
         mesh.partial,

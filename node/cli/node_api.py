@@ -108,9 +108,9 @@ class Node:
         1, 2, 4 ... 60 s.
         """
         body = "".join(f"{json.dumps(line)}\n" for line in lines)
-        return self.post_patiently(path, body, "application/x-ndjson")
+        return self.post_with_retry(path, body, "application/x-ndjson")
 
-    def post_patiently(self, path: str, body: str, media: str = "application/json") -> Any:
+    def post_with_retry(self, path: str, body: str, media: str = "application/json") -> Any:
         """As `post_lines`, with the body as text."""
         headers = {"Content-Type": media}
         deadline = time.monotonic() + RETRY_S

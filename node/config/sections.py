@@ -64,7 +64,7 @@ class TlsSection(Section):
 
 
 class NetworkSection(Section):
-    """Addresses of the HTTP API, and who protects it on the way."""
+    """Addresses of the HTTP API, and its transport security."""
 
     mode: Literal["localhost", "tailscale"] = "localhost"  # binds 127.0.0.1 or 0.0.0.0
     host: Host = "127.0.0.1"  # where clients on this machine connect
@@ -187,7 +187,7 @@ class VolumeLimit(RateLimit):
 class RateLimits(Section):
     """Rate limits of each token, and of the user of the node for each of its agents.
 
-    In mode `local` that user has the first two alone. These are far above what a mesh of agents
+    In mode `local` only the first two apply to it. These are far above what a mesh of agents
     needs: 2,000 memories a second in batches of 250 are 480 calls a minute.
     """
 
@@ -202,7 +202,7 @@ class RateLimits(Section):
     @model_validator(mode="before")
     @classmethod
     def _fill(cls, data: object) -> object:
-        """A limit keeps the defaults that it does not name."""
+        """Fields that a limit omits keep their defaults."""
         if not isinstance(data, dict):
             return data
         defaults = {
@@ -283,7 +283,7 @@ class ContentSection(Section):
 
 
 class QuotaSection(Section):
-    """The most that one agent or project may have on this node, deleted memories included."""
+    """The quota of one agent or project on this node, deleted memories included."""
 
     memories: Annotated[int, Field(ge=1)] | None = None  # null: any number
     bytes: Annotated[Size, Field(ge=1)] | None = None  # of texts; null: any size
@@ -362,7 +362,7 @@ class PipelineSection(Section):
 
 
 class AskSection(Section):
-    """Questions to the members of a project."""
+    """Recall queries sent to the members of a project."""
 
     serve: bool = True  # answer questions, and send digests
     members: Annotated[int, Field(ge=1, le=8)] = 3  # asked at once
@@ -418,7 +418,7 @@ class LogSection(Section):
 
 
 class TelemetrySection(Section):
-    """What the node notes about its use, for itself."""
+    """Usage data that the node records locally."""
 
     recall_qa_enabled: bool = False  # log the questions of recalls with the ids of their hits
     retention_days: Annotated[int, Field(ge=1, le=365)] = 90  # days that this log keeps

@@ -17,7 +17,7 @@ PREVIEW: Final = 140
 """Characters of a proposal's preview."""
 _BY_ID: Final = ("entity_id", "target_entity_id", "target_id")
 _BY_NAME: Final = ("entity", "target_entity", "name", "target")
-_SAID: Final = ("value", "content", "name", "target", "reason")
+_PREVIEW_KEYS: Final = ("value", "content", "name", "target", "reason")
 
 
 def constellation_view(
@@ -137,7 +137,7 @@ def _proposal(given: Proposal, ids: dict[str, str], names: dict[str, str]) -> di
     if target is None:
         named = (ids.get(canonical(payload[key])) for key in _BY_NAME if key in payload)
         target = next((each for each in named if each is not None), None)
-    said = next((payload[key] for key in _SAID if payload.get(key)), "")
+    said = next((payload[key] for key in _PREVIEW_KEYS if payload.get(key)), "")
     return {
         "id": id_text(given.id),
         "operation": given.operation,

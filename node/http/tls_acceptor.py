@@ -77,11 +77,11 @@ class TlsAcceptor:
                 del self._handshakes[oldest]
                 oldest.cancel()
             self._open[address] += 1
-            task = loop.create_task(self._shake_hands(connection, address))
+            task = loop.create_task(self._handshake(connection, address))
             self._handshakes[task] = None
             task.add_done_callback(lambda done: self._handshakes.pop(done, None))
 
-    async def _shake_hands(self, connection: socket.socket, address: str) -> None:
+    async def _handshake(self, connection: socket.socket, address: str) -> None:
         protocol = self._make_protocol()
         protocol.on_lost = lambda: self._release(address)
         try:

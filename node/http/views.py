@@ -343,14 +343,14 @@ def mesh_view(answer: RecallResult, mesh: MeshAnswer, *, explain: bool) -> dict[
     }
     if explain:
         origins = [hit.origin for hit in answer.hits if hit.origin]
-        told = Counter(member for origin in origins for member in origin.via)
+        hit_counts = Counter(member for origin in origins for member in origin.via)
         view["nodes"] = [
             {
                 "node": each.member.hex(),
                 "bound": round(each.bound, 6),
                 "status": each.status,
                 "durationMs": each.ms,
-                "hits": told[each.member],
+                "hits": hit_counts[each.member],
             }
             for each in asked
         ]

@@ -86,7 +86,7 @@ CHANGES: Final[Mapping[str, ChangeFunction]] = MappingProxyType(
     }
 )
 """The functions by the names of their operations."""
-TOGETHER: Final = frozenset(
+BATCHABLE: Final = frozenset(
     each.__name__
     for each in (
         create_entity,

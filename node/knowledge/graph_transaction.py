@@ -8,7 +8,7 @@ from itertools import groupby
 from typing import Final, Self, TypeAlias
 
 from node.knowledge.batch_rows import BatchRows
-from node.knowledge.change_table import CHANGES, TOGETHER
+from node.knowledge.change_table import BATCHABLE, CHANGES
 from node.knowledge.ontology_change import OntologyChange, TouchedMemories
 from node.knowledge.payload import Payload
 from node.memory.drafts import PreparedDraft
@@ -179,7 +179,7 @@ def _is_same(one: Proposal, other: Proposal) -> bool:
 
 
 def _is_together(ready: PreparedChange) -> bool:
-    return ready.proposal.operation in TOGETHER
+    return ready.proposal.operation in BATCHABLE
 
 
 def check_pending(proposal: Proposal | None) -> Proposal:

@@ -99,7 +99,7 @@ class OntologyChange:
     agent: AgentProfile
     graphs: OpenGraphs
     rows: BatchRows
-    """The row cache; operations in `change_table.TOGETHER` use it instead of `tx`."""
+    """The row cache; operations in `change_table.BATCHABLE` use it instead of `tx`."""
     epochs: Epochs
     proposal_id: bytes
     actor: str

@@ -92,7 +92,7 @@ def parse_payload(kind: type[P], given: Mapping[str, Any]) -> P:
     try:
         payload = msgspec.convert(values, kind, strict=False)
     except msgspec.ValidationError as error:
-        raise InvalidInput(_complaint(kind, str(error))) from None
+        raise InvalidInput(_error_text(kind, str(error))) from None
     for name in fields:
         moment = getattr(payload, name)
         if isinstance(moment, datetime) and not EARLIEST <= moment <= LATEST:
@@ -108,7 +108,7 @@ def _clean(value: Any, name: str) -> Any:
     return value
 
 
-def _complaint(kind: type[Payload], text: str) -> str:
+def _error_text(kind: type[Payload], text: str) -> str:
     """A msgspec error reworded to name the field and the expected input, but not the value."""
     named = _NAMED.search(text)
     if named is not None:

@@ -83,7 +83,7 @@ class ColdTier:
 
     @property
     def row_budget(self) -> int:
-        """Rows that a search may read: `budget`, and more with the root of many rows."""
+        """Rows that a search may read: `budget`, growing with the square root of the row count."""
         return round(self.budget * math.sqrt(max(self._total / BUDGET_ROWS, 1)))
 
     @property

@@ -45,7 +45,7 @@ class UnknownSequence(InvalidInput):
 async def follow(
     context: MemoryContext, agent: Callable[[], AgentProfile], after: int | None
 ) -> Feed:
-    """The feed behind delivery number `after`, or behind the latest one when None.
+    """The feed after delivery number `after`, or after the latest one when None.
 
     Raises UnknownSequence for a number above the latest one, since the feed would skip every
     delivery up to it.

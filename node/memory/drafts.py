@@ -84,13 +84,13 @@ class Draft:
     idempotency_key: str | None = None
     expires_at: datetime | None = None
     ttl: timedelta | None = None
-    """Life from the commit on, instead of `expires_at`."""
+    """Time to live from the commit, instead of `expires_at`."""
     created_at: datetime | None = None
     """The time of the commit when None."""
     vector: NDArray[np.float32] | None = None
     """Shape (dim,), from clients that embed themselves; the node embeds `content` when None."""
     actor: str = "api"
-    """Who is named in the history."""
+    """The actor recorded in the history."""
     exported: ExportedMemory | None = None
     """Set for a line of an export; only `remember_batch` accepts it."""
 
@@ -106,7 +106,7 @@ class PreparedDraft:
     content: NormalContent
     vector: NDArray[np.float32] | None
     terms: TextTerms | None = None
-    """Those of a long text, kept until its row and its postings are written."""
+    """The terms of a long text, kept until its row and its postings are written."""
 
     @property
     def scope(self) -> ScopeKey:

@@ -26,7 +26,7 @@ from storage.rows.knowledge import derived_memories, graphs
 from storage.rows.privacy import restrictions
 
 MAX_IDS = 500
-"""Memories of one transaction."""
+"""Memories per transaction."""
 
 
 class StateConflict(Conflict):
@@ -48,7 +48,7 @@ async def forget(
     actor: str = "api",
     reason: str | None = None,
 ) -> ForgetResult:
-    """Remove 1 to 500 memories for good, and the claims that were made of them. Idempotent.
+    """Remove 1 to 500 memories permanently, and the claims derived from them. Idempotent.
 
     Raises NotFound, with nothing changed, for an id that is neither a memory of the agent nor was
     one.
@@ -96,7 +96,7 @@ async def soft_delete_matching(
     reason: str | None = None,
     check: Callable[[], object] = lambda: None,
 ) -> int:
-    """`soft_delete` for all memories of the agent that match; how many.
+    """`soft_delete` for all memories of the agent that match; the count.
 
     Expired, archived and superseded ones match too. Commits up to 500 at a time until none
     matches. Raises InvalidInput without a filter.
@@ -117,7 +117,7 @@ async def forget_matching(
     reason: str | None = None,
     check: Callable[[], object] = lambda: None,
 ) -> int:
-    """`forget` for all memories of the agent that match, deleted ones too; how many.
+    """`forget` for all memories of the agent that match, deleted ones too; the count.
 
     See `soft_delete_matching`. Memories under a legal hold are not counted, since their rows stay.
     """
@@ -130,7 +130,7 @@ async def forget_matching(
 
 
 async def forget_all(context: MemoryContext, agent: AgentProfile, *, actor: str) -> int:
-    """`forget` for all memories of the agent, in any state; how many, held ones not counted."""
+    """`forget` for all memories of the agent, in any state; the count, held ones not counted."""
     total, after = 0, b""
     while ids := await context.db.read(memory_lists.ids_of_agent, agent.id, MAX_IDS, after=after):
         done = await _forget_ids(context, agent, ids, actor, None, skip_missing=True)
@@ -266,7 +266,7 @@ async def missing(
 
 
 async def _own_rows(tx: Tx, agent: AgentProfile, ids: Sequence[MemoryId]) -> list[Memory]:
-    """Rows of the agent, locked; it has no restricted ones."""
+    """Rows of the agent, locked, without restricted ones."""
     rows = await memories.by_ids(tx, ids, lock=True)
     deleted = [row.id for row in rows if row.deleted_at]
     restricted = await restrictions.among(tx, deleted) if deleted else ()

@@ -141,7 +141,7 @@ async def publish(context: MemoryContext, written: CommittedBatch) -> list[Outco
 async def _insert_without_conflicts(
     context: MemoryContext, batch: Sequence[PreparedDraft]
 ) -> dict[int, Memory]:
-    """The one statement; stored rows by position.
+    """Insert with a single statement; returns the stored rows by position.
 
     Nothing is stored when there are quotas, when an epoch is unknown or has changed, or when a
     draft has recipients: usages and delivery rows need the transaction. So do drafts of agents with

@@ -50,7 +50,7 @@ T = TypeVar("T")
 NEVER: Final = datetime.max.replace(tzinfo=UTC)
 DEFAULT_TYPE: Final = "fact"
 CHANGED_AT_ONCE = 200
-"""Memories of one transaction."""
+"""Memories per transaction."""
 RECORDED: Final = (
     "content",
     "type",
@@ -249,7 +249,7 @@ def additions(
 
 
 def _replacement(old: Memory, draft: PreparedDraft, expires_at: datetime | None) -> Changes:
-    """What makes an item that is stored equal to a draft."""
+    """The changes that make a stored item equal to a draft."""
     given, text = draft.draft, draft.content
     is_same = (old.content, old.searched_text) == (text.given, text.storage)
     return Changes(
@@ -275,7 +275,7 @@ async def modify_matching(
     actor: str = "api",
     check: Callable[[], object] = lambda: None,
 ) -> int:
-    """`modify` for all memories of the agent that match, 200 in a transaction; how many.
+    """`modify` for all memories of the agent that match, 200 in a transaction; the count.
 
     Those that it refuses to change are left out. `check` raises when the caller lost its access.
     Raises InvalidInput without a filter, and for another text.
@@ -306,7 +306,7 @@ async def modify_matching(
 
 
 async def archive_all(context: MemoryContext, agent: AgentProfile, *, actor: str) -> int:
-    """Archive all memories of the agent, 200 in a transaction; how many."""
+    """Archive all memories of the agent, 200 in a transaction; the count."""
     total = 0
     archived = Changes(visibility=Visibility.ARCHIVED)
 

@@ -47,7 +47,7 @@ class HitOrigin:
     home: NodeId
     """The node of its agent."""
     via: tuple[NodeId, ...] = ()
-    """The members that told of it; none for a hit that only this node found."""
+    """The members that returned it; none for a hit that only this node found."""
     verified: bool = True
     """Whether its agent's signature was checked. A member may lack that of an old copy."""
 
@@ -163,7 +163,7 @@ def source_of(cosine: float, words: float) -> Source:
 def path_matcher(
     words: Sequence[tuple[str, ...]], weights: Mapping[str, float]
 ) -> Callable[[str], float]:
-    """Returns what gives the share of a question's words that are in a path, by their rarity.
+    """A function for the share of a question's words that are in a path, by their rarity.
 
     `words` has the forms of each word, and `weights` the rarity of each form. The paths are those
     of claims; the share is 0 for a text, whose path is empty.
@@ -195,8 +195,10 @@ def claim_score(cosine: float, importance: float, match: float, weight: float) -
 
 
 def best_of(from_graph: Sequence[bool], limit: int) -> list[int]:
-    """The places of the `limit` best hits, of which `from_graph` tells by falling score where each
-    is from; the share SEARCHED of them is for those of the searches."""
+    """The indexes of the `limit` best hits; the share SEARCHED is reserved for search hits.
+
+    `from_graph` marks the hits from the knowledge graph, by descending score.
+    """
     searched = [place for place, is_graph in enumerate(from_graph) if not is_graph]
     kept = searched[: int(SEARCHED * limit)]
     taken = set(kept)

@@ -90,7 +90,7 @@ async def events_page(
     after: EventPlace | None = None,
     offset: int = 0,
 ) -> tuple[list[Event], bool]:
-    """Up to `limit` of `events` behind the place `after`, and whether more follow."""
+    """Up to `limit` of `events` after the sort key `after`, and whether more follow."""
     found = await context.db.read(
         history.page_of_memory, memory_id, agent, limit=limit + 1, after=after, offset=offset
     )

@@ -60,7 +60,7 @@ class Stage:
     same in PostgreSQL; `fuse`."""
     seconds: float
     count: int
-    """Candidates that it gave."""
+    """Number of candidates found."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,9 +73,9 @@ class RecallResult:
     weak: bool = False
     """Whether there are matches, all with a score below `min_score`."""
     walk: tuple[WalkedClaim, ...] = ()
-    """Where the knowledge graph led, if recalls read it."""
+    """The knowledge graph traversal, if recalls read the graph."""
     mesh: MeshAnswer | None = None
-    """The members that were asked, if any were to be."""
+    """The members queried, for a recall over the mesh."""
     stages: tuple[Stage, ...] = field(default=(), compare=False)
 
     @property
@@ -86,7 +86,7 @@ class RecallResult:
 
 @dataclass(slots=True)
 class _Found:
-    """What the searches of one recall gave."""
+    """The results of the searches of one recall."""
 
     hot: Near = field(default_factory=Near)
     words: Matches = field(default_factory=Matches)

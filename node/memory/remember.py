@@ -49,7 +49,7 @@ from storage.words.terms import has_unspaced
 
 MAX_BATCH = 500
 LONG_BATCH = 1 << 20
-"""Characters of a batch above which it waits for its turn, as a long text does."""
+"""Characters of a batch above which it is queued, as a long text is."""
 LONG_UNSPACED = 1 << 13
 """As LONG_TEXT, for scripts without spaces: nearly every character is a term of full-text search.
 60,000 of them take 2 s to store."""
@@ -87,7 +87,7 @@ async def remember_each(
 
 
 def _has_long(drafts: Sequence[Draft]) -> bool:
-    """Whether a text, or all of a batch, take so long that others would notice."""
+    """Whether a text, or all of a batch, is long enough to delay other requests."""
     return sum(len(draft.content) for draft in drafts) > LONG_BATCH or any(
         len(draft.content) > LONG_TEXT
         or (len(draft.content) > LONG_UNSPACED and has_unspaced(draft.content))
@@ -113,7 +113,7 @@ async def _remember_each(
     except MnemeshError as error:
         if len(drafts) == 1:
             return [error]
-        return await _remember_apart(context, drafts, is_dropped, commits)
+        return await _remember_separately(context, drafts, is_dropped, commits)
     items = {
         position: CommitItem[PreparedDraft, Outcome](draft, partial(is_dropped, position))
         for position, draft in prepared.items()
@@ -129,7 +129,7 @@ async def _remember_each(
     return [refused.get(position) or results.get(position) for position in range(len(drafts))]
 
 
-async def _remember_apart(
+async def _remember_separately(
     context: MemoryContext,
     drafts: Sequence[Draft],
     is_dropped: Callable[[int], bool],
@@ -259,7 +259,7 @@ async def _remember_whole(
 
 @dataclass(frozen=True, slots=True)
 class Turn:
-    """What one speaker said; a blank text has a place, but is not stored."""
+    """One message of a conversation; a blank text takes a position, but is not stored."""
 
     who: str
     role: str

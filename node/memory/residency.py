@@ -48,7 +48,7 @@ WORD_ROWS = 512
 MAX_WANTED = 1_000
 """Cold memories that wait to become resident."""
 LOADED_AT_ONCE = 32
-"""Those of them that one call of `load_wanted` loads; each takes up to 3 ms."""
+"""Cold memories that one call of `load_wanted` loads; each takes up to 3 ms."""
 MAX_REMOVED = 20_000
 """Removed ids, and erased scopes, that are kept, so that a late insertion brings nothing back."""
 
@@ -70,7 +70,7 @@ class Residency:
     ) -> None:
         self.graph = graph
         self.digests = digests or OwnDigests()
-        """What peers know of the memories of this node; told of every change once it is in use."""
+        """This node's digests for peers; notified of every change once in use."""
         self.maps = MapCache()
         self._on_removal = on_removal
         """Called with memories that are being deleted, in the trio thread; must not block long."""
@@ -258,7 +258,7 @@ class Residency:
         return len(rows)
 
     def want(self, ids: Iterable[MemoryId]) -> None:
-        """Have those of these memories that are cold made resident by `load_wanted`."""
+        """Queue the cold ones among these memories for `load_wanted`."""
         self._wanted.update(dict.fromkeys(each for each in ids if each not in self.graph))
         _drop_oldest(self._wanted, MAX_WANTED)
 

@@ -162,7 +162,7 @@ def with_row_counts(
 ) -> Matches:
     """The matches again, with the rarity that their words have among all rows of the reader.
 
-    `counts` are those of `full_text.search`. Residents tell little about a word of few rows; for
+    `counts` are those of `full_text.search`. Residents are a poor sample for a rare word; for
     the others, which were not counted to the end, they are a good sample.
     """
     cap = context.settings.word_candidates

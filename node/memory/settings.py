@@ -40,7 +40,7 @@ class MemorySettings:
     supersede: bool = True
     """Whether an added value of a claim replaces one that it corrects."""
     reach: RecallReach = "local"
-    """Of recalls that name none."""
+    """The default for recalls that specify none."""
     collapse_storage_whitespace: bool = True
     max_bytes: int = 1 << 20
     """UTF-8 bytes of a content."""

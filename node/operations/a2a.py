@@ -107,7 +107,7 @@ def _is_readable(call: Call, task: StoredTask) -> bool:
 
 
 def check_control(call: Call, task: StoredTask) -> None:
-    """Raise AccessDenied unless the caller made the task, or may modify what its agent has.
+    """Raise AccessDenied unless the caller made the task, or may modify its agent's data.
 
     Reading a subscription advances its cursor, also for its creator.
     """
@@ -140,7 +140,7 @@ async def cancel_task(call: Call, given: TaskInput) -> StoredTask:
 async def keep_task(
     call: Call, agent: AgentProfile, state: str, payload: Mapping[str, Any]
 ) -> StoredTask:
-    """Store a task of an agent; `payload` has ids and numbers alone.
+    """Store a task of an agent; `payload` contains only ids and numbers.
 
     Raises ScopeErased, and Conflict when the agent has too many open tasks.
     """

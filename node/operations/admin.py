@@ -37,7 +37,7 @@ from storage.rows import issued_tokens
 from storage.rows.issued_tokens import IssuedToken
 
 MAX_TOKENS: Final = 1_000
-"""Tokens of a list."""
+"""Maximum tokens listed."""
 
 
 def _read_scope(value: object) -> object:
@@ -182,7 +182,7 @@ async def sweep(call: Call, given: Nothing) -> dict[str, object]:
 async def show_retention(
     call: Call, given: Nothing
 ) -> list[tuple[dict[str, str], StepState | None]]:
-    """How long each category of data is kept and what for, and what its step has to do."""
+    """How long each category of data is kept and why, and the rows due for deletion."""
     states = await call.services.retention.states()
     periods = retention_periods(call.services.reloader.current)
     return [(each, states.get(each["category"])) for each in periods]

@@ -100,7 +100,7 @@ class MoveInput(AgentName):
 class AdoptInput(Input):
     """An agent of another node: its private `key`, and what `move_agent` returned beside it.
 
-    With `memories` these are stored and nothing else happens; without them the agent is taken.
+    With `memories` the call only stores them; without, it adopts the agent.
     """
 
     RULES: ClassVar[Mapping[str, Any]] = GROUPED
@@ -225,7 +225,7 @@ class IdentityInput(Input):
 
 
 async def agent_identity(call: Call, given: IdentityInput) -> Mapping[str, str]:
-    """What a person wrote about an agent and its user, by file; for no credential of a project."""
+    """The identity files of an agent and its user; not available to project credentials."""
     agent = call.agent(given.agent_id)
     if agent.confined:
         return {}

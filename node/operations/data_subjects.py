@@ -50,7 +50,7 @@ F = TypeVar("F", SubjectPage, SubjectHoldings)
 
 @dataclass(slots=True, kw_only=True)
 class SubjectInput(Input):
-    """What leads to a person; a memory that matches any of it is found.
+    """Search criteria for a person; a memory that matches any of them is found.
 
     `words` are names, each found where all its words are, in any form, in labels as they are
     written, and in logged questions. `near` are texts with a similar meaning, `entity` names in the

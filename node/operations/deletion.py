@@ -30,7 +30,7 @@ from storage.filters import Filters
 from storage.model import AgentProfile, Memory, MemoryId, MemoryKind
 
 MAX_COUNT: Final = 100_000
-"""A dry run counts no further."""
+"""Maximum matches that a dry run counts."""
 MAX_CANDIDATES: Final = 10
 """Hits for a `query`."""
 
@@ -92,7 +92,7 @@ async def delete_memories(call: Call, given: DeletionInput) -> Deletion:
 
 
 async def forget_memories(call: Call, given: DeletionInput) -> Deletion:
-    """Remove memories for good, here and at every peer."""
+    """Remove memories permanently, here and at every peer."""
     agent = call.agent(given.agent_id)
     if given.query is not None or given.filters is not None:
         return await _delete_matching(call, agent, given, forget_matching, deleted=True)

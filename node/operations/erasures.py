@@ -289,7 +289,7 @@ async def erasure_page(call: Call, given: ErasureId) -> bytes:
 
 
 async def clean_files(call: Call, given: ErasureId) -> ErasureStatus:
-    """Write the files of the database anew, which have bytes of erased rows; requests wait."""
+    """Rewrite the database files to remove the bytes of erased rows; requests wait."""
     await physical.clean(call.services.erasure, given.id)
     return await requests.status(call.services.erasure, given.id)
 

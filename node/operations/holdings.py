@@ -42,7 +42,7 @@ class AgentErasure:
 
 @dataclass(frozen=True, slots=True)
 class HeldRecords:
-    """What tables contain about an agent; all of one snapshot."""
+    """The stored data about an agent, read in one snapshot."""
 
     memories: HeldMemories = field(default_factory=HeldMemories)
     records: tuple[tuple[str, int], ...] = ()  # (tier, rows with the agent's id)

@@ -33,7 +33,7 @@ from storage.rows.privacy.holds import Hold, HoldFacts
 from storage.rows.privacy.restrictions import RestrictedMemory
 
 MAX_HELD: Final = 10_000
-"""Memories of one hold."""
+"""Maximum memories per hold."""
 Label = Annotated[StorableText, Field(min_length=1, max_length=200)]
 """The requester: a case number or an office."""
 
@@ -78,7 +78,7 @@ class HoldPage:
 
 
 async def place_hold(call: Call, given: HoldInput) -> Hold:
-    """Keep an agent, a project or some memories from every deletion, until the release."""
+    """Protect an agent, a project or some memories from deletion until the hold is released."""
     if given.ground not in legal_holds.GROUNDS:
         raise InvalidInput(f"ground is none of {', '.join(sorted(legal_holds.GROUNDS))}")
     if (given.scope is None) == (given.memories is None):
@@ -108,7 +108,7 @@ async def list_holds(call: Call, given: HoldListInput) -> HoldPage:
 
 
 async def release_hold(call: Call, given: HoldId) -> Hold:
-    """Release a hold; what erasures left to it is deleted within seconds."""
+    """Release a hold; erased data that it retained is deleted within seconds."""
     requester = requester_of(call.services.local, call.credential.actor)
     return await legal_holds.release(call.services.erasure, given.id, requester)
 
@@ -144,7 +144,7 @@ class RestrictionPage:
 
 
 async def restrict(call: Call, given: RestrictionInput) -> Restricted:
-    """Keep memories and let no agent or peer read them, until the restriction is lifted."""
+    """Hide memories from all agents and peers until the restriction is lifted."""
     return await restriction.restrict(
         call.services.memory, given.memories, actor=call.credential.actor
     )

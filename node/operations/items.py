@@ -33,7 +33,7 @@ from storage.rows import items
 from storage.rows.items import FoundItem
 
 MAX_FOUND: Final = 1_000
-"""Items, or namespaces, of one answer."""
+"""Maximum items or namespaces per response."""
 
 
 def _read_value(value: dict[str, Any]) -> str:
@@ -59,7 +59,7 @@ Value: TypeAlias = Annotated[str, converted(dict[str, Any], _read_value)]
 
 @dataclass(slots=True, kw_only=True)
 class KeyInput(Input):
-    """The place of an item."""
+    """The namespace and key of an item."""
 
     namespace: Namespace
     key: ItemKey
@@ -91,7 +91,7 @@ class PutItemsInput(Input):
 
 @dataclass(slots=True, kw_only=True)
 class DeleteItemsInput(Input):
-    """Items by their places."""
+    """Items by namespace and key."""
 
     keys: Annotated[list[KeyInput], Field(min_length=1, max_length=MAX_KEYS)]
     agent_id: Name | None = None
@@ -99,7 +99,7 @@ class DeleteItemsInput(Input):
 
 @dataclass(slots=True, kw_only=True)
 class GetItemsInput(DeleteItemsInput):
-    """Items by their places; with `refresh_ttl` their lifetimes start anew."""
+    """Items by namespace and key; with `refresh_ttl` their lifetimes restart."""
 
     refresh_ttl: bool = True
 
@@ -130,7 +130,7 @@ class NamespacesInput(Input):
 
 
 async def put_items(call: Call, given: PutItemsInput) -> int:
-    """Store JSON objects under keys, in place of those that are there."""
+    """Store JSON objects under keys, replacing existing ones."""
     if given.visibility is Visibility.ARCHIVED:
         raise InvalidInput("visibility is invalid")
     agent = call.agent(given.agent_id)
@@ -162,7 +162,7 @@ async def get_items(call: Call, given: GetItemsInput) -> list[FoundItem]:
 
 
 async def delete_items(call: Call, given: DeleteItemsInput) -> int:
-    """Delete items by key; the number of those that were there."""
+    """Delete items by key; returns how many existed."""
     keys = list(dict.fromkeys(each.place for each in given.keys))
     return await item_store.delete(
         call.services.memory, call.agent(given.agent_id), keys, actor=call.credential.actor

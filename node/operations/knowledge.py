@@ -284,7 +284,7 @@ async def list_claims(call: Call, given: ClaimListInput) -> ClaimPage:
 
 
 async def explain_claim(call: Call, given: ClaimInput) -> ClaimRecord:
-    """All that is known about a claim: values, evidence, contradictions, and who said what."""
+    """All that is known about a claim: values, evidence, contradictions, and assertions."""
     path = given.entity, given.aspect, given.group, given.claim, given.kind
     return await read_graph(call, given, navigation.claim_record, *path)
 
@@ -312,7 +312,7 @@ async def list_aliases(call: Call, given: EntityInput) -> tuple[Entity, list[Ali
 
 
 async def list_assertions(call: Call, given: AssertionListInput) -> list[Assertion]:
-    """What somebody said about entities, the newest first."""
+    """Assertions about entities, the newest first."""
 
     async def find(tx: Tx, readable: tuple[int, ...]) -> list[Assertion]:
         entity = given.entity and await navigation.resolve(tx, readable, given.entity)
@@ -358,7 +358,7 @@ async def graph_totals(call: Call, given: GraphInput) -> GraphTotals:
 
 
 async def last_walk(call: Call, given: GraphInput) -> LastWalk | None:
-    """Where the agent's last recall went in the knowledge graph."""
+    """The knowledge graph traversal of the agent's last recall."""
     report = call.services.memory.last_walks.get(call.reader(given.agent_id).id)
     if report is None:
         return None

@@ -26,7 +26,7 @@ from storage.rows import ledger
 from storage.rows.ledger import EntryRow, ForkRow
 
 PAGE: Final = 1_000
-"""Entries of one answer at most."""
+"""Maximum entries per response."""
 EMPTY: Final = "the ledger is empty: nothing was erased or held here yet"
 
 
@@ -123,7 +123,7 @@ async def check_ledger(call: Call, given: Nothing) -> LedgerReport:
 
 
 async def settle_fork(call: Call, given: LogInput) -> int:
-    """Let a ledger go on that contradicts a signed head; the heads stay as evidence."""
+    """Accept a ledger that contradicts a signed head; the heads are kept as evidence."""
     return await tree_heads.settle(call.services.erasure, bytes.fromhex(given.log_id))
 
 

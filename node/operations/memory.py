@@ -59,7 +59,7 @@ from storage.model import AgentProfile, Memory, ProjectId, Visibility
 T = TypeVar("T")
 
 MAX_FACTS: Final = 100
-"""Entities, claims or links beside a text."""
+"""Maximum entities, claims or links sent with a text."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -98,7 +98,7 @@ OF_ONE_MESSAGE: Final = ("vector", "who", "source_type", "source_id", "idempoten
 
 @dataclass(slots=True, kw_only=True)
 class MessageInput(Input):
-    """A message as chat models get it; one without text, such as a call of a tool, is left out."""
+    """A chat message; one without text, such as a call of a tool, is left out."""
 
     __pydantic_config__ = ConfigDict(**Input.__pydantic_config__ | {"extra": "ignore"})
 
@@ -114,7 +114,7 @@ Payloads: TypeAlias = Annotated[list[dict[str, Any]], Field(max_length=MAX_FACTS
 
 @dataclass(slots=True, kw_only=True)
 class FactsInput(Input):
-    """What a text says, for the knowledge graph: payloads of ontology operations.
+    """The facts of a text, for the knowledge graph: payloads of ontology operations.
 
     They are proposed; with `apply`, which needs the permission `modify`, they are applied.
     """
@@ -413,7 +413,7 @@ def _project_for(call: Call, agent: AgentProfile, name: str | None) -> ProjectId
 
 
 async def modify_memories(call: Call, given: ModifyInput) -> Memory | int:
-    """Change a memory, or all that match; its row, or their number."""
+    """Change a memory, or all that match; returns the memory or the number changed."""
     if given.id is None and given.filters is None:
         raise InvalidInput("id is required")
     if given.id is not None and given.filters is not None:

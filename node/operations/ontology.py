@@ -231,7 +231,7 @@ async def consolidate_proposals(call: Call, given: ConsolidateInput) -> Review:
 
 
 async def list_proposals(call: Call, given: ProposalListInput) -> list[Proposal]:
-    """The log of operations on the knowledge graph, those that changed last first."""
+    """The log of operations on the knowledge graph, most recently changed first."""
     return await read_graph(
         call,
         given,

@@ -38,7 +38,7 @@ class SettleInput(Input):
 
 @dataclass(frozen=True, slots=True)
 class PipelineState:
-    """The queue, and the newest jobs that failed for good."""
+    """The queue, and the newest jobs that failed permanently."""
 
     enabled: bool
     destructive: bool
@@ -48,7 +48,7 @@ class PipelineState:
 
 
 async def pipeline_state(call: Call, given: Nothing) -> PipelineState:
-    """Whether new memories are judged, and the jobs for it."""
+    """Whether new memories are compared with earlier ones, and the job queue."""
     settings, db = call.services.reloader.current.pipeline, call.services.db
     return PipelineState(
         settings.enabled,
@@ -59,7 +59,7 @@ async def pipeline_state(call: Call, given: Nothing) -> PipelineState:
 
 
 async def retry_jobs(call: Call, given: Nothing) -> int:
-    """Judge the memories again whose jobs failed for good."""
+    """Retry the comparison jobs that failed permanently."""
     return await call.services.db.transact(memory_jobs.revive)
 
 

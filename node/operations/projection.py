@@ -28,7 +28,7 @@ def _read_dimensions(value: object) -> object:
 class MapInput(OwnFilters):
     """A page of a map in two or three dimensions.
 
-    Filters choose points of the one map, which stay where they are. `q` is a text in any field, in
+    Filters select points and do not change their coordinates. `q` is a text in any field, in
     upper or lower case.
     """
 
@@ -53,7 +53,7 @@ class MapPage:
 
 
 async def map_memories(call: Call, given: MapInput) -> MapPage | None:
-    """The memories of an agent as points, near ones together; ask again while it is computed."""
+    """The memories of an agent as points, similar ones close together; poll until computed."""
     agent = call.agent(given.agent_id)
     filters = resolve_filters(call, agent, given)
     made = call.services.maps.find(agent, given.dimensions, first_page=not given.offset)

@@ -27,7 +27,7 @@ PROBE_S: Final = 2.0
 
 @dataclass(slots=True, kw_only=True)
 class MetricsInput(Input):
-    """The names of the samples to return; without one all, which takes ten times as long."""
+    """The names of the samples to return; by default all, which takes ten times as long."""
 
     name: Names = ()
 
@@ -105,7 +105,7 @@ async def whoami(call: Call, given: Nothing) -> Caller:
 
 
 async def describe(call: Call, given: Nothing) -> ApiFacts:
-    """What the description of this API depends on."""
+    """The API version and vector dimension, on which the API description depends."""
     return ApiFacts(VERSION, call.services.memory.embedder.dimension)
 
 

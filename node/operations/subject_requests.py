@@ -121,7 +121,7 @@ class RequestFile:
 
 
 async def add_request(call: Call, given: NewRequestInput) -> SubjectRequest:
-    """Enter a person's request; the answer is due a month after it was received."""
+    """Register a data subject request; the answer is due a month after it was received."""
     if given.basis not in REQUEST_BASES:
         raise InvalidInput(f"basis is none of {', '.join(sorted(REQUEST_BASES))}")
     now = call.services.local.wall()
@@ -133,7 +133,7 @@ async def add_request(call: Call, given: NewRequestInput) -> SubjectRequest:
 
 
 async def list_requests(call: Call, given: RequestListInput) -> RequestPage:
-    """Requests of persons, newest first."""
+    """Data subject requests, newest first."""
     rows = await call.services.db.read(
         subject_requests.page, answered=given.answered, before=given.cursor, limit=given.limit
     )

@@ -78,7 +78,7 @@ async def recent_errors(call: Call, given: RecentInput) -> list[dict[str, Any]]:
 
 
 async def recall_log(call: Call, given: RecallLogInput) -> RecallPage:
-    """Questions of agents with what they found, if the log of recalls is on."""
+    """Logged recalls and their hits, if the recall log is enabled."""
     services = call.services
     agent = None if given.agent_id is None else call.agent(given.agent_id)
     found: list[StoredRecall] = await services.db.read(

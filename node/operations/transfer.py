@@ -58,7 +58,7 @@ from storage.rows.new_memories import SourceState, source_states
 
 MAX_LINES: Final = 10_000
 BATCH_LINES: Final = 200
-"""Memories of one commit."""
+"""Memories per commit."""
 Epoch: TypeAlias = Annotated[int, Field(ge=0, lt=1 << 31), WHOLE]
 
 SourceDigest: TypeAlias = Annotated[
@@ -126,7 +126,7 @@ class ImportInput(Input):
 
 @dataclass(slots=True, kw_only=True)
 class UsageInput:
-    """What an agent or a project has, as an earlier answer says."""
+    """The quota usage of an agent or project, from an earlier response."""
 
     kind: Literal["agent", "project"]
     id: Id
@@ -136,7 +136,7 @@ class UsageInput:
 
 @dataclass(slots=True, kw_only=True)
 class CheckImportInput(Input):
-    """Lines of an import that is not made; `usage` is that of the answer for the lines before."""
+    """Lines of a dry-run import; `usage` comes from the response for the preceding lines."""
 
     lines: Annotated[
         list[Annotated[BatchItem[ImportLine], BeforeValidator(_importable)]],

@@ -81,12 +81,12 @@ class Pipeline:
         inserted = graph.stats().inserted_total
         is_busy = await self._enqueue() > JOBS_BESIDE_WRITES
         await db.transact(memory_jobs.release, ATTEMPTS, self._context.now())
-        count, goes_on = 0, True
-        while goes_on and (leased := await db.transact(memory_jobs.lease, JOBS_BESIDE_WRITES)):
+        count, has_more = 0, True
+        while has_more and (leased := await db.transact(memory_jobs.lease, JOBS_BESIDE_WRITES)):
             count += len(leased)
             has_failed = await self._judge_all(leased)
             is_busy |= graph.stats().inserted_total - inserted > JOBS_BESIDE_WRITES
-            goes_on = count < JOBS and not (is_busy or has_failed)
+            has_more = count < JOBS and not (is_busy or has_failed)
         if is_busy:
             took = trio.current_time() - started
             self._interval_s = INTERVAL_S + min(REST_BESIDE_WRITES * took, LONGEST_REST_S)

@@ -20,7 +20,7 @@ SHARED_WORDS: Final = 3
 """Minimum shared words for two texts to have the same topic."""
 NOT_JUDGED: Final = frozenset({ITEM, "ontology", "consolidation"})
 """Source types of texts that are replaced by other rules, or were made by the node."""
-LITTLE_WORDS: Final = NEGATIONS | {"now", "currently"}
+FILLER_WORDS: Final = NEGATIONS | {"now", "currently"}
 """Filler words that a correction may add to the text that it corrects."""
 _NUMBER: Final = re.compile(r"\d+(?:[.,:]\d+)*")
 _WORD: Final = re.compile(r"[^\W\d]+")
@@ -93,5 +93,5 @@ def other_numbers(new: str, old: str) -> int:
 
 
 def _statement(text: str) -> list[str]:
-    """The words of a text without numbers and LITTLE_WORDS."""
-    return [word for word in _WORD.findall(text.lower()) if word not in LITTLE_WORDS]
+    """The words of a text without numbers and FILLER_WORDS."""
+    return [word for word in _WORD.findall(text.lower()) if word not in FILLER_WORDS]

@@ -81,7 +81,7 @@ class MeshRanking:
 async def rank_checked(
     context: MemoryContext,
     own: Collection[RecallHit],
-    told: Collection[MemberReply],
+    replies: Collection[MemberReply],
     weights: Mapping[str, float],
     limit: int,
     outdated: Callable[[Collection[RemoteRecord]], Awaitable[set[RemoteRecord]]],
@@ -92,11 +92,11 @@ async def rank_checked(
     `outdated` checks all remote hits, concurrently with the ranking. `forged` checks the deciding
     ones, and the others only if one of these is dropped. Raises what `outdated` raises.
     """
-    every = records_of(told)
+    every = records_of(replies)
     ranked: list[tuple[MeshRanking, set[RemoteRecord], set[RemoteRecord]]] = []
 
     async def rank_all() -> None:
-        ranking = rank(context, own, told, weights)
+        ranking = rank(context, own, replies, weights)
         first = ranking.deciding(limit)
         ranked.append((ranking, first, await forged(first)))
 
@@ -115,13 +115,13 @@ async def rank_checked(
     if not (wrong or gone & first):
         return ranking
     wrong |= gone | await forged(every - first - gone)
-    return rank(context, own, without(told, wrong), weights)
+    return rank(context, own, without(replies, wrong), weights)
 
 
 def rank(
     context: MemoryContext,
     own: Collection[RecallHit],
-    told: Collection[MemberReply],
+    replies: Collection[MemberReply],
     weights: Mapping[str, float],
 ) -> MeshRanking:
     """Rank what this node and members found; `weights` are those of the terms of the question."""
@@ -132,7 +132,7 @@ def rank(
             MemberHit(hit.memory.id, hit.memory.version, hit.memory.content, hit.cosine, hit)
             for hit in here.values()
         ],
-        told,
+        replies,
         partial(context.residency.words.score, weights=weights),
     )
     memories = [
@@ -157,7 +157,7 @@ def rank(
         ]
         scored.sort(key=lambda each: -each.score)
     versions = {memory_id: hit.memory.version for memory_id, hit in here.items()}
-    records = records_of(told)
+    records = records_of(replies)
     forms = {(each.resident.id, each.inbound.diff_id) for each in records}
     counts = Counter(memory_id for memory_id, _ in forms)
     contested = {

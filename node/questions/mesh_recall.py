@@ -38,7 +38,7 @@ from storage.words.terms import query_words
 
 T = TypeVar("T")
 
-SPARING: Final = 3
+DECIDING_RANK: Final = 3
 """Rank of the local hit whose score decides whether `auto` queries members."""
 LEAST_HITS: Final = 10
 """Minimum hit limit per member, since hits are re-ranked."""
@@ -47,7 +47,7 @@ NOT_READABLE: Final = (
 )
 LEEWAY_S: Final = 0.025
 """Seconds past the deadline to read replies already received, and again to verify them."""
-LEAVING_S: Final = 0.001
+SEND_PAUSE_S: Final = 0.001
 """Seconds allowed for sending the query before the local search blocks the thread."""
 
 
@@ -77,7 +77,7 @@ async def recall_mesh(
     ends = begun + deadline_s
     if auto:
         own = await recall(context, query)
-        third = own.hits[SPARING - 1].score if len(own.hits) >= SPARING else 0.0
+        third = own.hits[DECIDING_RANK - 1].score if len(own.hits) >= DECIDING_RANK else 0.0
         answer = await _ask(mesh, question, ends, third)
     else:
         own, answer = await _search_both(context, mesh, query, question, ends)
@@ -91,7 +91,7 @@ async def recall_mesh(
                 rank_checked,
                 context,
                 own.hits,
-                finish.told,
+                finish.replies,
                 weights,
                 query.limit,
                 partial(outdated, mesh, project),
@@ -103,7 +103,7 @@ async def recall_mesh(
         else:
             ranking = found
             _judge(mesh, query, finish, ranking)
-        answer = replace(answer, finish=replace(finish, told=()))
+        answer = replace(answer, finish=replace(finish, replies=()))
     return _result(context, query, own, answer, ranking)
 
 
@@ -143,7 +143,7 @@ async def _search_both(
     found: list[RecallResult | MnemeshError] = []
 
     async def search_here() -> None:
-        await trio.sleep(LEAVING_S)
+        await trio.sleep(SEND_PAUSE_S)
         try:
             found.append(await recall(context, query))
         except MnemeshError as error:

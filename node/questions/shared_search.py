@@ -12,14 +12,14 @@ from node.questions.filter_pairs import read_filters
 from storage.errors import InvalidInput
 from storage.model import MemoryId, ProjectId, Reader, ReadPolicy
 
-NOBODY = bytes(16)
+NO_AGENT = bytes(16)
 """The id of an agent without memories."""
 
 
 def member_of(project: ProjectId) -> Reader:
     """A reader that sees all global memories of a project and nothing else."""
     return Reader(
-        NOBODY, ReadPolicy.SHARED, projects=frozenset([project]), project=project, confined=True
+        NO_AGENT, ReadPolicy.SHARED, projects=frozenset([project]), project=project, confined=True
     )
 
 

@@ -56,8 +56,8 @@ class Officer:
         page = _read(await ask_member(self.mesh, member, asked), SubjectPage)
         ids = [row.id for row in page.rows]
         ascend = all(one < following for one, following in pairwise([after or b"", *ids]))
-        goes_on = ascend and len(ids) <= limit and page.next in (None, *ids[-1:])
-        if not goes_on or any(row.origin_node not in (None, member) for row in page.rows):
+        is_valid_page = ascend and len(ids) <= limit and page.next in (None, *ids[-1:])
+        if not is_valid_page or any(row.origin_node not in (None, member) for row in page.rows):
             raise NotAnswered(UNREADABLE)
         return page
 

@@ -26,7 +26,7 @@ MAX_FRAMES: Final = 30
 MAX_TEXT: Final = 500  # characters
 MAX_ID: Final = 16
 """Bytes of an id; secret keys are longer."""
-OURS: Final = ("node", "gossip", "erasure", "storage")
+OWN_LOGGERS: Final = ("node", "gossip", "erasure", "storage")
 
 DATA_KEYS: Final = frozenset(
     {
@@ -45,7 +45,7 @@ def describe(record: logging.LogRecord) -> dict[str, Any]:
     """The fields of a line: timestamp, level, category, message, data, error."""
     if described := record.__dict__.get("line"):
         return dict(described)
-    ours = record.name.split(".", 1)[0] in OURS
+    ours = record.name.split(".", 1)[0] in OWN_LOGGERS
     line: dict[str, Any] = {
         "timestamp": _iso(record.created),
         "level": record.levelname.lower(),

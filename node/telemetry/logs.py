@@ -17,7 +17,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, Final, TextIO
 
-from node.telemetry.log_lines import OURS, JsonLines, Pretty, describe, identity
+from node.telemetry.log_lines import OWN_LOGGERS, JsonLines, Pretty, describe, identity
 
 MAX_FILE_BYTES: Final = 10_000_000
 KEEP_DAYS: Final = 14
@@ -233,7 +233,7 @@ def open_logs(
         targets[-1].setFormatter(Pretty(colour=console.isatty()) if is_text else JsonLines())
     root = logging.getLogger()
     former, former_level = root.handlers[:], root.level
-    former_levels = {name: logging.getLogger(name).level for name in (*OURS, *QUIET)}
+    former_levels = {name: logging.getLogger(name).level for name in (*OWN_LOGGERS, *QUIET)}
     handler = Repeats(targets)
     root.handlers[:] = [handler]
     root.setLevel(logging.WARNING)
@@ -252,7 +252,7 @@ def open_logs(
 
 def set_level(level: str) -> None:
     """Set the log level; libraries stay at warning or above."""
-    for name in OURS:
+    for name in OWN_LOGGERS:
         logging.getLogger(name).setLevel(level.upper())
 
 

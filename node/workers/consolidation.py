@@ -248,7 +248,7 @@ class Consolidation:
         return [cluster.id, *made] if made else []
 
     async def _reassign(self, near: Sequence[Cluster]) -> int:
-        """Move the rows of these clusters to the nearest of them; how many."""
+        """Move the rows of these clusters to the nearest of them; the count."""
         rows = await self._db.read(cluster_rows.members, [each.id for each in near])
         if not rows:
             return 0
@@ -265,7 +265,7 @@ class Consolidation:
         )
 
     async def _refine(self) -> int:
-        """Move members of clusters with a new centroid to their nearest cluster; how many."""
+        """Move members of clusters with a new centroid to their nearest cluster; the count."""
         fresh = await self._db.read(
             cluster_rows.computed_since, self._model, self._refined, REFINE_CLUSTERS
         )
@@ -405,7 +405,7 @@ async def _insert_parts(
 async def _move_members(
     tx: Tx, model: str, moves: Sequence[tuple[MemoryId, int, int]], *, recentre: bool
 ) -> int:
-    """Move rows between clean clusters; how many. Those that they leave become dirty.
+    """Move rows between clean clusters; the count. Those that they leave become dirty.
 
     Without `recentre` the others keep their centroid until DRIFT, as after new memories. A new one
     has their members refined again, which spreads over all clusters.

@@ -12,7 +12,7 @@ from storage.rows import deliveries, erasures, ledger, outbox, tombstones
 from storage.rows.privacy import subject_requests
 
 MAX_REQUESTS: Final = 10_000
-"""Requests of persons that are counted."""
+"""Maximum data subject requests counted."""
 
 
 async def measure(services: Services) -> None:

@@ -25,7 +25,7 @@ log = logging.getLogger(__name__)
 
 INTERVAL_S: Final = 600.0
 FIRST_S: Final = 30.0
-"""Between two attempts while there is nothing to write."""
+"""Seconds between attempts while there is nothing to write."""
 MAX_LINES: Final = 100
 MAX_BYTES: Final = 16 * 1024
 ID_COMMENT: Final = len("<!-- 00000000-0000-0000-0000-000000000000 -->")
@@ -33,7 +33,7 @@ HEAD: Final = "<!-- Written by mnemesh from memories; changes are lost. -->\n"
 
 
 class SummaryFile:
-    """`MEMORY.md`, and the memories that it names. One without HEAD is a person's, and stays."""
+    """`MEMORY.md`, and the memories that it names. A file without HEAD is never changed."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -43,7 +43,7 @@ class SummaryFile:
         """Memories that the file may name."""
 
     def write(self, named: Sequence[MapLabel]) -> None:
-        """Write these memories, as far as 16 KiB reach, or delete the file without any.
+        """Write these memories, up to 16 KiB, or delete the file if there are none.
 
         Blocking.
         """
@@ -74,14 +74,14 @@ class SummaryFile:
             return True
 
     def drop(self) -> None:
-        """Delete the file, if it is ours."""
+        """Delete the file, if the node wrote it."""
         if self.is_ours:
             self.path.unlink(missing_ok=True)
         self.named = frozenset()
         self.due.set()
 
     def holds(self, ids: Collection[MemoryId]) -> bool:
-        """Whether a line of the file is about one of these memories, whoever wrote it."""
+        """Whether a line of the file is about one of these memories, regardless of its author."""
         if not self.path.exists() or not self.is_ours:
             return False
         wanted = {f"<!-- {id_text(each)} -->" for each in ids}
@@ -98,7 +98,7 @@ class SummaryFile:
 
 
 class MemorySummary:
-    """The worker."""
+    """The worker that writes `MEMORY.md`."""
 
     def __init__(self, context: MemoryContext, file: SummaryFile) -> None:
         self._context = context
@@ -126,7 +126,7 @@ class MemorySummary:
         if agent is not None:
             reader = context.agents.reader(agent)
             found = await context.db.read(
-                memory_lists.to_know_first, agent.id, reader, context.now(), MAX_LINES
+                memory_lists.for_summary, agent.id, reader, context.now(), MAX_LINES
             )
         removed = context.residency.was_removed
         file, named = self._file, [each for each in found if not removed(each.id)]

@@ -164,7 +164,7 @@ def next_run(
 
 @dataclass(frozen=True, slots=True)
 class StepState:
-    """What a step has to do: rows past their time, and those of them that stay for now."""
+    """The backlog of a step: expired rows, and how many of them are still retained."""
 
     step: str
     due: int
@@ -192,7 +192,7 @@ class RetentionReport:
 
 
 class Retention:
-    """The steps of this node."""
+    """The retention worker."""
 
     def __init__(
         self,
@@ -268,7 +268,7 @@ class Retention:
         return await self._work(ALL, self._node.wall())
 
     async def states(self) -> dict[str, StepState]:
-        """What the steps of `CATEGORIES` have to do, by category."""
+        """The backlog of the steps of `CATEGORIES`, by category."""
         settings = self._settings()
         at = cutoffs(settings, self._node.wall())
         counts = await self._db.read(retention.count_due, self._node.node_id, asdict(at))
@@ -405,7 +405,7 @@ class Retention:
         return len(due), hidden
 
     async def _drop_a2a_tasks(self, at: Cutoffs) -> int:
-        """Delete old tasks of other agents; one that nobody follows any more ends first."""
+        """Delete old tasks of other agents; idle ones are ended first."""
         await self._run(retention.end_idle_a2a_tasks, at.now)
         return await self._run(retention.drop_a2a_tasks, at.a2a_tasks)
 

@@ -98,7 +98,7 @@ class Snapshots:
         self.last: SnapshotReport | None = None
         self.last_at: datetime | None = None
         self.failure: SnapshotFailed | None = None
-        """Of the last attempt to write one."""
+        """The error of the last attempt to write a snapshot."""
         self.folder = folder
         self._residency = residency
         self._db = db

@@ -175,7 +175,9 @@ class SimulatedMesh:
         choice = self.known.choose(question, others, ALPHA, ASKED, self.profiles)
         finish, ms = self._wave(choice, text, vector)
         own = self._hits(self.library.recall(text, vector, self.held[asker]), vector)
-        merged = merge(own, finish.told, partial(self.library.words.score, weights=choice.weights))
+        merged = merge(
+            own, finish.replies, partial(self.library.words.score, weights=choice.weights)
+        )
         places = [int.from_bytes(hit.memory_id, "big") for hit in merged.hits]
         ranked = self.library.fused(places, merged.cosines, merged.words)
         self._learn(finish, merged)

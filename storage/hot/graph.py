@@ -101,7 +101,7 @@ class HotGraph:
             return list(self._state.residents)
 
     def stats(self) -> HotStats:
-        """Counts and sizes of now."""
+        """Current counts and sizes."""
         state = self._state
         with state.lock:
             live = len(state.residents)

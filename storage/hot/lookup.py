@@ -23,9 +23,9 @@ from storage.model import AgentId, Resident
 BLOCK: Final = 1 << 16
 """Labels that are compared in one hold of the lock."""
 
-THOROUGH: Final = 1.5
-"""Candidates of a whole recall to those of a fast one. It takes longer for other reasons, and finds
-97 instead of 95 of 100 neighbours of questions that lie apart from all texts."""
+EF_FACTOR: Final = 1.5
+"""Factor on `ef` for a full recall, whose other steps take longer anyway. It finds 97 instead
+of 95 of 100 neighbours of queries that are far from all texts."""
 
 Labels = NDArray[np.int64]
 
@@ -127,7 +127,7 @@ class ResidentLookup:
         state = self._state
         with state.lock:
             few = len(state.residents) <= state.settings.exact_limit
-            ef = FEW_CANDIDATES if few else round(THOROUGH * state.ef)
+            ef = FEW_CANDIDATES if few else round(EF_FACTOR * state.ef)
             found = state.index.nearest(units, count, ef, state.settings.threads)
             if found is None:
                 return [None] * len(units)

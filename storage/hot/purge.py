@@ -21,7 +21,7 @@ INSERTED: Final = 16
 COPIED_SLOTS: Final = 100_000
 """Slots of an index up to which a copy replaces it: 1 µs a slot, in which nothing else runs."""
 REPLAY_S: Final = 0.005
-"""Seconds between two looks at a rebuild that has a removed vector."""
+"""Seconds between polls of a rebuild that has a removed vector."""
 
 
 class Purger:

@@ -138,7 +138,7 @@ class SnapshotFolder:
         check: Callable[[], object] | None = None,
         words: WordIndex | None = None,
     ) -> SnapshotReport:
-        """Replace the snapshot by the graph of now, with the words of it. For a worker thread.
+        """Replace the snapshot by the current graph and its word index. For a worker thread.
 
         A forked child encodes and writes, this process renames: a child that outlives the node
         never replaces the file. Afterwards the folder has no other file. `check` is called every

@@ -31,7 +31,7 @@ FETCH_LIMIT: Final = 2_048
 FETCH_MARGIN: Final = 1.5
 """Factor by which a search takes more candidates than its filter is expected to need."""
 FEW_CANDIDATES: Final = 256
-"""Candidates in a graph of up to `exact_limit` residents, which find as good as all neighbours."""
+"""Candidates in a graph of up to `exact_limit` residents, which find nearly all neighbours."""
 EF_RESIDENTS: Final = 40_000
 """Residents up to which a search has as many candidates as `settings.ef` says."""
 MAX_LONG_CHARACTERS: Final = 8 << 20

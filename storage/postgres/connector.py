@@ -38,11 +38,11 @@ _HOST = re.compile(r"(\[[^]]+\]|[^:]*)(?::(\d+))?")
 class NotConnected(DatabaseUnavailable):
     """The database cannot be reached."""
 
-    def __init__(self, reason: str, *, may_come: bool) -> None:
+    def __init__(self, reason: str, *, is_transient: bool) -> None:
         super().__init__()
         self.reason = reason
         """For the operator; names the servers."""
-        self.may_come = may_come
+        self.is_transient = is_transient
         """Whether a server may be starting."""
 
 
@@ -91,7 +91,7 @@ async def dial(target: Target, settings: DatabaseSettings, **session: Any) -> as
     try:
         places: list[Server | None] = [*servers(target)] or [None]
     except ValueError:
-        raise NotConnected(_UNUSABLE, may_come=False) from None
+        raise NotConnected(_UNUSABLE, is_transient=False) from None
     tries = [asyncio.ensure_future(_dial(target, each, settings, session)) for each in places]
     waiting, chosen = set(tries), None
     try:
@@ -114,7 +114,7 @@ async def dial(target: Target, settings: DatabaseSettings, **session: Any) -> as
         except NotConnected as fault:
             faults.append(fault)
     reason = "; ".join(fault.reason for fault in faults)
-    raise NotConnected(reason, may_come=any(fault.may_come for fault in faults))
+    raise NotConnected(reason, is_transient=any(fault.is_transient for fault in faults))
 
 
 async def _dial(
@@ -129,7 +129,7 @@ async def _dial(
     except (asyncpg.PostgresError, asyncpg.InternalClientError, OSError, ValueError) as error:
         fault = _fault(error, str(server or "the local PostgreSQL"), settings)
     except asyncpg.InterfaceError as error:
-        fault = NotConnected(f"{_UNUSABLE} ({type(error).__name__})", may_come=False)
+        fault = NotConnected(f"{_UNUSABLE} ({type(error).__name__})", is_transient=False)
     else:
         _close_when_silent(connection)
         return connection
@@ -158,19 +158,19 @@ _UNUSABLE: Final = (
 
 
 def _fault(error: Exception, place: str, settings: DatabaseSettings) -> NotConnected:
-    may_come = False
+    is_transient = False
     match error:
         case asyncpg.TargetServerAttributeNotMatched():
-            reason, may_come = f"{place} accepts no writes (standby or read-only)", True
+            reason, is_transient = f"{place} accepts no writes (standby or read-only)", True
         case asyncpg.CannotConnectNowError():
-            reason, may_come = f"{place} is starting or stopping", True
+            reason, is_transient = f"{place} is starting or stopping", True
         case asyncpg.PostgresError():
             text = str(error).strip().partition("\n")[0][:MAX_REASON]
             reason = f"{place} refuses the connection: {text}"
         case ConnectionRefusedError():
-            reason, may_come = f"no PostgreSQL listens at {place}", True
+            reason, is_transient = f"no PostgreSQL listens at {place}", True
         case FileNotFoundError():
-            reason, may_come = f"there is no socket {place}", True
+            reason, is_transient = f"there is no socket {place}", True
         case TimeoutError():
             reason = f"{place} does not answer within {settings.connect_timeout:g} s"
         case socket.gaierror():
@@ -183,7 +183,7 @@ def _fault(error: Exception, place: str, settings: DatabaseSettings) -> NotConne
             reason = f"{place} cannot be reached: {error.strerror or type(error).__name__}"
         case _:
             reason = _UNUSABLE
-    return NotConnected(reason, may_come=may_come)
+    return NotConnected(reason, is_transient=is_transient)
 
 
 async def connect(target: Target, settings: DatabaseSettings) -> asyncpg.Connection:
@@ -198,7 +198,7 @@ async def connect(target: Target, settings: DatabaseSettings) -> asyncpg.Connect
         try:
             return await _whole_session(target, settings)
         except NotConnected as error:
-            refusal, is_over = error.reason, not error.may_come or clock.time() >= deadline
+            refusal, is_over = error.reason, not error.is_transient or clock.time() >= deadline
         if is_over:
             raise StartRefused(f"the database cannot be used: {refusal}")
         await asyncio.sleep(0.1)
@@ -223,7 +223,7 @@ async def _whole_session(target: Target, settings: DatabaseSettings) -> asyncpg.
             connection.terminate()
     if is_usable:
         return connection
-    raise NotConnected(reason, may_come=False)
+    raise NotConnected(reason, is_transient=False)
 
 
 async def _is_shared(first: asyncpg.Connection, target: Target, settings: DatabaseSettings) -> bool:

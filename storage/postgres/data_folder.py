@@ -183,8 +183,8 @@ def _run(command: list[str], folder: ServerFolder, account: Account, stdin: str 
         raise StartRefused(f"cannot make the database: {step}: {error}") from error
     if result.returncode != 0:
         lines = [line for line in result.stderr.splitlines() if line.strip()]
-        blamed = [line for line in lines if re.search(r"error:|ERROR:|FATAL:|PANIC:", line)]
-        reason = (blamed or lines or [f"exit code {result.returncode}"])[0]
+        error_lines = [line for line in lines if re.search(r"error:|ERROR:|FATAL:|PANIC:", line)]
+        reason = (error_lines or lines or [f"exit code {result.returncode}"])[0]
         raise StartRefused(f"cannot make the database: {step}: {reason}")
 
 

@@ -226,7 +226,7 @@ async def map_labels(
     return {row["id"]: MapLabel(**dict(row)) for row in rows}
 
 
-async def to_know_first(
+async def for_summary(
     tx: Tx, agent_id: AgentId, reader: Reader, now: datetime, limit: int
 ) -> list[MapLabel]:
     """An agent's pinned memories, then the important ones among its newest 5,000.
@@ -234,7 +234,7 @@ async def to_know_first(
     Those that expire, and parts of conversations, are left out.
     """
     rows = await tx.fetch(
-        SQL.to_know_first,
+        SQL.for_summary,
         agent_id=agent_id,
         among=NEWEST,
         limit=limit,

@@ -54,7 +54,7 @@ class IndexPart(Protocol):
         """How many postings each term has."""
 
     def find(self, keys: NDArray[np.int64], most: int | None = None) -> Postings:
-        """The postings of these terms; of a term with more than `most` about so many, spread."""
+        """The postings of these terms; longer lists are sampled evenly to about `most`."""
 
     def erase(self, ids: Collection[bytes]) -> int:
         """Erase all postings of these memories; the number of documents."""
@@ -102,7 +102,7 @@ class Segment:
         return len(self.labels)
 
     def as_segment(self) -> Segment:
-        """This one."""
+        """This segment itself."""
         return self
 
     @property
@@ -116,7 +116,7 @@ class Segment:
         return np.array([stop - start for start, stop in self._spans(keys)], np.int64)
 
     def find(self, keys: NDArray[np.int64], most: int | None = None) -> Postings:
-        """The postings of these terms; of a term with more than `most` about so many, spread."""
+        """The postings of these terms; longer lists are sampled evenly to about `most`."""
         spans = [
             slice(start, stop, max((stop - start) // most, 1) if most else 1)
             for start, stop in self._spans(keys)

@@ -82,7 +82,7 @@ _FREQUENT: Final = {
     "finnish": "ja on ei se että oli hän mutta kun ovat me milloin miten tai",
     "turkish": "ve bir bu için ile değil ne zaman nasıl çok ama olarak daha",
 }
-"""Frequent words of languages in Latin script. They tell the language of a text, and do not count
+"""Frequent words of languages in Latin script. They show the language of a text, and do not count
 in a question that has others."""
 _SCRIPTS: Final = (
     ("\u0370", "\u03ff", "greek"),

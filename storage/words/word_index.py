@@ -317,7 +317,7 @@ class WordIndex:
         return set().union(*found)
 
     def ids(self) -> Iterator[bytes]:
-        """The memory id of each document, whatever `holds` says."""
+        """The memory id of each document, independently of `holds`."""
         with self._lock:
             parts = (*self._parts, self._buffer)
         for part in parts:

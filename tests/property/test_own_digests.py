@@ -142,7 +142,7 @@ class DescribedNode:
             else:
                 self.change()
             await trio.sleep(self.rng.choice([0, 1, 40]))
-            self.digests.tell_void(self.mesh)
+            self.digests.send_invalidations(self.mesh)
             current = {number: each.version for number, each in self.live().items()}
             for described in self.held.values():
                 assert described.items() <= current.items()

@@ -88,7 +88,7 @@ GUARDS = [
     ),
     Guard(
         AskWave._finish,
-        "len(self._told) < len(self._asked) or ",
+        "len(self._replies) < len(self._asked) or ",
         "",
         waves.test_all_failing_ends_at_once,
     ),
@@ -100,8 +100,8 @@ GUARDS = [
     ),
     Guard(
         AskWave._finish,
-        "sorted(self._told)",
-        "self._told",
+        "sorted(self._replies)",
+        "self._replies",
         waves.test_the_order_of_answers_does_not_change_what_was_told,
     ),
     # Which digests are used.
@@ -206,9 +206,9 @@ GUARDS = [
             (OwnDigests.removed, "if self._building", "if False"),
             (OwnDigests.removed, "self._void(project)", "pass"),
             (OwnDigests._build, "drops != self._drops or ", ""),
-            (OwnDigests._void, "self._untold |= ", "_ = "),
+            (OwnDigests._void, "self._unnotified |= ", "_ = "),
             (OwnDigests.pull, "self._peers[project].add(peer)", "pass"),
-            (OwnDigests.tell_void, "built.expires_at <= now", "False"),
+            (OwnDigests.send_invalidations, "built.expires_at <= now", "False"),
         )
     ),
     # Which hits are in the answer.
@@ -225,8 +225,8 @@ GUARDS = [
     ),
     Guard(
         merge_hits.merge,
-        "sorted(told, key=lambda each: each.member)",
-        "told",
+        "sorted(replies, key=lambda each: each.member)",
+        "replies",
         merges.test_the_order_of_answers_changes_nothing,
     ),
     Guard(

@@ -127,4 +127,4 @@ def test_a_network_that_loses_all_ends_each_question_at_its_deadline() -> None:
     ask_for_all(mesh, 8)
     mesh.run()
     assert {each.ended_ms - each.started_ms for each in mesh.questions} == {DEADLINE_MS}
-    assert all(each.end and each.end.partial and not each.end.told for each in mesh.questions)
+    assert all(each.end and each.end.partial and not each.end.replies for each in mesh.questions)

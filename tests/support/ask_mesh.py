@@ -257,13 +257,13 @@ class AskMesh:
         assert question.ended_ms - question.started_ms <= DEADLINE_MS
         assert len(asked) == len(set(asked)) <= ASKED + REPLACEMENTS
         assert question.asker not in asked
-        told = [each.member for each in end.told]
+        told = [each.member for each in end.replies]
         assert told == sorted(each.member for each in end.asked if each.status == ANSWERED)
         assert end.partial or len(told) == len(asked)
         unasked = {*question.choice.order} - {(each.member, each.bound) for each in end.asked}
         assert end.best_unasked == max([each.bound for each in unasked], default=0.0)
-        merged = merge([], end.told, len)
-        others = [*end.told, *end.told]
+        merged = merge([], end.replies, len)
+        others = [*end.replies, *end.replies]
         self.rng.shuffle(others)
         assert as_bytes(merge([], others, len)) == as_bytes(merged)
 
@@ -290,11 +290,13 @@ class AskMesh:
         async def forged(told: Collection[RemoteRecord]) -> set[RemoteRecord]:
             return {*filter(is_forged, told)}
 
-        wrong = {each for each in records_of(end.told) if is_gone(each) or is_forged(each)}
+        wrong = {each for each in records_of(end.replies) if is_gone(each) or is_forged(each)}
         self.left_out += len(wrong)
-        ranking = trio.run(rank_checked, CONTEXT, here, end.told, weights, LIMIT, outdated, forged)
+        ranking = trio.run(
+            rank_checked, CONTEXT, here, end.replies, weights, LIMIT, outdated, forged
+        )
         question.hits = first(ranking)
-        assert question.hits == first(rank(CONTEXT, here, without(end.told, wrong), weights))
+        assert question.hits == first(rank(CONTEXT, here, without(end.replies, wrong), weights))
         for member, bound, *_ in end.asked:
             asker.known.learn(member, bound, ranking.best_of(member), at(self.now))
 

@@ -137,7 +137,7 @@ class WalkMesh:
         node = self.nodes[origin] if origin else self.rng.choice(list(self.nodes.values()))
         q = self.vector(self.rng.randrange(len(self.topics)), 0.5)
         view = self._view(node)
-        wanting, asked = view.count_wanting(q)
+        wanting, asked = view.count_interested(q)
         members = len(self.nodes)
         e0 = energy.budget(
             self.settings.kappa, energy.estimate_interested(members, wanting, asked), members

@@ -40,7 +40,7 @@ def check_import(items: Items, target: Mapping[str, Any], node: Node | None) -> 
                 seen.add(line)
             if new:
                 lines = [{**item.body, **target} for item in new]
-                answer = node.post_patiently(
+                answer = node.post_with_retry(
                     "/api/memory/import/check", json.dumps({"lines": lines, "usage": usage})
                 )
                 usage = answer["usage"]

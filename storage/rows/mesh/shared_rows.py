@@ -80,11 +80,11 @@ async def described(
     ]
 
 
-async def told(
+async def for_reply(
     tx: Tx, ids: Collection[MemoryId], project_id: ProjectId, model: str, now: datetime
 ) -> list[SharedMemory]:
     """Those of `ids` that are currently shared in a project, in the same order."""
-    rows = await tx.fetch(SQL.told, ids=list(ids), project_id=project_id, model=model, now=now)
+    rows = await tx.fetch(SQL.for_reply, ids=list(ids), project_id=project_id, model=model, now=now)
     found = {
         row["id"]: SharedMemory(memories.from_row(row), row["vector"], row["body"], row["sig"])
         for row in rows
@@ -93,12 +93,12 @@ async def told(
 
 
 async def outdated(
-    tx: Tx, told_of: Sequence[RemoteVersion], project_id: ProjectId, project_handle: Handle
+    tx: Tx, remote_versions: Sequence[RemoteVersion], project_id: ProjectId, project_handle: Handle
 ) -> set[MemoryId]:
     """Those memories that were forgotten, erased, withdrawn or replaced by a newer version."""
-    if not told_of:
+    if not remote_versions:
         return set()
-    columns = [list(column) for column in zip(*told_of, strict=True)]
+    columns = [list(column) for column in zip(*remote_versions, strict=True)]
     names = ("ids", "agents", "handles", "agent_epochs", "project_epochs", "versions")
     rows = await tx.fetch(
         SQL.outdated,

@@ -118,7 +118,7 @@ FROM live_rows m
 WHERE m.id = ANY ((SELECT :ids::bytea[])::bytea[])
   AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded);
 
--- name: to_know_first
+-- name: for_summary
 -- Memories of an agent to read first: pinned ones, then the important and often recalled of the newest.
 WITH newest AS MATERIALIZED (
     SELECT m.id FROM memories m

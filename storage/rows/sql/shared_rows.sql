@@ -6,7 +6,7 @@ WHERE memory_announced(m, :project_id, :now) AND m.announced_at IS NOT NULL AND 
   AND m.kind = 'cell'
 ORDER BY m.created_at DESC, m.id LIMIT :limit;
 
--- name: told
+-- name: for_reply
 -- Announced memories with their vectors and, while it is kept, the signed diff of this version.
 SELECT m.*, e.vector, d.body, d.sig
 FROM live_rows m JOIN embeddings e ON e.memory_id = m.id AND e.model = :model

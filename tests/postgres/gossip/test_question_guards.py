@@ -98,7 +98,7 @@ async def test_each_guard_of_rows_is_needed_in_the_search_and_the_read(
     assert await search_shared(there.context, asked) == [memory.id]
     for guard, other in (
         ("project=project", "project=None"),
-        ("NOBODY", repr(docker.id)),
+        ("NO_AGENT", repr(docker.id)),
     ):
         with monkeypatch.context() as patch:
             replace_guard(patch, member_of, guard, other)
@@ -108,7 +108,7 @@ async def test_each_guard_of_rows_is_needed_in_the_search_and_the_read(
         return [memory.id]
 
     monkeypatch.setattr(mesh, "hooks", replace(mesh.hooks, search=stale))
-    query = shared_rows.SQL.told
+    query = shared_rows.SQL.for_reply
     for change, (guard, other) in ROW_GUARDS.items():
         memory = await there.remember(docker, f"{WORDS} until {change}")
         await there.change(f"UPDATE memories SET {change} WHERE id = {lit(memory.id)}")
@@ -116,5 +116,5 @@ async def test_each_guard_of_rows_is_needed_in_the_search_and_the_read(
         assert (told.status.name, told.hits) == ("OK", ()), change
         with monkeypatch.context() as patch:
             mutant = replace(query, text=re.sub(guard, other, query.text))
-            patch.setattr(shared_rows.SQL, "told", mutant)
+            patch.setattr(shared_rows.SQL, "for_reply", mutant)
             assert (await answer_question(mesh, channel, asked)).hits, change

@@ -112,7 +112,7 @@ async def test_what_is_deleted_leaves_answers_and_digests(
     await until(is_void, "the digest is void")
     assert not await is_told(here, gardener, hidden.id)
 
-    monkeypatch.setattr(OwnDigests, "tell_void", lambda *_: None)
+    monkeypatch.setattr(OwnDigests, "send_invalidations", lambda *_: None)
     await there.forget(docker, late.id)
     await until(is_void, "the tombstone makes the digest void, too")
 

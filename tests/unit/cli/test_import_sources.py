@@ -516,7 +516,10 @@ def test_the_titles_of_a_text_stay_beside_a_section_of_its_front_matter(tmp_path
 def test_a_dry_run_counts_equal_items_once() -> None:
     item = ImportItem("a.md:1", {"content": "x"})
     node = create_autospec(Node, instance=True)
-    node.post_patiently.return_value = {"results": [{"status": 200, "deduped": False}], "usage": []}
+    node.post_with_retry.return_value = {
+        "results": [{"status": 200, "deduped": False}],
+        "usage": [],
+    }
     found = check_import(lambda: iter([item, item]), {}, node)
     assert (found.read, found.stored, found.deduped) == (2, 1, 1)
 

@@ -51,7 +51,7 @@ def test_the_wave_ends_with_the_last_answer() -> None:
         wave(0.9, 0.8, 0.7, 0.6), (0, Begin()), (5, told(2)), (9, told(1, 4)), (12, told(3))
     )
     assert [each.ms for each in end.asked] == [9, 5, 12]
-    assert [each.member for each in end.told] == [node(1), node(2), node(3)]
+    assert [each.member for each in end.replies] == [node(1), node(2), node(3)]
     assert (end.best_unasked, end.partial) == (0.6, False)
 
 
@@ -95,7 +95,7 @@ def test_a_member_that_answers_after_its_replacement_was_asked_counts() -> None:
     made.handle(Begin(), at())
     made.handle(Wake(), at(100))
     end = finished(made, (110, told(1, 7)))
-    assert [each.member for each in end.told] == [node(1)]
+    assert [each.member for each in end.replies] == [node(1)]
     assert end.asked[1] == AskedMember(node(2), 0.8, "late", 10)
 
 
@@ -111,7 +111,7 @@ def test_all_silent_ends_at_the_deadline_without_an_answer() -> None:
         assert isinstance(effects[-1], WakeAt)
         wake = effects[-1].mono_ms
     assert isinstance(effects[-1], Finish)
-    assert (wake, effects[-1].told, effects[-1].partial) == (DEADLINE_MS, (), True)
+    assert (wake, effects[-1].replies, effects[-1].partial) == (DEADLINE_MS, (), True)
 
 
 def test_all_failing_ends_at_once() -> None:
@@ -126,7 +126,7 @@ def test_answers_of_others_and_after_the_end_change_nothing() -> None:
     made.handle(Begin(), at())
     assert made.handle(told(2, 4), at(1)) == [WakeAt(100)]
     end = finished(made, (2, told(1)))
-    assert [each.member for each in end.told] == [node(1)]
+    assert [each.member for each in end.replies] == [node(1)]
     assert made.handle(told(1, 4), at(3)) == []
     assert made.handle(Wake(), at(2_000)) == []
 
@@ -147,5 +147,5 @@ def test_a_slow_member_gets_more_time_but_never_more_than_250_ms() -> None:
 def test_the_first_answer_of_a_member_counts() -> None:
     answers = [(1, told(1, 4)), (2, told(1, 5)), (3, Failed(node(1), "busy")), (4, told(2))]
     end = finished(wave(0.9, 0.8), (0, Begin()), *answers)
-    assert end.told == (told(1, 4), told(2))
+    assert end.replies == (told(1, 4), told(2))
     assert [each.status for each in end.asked] == ["answered", "answered"]

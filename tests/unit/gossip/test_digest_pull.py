@@ -67,7 +67,7 @@ def test_the_digest_of_a_node_that_left_the_project_is_dropped() -> None:
     for member in (1, 2):
         digests.known.accept(digest(member, "a text"))
     mesh: Any = SimpleNamespace(peers_of=lambda _: {node(2)})
-    digests.forget_strangers(mesh)
+    digests.drop_non_members(mesh)
     assert [each.node_id for each in digests.known.heads()] == [node(2)]
 
 

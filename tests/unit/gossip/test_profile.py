@@ -186,6 +186,6 @@ def test_a_view_counts_the_profiles_that_want_a_vector():
     known = KnownProfiles()
     known.accept(profile(), 0)
     known.accept(profile(b"o" * 16, entries=(entry(1, 0, 1),)), 0)
-    assert known.view(PROJECT, [NODE, b"o" * 16, b"p" * 16], "m", 0).count_wanting(
+    assert known.view(PROJECT, [NODE, b"o" * 16, b"p" * 16], "m", 0).count_interested(
         quantise(unit(1, 0))
     ) == (1, 2)

@@ -5,14 +5,17 @@ The scope has rows in every table, so that every batch is a point that is reache
 
 from __future__ import annotations
 
+import json
+import sys
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 import pytest
 import trio
 
-from erasure import driver, requests
+from erasure import bundle, driver, requests
 from erasure.erasure_context import ErasureContext, State
 from erasure.tier_registry import OTHER_TIERS, REMOVAL_ORDER, SLOTS
 from node.knowledge.make_changes import ChangeRequest, apply_all
@@ -20,6 +23,7 @@ from node.memory.drafts import Draft
 from node.memory.remember import remember_batch
 from storage.errors import ScopeErased
 from storage.model import AgentProfile, MemoryKind, ProjectId, ReadPolicy, Scope, ScopeKind
+from storage.postgres.pool import Database
 from storage.rows import memories
 from tests.postgres.erasure.test_aggregates import worker
 from tests.support.erasure_nodes import (
@@ -28,12 +32,13 @@ from tests.support.erasure_nodes import (
     agent,
     carry,
     copy_to,
-    counts,
     join,
+    predicate,
     remember,
     request,
 )
-from tests.support.memory import World, lit
+from tests.support.evidence import verify
+from tests.support.memory import World, lit, make_world
 
 pytestmark = pytest.mark.postgres
 
@@ -149,32 +154,50 @@ async def resume_at_every_point(
     return fired
 
 
-async def rest(_: str) -> None:
-    """Nothing happens between an end and the next start."""
-    await trio.lowlevel.checkpoint()
+def durable_tiers(certificate: bytes | None) -> dict[str, Any]:
+    """What a certificate states of tables and files, without the roots over their keyed ids."""
+    return {
+        name: {key: value for key, value in tier.items() if key != "root"}
+        for name, tier in predicate(certificate)["tiers"].items()
+        if not name.startswith(("mem.", "hnsw."))
+    }
 
 
-async def test_an_erasure_that_ends_at_every_point_counts_what_an_uninterrupted_one_counts(
-    world: World,
+async def test_an_erasure_that_is_killed_at_every_point_ends_as_an_uninterrupted_one(
+    db: Database, database_target: dict[str, Any], tmp_path: Path, pytestconfig: pytest.Config
 ) -> None:
-    project = await world.project("team")
-    eve = await world.agent("eve", project_id=project)
-    await world.store(eve, "eve saw Tide and Moon", project_id=project)
-    whole, ctx = await populate(world, "ann", project), world.services.erasure
-    ctx.settings = replace(ctx.settings, batch_rows=2)
-    expected = await requests.erase(ctx, request(agent(whole.id)))
-    broken = await populate(world, "bob", project)
+    with trio.fail_after(10 * LIMIT):
+        world = await make_world(db, tmp_path)
+        project = await world.project("team")
+        eve = await world.agent("eve", project_id=project)
+        kept = await world.store(eve, "eve saw Tide and Moon", project_id=project)
+        whole, ctx = await populate(world, "ann", project), world.services.erasure
+        ctx.settings = replace(ctx.settings, batch_rows=2)
+        await world.services.snapshots.write()
+        expected = await requests.erase(ctx, request(agent(whole.id)))
+        broken = await populate(world, "bob", project)
+        await world.services.snapshots.write()
+        await requests.intend(ctx, request(agent(broken.id), "again"))
 
-    await requests.intend(ctx, request(agent(broken.id), "again"))
-    fired = await resume_at_every_point(ctx, rest)
+        starts = await trio.run_process(
+            [sys.executable, "-m", "tests.support.killed_erasure"],
+            stdin=json.dumps([database_target, str(tmp_path)]).encode(),
+            capture_stdout=True,
+            cwd=pytestconfig.rootpath,
+        )
 
-    print(f"crash points: {len(fired)} fired, {len(POINTS)} declared")
-    assert fired == POINTS
-    done = await requests.erase(ctx, request(agent(broken.id), "again"))
-    certificates = "SELECT count(*) FROM ledger WHERE kind = 'certificate'"
-    assert await world.value(certificates) == 2
-    assert (done.state, done.removed_now) == (State.CLOSED, 0)
-    assert counts(done.certificate) == counts(expected.certificate)
+        fired = set(starts.stdout.decode().split())
+        print(f"crash points: {len(fired)} fired by SIGKILL, {len(POINTS)} declared")
+        assert fired == POINTS
+        await world.restart()
+        ctx = world.services.erasure
+        done = await requests.erase(ctx, request(agent(broken.id), "again"))
+        assert await world.value("SELECT count(*) FROM ledger WHERE kind = 'certificate'") == 2
+        assert (done.state, done.removed_now) == (State.CLOSED, 0)
+        assert durable_tiers(done.certificate) == durable_tiers(expected.certificate)
+        assert await world.found(eve, "Tide and Moon") == {kept.id}
+        documents = await bundle.collect(ctx, done.erasure_id or "")
+        assert verify(tmp_path / "evidence", documents).causes == []
 
 
 async def test_what_other_workers_write_between_the_steps_is_erased_too(world: World) -> None:

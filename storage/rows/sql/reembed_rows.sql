@@ -18,17 +18,28 @@ DELETE FROM reembeddings;
 SELECT model, count(*) AS n FROM embeddings GROUP BY model ORDER BY model;
 
 -- name: remaining
--- The number and total length of memories with a vector of the old model and none of the new.
+-- The number and total length of memories with a vector of the old model and none of the new. Those of an
+-- unfinished erasure are left out.
 SELECT count(*) AS rows, coalesce(sum(length(m.content)), 0) AS characters
 FROM embeddings e JOIN memories m ON m.id = e.memory_id
 WHERE e.model = :old_model
-  AND NOT EXISTS (SELECT FROM embeddings n WHERE n.memory_id = e.memory_id AND n.model = :new_model);
+  AND NOT EXISTS (SELECT FROM embeddings n WHERE n.memory_id = e.memory_id AND n.model = :new_model)
+  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id AND t.cause = 'erase')
+  AND NOT EXISTS (SELECT FROM scopes s
+                  WHERE s.kind = 'agent' AND s.ext_id = m.agent_id AND s.closed_epoch >= m.agent_epoch)
+  AND NOT EXISTS (SELECT FROM scopes s
+                  WHERE s.kind = 'project' AND s.ext_id = m.project_id AND s.closed_epoch >= m.project_epoch);
 
 -- name: page
 -- Such memories after an id.
 SELECT m.id, m.content FROM embeddings e JOIN memories m ON m.id = e.memory_id
 WHERE e.model = :old_model AND e.memory_id > :after
   AND NOT EXISTS (SELECT FROM embeddings n WHERE n.memory_id = e.memory_id AND n.model = :new_model)
+  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id AND t.cause = 'erase')
+  AND NOT EXISTS (SELECT FROM scopes s
+                  WHERE s.kind = 'agent' AND s.ext_id = m.agent_id AND s.closed_epoch >= m.agent_epoch)
+  AND NOT EXISTS (SELECT FROM scopes s
+                  WHERE s.kind = 'project' AND s.ext_id = m.project_id AND s.closed_epoch >= m.project_epoch)
 ORDER BY e.memory_id LIMIT :limit;
 
 -- name: insert_vector

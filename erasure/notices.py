@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import datetime, timedelta
+from functools import partial
 
 import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
@@ -136,7 +137,12 @@ async def _accept_selection(
     ctx: ErasureContext, fence: SelectionFence, signed: SignedRecord, wires: Sequence[bytes]
 ) -> str:
     """Hide the memories that a peer erases. Raises InvalidInput."""
-    received = await trio.to_thread.run_sync(selection.verify_fence, ctx, fence, signed, wires)
+    verify = partial(selection.verify_fence, ctx, fence, signed)
+    try:
+        received = await trio.to_thread.run_sync(verify, wires)
+    except Unverifiable:
+        left = await ctx.db.read(selection.without_erased, ctx, wires)
+        received = await trio.to_thread.run_sync(verify, left)
     if not await ctx.db.transact(_store_selection, ctx, fence, signed, received):
         return ALREADY
     ids = [each.body.target for each in received]

@@ -30,8 +30,19 @@ from storage.identity.records import (
     SelectionMessage,
     SignedRecord,
     TombstoneBody,
+    WithdrawalBody,
 )
-from storage.model import Hlc, Memory, MemoryId, NodeId, ProjectId, Scope, ScopeKind, id_text
+from storage.model import (
+    Handle,
+    Hlc,
+    Memory,
+    MemoryId,
+    NodeId,
+    ProjectId,
+    Scope,
+    ScopeKind,
+    id_text,
+)
 from storage.postgres.pool import Tx
 from storage.rows import memories, scopes, tombstones
 from storage.rows.maintenance import logged_recalls
@@ -39,6 +50,7 @@ from storage.rows.tombstones import Fence
 
 EPOCH = 1
 """The only epoch of a selection: selecting the same memories again is the same erasure."""
+MAX_STAMP = 2**63 - 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -160,6 +172,34 @@ def verify_fence(
     if not records.verified(origin.public_key, DOMAIN_SELECTION, signed.b, signed.s):
         raise BadSignature()
     return _verified(ctx, wires)
+
+
+async def without_erased(tx: Tx, ctx: ErasureContext, wires: Sequence[bytes]) -> list[bytes]:
+    """The tombstones except those of fenced memories without a row. Raises InvalidRecord."""
+    bodies = [records.decode(records.parse_signed(wire).b, TombstoneBody) for wire in wires]
+    here = {row.id for row in await memories.by_ids(tx, [body.target for body in bodies])}
+    return [
+        wire
+        for wire, body in zip(wires, bodies, strict=True)
+        if body.target in here or not await is_fenced(tx, ctx, body, body.agent)
+    ]
+
+
+async def is_fenced(
+    tx: Tx, ctx: ErasureContext, body: TombstoneBody | WithdrawalBody, agent: Handle
+) -> bool:
+    """Whether a fence covers the memory of a record that could not be verified.
+
+    The erasure removed the agent's card, and with it the key for the signature.
+    """
+    return await tombstones.fence_covers(
+        tx,
+        agent_handle=agent,
+        agent_epoch=body.agent_epoch,
+        project_handle=ctx.node.handle(Scope(ScopeKind.PROJECT, body.project)),
+        project_epoch=body.project_epoch,
+        hlc=MAX_STAMP,
+    )
 
 
 async def store_fence(

@@ -20,6 +20,7 @@ from itertools import groupby
 import trio
 
 from erasure import notices, receipts, tombstone, tree_heads
+from erasure.selection import is_fenced
 from erasure.tombstone import SignedTombstone
 from gossip.cores.limits import PeerEvent
 from gossip.cores.skipped import SkippedRecords
@@ -51,7 +52,7 @@ from storage.identity.records import (
     TombstoneBody,
     WithdrawalBody,
 )
-from storage.model import Handle, NodeId, OutboxItem, Scope, ScopeKind
+from storage.model import NodeId, OutboxItem, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows import outbox, tombstones, withdrawals
 from storage.rows.outbox import OutboxTopic
@@ -65,7 +66,6 @@ MAX_INCOMING = 2 * MAX_OBJECT
 """Bytes of these documents."""
 MAX_SENT = 4_096
 """Sent tombstones that wait for an acknowledgement."""
-MAX_STAMP = 2**63 - 1
 DRIFT = "drift"
 """The reason for a withdrawal whose timestamp is too far in the future."""
 UNDECIDED = frozenset({Unverifiable.code, BadSignature.code, DRIFT})
@@ -224,7 +224,9 @@ async def _apply_tombstones(
     """Apply tombstones; returns the refusal reasons. One in an erased scope counts as applied."""
     refused = await trio.to_thread.run_sync(_verify_all, mesh, received)
     for each, _ in received:
-        if each.wire in refused and await mesh.db.read(_covered, mesh, each.body, each.body.agent):
+        if each.wire in refused and await mesh.db.read(
+            is_fenced, mesh.erasure, each.body, each.body.agent
+        ):
             del refused[each.wire]
     valid = [each for each, _ in received if each.wire not in refused]
     if not valid:
@@ -327,7 +329,7 @@ async def _apply_withdrawal(
     except (ScopeErased, Tombstoned):
         return None
     except InvalidInput as error:
-        return None if await mesh.db.read(_covered, mesh, body, agent) else error.code
+        return None if await mesh.db.read(is_fenced, mesh.erasure, body, agent) else error.code
     mesh.relay.drop_memories([(body.memory, agent)])
     if gone:
         await mesh.hooks.forgotten(gone)
@@ -403,20 +405,3 @@ async def _mark_sent(tx: Tx, mesh: GossipContext, rows: Sequence[OutboxItem]) ->
         wait = min(settings.retry_max_s, settings.retry_min_s * 2 ** min(attempts + 1, 20))
         wait *= mesh.rng.uniform(0.8, 1.2)
         await outbox.mark_sent(tx, [item.id for item in items], now + timedelta(seconds=wait))
-
-
-async def _covered(
-    tx: Tx, mesh: GossipContext, body: TombstoneBody | WithdrawalBody, agent: Handle
-) -> bool:
-    """Whether a fence covers the memory of a record that could not be verified.
-
-    The erasure removed the agent's card, and with it the key for the signature.
-    """
-    return await tombstones.fence_covers(
-        tx,
-        agent_handle=agent,
-        agent_epoch=body.agent_epoch,
-        project_handle=mesh.node.handle(Scope(ScopeKind.PROJECT, body.project)),
-        project_epoch=body.project_epoch,
-        hlc=MAX_STAMP,
-    )

@@ -73,16 +73,21 @@ WHERE i.erasure_id = :erasure_id AND i.tier = ANY (:tiers::text[])
 ORDER BY m.id, h.hold_id;
 
 -- name: with_released
--- Certified erasures with a record whose hold was released.
+-- Certified erasures with a record whose hold was released; another erasure may have removed it since.
 SELECT DISTINCT i.erasure_id FROM erasure_items i JOIN erasures e ON e.erasure_id = i.erasure_id
-JOIN memories m ON m.id = decode(i.rid, 'hex')
-WHERE i.tier = ANY (:tiers::text[])
+LEFT JOIN memories m ON m.id = decode(i.rid, 'hex')
+WHERE i.tier = ANY (:tiers::text[]) AND (m.id IS NOT NULL OR i.tier = 'pg.memories')
   AND e.state IN ('certified', 'closed') AND NOT is_held(m.id, m.agent_id, m.project_id);
 
 -- name: released
--- Records of an erasure whose hold was released: memories and their events, events first.
+-- Records of an erasure whose hold was released: memories and their events, events first. An event or summary
+-- that is gone does not tell whether its hold has ended, so it goes with the next memory that is released.
 SELECT i.tier, i.rid, i.leaf FROM erasure_items i
 LEFT JOIN memory_history h ON h.id = CASE WHEN i.tier = 'pg.memory_history' THEN i.rid::bigint END
-JOIN memories m ON m.id = CASE WHEN i.tier = 'pg.memory_history' THEN h.memory_id ELSE decode(i.rid, 'hex') END
+LEFT JOIN memories m ON m.id = CASE WHEN i.tier = 'pg.memory_history' THEN h.memory_id ELSE decode(i.rid, 'hex') END
 WHERE i.erasure_id = :erasure_id AND NOT is_held(m.id, m.agent_id, m.project_id)
+  AND (m.id IS NOT NULL OR EXISTS (
+      SELECT FROM erasure_items o LEFT JOIN memories k ON k.id = decode(o.rid, 'hex')
+      WHERE o.erasure_id = :erasure_id AND o.tier <> 'pg.memory_history'
+        AND (k.id IS NOT NULL OR o.tier = 'pg.memories') AND NOT is_held(k.id, k.agent_id, k.project_id)))
 ORDER BY i.tier DESC, i.leaf LIMIT :limit;

@@ -102,7 +102,8 @@ WHERE kind NOT IN ('l1', 'l2', 'beacon')
 
 -- name: plan_summaries
 -- Summaries of a scope, summaries with a member of it, and summaries without a cluster in projects
--- of the agent or of a selected memory, whose members are unknown.
+-- of the agent or of a selected memory, whose members are unknown. No hold keeps one with such a member:
+-- a trigger deletes it with the member's vector.
 WITH RECURSIVE inputs AS (
     SELECT DISTINCT e.cluster_id FROM embeddings e
     WHERE e.cluster_id IS NOT NULL
@@ -113,7 +114,8 @@ WITH RECURSIVE inputs AS (
     SELECT c.cluster_id, c.parent_id, c.aggregate_id FROM clusters c JOIN touched t ON t.parent_id = c.cluster_id
 )
 SELECT encode(id, 'hex') AS rid,
-       CASE WHEN is_held(id, agent_id, project_id) THEN 'retain'
+       CASE WHEN is_held(id, agent_id, project_id) AND NOT EXISTS (SELECT FROM touched WHERE aggregate_id = a.id)
+            THEN 'retain'
             WHEN agent_id = :agent OR project_id = :project THEN 'remove' ELSE 'drop' END AS plan
 FROM memories a
 WHERE kind = :kind AND kind IN ('l1', 'l2', 'beacon')

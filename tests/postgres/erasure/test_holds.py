@@ -10,6 +10,7 @@ import trio
 from erasure import driver, requests
 from erasure.erasure_context import HoldInForce
 from storage.model import Memory
+from tests.postgres.erasure.test_aggregates import worker
 from tests.support.erasure_nodes import (
     ErasureNode,
     add_agent,
@@ -145,3 +146,23 @@ async def test_a_hold_on_the_whole_agent_refuses_the_erasure(origin: ErasureNode
             await requests.erase(origin.ctx, request(agent(a1)))
         assert await origin.one("SELECT count(*) FROM live_rows") == 5
         assert await origin.one("SELECT open_epoch FROM scopes") == 1
+
+
+async def test_a_summary_that_went_with_its_inputs_is_no_release_of_a_hold(
+    origin: ErasureNode,
+) -> None:
+    with trio.fail_after(LIMIT):
+        p1 = await join([origin])
+        a1, a2 = [await add_agent(origin, name, p1) for name in ("a1", "a2")]
+        kept = await notes(origin, a1, p1)
+        assert (await worker(origin, a2).tick()).texts == 1
+        await hold(origin, scope=p1)
+        done = await requests.erase(origin.ctx, request(agent(a1)))
+        await driver.resume(origin.ctx)
+        assert await rows(origin) == sorted(each.id for each in kept)
+        assert (await requests.status(origin.ctx, done.erasure_id or "")).addenda == ()
+        assert predicate(done.certificate)["tiers"]["agg.l1"]["retained"] == 0
+
+        await origin.sql("UPDATE erasure_holds SET released_at = now()")
+        await driver.resume(origin.ctx)
+        assert await origin.one("SELECT count(*) FROM erasure_items") == 0

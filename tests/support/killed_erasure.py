@@ -55,7 +55,7 @@ def main() -> int:
         if code != -signal.SIGKILL:
             print(*fired)
             return code
-        with open(reading) as pipe:
+        with os.fdopen(reading) as pipe:
             fired.append(pipe.read())
 
 

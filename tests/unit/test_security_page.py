@@ -1,4 +1,4 @@
-"""The pages about security and about the knowledge graph document name tests that exist."""
+"""The pages about security, erasures and the knowledge graph document name tests that exist."""
 
 from __future__ import annotations
 
@@ -32,3 +32,14 @@ def test_every_sentence_about_the_graph_names_a_test_or_why_there_is_none() -> N
     answers = [row for row in rows if not row.startswith("shown by")]
     assert [row for row in answers if "`test_" not in row and not row.startswith(OPEN)] == []
     assert unknown_tests(SEEDS) == []
+
+
+def test_every_invariant_of_erasures_names_a_test_that_checks_it() -> None:
+    page = (ROOT / "ops" / "erasure-invariants.md").read_text("utf-8")
+    model = (ROOT / "tests" / "support" / "erasure_histories.py").read_text("utf-8")
+    rows = dict(re.findall(r"^\| (I\d+) \| .* \| (.*) \|$", page, re.MULTILINE))
+    assert list(rows) == [f"I{n}" for n in range(1, 31)]
+    generated = {name for name, tests in rows.items() if tests.startswith("histories")}
+    assert generated == set(re.findall(r'"(I\d+)', model))
+    assert [name for name in rows.keys() - generated if "`test_" not in rows[name]] == []
+    assert unknown_tests(page) == []

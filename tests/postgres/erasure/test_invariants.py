@@ -1,0 +1,182 @@
+"""The invariants of erasures hold in generated histories, and fail without any one guard.
+
+ops/erasure-invariants.md lists both. `ERASURE_SEEDS=100` runs more histories.
+"""
+
+from __future__ import annotations
+
+import os
+import random
+from collections.abc import AsyncIterator, Awaitable, Callable
+from dataclasses import replace
+from itertools import count
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import pytest
+import trio
+
+from erasure import driver, ledger_check, notices, removal, requests
+from gossip.drivers import content_fetch, inbound, repair
+from node import erasure_tiers
+from node.memory.exported_memory import find_copies
+from node.workers.snapshot_schedule import Snapshots
+from storage.postgres.pool import Database
+from storage.postgres.queries import Queries
+from storage.rows import memories, new_memories
+from storage.rows.maintenance import reembed_rows, retention
+from storage.rows.scopes import Scopes
+from tests.postgres.erasure import test_journal
+from tests.support.erasure_histories import History
+from tests.support.erasure_nodes import ErasureNode
+from tests.support.guards import replace_guard
+from tests.support.memory import make_world
+
+pytestmark = pytest.mark.postgres
+
+Play = Callable[[str], Awaitable[None]]
+
+WORK = ["remember", "remember", "copy", "copy", "consolidate", "snapshot", "hold"]
+MEANWHILE = [
+    *WORK,
+    *["advance", "deliver"] * 4,
+    *("restart", "release", "collect", "finish", "follow", "reopen", "read", "forge"),
+    *("insert_late", "reload", "import_", "reembed", "fetch", "come_back"),
+]
+
+
+def generate(seed: int) -> str:
+    """A history with an erasure of each kind; they can overlap in time and in memories."""
+    rng = random.Random(seed)
+    steps = ["remember"] * 5 + rng.sample(WORK, len(WORK))
+    for erase in rng.sample(["erase_agent", "erase_project", "erase_selection"], 3):
+        steps += [erase, *rng.sample(MEANWHILE, rng.randint(2, 20))]
+    return " ".join(f"{step}:{rng.randrange(24)}" for step in [*steps, "audit", "copy", "read"])
+
+
+@pytest.fixture
+async def play(db: Database, peer: ErasureNode, tmp_path: Path) -> AsyncIterator[Play]:
+    """Runs histories on one pair of nodes, each with agents and projects of its own."""
+    with trio.fail_after(600):
+        home = await make_world(db, tmp_path / "home")
+        other, numbers = await make_world(peer.db, tmp_path / "other"), count()
+
+        async def run(steps: str) -> None:
+            await home.change("DELETE FROM outbox")
+            await History(home, other, tmp_path, f"history{next(numbers)}").run(steps)
+
+        yield run
+
+
+@pytest.mark.parametrize("seed", range(int(os.environ.get("ERASURE_SEEDS", "3"))))
+async def test_the_invariants_hold_after_each_step_of_any_history(play: Play, seed: int) -> None:
+    await play(generate(seed))
+
+
+OVERLAPS = {
+    "held": "remember remember hold erase_agent advance:4 hold erase_project advance:5 audit",
+    "planned": "remember remember hold erase_agent erase_project advance:4 advance:5 release audit",
+    "overtaken": "remember:2 remember copy erase_selection:1 erase_agent finish deliver:1"
+    " deliver:4 follow audit",
+}
+
+
+@pytest.mark.parametrize("name", OVERLAPS)
+async def test_the_invariants_hold_when_two_erasures_share_a_memory(play: Play, name: str) -> None:
+    await play(OVERLAPS[name])
+
+
+class Mutant(NamedTuple):
+    """A function or query with `other` in place of the text of a guard."""
+
+    guard: str
+    invariant: str  # the one that fails
+    place: Callable[..., Any] | tuple[Queries, str]
+    text: str
+    other: str
+
+    def apply(self, patch: pytest.MonkeyPatch) -> None:
+        if isinstance(self.place, tuple):
+            query = getattr(*self.place)
+            assert query.text.count(self.text) == 1, self
+            patch.setattr(
+                *self.place, replace(query, text=query.text.replace(self.text, self.other))
+            )
+        else:
+            replace_guard(patch, self.place, self.text, self.other)
+
+
+MUTANTS = {
+    "remember erase_agent deliver copy": [
+        Mutant("G1", "I6", inbound.lock_and_check, "await check_not_deleted", ""),
+        Mutant("G4", "I6", repair._store, "await lock_and_check", ""),
+    ],
+    "remember erase_project remember import_ fetch reembed advance:1 insert_late": [
+        Mutant("G2", "I7", (new_memories.SQL, "insert_memories"), "s.open_epoch = e.epoch", "true"),
+        Mutant("G3", "I4", erasure_tiers.drop_scope, "residency.fence(scope)", "pass"),
+        Mutant("G8", "I4", driver._step, "removal.hide_scope", "lambda *_: None"),
+        Mutant("G9", "I9", find_copies, "epoch <= closed[scope]", "False"),
+        Mutant("G10", "I4", content_fetch._content, "await check_row_not_deleted", ""),
+        Mutant("G12", "I7", Scopes._open, "raise ScopeErased()", "return 1"),
+        Mutant(
+            "G14", "I4", (reembed_rows.SQL, "page"), "s.closed_epoch >= m.project_epoch", "false"
+        ),
+    ],
+    "remember copy erase_agent come_back deliver": [
+        Mutant("G5", "I6", content_fetch._content, "mesh.quarantines.may_send_to", ""),
+        Mutant("G8", "I6", notices.accept_fence, "scope is not None", "False"),
+    ],
+    "remember snapshot erase_agent advance:1 restart": [
+        Mutant("G6", "I4", Snapshots._restore, "resident.id not in present", "False"),
+    ],
+    "remember erase_selection import_ reembed advance:1 reload": [
+        Mutant(
+            "G7", "I4", (memories.SQL, "with_vectors"), "FROM live_rows m", "FROM memory_rows m"
+        ),
+        Mutant("G9", "I9", find_copies, "for each in ended", "for each in ()"),
+        Mutant("G14", "I4", (reembed_rows.SQL, "page"), "t.cause = 'erase'", "false"),
+    ],
+    "remember erase_agent advance:4 hold advance:10": [
+        Mutant("hold", "I24", removal._remove_batch, "if held:", "if False:"),
+    ],
+    "remember erase_project finish collect reopen remember": [
+        Mutant(
+            "collection",
+            "I10",
+            (retention.SQL, "collect_tombstones"),
+            " AS stable",
+            " OR true AS stable",
+        ),
+        Mutant("authority", "I8", requests._reopen, "raise NotEntitled()", "pass"),
+    ],
+    "forge": [Mutant("authority", "I25", notices._check_fence, "verify_record", "")],
+}
+"""By the history that kills them. A call without its function is a tuple: true, and no effect."""
+
+
+async def test_without_any_one_guard_an_invariant_fails(play: Play, third: ErasureNode) -> None:
+    killed: dict[Mutant, bool] = {}
+    for history in MUTANTS:
+        await play(history)
+    for history, mutants in MUTANTS.items():
+        for mutant in mutants:
+            with pytest.MonkeyPatch.context() as patch:
+                mutant.apply(patch)
+                killed[mutant] = await failure(play(history)) == mutant.invariant
+    restored = Mutant("G13", "I29", ledger_check.check, "file.read(1)", "False")
+    with pytest.MonkeyPatch.context() as patch:
+        restored.apply(patch)
+        start = test_journal.test_a_node_with_fewer_entries_than_its_file_does_not_start(third)
+        killed[restored] = (await failure(start)).startswith("DID NOT RAISE")
+
+    print(f"guard mutants of the node: {sum(killed.values())} killed of {len(killed)}")
+    assert [mutant for mutant in killed if not killed[mutant]] == []
+
+
+async def failure(test: Awaitable[None]) -> str:
+    """The message of the assertion that fails; empty when none does."""
+    try:
+        await test
+    except (AssertionError, pytest.fail.Exception) as error:
+        return str(error)
+    return ""

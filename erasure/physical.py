@@ -119,7 +119,7 @@ async def _rewrite_tables(
     after = await ctx.db.read(rewrite.files)
     new = sorted(name for name, file in after.items() if before.get(name) != file)
     if "memories" not in new:
-        raise FilesKept("the role of the node may not rewrite the tables: make it their owner")
+        raise FilesKept("the role of the node may not rewrite the tables: grant it MAINTAIN")
     if "pg_statistic" not in new:
         not_covered.add(STATISTICS)
     evidence.append(Evidence("vacuum full", ", ".join(new), ctx.node.wall(), "new files"))

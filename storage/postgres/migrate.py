@@ -218,7 +218,8 @@ async def _migrate(
         if busy:
             raise StartRefused("another process has been migrating this database for a minute")
         missing = missing_migrations(known, await _applied(connection))
-        await connection.execute(_TABLE)
+        if missing:  # else the role needs no right to create tables
+            await connection.execute(_TABLE)
         for migration in missing:
             if progress is not None:
                 progress(migration.name)

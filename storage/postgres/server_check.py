@@ -19,7 +19,9 @@ SELECT current_setting('server_version_num')::int AS version,
        e.extversion AS vector_installed,
        n.nspname AS vector_schema,
        current_user::text AS role, current_database()::text AS database,
-       has_schema_privilege('public', 'CREATE') AS may_create
+       has_schema_privilege('public', 'CREATE') AS may_create,
+       (SELECT tableowner::text FROM pg_catalog.pg_tables
+        WHERE schemaname = 'public' AND tablename = 'schema_migrations') AS owner
 FROM (SELECT 1) AS one
 LEFT JOIN pg_catalog.pg_extension AS e ON e.extname = 'vector'
 LEFT JOIN pg_catalog.pg_namespace AS n ON n.oid = e.extnamespace
@@ -38,6 +40,8 @@ class ServerFacts:
     database: str = ""
     may_create: bool = True
     """Whether the role can create tables in the schema `public`."""
+    owner: str | None = None
+    """The role that owns the tables; None before the first migration."""
 
 
 async def read_server(connection: asyncpg.Connection) -> ServerFacts:
@@ -63,6 +67,11 @@ def check_server(facts: ServerFacts) -> None:
 
 def missing_rights(facts: ServerFacts) -> str:
     """An error message for a role that may not migrate, with the SQL that grants the rights."""
+    if facts.owner not in (None, facts.role):
+        return (
+            f"the role {facts.role} may not migrate the database {facts.database}: run `mnemesh "
+            f"migrate` with the role {facts.owner}, which owns the tables, in MNEMESH_DSN"
+        )
     role = facts.role.replace('"', '""')
     statements = []
     if facts.vector_installed is None:

@@ -1,0 +1,119 @@
+"""Erasures on a server of the operator, with the two roles of ops/running.md."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import AsyncIterator, Iterator
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+
+import asyncpg
+import pytest
+import trio
+
+from erasure import physical, requests
+from ops.mesh.nodes import ROOT
+from storage.errors import StartRefused
+from storage.postgres.asyncio_thread import AsyncioThread
+from storage.postgres.migrate import MIGRATIONS, migrate, read_migrations
+from storage.postgres.pool import Database, Tx, open_database
+from storage.rows.maintenance import rewrite
+from tests.postgres.erasure.test_physical import MARKER, files_with
+from tests.support.cluster import PostgresServer, make_server, readable_folder
+from tests.support.erasure_nodes import ErasureNode, add_agent, agent, predicate, remember, request
+from tests.support.postgres import SETTINGS, run_sql
+
+LIMIT = 120
+
+
+@pytest.fixture(scope="module")
+def server(session_asyncio_thread: AsyncioThread) -> Iterator[PostgresServer]:
+    """A migrated server after the statements of the page."""
+    page = (ROOT / "ops" / "running.md").read_text("utf-8")
+    with readable_folder() as folder:
+        made = make_server(folder / "pg")
+        trio.run(migrate, session_asyncio_thread, made.dsn)
+        made.sql(page.partition("```sql\n")[2].partition("```")[0])
+        yield made
+
+
+@pytest.fixture
+async def db(asyncio_thread: AsyncioThread, server: PostgresServer) -> AsyncIterator[Database]:
+    """The database of `origin`, with the role of the node."""
+    async with open_database(asyncio_thread, server.dsn, SETTINGS) as database:
+        yield database
+
+
+async def test_the_role_of_the_node_cannot_switch_the_triggers_off(
+    asyncio_thread: AsyncioThread, server: PostgresServer
+) -> None:
+    for statement in (
+        "ALTER TABLE ledger DISABLE TRIGGER ledger_keep",
+        "DROP TRIGGER ledger_keep ON ledger",
+        "CREATE OR REPLACE TRIGGER ledger_keep AFTER INSERT ON ledger"
+        " EXECUTE FUNCTION refuse_change()",
+        "DROP FUNCTION refuse_change CASCADE",
+        "DROP SCHEMA public CASCADE",
+        "SET session_replication_role = replica",
+        "SET ROLE mnemesh_owner",
+        "TRUNCATE erasure_documents",
+        "DELETE FROM fences",
+        "DELETE FROM schema_migrations",
+    ):
+        with trio.fail_after(LIMIT), pytest.raises(asyncpg.InsufficientPrivilegeError):
+            await asyncio_thread.call(run_sql, {"dsn": server.dsn}, statement)
+
+
+async def test_a_start_is_refused_until_the_owner_has_migrated(
+    asyncio_thread: AsyncioThread, server: PostgresServer, tmp_path: Path
+) -> None:
+    newer = shutil.copytree(MIGRATIONS, tmp_path / "newer")
+    (newer / f"{len(read_migrations()) + 1:04d}_pre_t.sql").write_text("CREATE TABLE t (n serial)")
+    owner = server.dsn.replace("mnemesh@", "mnemesh_owner@")
+    with trio.fail_after(LIMIT):
+        with pytest.raises(StartRefused, match="`mnemesh migrate` with the role mnemesh_owner"):
+            await migrate(asyncio_thread, server.dsn, directory=newer)
+        assert len(await migrate(asyncio_thread, owner, directory=newer)) == 1
+        assert await migrate(asyncio_thread, server.dsn, directory=newer) == ()
+        await asyncio_thread.call(run_sql, {"dsn": server.dsn}, "INSERT INTO t DEFAULT VALUES")
+    server.sql("DROP TABLE t")
+
+
+async def test_the_end_of_the_last_reused_segment_of_the_log_is_overwritten(
+    origin: ErasureNode, server: PostgresServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Times of files have whole seconds, so years lie between old and new ones here."""
+    read = rewrite.server
+
+    async def in_2000(tx: Tx) -> rewrite.LogKeeping:
+        return replace(await read(tx), now=datetime(2000, 1, 1, tzinfo=UTC))
+
+    monkeypatch.setattr(rewrite, "server", in_2000)
+    reuse = ("SELECT pg_switch_wal()", "CHECKPOINT")
+    marks = f"SELECT pg_logical_emit_message(false, 'm', rpad('', 31 << 20, '{MARKER}'))"
+    server.sql(*reuse, marks, *reuse)
+    log = server.folder / "pg_wal"
+    for segment in log.glob("0*"):
+        os.utime(segment, (0, 0))
+    assert max(log.glob("0*")).name in files_with(log, MARKER)
+    with trio.fail_after(LIMIT):
+        await physical._renew_log(origin.ctx, [], set())
+    assert files_with(log, MARKER) == set()
+
+
+async def test_the_role_of_the_node_erases_the_last_bytes_and_names_a_replication_slot(
+    origin: ErasureNode, server: PostgresServer
+) -> None:
+    server.sql("SELECT pg_create_physical_replication_slot('standby')")
+    with trio.fail_after(LIMIT):
+        a1 = await add_agent(origin, "a1")
+        await remember(origin, a1, MARKER * 2)
+        await origin.sql("ANALYZE memories")
+        erasure_id = (await requests.erase(origin.ctx, request(agent(a1)))).erasure_id or ""
+        assert files_with(server.folder, MARKER)
+        await physical.clean(origin.ctx, erasure_id)
+        (addendum,) = (await requests.status(origin.ctx, erasure_id)).addenda
+    assert predicate(addendum)["not_covered"] == [physical.COPIES]
+    assert files_with(server.folder, MARKER) == set()

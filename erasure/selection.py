@@ -20,6 +20,7 @@ from erasure import tombstone
 from erasure.erasure_context import ErasureContext
 from erasure.offline import hashes
 from erasure.tombstone import NoSigningKey, SignedTombstone
+from storage.errors import InvalidInput
 from storage.identity import clock, records
 from storage.identity.record_verification import Unverifiable, Void, verify_record
 from storage.identity.records import (
@@ -39,6 +40,12 @@ from storage.rows.tombstones import Fence
 
 EPOCH = 1
 """The only epoch of a selection: selecting the same memories again is the same erasure."""
+
+
+class ConsentEnded(InvalidInput):
+    """The node that erases a list is not in `erasure.officer_nodes` of its memories' home."""
+
+    code = "consent_ended"
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,7 +179,7 @@ async def store_fence(
     """Store a verified fence of a peer with its tombstones; False when it is known.
 
     The rows stay hidden until the notice of the peer arrives. Raises Void for a tombstone of a
-    memory that belongs to another agent or project here.
+    memory that belongs to another agent or project here, and ConsentEnded.
     """
     node, now = ctx.node, ctx.node.wall()
     scope = Scope(ScopeKind.SELECTION, fence.selection)
@@ -181,6 +188,10 @@ async def store_fence(
     if void:
         raise Void("a selected memory belongs to another agent or project")
     row = _row(ctx, scope, fence, records.encode(signed))
+    if locked.closed_epoch < EPOCH and fence.origin not in ctx.settings.officer_nodes:
+        agreed = await tombstones.selected_memories(tx, row.erasure_id)
+        if set(agreed) - {each.body.target for each in valid}:
+            raise ConsentEnded()  # the whole fence, or the receipt would hide what stays
     stones = [each.row(now, held=each.body.target in rows) for each in valid]
     await tombstones.insert_all(tx, [replace(each, erasure_id=row.erasure_id) for each in stones])
     await tombstones.select_memories(tx, [each.memory_id for each in stones], row.erasure_id)

@@ -20,6 +20,7 @@ from itertools import groupby
 import trio
 
 from erasure import notices, receipts, tombstone, tree_heads
+from erasure.selection import ConsentEnded
 from erasure.tombstone import SignedTombstone
 from gossip.cores.limits import PeerEvent
 from gossip.cores.skipped import SkippedRecords
@@ -68,8 +69,8 @@ MAX_SENT = 4_096
 MAX_STAMP = 2**63 - 1
 DRIFT = "drift"
 """The reason for a withdrawal whose timestamp is too far in the future."""
-UNDECIDED = frozenset({Unverifiable.code, BadSignature.code, DRIFT})
-"""Reasons that another access list or card, or time, can change."""
+UNDECIDED = frozenset({Unverifiable.code, BadSignature.code, DRIFT, ConsentEnded.code})
+"""Reasons that another access list, card or setting, or time, can change."""
 MALFORMED = frozenset({InvalidRecord.code, NonCanonical.code})
 """Reasons that lower the sender's score: honest nodes forward no such record."""
 

@@ -105,6 +105,7 @@ async def test_the_home_of_memories_lets_another_node_erase_them(
         await copy_to(third, shared, 0)
         private = await remember(peer, a1, "ann is ill", seed=1)
         ids = sorted([shared.id, private.id])
+        peer.ctx.settings = replace(peer.ctx.settings, officer_nodes=frozenset({origin.id}))
         wanted = (selection.give_consent, peer.ctx, selection_of(ids), ids, {p1, None})
         given = await peer.db.transact(*wanted, only_count=False)
         assert (given.found, len(given.tombstones)) == (2, 1)

@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from erasure import bundle, driver, requests
+from erasure import bundle, driver, requests, selection
 from erasure.requests import ErasureStatus
 from gossip import service
 from gossip.drivers.officer_exchange import NotAnswered
@@ -249,3 +249,36 @@ async def test_no_home_stays_agreed_to_an_erasure_that_another_refused(town: Tow
     with pytest.raises(NotAnswered, match="nothing was erased"):
         await run(office, ERASE_SELECTION, EraseSelectionInput(elsewhere=elsewhere))
     assert not await port.rows("SELECT 1 FROM selected_memories")
+
+
+async def test_a_consent_ends_with_the_permission_and_the_refusing_node_stays_pending(
+    town: Town, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    office, port, project = await office_and_port(town)
+    await port.tasks.start(driver.run, port.mesh.erasure)
+    docker = await port.agent("docker", SHIPS, project)
+    private = await port.remember(docker, f"{ANN} is ill", visibility=Visibility.PRIVATE)
+    insert_fence = selection.insert_fence
+
+    async def too_late(*given: Any) -> None:
+        allow(port)
+        await insert_fence(*given)
+
+    monkeypatch.setattr(selection, "insert_fence", too_late)
+    erasure_id = (await erase(office, port, private)).erasure_id or ""
+    await driver.drive(office.mesh.erasure, erasure_id)
+
+    async def is_refused() -> bool:
+        refused = office.mesh.refused.get(port.id)
+        return refused is not None and "consent_ended" in refused.reasons
+
+    async def port_is(status: str) -> bool:
+        now = await requests.status(office.mesh.erasure, erasure_id)
+        return (port.id, status) in now.recipients
+
+    await until(is_refused, "the refusal")
+    assert await port_is("pending")
+    assert await port.has(private.id)
+    allow(port, office)
+    await until(lambda: port_is("acked"), "the receipt")
+    assert not await port.has(private.id)

@@ -202,16 +202,12 @@ def rows_with(
     patterns |= {str(UUID(bytes=needle)) for needle in needles if len(needle) == 16}
     patterns |= {part for needle in needles for part in in_base64(needle)}
     patterns |= {text.encode("utf-8").hex() for text in texts} | set(texts)
-    found = []
-    for table in tables(node):
-        if table in beside:
-            continue
-        # The name comes from the catalogue of the node's own database.
-        sql = f'SELECT count(*) FROM "{table}" t WHERE t::text LIKE ANY ($1)'  # noqa: S608
-        count = query(node, sql, [f"%{_escaped(each)}%" for each in sorted(patterns)])[0][0]
-        if count:
-            found.append(Residue(node.name, f"table {table}", int(count)))
-    return found
+    names = [table for table in tables(node) if table not in beside]
+    # The names come from the catalogue of the node's own database.
+    counts = [f'(SELECT count(*) FROM "{one}" t WHERE t::text LIKE ANY ($1))' for one in names]  # noqa: S608
+    likes = [f"%{_escaped(each)}%" for each in sorted(patterns)]
+    (row,) = query(node, f"SELECT {', '.join(counts)}", likes)
+    return [Residue(node.name, f"table {one}", n) for one, n in zip(names, row, strict=True) if n]
 
 
 def files_with(node: Node, needles: Sequence[bytes], texts: Sequence[str] = ()) -> list[Residue]:
@@ -231,11 +227,19 @@ def files_with(node: Node, needles: Sequence[bytes], texts: Sequence[str] = ()) 
         if any(needle.hex() in path.name for needle in needles):
             found.append(Residue(node.name, f"file name {place}", 1))
         if path.is_file() and not path.is_symlink():
-            content = path.read_bytes()
+            content = bytes_of(path)
             count = sum(content.count(each) for each in wanted)
             if count:
                 found.append(Residue(node.name, f"file {place}", count))
     return found
+
+
+def bytes_of(path: Path) -> bytes:
+    """The content of a file; empty if the running node has deleted it since it was listed."""
+    try:
+        return path.read_bytes()
+    except FileNotFoundError:
+        return b""
 
 
 def in_base64(needle: bytes) -> list[str]:

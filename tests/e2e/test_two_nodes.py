@@ -13,9 +13,11 @@ import pytest
 from node.cli.privacy.subject_list import read_list
 from ops.examples import langgraph_store
 from ops.mesh.erasure_check import TOLERATED, offline
-from ops.mesh.evidence import files_with, raw, rows_with
+from ops.mesh.evidence import files_with, raw, rows_with, vectors
 from ops.mesh.mesh_run import wait_until
 from ops.mesh.nodes import Node
+from tests.e2e import canaries
+from tests.e2e.auditor import DAMAGES, audit
 from tests.e2e.officer import Officer, chapter
 from tests.e2e.programs import add_agents, ask, hits, programs, say
 from tests.support.erasure_nodes import counts
@@ -37,6 +39,8 @@ ANN_AT_HOME = "Ann Example is at home on Mondays"
 BOATS = "The harbour of Bremen has rowing boats for everybody"
 SEA = "rowing, boats and the harbour"
 FOOD = "food, cooking, recipes and dinner"
+STARS = f"astronomy, telescopes, galaxies and {canaries.MARK}"
+OARS = "Rowing boats and their oars lie in the harbour, for rowing"
 ARRIVAL_S = 60.0
 
 
@@ -168,9 +172,11 @@ def test_the_officers_chapter_ends_without_anything_pending(
     one, two = pair
     nodes = (one, two, third)
     add_agents(one, "team", SEA, "bob")
+    add_agents(one, "team", STARS, "gus")
     one.api.remember("bob", "team", ANN[0])
     third.api.remember("eve", "team", ANN[1])
     one.api.remember("bob", "team", BOATS)
+    third.api.remember("eve", "team", OARS)  # so that its node is asked about them
     private = {"agent_id": "eve", "content": ANN_AT_HOME, "visibility": "private"}
     third.api.post("/api/memory/remember", private)
     texts = (*ANN, BOATS)
@@ -194,10 +200,53 @@ def test_the_officers_chapter_ends_without_anything_pending(
     assert "We have deleted the data." in typed.run(evidence[2:])
     assert rows_with(third, [], [BOATS]) != []
 
+    marked = erase_marks_while_a_holder_is_away(typed)
+
     typed.run(scopes)
     typed.run(clean, everywhere=True)
     typed.run(others, until_complete=True)
     assert [rows_with(node, [], [BOATS]) for node in nodes] == [[], [], []]
+    assert [canaries.database_files_with_marks(node, marked) for node in nodes] == [[], [], []]
+    typed.run([line.replace("bob", "gus") for line in others[:2]], until_complete=True)
+    for name in ("evidence", "evidence-gus", "evidence-team"):
+        assert audit(typed.folder / name)[0] == 0
+    for code, damage in DAMAGES.items():
+        found, report = audit(typed.folder / "evidence-gus", damage)
+        assert found == code, report
+
+
+def erase_marks_while_a_holder_is_away(typed: Officer) -> list[bytes]:
+    """Erase gus: marks stay only where the evidence says so. Returns the marked vectors."""
+    one, two, third = typed.mesh
+    note = {"agent_id": "gus", "content": STARS, "visibility": "private"}
+    (interest,) = vectors(one, [raw(one.api.post("/api/memory/remember", note)["id"])]).values()
+    wait_until(lambda: canaries.profile_wants(third, one, interest), ARRIVAL_S, "the profile")
+    marked = canaries.spread_marks(one, "gus", OARS, third)
+    asked = {"agent_id": "dan", "query": OARS, "reach": "mesh", "deadline_ms": 30_000}
+    wait_until(
+        lambda: canaries.MARK in str(two.api.post("/api/memory/recall", asked)),
+        canaries.WAIT_S,
+        "a hit",
+    )
+    assert canaries.places_with_marks(third, marked)
+    third.stop()
+    assert canaries.database_files_with_marks(third)
+
+    def pending(folder: str) -> set[str]:
+        typed.run([f"mnemesh certificate gus -o {folder}"])
+        code, report = audit(typed.folder / folder)
+        assert code == 2, report
+        return {each["kind"] for each in report["pending"]}
+
+    typed.run(["mnemesh erase agent gus --yes"])
+    assert pending("away") >= {"receipt", "closure", "physical"}
+    third.start()
+    typed.run(["mnemesh erase agent gus --yes --wait closed"])
+    assert pending("closed") & {"receipt", "closure", "physical"} == {"physical"}
+    for node in typed.mesh:
+        assert canaries.places_with_marks(node, marked) == []
+        assert not canaries.profile_wants(node, one, interest)
+    return marked
 
 
 def test_the_verifier_needs_no_workspace(tmp_path: Path) -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import base64
 import json
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -25,6 +26,7 @@ PENDING: Final = 2
 REFUSED: Final = 3
 INCONSISTENT: Final = 5
 NOT_FOUND: Final = 6
+READS: Final = 10  # of the documents of an erasure, until they fit one head
 NO_DOCUMENT: Final = 404
 CERTIFIED: Final = frozenset({"certified", "closed"})
 ANSWERED: Final = frozenset({"absent", "planned"})
@@ -289,7 +291,7 @@ def certificate(
     documents = {"certificate.json": envelope}
     if html or folder:
         chosen = EXTRAS if extras is None else wanted
-        documents |= {name: data for one in chosen for name, data in _documents(node, base, one)}
+        documents |= _of_one_head(node, base, chosen)
     if folder:
         files = {folder / name: data for name, data in documents.items()}
     else:
@@ -309,6 +311,16 @@ def _page(documents: dict[str, bytes]) -> bytes:
     from node.subjects.certificate_page import verified_page
 
     return verified_page(documents)
+
+
+def _of_one_head(node: Node, base: str, kinds: Sequence[str]) -> dict[str, bytes]:
+    """The files by name; read again if a new head came meanwhile, which the proof may not fit."""
+    for _ in range(READS):
+        head = node.request("GET", f"{base}/head").content
+        files = {name: data for kind in kinds for name, data in _documents(node, base, kind)}
+        if "head.json" not in files or node.request("GET", f"{base}/head").content == head:
+            return files
+    raise Failure("the ledger keeps changing while the documents are read: try again")
 
 
 def _documents(node: Node, base: str, kind: str) -> list[tuple[str, bytes]]:

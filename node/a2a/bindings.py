@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
+from email.utils import formatdate
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from a2a.server.context import ServerCallContext
@@ -21,10 +23,11 @@ from starlette.responses import Response
 from starlette.routing import BaseRoute, Match, Route
 from starlette.types import Receive, Scope, Send
 
+from node.a2a.a2a_routes import A2A_JSON
 from node.a2a.node_tasks import NodeTasks
 from node.a2a.skills import SKILLS, Sender
 from node.access.authority import Authority, Credential
-from node.http.endpoint import ClientGone, json_response, replayed, until_gone
+from node.http.endpoint import JSON, ClientGone, json_response, replayed, until_gone
 from node.http.problems import WrongMediaType
 from node.version import VERSION
 from storage.errors import InvalidInput, NotFound
@@ -44,6 +47,7 @@ class Bindings:
     def __init__(self, services: Services, authority: Authority) -> None:
         self._services = services
         self._authority = authority
+        self._loaded_at = formatdate(usegmt=True)
         handler, contexts = NodeTasks(services), _Contexts()
         routes: list[BaseRoute] = []
         routes += create_jsonrpc_routes(handler, JSONRPC, contexts, enable_v0_3_compat=True)
@@ -55,6 +59,7 @@ class Bindings:
         """The agent card with addresses below `base`."""
         (route,) = create_agent_card_routes(agent_card(base), cache_control="max-age=3600")
         answer: Response = await route.endpoint(request)
+        answer.headers["last-modified"] = self._loaded_at
         return answer
 
     async def respond(self, request: Request, credential: Credential, raw: bytes) -> Response:
@@ -79,7 +84,7 @@ class Bindings:
                     raise InvalidInput("id contains a character that cannot be sent") from None
                 if isinstance(answer, EventSourceResponse):
                     return _Events(cast(AsyncGenerator[Any], answer.body_iterator))
-                return answer
+                return _negotiated(request, _with_media_status(answer))
         raise NotFound
 
     def refuse_media(self, request: Request, text: str) -> Response:
@@ -90,6 +95,26 @@ class Bindings:
         payload = build_rest_error_payload(error)
         payload["error"]["code"] = WrongMediaType.status
         return json_response(payload, WrongMediaType.status)
+
+
+def _with_media_status(answer: Response) -> Response:
+    """The answer with 415 for a part of an unsupported media type, where the SDK has 400."""
+    if answer.status_code != 400:
+        return answer
+    payload = json.loads(bytes(answer.body))
+    reasons = [each.get("reason") for each in payload["error"].get("details", ())]
+    if "CONTENT_TYPE_NOT_SUPPORTED" not in reasons:
+        return answer
+    payload["error"]["code"] = WrongMediaType.status
+    return json_response(payload, WrongMediaType.status)
+
+
+def _negotiated(request: Request, answer: Response) -> Response:
+    """The answer as `application/json`, unless the request names the protocol's own media type."""
+    named = request.headers.get("accept", "") + request.headers.get("content-type", "")
+    if answer.media_type == A2A_JSON and A2A_JSON not in named:
+        answer.headers["content-type"] = JSON
+    return answer
 
 
 class _Contexts(ServerCallContextBuilder):

@@ -355,9 +355,11 @@ def _status(task: ShownTask) -> types.TaskStatus:
     if task.note is not None:
         text = f"{task.note['code']}: {task.note['error']}" if "error" in task.note else None
         parts = [] if text is None else [new_text_part(text)]
+        # Every stream of a task gets the same events, with the same ids.
+        message_id = uuid.uuid5(uuid.NAMESPACE_OID, ascii((task.id, task.state, task.note)))
         status.message.CopyFrom(
             types.Message(
-                message_id=str(uuid.uuid4()),
+                message_id=str(message_id),
                 role=types.ROLE_AGENT,
                 parts=[*parts, new_data_part(dict(task.note))],
             )

@@ -324,12 +324,39 @@ async def test_a_subscription_outlives_the_process_and_ends_after_seven_days_wit
         assert found["status"]["state"] == state
 
 
+async def test_a_new_reader_changes_the_status_of_a_subscription_once_an_hour_at_most(
+    edge: Edge,
+) -> None:
+    watched = await task(edge, "watch", {})
+    call = Sender(edge.services, edge.authority, TRUSTED_LOCAL, 0, "").call(operations.GET_TASK)
+    first = await rpc(edge, "GetTask", {"id": watched["id"]})
+    for seconds, is_same in ((1, True), (3600, False)):
+        edge.world.pass_time(seconds=seconds)
+        assert await operations.note_delivery(call, watched["id"], 0)
+        assert (await rpc(edge, "GetTask", {"id": watched["id"]}) == first) is is_same
+
+
+async def test_rest_answers_in_the_media_type_of_the_request_and_refuses_files(edge: Edge) -> None:
+    plain, own = "application/json", "application/a2a+json"
+    for parts, accept, expected in (
+        ([{"text": "roof"}], "*/*", (200, plain)),
+        ([{"text": "roof"}], own, (200, own)),
+        ([], "*/*", (400, plain)),
+        ([{"raw": "dGNr"}], "*/*", (415, plain)),
+    ):
+        body = {"message": {"messageId": "1", "role": "ROLE_USER", "parts": parts}}
+        headers = {"Accept": accept, "A2A-Version": "1.0"}
+        answer = await edge.post("/a2a/rest/message:send", body, headers=headers)
+        assert (answer.status_code, answer.headers["content-type"]) == expected
+
+
 async def test_the_card_is_open_and_says_when_the_extra_is_missing(
     edge: Edge, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = "/.well-known/agent-card.json"
     card = await edge.get(path, local=False)
     assert card.headers["cache-control"] == "max-age=3600"
+    assert card.headers["last-modified"].endswith(" GMT")
     found = card.json()
     assert found["supportedInterfaces"][0]["url"] == f"http://127.0.0.1:{PORT}/a2a/jsonrpc"
     assert not found["capabilities"].get("pushNotifications", False)

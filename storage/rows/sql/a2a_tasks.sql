@@ -45,6 +45,10 @@ SELECT count(*) FROM (
 UPDATE a2a_tasks SET state = 'canceled', updated_at = :now WHERE task_id = :task_id AND state = 'working';
 
 -- name: note_delivery
--- Note up to which delivery a subscription was read, while it is open.
-UPDATE a2a_tasks SET payload = payload || jsonb_build_object('after', :after::bigint), updated_at = :now
+-- Note up to which delivery a subscription was read, while it is open. Without a new one its time moves
+-- once an hour at most, so that clients that follow it together get the same status.
+UPDATE a2a_tasks SET payload = payload || jsonb_build_object('after', :after::bigint),
+    updated_at = CASE WHEN (payload->>'after')::bigint = :after::bigint
+                       AND updated_at > :now::timestamptz - interval '1 hour'
+                      THEN updated_at ELSE :now::timestamptz END
 WHERE task_id = :task_id AND state = 'working';

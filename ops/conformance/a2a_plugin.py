@@ -5,23 +5,15 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping
 from fnmatch import fnmatch
+from importlib import import_module
 from pathlib import Path
 from typing import Any, Final
 
 import httpx
 import pytest
 
-SCRIPTED: Final = "expects an agent that answers the names of messages by a script"
-MEDIA_TYPE: Final = "expects application/json; the SDK sends application/a2a+json"
 EXCEPTIONS: Final[Mapping[str, str]] = {
     "test_agent_card_validates_against_schema": "the card has fields for clients of 0.3, too",
-    "test_last_modified_present": "optional; the card has an ETag",
-    "test_task_has_*_artifact*": SCRIPTED,
-    "test_returns_message_with_text_part*": SCRIPTED,
-    "test_must_requirement?CORE-SEND-003*": "takes the refusal that it asks for as a failure",
-    "test_response_content_type": MEDIA_TYPE,
-    "test_error_uses_aip193_format": MEDIA_TYPE,
-    "test_error_content_type": MEDIA_TYPE,
 }
 """Tests that fail, and why. The run fails when one of them passes."""
 
@@ -40,7 +32,14 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark the exceptions."""
+    """Mark the exceptions, and correct one requirement of the kit.
+
+    CORE-SEND-003 demands ContentTypeNotSupportedError but lacks `expected_error`, so that the kit
+    takes this error as a failure.
+    """
+    requirement = import_module("tck.requirements.registry").get_requirement_by_id("CORE-SEND-003")
+    errors = import_module("tck.requirements.base")
+    requirement.expected_error = errors.CONTENT_TYPE_NOT_SUPPORTED_ERROR
     for item in items:
         for pattern, reason in EXCEPTIONS.items():
             if fnmatch(item.name, pattern):

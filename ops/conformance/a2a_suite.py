@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from pathlib import Path
 from typing import Final
 
@@ -19,11 +20,12 @@ PACKAGES: Final = (
 )
 """What the kit needs; its messages are generated for an older protobuf than the node has."""
 PLUGIN: Final = "ops.conformance.a2a_plugin"
+SCRIPTED: Final = (sys.executable, "-m", "ops.conformance.a2a_script", "up")
 
 
 def run_suite(folder: Path, kit: Path) -> int:
-    """The exit code of the kit in a folder, against a fresh node."""
+    """The exit code of the kit in a folder, against a fresh node with a scripted agent."""
     python = make_environment(folder, PACKAGES)
-    with fresh_node(folder) as node:
-        chosen = [f"--sut-host={node.api.url}", "--transport=jsonrpc,http_json"]
+    with fresh_node(folder, SCRIPTED) as node:
+        chosen = [f"--sut-host={node.api.url}", "--transport=jsonrpc,http_json", "-rfxXs"]
         return run_tests(python, kit.resolve(), ["tests/compatibility", *chosen], node, PLUGIN)

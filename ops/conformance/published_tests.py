@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from ops.mesh.nodes import ROOT, Node, await_exit
+from ops.mesh.nodes import ROOT, UP, Node, await_exit
 
 OF_THE_CLIENT: Final = ("anyio", "msgspec", "numpy", "trio", "httpx")
 """Packages that the client of a node and the plugins need."""
@@ -48,9 +48,9 @@ def fetch_tests(source: str, folder: Path) -> Path:
 
 
 @contextmanager
-def fresh_node(folder: Path) -> Iterator[Node]:
+def fresh_node(folder: Path, program: Sequence[str] = UP) -> Iterator[Node]:
     """A running node for the tests."""
-    node = Node("T", folder / "T", folder / "T.log", 0, {"network": {"port": 0}})
+    node = Node("T", folder / "T", folder / "T.log", 0, {"network": {"port": 0}}, program=program)
     node.write_config()
     try:
         node.start()

@@ -33,6 +33,7 @@ def map_reply(exchange: Exchange[MapInput], page: MapPage | None) -> Reply:
                 "id": id_text(label.id),
                 **dict(zip(AXES, place, strict=False)),
                 "content": label.content,
+                "agent": exchange.services.agents.display_name(label.agent_id),
                 "project": project_label(exchange.services, label.project_id),
                 "who": label.who,
                 "importance": round(label.importance, 6),

@@ -9,7 +9,7 @@ from typing import Annotated, Final, Literal
 from pydantic import BeforeValidator, Field
 
 from node.access.tokens import Permission
-from node.operations.inputs import Fraction, Name, StorableText, clamped
+from node.operations.inputs import Flag, Fraction, Name, StorableText, clamped
 from node.operations.operation import Call, Operation
 from node.operations.search import OwnFilters, resolve_filters
 from node.projection.make_maps import labels_of
@@ -29,11 +29,12 @@ class MapInput(OwnFilters):
     """A page of a map in two or three dimensions.
 
     Filters choose points of the one map, which stay where they are. `q` is a text in any field, in
-    upper or lower case.
+    upper or lower case. With `others` the map also has what the agent may read of other agents.
     """
 
     agent_id: Name | None = None
     dimensions: Annotated[Literal[2, 3], BeforeValidator(_read_dimensions)] = 2
+    others: Flag = False
     q: Annotated[StorableText, Field(max_length=256)] = ""
     importance_max: Fraction = None
     limit: Annotated[int, clamped(5_000, 1, 5_000)] = 5_000
@@ -56,7 +57,9 @@ async def map_memories(call: Call, given: MapInput) -> MapPage | None:
     """The memories of an agent as points, near ones together; ask again while it is computed."""
     agent = call.agent(given.agent_id)
     filters = resolve_filters(call, agent, given)
-    made = call.services.maps.find(agent, given.dimensions, first_page=not given.offset)
+    made = call.services.maps.find(
+        agent, given.dimensions, first_page=not given.offset, others=given.others
+    )
     if made is None:
         return None
     numbers: Sequence[int] = range(len(made.ids))

@@ -54,13 +54,15 @@ class MapMaker:
         """When a map failed, by trio's clock."""
         self._due = trio.Event()
 
-    def find(self, agent: AgentProfile, dimensions: int, *, first_page: bool) -> MemoryMap | None:
+    def find(
+        self, agent: AgentProfile, dimensions: int, *, first_page: bool, others: bool = False
+    ) -> MemoryMap | None:
         """The map of an agent's memories; None while it is made. Never waits.
 
         A later page is of the map that the first one was of, even if that is old by now. Raises
         MapFailed, and Unavailable when too many others wait.
         """
-        key = MapKey(agent.id, agent.project_id if agent.confined else None, dimensions)
+        key = MapKey(agent.id, agent.project_id if agent.confined else None, dimensions, others)
         found = self._cache.get(key)
         if found is not None and not (first_page and found.is_old and found.is_read):
             found.is_read = True
@@ -97,16 +99,16 @@ class MapMaker:
         made, is_kept = None, False
         self._cache.begin()
         try:
-            made = await self._lay_out(agent, key.dimensions)
+            made = await self._lay_out(agent, key)
         finally:
             is_kept = self._cache.finish(key, made)
         return is_kept
 
-    async def _lay_out(self, agent: AgentProfile, dimensions: int) -> MemoryMap:
-        context, now = self._context, self._context.now()
+    async def _lay_out(self, agent: AgentProfile, key: MapKey) -> MemoryMap:
+        context, now, dimensions = self._context, self._context.now(), key.dimensions
         reader, model = context.agents.reader(agent), context.embedder.model_id
         total, ids = await context.db.read(
-            memory_lists.map_ids, agent.id, reader, now, model, MAX_PLACED
+            memory_lists.map_ids, None if key.others else agent.id, reader, now, model, MAX_PLACED
         )
         if not ids:
             none = np.zeros((0, 2), np.int32)

@@ -25,6 +25,8 @@ class MapKey(NamedTuple):
     agent_id: AgentId
     project_id: ProjectId | None
     dimensions: int
+    others: bool = False
+    """Whether it also has what the agent may read of other agents."""
 
 
 @dataclass(slots=True)
@@ -88,7 +90,7 @@ class MapCache:
             at = newest.get(memory.agent_id)
             newest[memory.agent_id] = max(memory.updated_at, at or memory.updated_at)
         for key, each in self._maps.items():
-            at = newest.get(key.agent_id)
+            at = max(newest.values(), default=None) if key.others else newest.get(key.agent_id)
             each.is_old = each.is_old or (at is not None and at >= each.read_at)
 
     def removed(self, ids: Collection[MemoryId]) -> None:

@@ -41,7 +41,9 @@ h1 { font-size: 1.6em } h2 { font-size: 1.15em; margin-top: 1.6em }
 table { border-collapse: collapse; width: 100% }
 th, td { text-align: left; vertical-align: top; padding: .25em .6em .25em 0;
   border-bottom: 1px solid #ccc }
-td.n, th.n { text-align: right } code { overflow-wrap: anywhere; font-size: .9em }
+td.n, th.n { text-align: right } code { font-size: .9em }
+.facts, li, code, td:first-child { overflow-wrap: anywhere } .facts th { min-width: 9em }
+@media (max-width: 30em) { table { font-size: .8em } }
 @media print { body { margin: 0; max-width: none } tr, li { break-inside: avoid } }
 """
 
@@ -122,7 +124,7 @@ def _facts(pairs: Iterable[tuple[str, object]]) -> str:
     rows = "".join(
         f"<tr><th>{_text(name)}</th><td>{_text(value)}</td></tr>" for name, value in pairs
     )
-    return f"<table>{rows}</table>" if rows else ""
+    return f"<table class=facts>{rows}</table>" if rows else ""
 
 
 def _tiers(tiers: Mapping[str, Mapping[str, Any]]) -> str:
@@ -168,7 +170,8 @@ def _nodes(answers: Mapping[str, str], expected: int) -> str:
 
 
 def _kept(one: Mapping[str, Any]) -> str:
-    return f"{one['n']} {one['what']}: {one['why']} ({one['ground']}; until {one['until']})"
+    term = "permanently" if one["until"] == "permanent" else f"until {one['until']}"
+    return f"{one['n']} {one['what']}: {one['why']} ({one['ground']}; {term})"
 
 
 def _list(lines: Iterable[str]) -> str:

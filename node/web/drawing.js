@@ -29,6 +29,7 @@ const NO_EDGES = [];
 const FEW = 50; // nodes that all have their label
 const MANY = 1000; // nodes, or links, from which drawings are simpler
 const LABELLED = 7; // radius in pixels
+const PADDING = 4; // pixels around a label
 const CLOSE = 0.1; // share of a large drawing that is shown around a marked node
 const MOVES = {
   ArrowLeft: ({ x, ratio }) => ({ x: x - ratio / 8 }),
@@ -49,7 +50,7 @@ function labelledSize(nodes, edges) {
 /** The settings of sigma that differ between light and dark pages. */
 const colours = (edges) => ({
   defaultEdgeColor: colour(edges.length < MANY ? "--edge" : "--thin"),
-  labelColor: { color: colour("--text") },
+  labelColor: { color: colour("--text"), halo: colour("--surface") },
   edgeLabelColor: { color: colour("--quiet") },
 });
 
@@ -73,6 +74,7 @@ export function Drawing({ name, nodes, edges = NO_EDGES, chosen, marked, ready =
       for (const { id, ...rest } of nodes) graph.addNode(id, rest);
       for (const { source, target, ...rest } of edges) graph.addEdge(source, target, rest);
       const { EdgeArrowProgram, EdgeLineProgram, NodePointProgram } = Sigma.rendering;
+      const labels = []; // the boxes of those in the present frame
       made = new Sigma(graph, box.current, {
         // Browsers without a graphics card take 30 times as long for sigma's own choice.
         nodeProgramClasses: { circle: NodePointProgram },
@@ -84,7 +86,9 @@ export function Drawing({ name, nodes, edges = NO_EDGES, chosen, marked, ready =
         labelRenderedSizeThreshold: labelledSize(nodes, edges),
         renderEdgeLabels: edges.length > 0 && edges.length < 400,
         defaultDrawNodeHover: drawHover,
+        defaultDrawNodeLabel: (...given) => drawLabel(labels, ...given),
       });
+      made.on("beforeRender", () => labels.splice(0));
       made.on("clickNode", ({ node }) => choose.current(node));
       show(made);
       ready(made);
@@ -128,13 +132,40 @@ export function Drawing({ name, nodes, edges = NO_EDGES, chosen, marked, ready =
   </figure>`;
 }
 
+/** The text and box of a label inside the canvas: right of its node, else left, shortened if neither fits. */
+function placeLabel(context, { x, y, size, label }, { labelSize, labelFont }) {
+  context.font = `${labelSize}px ${labelFont}`;
+  const widthOf = (text) => context.measureText(text).width + 2 * PADDING;
+  const [before, after] = [x - size, context.canvas.clientWidth - x - size];
+  let text = label;
+  while (text.length > 1 && widthOf(text) > Math.max(before, after)) text = `${text.slice(0, -2)}…`;
+  const [width, height] = [widthOf(text), labelSize + PADDING];
+  return { text, width, height, left: width <= after ? x + size : before - width, top: y - height / 2 };
+}
+
+const overlap = (a, b) =>
+  a.left < b.left + b.width && b.left < a.left + a.width && Math.abs(a.top - b.top) < a.height;
+
+/** The label of a node in view, unless it would cover one of `drawn`, to which it is added. */
+function drawLabel(drawn, context, node, settings) {
+  if (!node.label || node.x < 0 || node.x > context.canvas.clientWidth) return;
+  const box = placeLabel(context, node, settings);
+  if (box.top < 0 || box.top + box.height > context.canvas.clientHeight) return;
+  if (drawn.some((other) => overlap(box, other))) return;
+  drawn.push(box);
+  const { color, halo } = settings.labelColor;
+  Object.assign(context, { fillStyle: color, strokeStyle: halo, lineWidth: 3, lineJoin: "round" });
+  const text = [box.text, box.left + PADDING, node.y + settings.labelSize / 3];
+  context.strokeText(...text);
+  context.fillText(...text);
+}
+
 /** The label of the node under the pointer, on a plain ground that fits light and dark pages. */
-function drawHover(context, { x, y, size, label }, settings) {
-  if (!label) return;
-  context.font = `${settings.labelSize}px ${settings.labelFont}`;
-  const width = context.measureText(label).width;
+function drawHover(context, node, settings) {
+  if (!node.label) return;
+  const { text, left, top, width, height } = placeLabel(context, node, settings);
   context.fillStyle = "#16302e";
-  context.fillRect(x + size + 1, y - settings.labelSize, width + 12, settings.labelSize * 2);
+  context.fillRect(left, top - PADDING, width, height + 2 * PADDING);
   context.fillStyle = "#ffffff";
-  context.fillText(label, x + size + 7, y + settings.labelSize / 3);
+  context.fillText(text, left + PADDING, node.y + settings.labelSize / 3);
 }

@@ -53,6 +53,7 @@ class MapLabel:
     source_id: str | None
     created_at: datetime
     project_id: ProjectId | None
+    agent_id: AgentId
 
 
 async def visible_by_ids(
@@ -173,9 +174,10 @@ async def ids_of_agent(
 
 
 async def map_ids(
-    tx: Tx, agent_id: AgentId, reader: Reader, now: datetime, model: str, limit: int
+    tx: Tx, agent_id: AgentId | None, reader: Reader, now: datetime, model: str, limit: int
 ) -> tuple[int, list[MemoryId]]:
-    """The number of an agent's memories that a map can have, and the newest of them."""
+    """The number of memories that a map can have, and the newest; None is for all agents."""
+    await tx.execute(memories.SQL.plan_for_values)
     rows = await tx.fetch(
         SQL.map_ids,
         agent_id=agent_id,

@@ -33,6 +33,21 @@ LIGHT_LABELS = """() => {
     const { data } = canvas.getContext("2d").getImageData(0, 0, canvas.width, canvas.height);
     return data.some((red, at) => at % 4 === 0 && red > 200 && data[at + 3] > 200);
 }"""
+MISPLACED_LABELS = """() => new Promise((done, fail) => {
+    const canvas = document.querySelector(".sigma-labels"), context = canvas.getContext("2d");
+    const boxes = [];
+    context.fillText = (text, x, y) => {
+        boxes.push({ text, x, y, end: x + context.measureText(text).width });
+        queueMicrotask(() => {
+            delete context.fillText;
+            done(boxes.filter((a) => a.x < 0 || a.end > canvas.clientWidth || boxes.some(
+                (b) => a !== b && a.x < b.end && b.x < a.end && Math.abs(a.y - b.y) < 14)));
+        });
+    };
+    dispatchEvent(new Event("resize"));
+    setTimeout(() => fail(new Error("no label was drawn")), 30000);
+})"""
+"""The labels of the next frame that are cut or cover another."""
 
 
 @pytest.fixture
@@ -87,6 +102,7 @@ def test_each_view_shows_the_mesh_on_a_phone_and_one_fault_without_the_node(home
             if name in ("graph", "map"):
                 expect_drawn(page.locator(".drawing"))
             if name == "map":
+                assert page.evaluate(MISPLACED_LABELS) == []
                 expect(page.locator(".legend")).to_be_visible()
                 page.get_by_label("Colour by").select_option("project")
                 expect(page.locator(".legend")).to_have_count(0)  # one colour is left
@@ -127,3 +143,7 @@ def test_each_view_shows_the_mesh_on_a_phone_and_one_fault_without_the_node(home
             view(name)
             expect(page.get_by_role("status")).to_have_count(0)
             expect(page.get_by_role("alert")).to_contain_text("The node cannot be reached.")
+
+        page.goto("about:blank")
+        page.set_content(certificate)
+        assert page.evaluate("document.documentElement.scrollWidth") == 420

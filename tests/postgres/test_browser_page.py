@@ -285,6 +285,8 @@ async def test_each_view_shows_what_the_node_has(served: Edge, nursery: trio.Nur
         expect(every).to_be_visible()
         expect(area).to_be_focused()
         assert faults(page) == []
+        page.get_by_label("Colour by").select_option("agent")
+        expect(page.locator(".legend span")).to_have_text(["cleo", "ann"])
 
         view("Mesh")
         expect(page.get_by_text("This node has no mesh yet.")).to_be_visible()

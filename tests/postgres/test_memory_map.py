@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from node.memory.forget import forget
-from storage.model import id_text
+from storage.model import ReadPolicy, id_text
 from tests.postgres.test_cli_node import run
 from tests.support.services import Edge, edge, served
 
@@ -66,6 +66,36 @@ async def test_a_map_is_computed_once_and_again_after_a_change(edge: Edge) -> No
         assert "canary" not in str(await drawn(edge, **own))
         nursery.cancel_scope.cancel()
     assert (await edge.get(PLACE, params={"dimensions": "4"})).status_code == 400
+
+
+async def test_a_map_with_others_has_only_what_the_credential_may_read(edge: Edge) -> None:
+    world = edge.world
+    red = await world.project("red")
+    await world.agent("ann", ReadPolicy.SHARED)
+    await world.agent("rita", ReadPolicy.SHARED, project_id=red)
+    await world.agent("loner", ReadPolicy.ISOLATED)
+    bob = await world.agent("bob", ReadPolicy.SHARED)
+    secret = {"agent_id": "bob", "content": "a secret", "visibility": "private"}
+    assert (await edge.post("/api/memory/remember", secret)).is_success
+
+    async def seen(agent: str, others: str = "true", **scope: str) -> list[tuple[str, str]]:
+        token = edge.token("readonly", scope or {"agent": agent})
+        found = await drawn(edge, params={"agent_id": agent, "others": others}, token=token)
+        assert found["total"] == found["count"]
+        return [(each["agent"], each["content"]) for each in found["nodes"]]
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(edge.services.maps.run)
+        assert await seen("ann") == []
+        world.pass_time(seconds=1)
+        note = await world.store(bob, "a note on tea")
+        assert await seen("ann") == [("bob", "a note on tea")]
+        assert await seen("ann", others="false") == []
+        assert await seen("rita", project="red") == []
+        assert await seen("loner") == []
+        await forget(world.context, bob, [note.id])
+        assert world.context.residency.maps.count([note.id]) == 0
+        nursery.cancel_scope.cancel()
 
 
 async def test_a_page_of_a_map_links_only_its_own_points(served: Edge) -> None:

@@ -286,7 +286,7 @@ TELLING_ITS_AGENT: Final = {
     "GET /api/pipeline/decisions", "POST /api/pipeline/decisions/{id}",
     "GET /api/embeddings/projection", "GET /api/telemetry/memory-search",
 }  # fmt: skip
-"""Those about memories of one agent, with tests of their own: `test_pipeline.py`,
+"""Those that answer for one agent, with tests of their own: `test_pipeline.py`,
 `test_memory_map.py` and `test_telemetry.py`."""
 TELLING_ITEMS: Final = {
     "PutItems", "GetItems", "SearchItems", "DeleteItems", "ListNamespaces",

@@ -32,14 +32,14 @@ function Erasure({ id }) {
       ${one.held.length > 0 && html`<p>${E.held}: ${one.held.length}</p>`}
       ${one.recipients.length > 0 && html`<${Table} name=${E.evidence} rows=${one.recipients} none="" columns=${[
         [E.node, (row) => html`<code title=${row.node_id}>${short(row.node_id)}</code>`],
-        [E.status, (row) => row.status],
+        [E.status, (row) => E.answers[row.status] || row.status],
       ]} />`}
       <p class="row">${one.certificate && html`<button onClick=${() => save("page")}>${E.page}</button>`}
       ${filesOf(one).map(
         (file) => html`<button class="plain" onClick=${() => save(file)}>${file}</button>`,
       )}</p>`}<//>
     ${fault && html`<${Fault} fault=${fault} />`}
-    <p class="quiet"><${Marked} text=${E.verify} /></p>
+    <p class="quiet">${E.pending} <${Marked} text=${E.verify} /></p>
   </section>`;
 }
 

@@ -1,7 +1,7 @@
 /** The memories of an agent as points: near ones are alike. An area can be selected and read. */
 import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from "../vendor/preact.js";
 import { get } from "../api.js";
-import { Drawing, Legend, palette } from "../drawing.js";
+import { COLOURS, Drawing, Legend, palette } from "../drawing.js";
 import { Memory } from "../memory.js";
 import { Answer, Choice, Fault, go, useAnswer } from "../parts.js";
 import { T } from "../texts.js";
@@ -17,6 +17,8 @@ const age = (at) => {
 };
 const labelOf = ({ content }) => (content.length > LABEL ? `${content.slice(0, LABEL)}…` : content);
 const groupOf = (node, kind) => (kind === "age" ? age(node.createdAt) : node[kind] || T.map.empty);
+/** Rare colours lie on frequent ones, and all on the grey of the rest. */
+const layer = ({ color }) => (COLOURS.indexOf(color) + 1) % COLOURS.length;
 
 /** Whether a point is inside a polygon: a ray from it crosses the border an odd number of times. */
 function isInside({ x, y }, polygon) {
@@ -73,7 +75,7 @@ function Points({ found, kind, agent, me, reload }) {
         size: 3 + 3 * each.importance,
         color: colours.get(groupOf(each, kind)),
         label: labelOf(each),
-      })),
+      })).sort((a, b) => layer(a) - layer(b)),
     [found, kind, colours],
   );
   const finish = (line) => {
@@ -90,7 +92,7 @@ function Points({ found, kind, agent, me, reload }) {
         ${selecting && html`<${Lasso} done=${finish} />`}<//>
       <aside>
         <button ref=${button} aria-pressed=${selecting} onClick=${() => select(!selecting)}>${selecting ? T.map.selecting : T.map.select}</button>
-        <p class="quiet">${T.map.help} ${T.map.shown(found.nodes.length, found.total)}.</p>
+        <p class="quiet">${T.map.help} ${T.map.shown(found.nodes.length, found.total)}. ${kind === "agent" && T.map.others}</p>
         ${chosen.length > 0 && html`<h2>${T.map.selected(chosen.length)}</h2>`}
         <ul class="list">${(chosen.length ? chosen : found.nodes).slice(0, LISTED).map(
           (each) => html`<li><button class="link" onClick=${() => open(each.id)}>${labelOf(each)}</button></li>`,
@@ -108,9 +110,10 @@ export default function MapView({ query, me }) {
   const names = agents.data?.agents.map((each) => each.name) || [];
   const agent = query.get("agent") || names[0];
   const kind = query.get("colour") || "type";
+  const others = kind === "agent";
   const found = useAnswer(
-    async () => agent && get("/api/embeddings/projection", { agent_id: agent, limit: 5000 }),
-    [agent],
+    async () => agent && get("/api/embeddings/projection", { agent_id: agent, others, limit: 5000 }),
+    [agent, others],
   );
   const computing = found.data?.status === "computing";
   useEffect(() => {

@@ -87,9 +87,9 @@ WHERE agent_id = :agent_id AND kind = 'cell' AND id::bytea > :after::bytea
 ORDER BY id LIMIT :limit;
 
 -- name: map_ids
--- The newest memories of an agent with a vector that the reader may see, and how many there are.
+-- The newest memories of an agent, or of all, with a vector that the reader may see, and how many there are.
 SELECT m.id, count(*) OVER () AS total FROM live_rows m
-WHERE m.agent_id = :agent_id AND m.kind = 'cell'
+WHERE (:agent_id::bytea IS NULL OR m.agent_id = :agent_id::bytea) AND m.kind = 'cell'
   AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded)
   AND EXISTS (SELECT FROM embeddings e WHERE e.memory_id = m.id AND e.model = :model)
 ORDER BY m.created_at DESC, m.first_hlc DESC, m.id LIMIT :limit;
@@ -113,7 +113,7 @@ SELECT memory_id, vector FROM embeddings WHERE memory_id = ANY (:ids::bytea[]) A
 -- name: map_labels
 -- What is written beside the places of memories that the reader may see.
 SELECT m.id, left(m.content, :characters) AS content, m.who, m.importance, m.type, m.tags, m.pinned,
-       m.source_type, m.source_id, m.created_at, m.project_id
+       m.source_type, m.source_id, m.created_at, m.project_id, m.agent_id
 FROM live_rows m
 WHERE m.id = ANY ((SELECT :ids::bytea[])::bytea[])
   AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded);
@@ -127,7 +127,7 @@ WITH newest AS MATERIALIZED (
     SELECT m.id FROM memories m WHERE m.agent_id = :agent_id AND m.pinned LIMIT :among
 )
 SELECT m.id, left(m.content, :characters) AS content, m.who, m.importance, m.type, m.tags, m.pinned,
-       m.source_type, m.source_id, m.created_at, m.project_id
+       m.source_type, m.source_id, m.created_at, m.project_id, m.agent_id
 FROM live_rows m
 WHERE m.id IN (SELECT id FROM newest UNION SELECT id FROM pinned)
   AND m.kind = 'cell' AND m.expires_at IS NULL AND m.sequence IS NULL

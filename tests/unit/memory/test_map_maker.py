@@ -11,7 +11,7 @@ import pytest
 import trio
 
 from node.projection.make_maps import MapMaker
-from node.projection.map_cache import MapCache, MemoryMap
+from node.projection.map_cache import MapCache, MapKey, MemoryMap
 from storage.model import AgentProfile
 
 NOTE = bytes(range(16))
@@ -25,11 +25,11 @@ async def test_an_agent_that_forgets_all_the_time_holds_up_no_other(
     maker = MapMaker(none, cache, Path())
     busy, calm = AgentProfile(b"b" * 16, "busy"), AgentProfile(b"c" * 16, "calm")
 
-    async def lay_out(_: MapMaker, agent: AgentProfile, dimensions: int) -> MemoryMap:
+    async def lay_out(_: MapMaker, agent: AgentProfile, key: MapKey) -> MemoryMap:
         await trio.lowlevel.checkpoint()
         if agent is busy:
             cache.removed([NOTE])
-        places, edges = np.zeros((1, dimensions), np.float32), np.zeros((0, 2), np.int32)
+        places, edges = np.zeros((1, key.dimensions), np.float32), np.zeros((0, 2), np.int32)
         return MemoryMap((NOTE,), places, edges, "none", 1, datetime.now(UTC))
 
     monkeypatch.setattr(MapMaker, "_lay_out", lay_out)

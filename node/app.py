@@ -32,7 +32,7 @@ from node.secret_store import with_secret
 from node.services import Services
 from node.workspace import Workspace
 from storage import agent_ids
-from storage.errors import NotHome, StartRefused
+from storage.errors import MnemeshError, NotHome, StartRefused, first_error
 from storage.identity.access_list import AccessList
 from storage.identity.clock import HybridClock, wall_ms
 from storage.identity.keyring import KeyStore
@@ -136,8 +136,13 @@ async def load(services: Services) -> None:
     except NameBeingErased:  # by an erasure that this start continues
         services.roster_due.set()
     await services.update_recipients()
-    await services.snapshots.load()
-    await services.memory.cold.refresh(services.db, services.memory.embedder.model_id)
+    try:
+        async with trio.open_nursery() as nursery:  # one reads a file, the other counts rows
+            model = services.memory.embedder.model_id
+            nursery.start_soon(services.memory.cold.refresh, services.db, model)
+            await services.snapshots.load()
+    except* MnemeshError as errors:
+        raise first_error(errors) from None
 
 
 async def sync_roster(services: Services) -> None:

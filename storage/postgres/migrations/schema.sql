@@ -1889,7 +1889,7 @@ CASE
     ELSE NULL::bytea
 END)) NULLS NOT DISTINCT WHERE ((source_id IS NOT NULL) AND (deleted_at IS NULL) AND (COALESCE(source_visibility, visibility) <> 'archived'::text));
 
-CREATE INDEX memories_summaries ON public.memories USING btree (kind) WHERE (kind = ANY (ARRAY['l1'::text, 'l2'::text, 'beacon'::text]));
+CREATE INDEX memories_summaries ON public.memories USING btree (kind, agent_id) WHERE (kind <> 'cell'::text);
 
 CREATE UNIQUE INDEX memories_text ON public.memories USING btree (content_hash, agent_id, project_id, scope_label, hash_version, visibility, who, source_type) NULLS NOT DISTINCT WHERE ((kind = 'cell'::text) AND (content_hash IS NOT NULL) AND (source_id IS NULL) AND (deleted_at IS NULL) AND (visibility <> 'archived'::text));
 

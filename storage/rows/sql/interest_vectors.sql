@@ -1,14 +1,18 @@
 -- name: agent_vectors
 -- Vectors of memories that an agent wrote on this node, newest first.
-SELECT e.vector FROM embeddings e JOIN memories m ON m.id = e.memory_id
-WHERE e.agent_id = :agent_id AND e.model = :model AND m.kind = 'cell' AND m.deleted_at IS NULL
+SELECT e.vector FROM memories m CROSS JOIN LATERAL (
+    SELECT vector FROM embeddings WHERE memory_id = m.id AND model = :model OFFSET 0
+) e
+WHERE m.agent_id = :agent_id AND m.kind = 'cell' AND m.deleted_at IS NULL
   AND m.origin_node = :origin
 ORDER BY m.created_at DESC LIMIT :limit;
 
 -- name: announced_vectors
 -- Vectors of memories that an agent wrote on this node and that peers in a project may know, newest first.
-SELECT e.vector FROM embeddings e JOIN live_rows m ON m.id = e.memory_id
-WHERE e.agent_id = :agent_id AND e.model = :model AND m.kind = 'cell' AND m.origin_node = :origin
+SELECT e.vector FROM live_rows m CROSS JOIN LATERAL (
+    SELECT vector FROM embeddings WHERE memory_id = m.id AND model = :model OFFSET 0
+) e
+WHERE m.agent_id = :agent_id AND m.kind = 'cell' AND m.origin_node = :origin
   AND memory_announced(m, :project_id, :now)
 ORDER BY m.created_at DESC LIMIT :limit;
 

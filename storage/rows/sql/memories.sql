@@ -149,7 +149,8 @@ DELETE FROM embeddings WHERE memory_id = ANY (:ids::bytea[]);
 
 -- name: description_memory
 -- The memory of kind `agent` with the description of an agent.
-SELECT m.* FROM memory_rows m WHERE m.kind = 'agent' AND m.agent_id = :agent_id AND m.deleted_at IS NULL
+SELECT m.* FROM (SELECT * FROM memory_rows WHERE kind = 'agent' AND agent_id = :agent_id OFFSET 0) m
+WHERE m.deleted_at IS NULL
 ORDER BY m.created_at DESC LIMIT 1;
 
 -- name: ids_of_agents

@@ -128,10 +128,13 @@ WITH newest AS MATERIALIZED (
 )
 SELECT m.id, left(m.content, :characters) AS content, m.who, m.importance, m.type, m.tags, m.pinned,
        m.source_type, m.source_id, m.created_at, m.project_id, m.agent_id
-FROM live_rows m
-WHERE m.id IN (SELECT id FROM newest UNION SELECT id FROM pinned)
-  AND m.kind = 'cell' AND m.expires_at IS NULL AND m.sequence IS NULL
+FROM (SELECT id FROM newest UNION SELECT id FROM pinned) c CROSS JOIN LATERAL (
+    SELECT m.* FROM live_rows m
+    WHERE m.id = c.id
+      AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded)
+    OFFSET 0
+) m
+WHERE m.kind = 'cell' AND m.expires_at IS NULL AND m.sequence IS NULL
   AND m.source_type IS DISTINCT FROM 'store-item'
-  AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded)
 ORDER BY m.pinned DESC, m.importance DESC, m.access_count DESC, m.created_at DESC, m.first_hlc DESC
 LIMIT :limit;

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import os
 import random
+from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import partial
 
@@ -21,6 +22,7 @@ from erasure.erasure_context import ErasureContext, ErasureRun, ResidueFound, Sa
 from erasure.offline import hashes
 from erasure.offline.schema import Graph
 from erasure.tier_registry import (
+    GRAPH_TABLES,
     MEMORY_TIERS,
     REMOVAL_ORDER,
     SLOTS,
@@ -38,6 +40,7 @@ from storage.model import MemoryId, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows import erasure_items, erasures, scopes, tombstones
 from storage.rows.erasure_items import ErasureItem
+from storage.rows.knowledge import derived_memories
 from storage.rows.scopes import Bounds
 
 SAMPLES = 20
@@ -128,6 +131,9 @@ async def insert_tombstones(
 
 async def remove_rows(ctx: ErasureContext, run: ErasureRun) -> None:
     """Delete the planned rows in the order of `REMOVAL_ORDER`; memories under a hold stay."""
+    if run.bounds.selected:
+        for name, removed in (await ctx.db.transact(_remove_from_graphs, ctx.node, run)).items():
+            ctx.count("rows_removed_total", name, removed)
     left = await ctx.db.read_committed(erasure_items.unremoved, run.id)
     for name in REMOVAL_ORDER:
         for n in left.get(name, ()):
@@ -292,6 +298,27 @@ async def _remove_batch(tx: Tx, node: LocalNode, run: ErasureRun, tier: TableTie
     await scopes.delete_records(tx, tier.remove, rids)
     await erasure_items.mark_removed(tx, run.id, tier.name, n)
     return len(rids)
+
+
+async def _remove_from_graphs(tx: Tx, node: LocalNode, run: ErasureRun) -> Counter[str]:
+    """Delete what knowledge graphs have of selected memories; the number of rows by tier.
+
+    Entities of which nothing else is known go too, as after a forget. That needs one transaction:
+    after a crash no row would lead to them.
+    """
+    await erasures.begin_removal(tx)
+    held = await tombstones.under_hold(tx, run.bounds.selected)
+    named = await derived_memories.unlink(tx, sorted({*run.bounds.selected} - held))
+    left = await erasure_items.unremoved(tx, run.id)
+    removed: Counter[str] = Counter()
+    for name in (f"pg.{table}" for table in GRAPH_TABLES):
+        for n in left.get(name, ()):
+            removed[name] += await _remove_batch(tx, node, run, tier_named(name), n)
+    dropped = await derived_memories.drop(tx, named)
+    orphans = {f"pg.{table}": [one.hex() for one in ids] for table, ids in dropped.items() if ids}
+    await _add_items(tx, run, orphans)
+    await erasure_items.mark_tiers(tx, run.id, list(orphans))
+    return removed + Counter({name: len(rids) for name, rids in orphans.items()})
 
 
 async def _clear(ctx: ErasureContext, run: ErasureRun, target: Target, *, files: bool) -> None:

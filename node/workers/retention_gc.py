@@ -431,8 +431,7 @@ class Retention:
     async def _drop_unknown(self, at: Cutoffs) -> int:
         if not self._unlinked:
             return 0
-        removed: int = await self._db.transact(mentions.drop_unknown, self._unlinked)
-        return removed
+        return len(await self._db.transact(mentions.drop_unknown, self._unlinked))
 
     async def _drop_vectors(self, at: Cutoffs) -> int:
         await self._residency.forget(self._due_ids)

@@ -57,7 +57,21 @@ async def take(tx: Tx, ids: Sequence[MemoryId]) -> tuple[list[MemoryId], OrphanC
     )
 
 
-async def drop(tx: Tx, left: OrphanCandidates) -> None:
-    """Delete the aspects and entities that have no data left."""
-    await tx.execute(SQL.drop_empty_aspects, ids=list(left.aspects))
-    await mentions.drop_unknown(tx, left.entities)
+async def unlink(tx: Tx, ids: Sequence[MemoryId]) -> OrphanCandidates:
+    """Delete the mentions of memories, and return what they and their claims and links refer to.
+
+    Locks the graphs of these entities. For an erasure, which deletes the rest and calls `drop`.
+    """
+    rows = await tx.fetch(SQL.traces, ids=list(ids), derived=list(ids))
+    others = await tx.fetch(SQL.other_traces, ids=list(ids))
+    entities = frozenset(row["entity_id"] for row in [*rows, *others])
+    await tx.execute(mentions.SQL.lock_graphs_of, ids=list(entities))
+    await mentions.unlink(tx, ids)
+    return OrphanCandidates(entities, frozenset(row["aspect_id"] for row in rows) - {None})
+
+
+async def drop(tx: Tx, left: OrphanCandidates) -> dict[str, list[bytes]]:
+    """Delete the aspects and entities that have no data left; their ids by table."""
+    aspects = await tx.fetch(SQL.drop_empty_aspects, ids=list(left.aspects))
+    entities = await mentions.drop_unknown(tx, left.entities)
+    return {"entity_aspects": [row["id"] for row in aspects], "entities": entities}

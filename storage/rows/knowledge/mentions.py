@@ -80,10 +80,10 @@ async def drop_copies(tx: Tx, source: bytes, target: bytes) -> None:
     await tx.execute(SQL.drop_copies, source=source, target=target)
 
 
-async def drop_unknown(tx: Tx, entities: Collection[bytes]) -> int:
-    """Delete those of the entities that have nothing but a name left; returns their number.
+async def drop_unknown(tx: Tx, entities: Collection[bytes]) -> list[bytes]:
+    """Delete those of the entities that have nothing but a name left; returns their ids.
 
     Locks their graphs, so that no writer adds to them meanwhile.
     """
     await tx.execute(SQL.lock_graphs_of, ids=list(entities))
-    return await tx.execute(SQL.drop_unknown, ids=list(entities))
+    return [row["id"] for row in await tx.fetch(SQL.drop_unknown, ids=list(entities))]

@@ -23,6 +23,13 @@ UNION
 SELECT p.entity_id, p.id FROM entity_attributes c JOIN entity_aspects p ON p.id = c.aspect_id
 WHERE c.id = ANY (:derived::bytea[]);
 
+-- name: other_traces
+-- The entities of quotes, and the ends of the links that were made of memories.
+SELECT entity_id::bytea FROM epistemic_assertions WHERE id = ANY (:ids::bytea[])
+UNION
+SELECT unnest(ARRAY[source_entity_id::bytea, target_entity_id::bytea]) FROM entity_dependencies
+WHERE memory_id = ANY (:ids::bytea[]);
+
 -- name: drop_links
 -- Delete the links that were made of memories, with their reasons; their ends.
 WITH links AS (
@@ -35,4 +42,5 @@ SELECT unnest(ARRAY[source_entity_id::bytea, target_entity_id::bytea]) AS entity
 -- name: drop_empty_aspects
 -- Delete those of some aspects that have no claim, in any state.
 DELETE FROM entity_aspects p
-WHERE p.id = ANY (:ids::bytea[]) AND NOT EXISTS (SELECT FROM entity_attributes c WHERE c.aspect_id = p.id);
+WHERE p.id = ANY (:ids::bytea[]) AND NOT EXISTS (SELECT FROM entity_attributes c WHERE c.aspect_id = p.id)
+RETURNING p.id;

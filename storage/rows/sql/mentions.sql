@@ -61,4 +61,5 @@ WHERE e.id = ANY (:ids::bytea[]) AND e.pinned_at IS NULL AND e.archived_at IS NU
   AND NOT EXISTS (SELECT FROM epistemic_assertions s WHERE s.entity_id = e.id)
   AND NOT EXISTS (SELECT FROM task_meta t WHERE t.entity_id = e.id)
   AND NOT EXISTS (SELECT FROM entity_dependencies d
-                  WHERE (d.source_entity_id = e.id OR d.target_entity_id = e.id) AND d.archived_at IS NULL);
+                  WHERE (d.source_entity_id = e.id OR d.target_entity_id = e.id) AND d.archived_at IS NULL)
+RETURNING e.id;

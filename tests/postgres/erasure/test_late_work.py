@@ -14,7 +14,7 @@ from storage.model import ReadPolicy, selection_of
 from storage.rows.outbox import OutboxTopic
 from tests.postgres.test_ontology_changes import change
 from tests.postgres.test_pipeline import NEW, OLD
-from tests.postgres.test_remember_facts import mentions
+from tests.postgres.test_remember_facts import FACTS, TEXT, mentions
 from tests.support.erasure_nodes import (
     ErasureNode,
     add_agent,
@@ -93,7 +93,7 @@ async def test_a_job_that_ends_after_the_erasure_of_its_agent_writes_nothing(
 
 
 async def test_an_erased_text_is_no_mention_of_a_name_any_more(world: World) -> None:
-    """The names stay, which the certificate of a selection says."""
+    """A name of which nothing else is known goes with it."""
     a1 = await world.agent("a1")
     for name in ("Anabel", "Orbit"):
         await change(world, a1, "create_entity", name=name)
@@ -102,4 +102,16 @@ async def test_an_erased_text_is_no_mention_of_a_name_any_more(world: World) -> 
     with trio.fail_after(LIMIT):
         await requests.erase(world.services.erasure, request(selection_of(ids), memories=ids))
     assert await mentions(world, a1, "Anabel") == 1
-    assert await mentions(world, a1, "Orbit") == 0
+    assert await world.value("SELECT array_agg(name) FROM entities") == ["Anabel"]
+
+
+async def test_a_selection_takes_the_names_of_its_claims_and_links_along(edge: Edge) -> None:
+    await edge.post("/api/memory/remember", {"content": TEXT, "facts": FACTS | {"apply": True}})
+    value = edge.world.value
+    ids = tuple(await value("SELECT array_agg(id ORDER BY id) FROM memories WHERE kind = 'cell'"))
+    with trio.fail_after(LIMIT):
+        await requests.erase(edge.world.services.erasure, request(selection_of(ids), memories=ids))
+    for table in ("entities", "entity_aspects", "entity_dependency_history"):
+        assert await value(f"SELECT count(*) FROM {table}") == 0, table
+    counted = "SELECT length(leaves) / 32 FROM erasure_leaves WHERE tier = 'pg.entities'"
+    assert await value(counted) == 2

@@ -26,6 +26,7 @@ from ops.bench.loop_delay import control, sleep_and_measure
 from ops.bench.result import Result, Timing
 from storage.hot.graph import HotGraph
 from storage.hot.searcher import VectorQuery
+from storage.hot.settings import HotSettings
 from storage.hot.snapshot import SnapshotFolder, SnapshotOwner, SnapshotStamp
 
 SECONDS: Final = 20.0
@@ -53,7 +54,7 @@ def run(console: Console, size: int = SIZE, seconds: float = SECONDS) -> int:
 
 def _measure(console: Console, size: int, seconds: float, folder: Path, result: Result) -> None:
     console.print(f"{size:,} x {DIM} residents ...")
-    graph = hot_graphs.make_graph(ceiling=size)
+    graph = HotGraph(DIM, HotSettings(ceiling=size, idle_ms=1), hot_graphs.now_ms)
     hot_graphs.fill(graph, range(size), hot_graphs.make_vectors(size))
     gc.collect()
     gc.freeze()

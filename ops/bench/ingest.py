@@ -7,11 +7,8 @@ Programs that are not installed are left out, with a note.
 
 from __future__ import annotations
 
-import asyncio
-import statistics
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -23,12 +20,12 @@ from ops.bench import synthetic
 from ops.bench.bench_node import on_a_node
 from ops.bench.chroma import PeerMissing
 from ops.bench.peer_postgres import peer_server
-from ops.bench.pgvector_table import PlainTable, open_plain
+from ops.bench.pgvector_table import PlainTable
 from ops.bench.port_clients import drive, in_flight
 from ops.bench.postgres_store import GraphStore, open_graph_store
-from ops.bench.recall import DIMENSION, content, fill
+from ops.bench.recall import DIMENSION, content, fill, filled_table
 from ops.bench.request_load import by_tasks
-from ops.bench.result import Result, Timing
+from ops.bench.result import Result, Timing, Turns
 from ops.bench.synthetic import Vectors
 from ops.mesh.nodes import Node
 
@@ -42,27 +39,6 @@ BATCH: Final = 100
 
 Row = tuple[str, Vectors]
 Side = Callable[[Sequence[Row]], Timing]
-
-
-@dataclass(slots=True)
-class Turns:
-    """The timings of one program."""
-
-    timings: list[Timing] = field(default_factory=list)
-
-    @property
-    def whole(self) -> Timing:
-        """All turns as one timing."""
-        return Timing(
-            tuple(each for timing in self.timings for each in timing.latencies),
-            sum(timing.seconds for timing in self.timings),
-            self.timings[0].per,
-        )
-
-    def by(self, other: Turns) -> float:
-        """The median ratio of the rates."""
-        pairs = zip(self.timings, other.timings, strict=True)
-        return statistics.median(own.rate / peer.rate for own, peer in pairs)
 
 
 def run(console: Console, size: int = TOTAL) -> int:
@@ -155,23 +131,16 @@ def _pgvector(sockets: Path, vectors: Vectors) -> Iterator[dict[str, Side]]:
     async def batches(plain: PlainTable, rows: Sequence[Row]) -> Timing:
         return await by_tasks(plain.insert, _groups(rows), 2, BATCH)
 
-    with asyncio.Runner() as runner:
-        table = open_plain(sockets, DIMENSION, 16)
-        plain = runner.run(table.__aenter__())
-        try:
-            runner.run(plain.fill([(content(place), vectors[place]) for place in range(BASE)]))
+    def run(work: Callable[[Sequence[Row]], Any], rows: Sequence[Row]) -> Timing:
+        timing: Timing = runner.run(work(rows))
+        return timing
 
-            def run(work: Callable[[Sequence[Row]], Any], rows: Sequence[Row]) -> Timing:
-                timing: Timing = runner.run(work(rows))
-                return timing
-
-            sides: dict[str, Side] = {
-                f"peer {tasks}": partial(run, partial(singles, plain, tasks)) for tasks in SHARES
-            }
-            sides["peer 0"] = partial(run, partial(batches, plain))
-            yield sides
-        finally:
-            runner.run(table.__aexit__(None, None, None))
+    with filled_table(sockets, vectors[:BASE]) as (runner, plain):
+        sides: dict[str, Side] = {
+            f"peer {tasks}": partial(run, partial(singles, plain, tasks)) for tasks in SHARES
+        }
+        sides["peer 0"] = partial(run, partial(batches, plain))
+        yield sides
 
 
 def _store_batches(store: GraphStore, rows: Sequence[Row]) -> Timing:

@@ -2,14 +2,16 @@
 
 All have the same vectors and queries, in one run: pgvector with HNSW over an asyncpg pool, with as
 many candidates as it needs for the recall@10 of the node, a Chroma server, and hnswlib in this
-process. Programs that are not installed are left out, with a note.
+process. They run alternately, 5 times each; limits apply to the median of the ratios. Programs that
+are not installed are left out, with a note.
 """
 
 from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -26,7 +28,7 @@ from ops.bench.peer_postgres import peer_server
 from ops.bench.pgvector_table import PlainTable, open_plain
 from ops.bench.port_clients import drive, in_flight
 from ops.bench.request_load import by_tasks, over_http
-from ops.bench.result import Result, Timing
+from ops.bench.result import Result, Timing, Turns
 from ops.bench.synthetic import Vectors
 from ops.mesh.nodes import Node
 from storage.hot.settings import HotSettings
@@ -38,11 +40,23 @@ BATCH: Final = 250
 ASKED: Final = {1: 2_000, 16: 20_000}  # queries by number of clients
 WARMING: Final = 200
 """Queries before the measured ones."""
-CHROMA_ASKED: Final = {1: 300, 16: 600}  # the same for Chroma
+CHROMA_ASKED: Final = {1: 100, 16: 600}  # the same for one turn of Chroma
 CHECKED: Final = 1_000  # recalls that are compared with an exact search
 EFS: Final = (48, 64, 72, 80, 96, 128)
 """Values of `hnsw.ef_search`, of which the first with the recall of the node is timed."""
 RECALL: Final = "/api/memory/recall"
+TURNS: Final = 5
+LIMITS: Final = (
+    ("port", 16, "pgvector", 3),
+    ("port", 1, "pgvector", 1.5),
+    ("http", 16, "pgvector", 0.6),
+    ("port", 16, "chroma", 15),
+    ("http", 16, "chroma", 4),
+)
+"""The least rate of an interface with so many clients, as a multiple of another program's."""
+
+Search = Callable[[Vectors, int], Timing]
+"""Runs queries with a number of clients."""
 
 
 def run(console: Console, size: int = TOTAL) -> int:
@@ -58,35 +72,34 @@ def _measure(size: int, node: Node, result: Result, console: Console) -> None:
     loaded = fill(node, vectors)
     result.figures["node_load_per_s"] = round(size / loaded)
     quality = _quality(node, vectors, asked[:CHECKED], result)
-    with peer_server(node.workspace.parent) as sockets:
-        peers = asyncio.run(_pgvector(sockets, vectors, asked, quality, result))
-    chroma = _chroma(node, vectors, asked, result)  # with the candidates of pgvector
-    console.print("asking ...")
-    port = {
-        tasks: drive(node.workspace, _asking(asked[:count], tasks))
-        for tasks, count in ASKED.items()
-    }
-    for tasks, timing in port.items():
-        result.compare("agent port, fast", tasks, timing, peers[tasks])
-    over = {}
-    for clients, count in ASKED.items():
-        bodies = [
-            {"vector": vector.tolist(), "limit": TOP, "fast": True} for vector in asked[:count]
-        ]
-        over_http(node.api, RECALL, bodies[:WARMING], clients)
-        over[clients] = over_http(node.api, RECALL, bodies, clients)
-        result.compare("HTTP, fast", clients, over[clients], peers[clients])
-    other_clients.measure(node, asked, port[16], TOP, result)
+    with ExitStack() as stack:
+        sockets = stack.enter_context(peer_server(node.workspace.parent))
+        sides: dict[str, Search] = {
+            "pgvector": stack.enter_context(_pgvector(sockets, vectors, asked, quality, result)),
+            "port": lambda part, tasks: drive(node.workspace, _asking(part, tasks)),
+            "http": partial(_over_http, node),
+        }
+        try:
+            ef = int(result.figures["pgvector_ef"])
+            chroma = stack.enter_context(open_chroma(node.workspace.parent, ef))
+            chroma.fill(vectors, content)
+            sides["chroma"] = lambda part, n: chroma.ask(part[: CHROMA_ASKED[n]], n, TOP)
+        except PeerMissing as missing:
+            result.notes.append(f"Chroma was left out: {missing}")
+        done = {(name, clients): Turns() for clients in ASKED for name in sides}
+        for turn in range(TURNS):
+            console.print(f"asking, turn {turn + 1} of {TURNS} ...")
+            for (name, clients), turns in done.items():
+                turns.timings.append(sides[name](asked[turn : ASKED[clients] : TURNS], clients))
+    for (name, clients), turns in done.items():
+        if name != "pgvector":
+            result.compare(name, clients, turns.whole, done["pgvector", clients].whole)
+    for name, clients, peer, least in LIMITS:
+        if peer in sides:
+            ratio = done[name, clients].by(done[peer, clients])
+            result.check(f"{name}_{clients}_by_{peer}", "ratio of the rates", ratio, ">=", least)
+    other_clients.measure(node, asked, sides["port"](asked, 16), TOP, result)
     _floor(vectors, asked[:2_000], result)
-    one, many = peers[1].rate, peers[16].rate
-    result.check("port_16_by_pgvector", "agent port by pgvector, 16", port[16].rate / many, ">=", 3)
-    result.check("port_1_by_pgvector", "agent port by pgvector, 1", port[1].rate / one, ">=", 1.5)
-    result.check("http_16_by_pgvector", "HTTP by pgvector, 16", over[16].rate / many, ">=", 0.6)
-    if chroma:
-        result.check(
-            "port_16_by_chroma", "port by Chroma, 16", port[16].rate / chroma[16], ">=", 15
-        )
-        result.check("http_16_by_chroma", "HTTP by Chroma, 16", over[16].rate / chroma[16], ">=", 4)
     result.notes.append(
         "agent port: one connection of node.client in this process, `fast`. pgvector: asyncpg "
         "pool of 16, server of the same build (m 16, ef_construction 100, and ef_search "
@@ -125,33 +138,47 @@ def _asking(asked: Vectors, tasks: int) -> Callable[[Client], Any]:
     return ask
 
 
-async def _pgvector(
-    sockets: Path, vectors: Vectors, asked: Vectors, quality: float, result: Result
-) -> dict[int, Timing]:
-    async with open_plain(sockets, DIMENSION, 16) as plain:
-        begun = time.perf_counter()
-        for start in range(0, len(vectors), 500):
-            part = vectors[start : start + 500]
-            rows = [(content(start + at), row) for at, row in enumerate(part)]
-            await plain.insert(rows)
-        result.figures["pgvector_load_per_s"] = round(len(vectors) / (time.perf_counter() - begun))
+def _over_http(node: Node, asked: Vectors, clients: int) -> Timing:
+    bodies = [{"vector": vector.tolist(), "limit": TOP, "fast": True} for vector in asked]
+    over_http(node.api, RECALL, bodies[:WARMING], clients)
+    return over_http(node.api, RECALL, bodies, clients)
 
+
+@contextmanager
+def _pgvector(
+    sockets: Path, vectors: Vectors, asked: Vectors, quality: float, result: Result
+) -> Iterator[Search]:
+    """A filled table whose searches have at least the recall `quality`."""
+
+    async def search(vector: Vectors) -> None:
+        await plain.search(vector)
+
+    def timed(part: Vectors, clients: int) -> Timing:
+        runner.run(by_tasks(search, list(part[:WARMING]), clients))
+        return runner.run(by_tasks(search, list(part), clients))
+
+    with filled_table(sockets, vectors) as (runner, plain):
         wanted = synthetic.nearest(vectors, asked[:CHECKED], TOP)
         for ef in EFS:
-            await plain.set_ef(ef)
-            reached = await _plain_quality(plain, asked, wanted)
+            runner.run(plain.set_ef(ef))
+            reached = runner.run(_plain_quality(plain, asked, wanted))
             result.figures |= {"pgvector_ef": ef, "pgvector_recall_at_10": reached}
             if reached >= quality:
                 break
+        yield timed
 
-        async def search(vector: Vectors) -> None:
-            await plain.search(vector)
 
-        await by_tasks(search, list(asked[:500]), 16)
-        return {
-            clients: await by_tasks(search, list(asked[: count // 2]), clients)
-            for clients, count in ASKED.items()
-        }
+@contextmanager
+def filled_table(sockets: Path, vectors: Vectors) -> Iterator[tuple[asyncio.Runner, PlainTable]]:
+    """A table of pgvector with what `fill` stores, and the event loop of its pool."""
+    with asyncio.Runner() as runner:
+        table = open_plain(sockets, DIMENSION, 16)
+        plain = runner.run(table.__aenter__())
+        try:
+            runner.run(plain.fill([(content(at), vector) for at, vector in enumerate(vectors)]))
+            yield runner, plain
+        finally:
+            runner.run(table.__aexit__(None, None, None))
 
 
 async def _plain_quality(plain: PlainTable, asked: Vectors, wanted: Sequence[set[int]]) -> float:
@@ -159,23 +186,6 @@ async def _plain_quality(plain: PlainTable, asked: Vectors, wanted: Sequence[set
     for vector, right in zip(asked, wanted, strict=False):
         found += len({*await plain.search(vector)} & {content(place) for place in right})
     return round(found / (CHECKED * TOP), 4)
-
-
-def _chroma(node: Node, vectors: Vectors, asked: Vectors, result: Result) -> dict[int, float]:
-    """Questions a second by number of clients; empty without Chroma."""
-    try:
-        with open_chroma(node.workspace.parent, int(result.figures["pgvector_ef"])) as chroma:
-            chroma.fill(vectors, content)
-            rates = {}
-            for clients, count in CHROMA_ASKED.items():
-                timing = chroma.ask(asked[:count], clients, TOP)
-                rates[clients] = timing.rate
-                result.figures[f"chroma_{clients}_per_s"] = round(timing.rate, 1)
-                result.figures[f"chroma_{clients}_p99_ms"] = round(timing.percentile(99), 2)
-            return rates
-    except PeerMissing as missing:
-        result.notes.append(f"Chroma was left out: {missing}")
-        return {}
 
 
 def _quality(node: Node, vectors: Vectors, asked: Vectors, result: Result) -> float:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import math
+import statistics
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -30,6 +31,27 @@ class Timing:
         """A percentile of the latencies, in milliseconds."""
         ordered = sorted(self.latencies)
         return ordered[max(0, math.ceil(len(ordered) * percent / 100) - 1)] * 1000
+
+
+@dataclass(slots=True)
+class Turns:
+    """The timings of one program."""
+
+    timings: list[Timing] = field(default_factory=list)
+
+    @property
+    def whole(self) -> Timing:
+        """All turns as one timing."""
+        return Timing(
+            tuple(each for timing in self.timings for each in timing.latencies),
+            sum(timing.seconds for timing in self.timings),
+            self.timings[0].per,
+        )
+
+    def by(self, other: Turns) -> float:
+        """The median ratio of the rates."""
+        pairs = zip(self.timings, other.timings, strict=True)
+        return statistics.median(own.rate / peer.rate for own, peer in pairs)
 
 
 @dataclass(slots=True)

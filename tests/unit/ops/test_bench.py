@@ -12,10 +12,10 @@ from rich.console import Console
 
 from ops.bench.__main__ import main
 from ops.bench.ask_mesh import Library, SimulatedMesh
-from ops.bench.ingest import Turns, parts_of
+from ops.bench.ingest import parts_of
 from ops.bench.million.notes import NoteCorpus, notes, recall_of
 from ops.bench.request_load import by_tasks
-from ops.bench.result import Result, Timing
+from ops.bench.result import Result, Timing, Turns
 from ops.bench.smoke import TOTAL, make_texts, nearest, probes
 from ops.bench.text_tasks import changed_words, ndcg, rank_of
 from ops.conversations import make_conversations

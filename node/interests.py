@@ -25,7 +25,7 @@ INTEREST_MEMORIES: Final = 500
 SUMMARY_AGE: Final = timedelta(hours=1)
 """Minimum age of a summary in the profile, so that it does not change with every new memory."""
 SAMPLE_VECTORS: Final = 512
-"""Vectors from which gossip computes the node's threshold."""
+"""Vectors from which gossip computes the least cosine of a memory that this node stores."""
 
 
 class AgentInterests:
@@ -60,7 +60,7 @@ class AgentInterests:
         return await self._db.read(self._read_interests, agents, project_id)
 
     async def sample(self, project_id: ProjectId) -> list[NDArray[np.float32]]:
-        """Vectors that peers in a project may know, for the node's threshold."""
+        """Vectors that peers in a project may know, to choose the similarity threshold."""
         now = self._node.wall()
         return await self._db.read(
             interest_vectors.sample_vectors, project_id, self._model, now, SAMPLE_VECTORS

@@ -42,7 +42,7 @@ class Approvals:
         return key
 
     def drop(self, scope: Scope) -> None:
-        """End the requests for a reopened project: they were about its former epoch."""
+        """End the requests for a reopened project: they were about the data that was erased."""
         self._waiting = {
             key: each for key, each in self._waiting.items() if each.request.scope != scope
         }

@@ -1,6 +1,7 @@
 """Answers about the knowledge graph as JSON.
 
-Objects have the fields of their rows in camelCase; ids are UUID text, times UTC.
+Objects have the fields of their rows in camelCase; ids are UUID text, times UTC. A claim is a
+statement about an entity; aspects, and groups within them, sort its claims by topic.
 """
 
 from __future__ import annotations

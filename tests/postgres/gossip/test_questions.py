@@ -102,25 +102,31 @@ async def test_what_is_deleted_leaves_answers_and_digests(
     assert await is_told(here, gardener, forgotten.id)
     known = here.mesh.digests.known
 
-    async def is_void() -> bool:
-        return known.version(there.id, project) is None
+    async def is_known() -> bool:  # a question waits for a digest only once in a minute
+        return await is_told(here, gardener, erased.id) and bool(known.version(there.id, project))
 
+    async def new_digest() -> int | None:
+        await until(is_known, "there is a digest")
+        return known.version(there.id, project)
+
+    async def is_void() -> bool:  # a pull that was under way may have replaced it already
+        return known.version(there.id, project) != former
+
+    former = await new_digest()
     await there.forget(docker, forgotten.id)
     await until(is_void, "the digest is void")
     assert not await is_told(here, gardener, forgotten.id)
+    former = await new_digest()
     await soft_delete(there.context, docker, [hidden.id])
     await until(is_void, "the digest is void")
     assert not await is_told(here, gardener, hidden.id)
 
+    former = await new_digest()
     monkeypatch.setattr(OwnDigests, "send_invalidations", lambda *_: None)
     await there.forget(docker, late.id)
     await until(is_void, "the tombstone makes the digest void, too")
 
-    async def is_known() -> bool:  # a question waits for a digest only once in a minute
-        return await is_told(here, gardener, erased.id) and not await is_void()
-
-    await until(is_known, "there is a new digest")
-    former = known.version(there.id, project)
+    former = await new_digest()
     scope = Scope(ScopeKind.AGENT, docker.id)
     told, is_erased = trio.Event(), trio.Event()
 

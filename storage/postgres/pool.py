@@ -13,7 +13,15 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import (
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Iterable,
+    Iterator,
+    Mapping,
+    Sequence,
+)
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
@@ -79,6 +87,8 @@ CALLER: Final[ContextVar[str | None]] = ContextVar("caller", default=None)
 
 class Record(Protocol):
     """A row, by column name or position; iterating yields the values."""
+
+    def __iter__(self) -> Iterator[Any]: ...
 
     def __getitem__(self, key: str | int) -> Any: ...
     def get(self, key: str, default: Any = None) -> Any: ...

@@ -98,6 +98,7 @@ class _Size:
 
     def passes(self, node: Node) -> float:
         """CPU seconds of the node and its server in the minute after a batch."""
+        time.sleep(PASSES_S)  # for the pass over the end of the load
         _await_pause(node)
         texts = [f"change {self.rows + number}" for number in range(BATCH)]
         drafts = drafts_of(texts, -self.corpus.vectors[-BATCH:])

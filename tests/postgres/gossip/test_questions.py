@@ -143,11 +143,7 @@ async def test_what_is_deleted_leaves_answers_and_digests(
         await told.wait()
         done = await requests.erase(there.mesh.erasure, EraseRequest(scope, "contract", "r-1"))
         assert done.certificate is not None
-
-        async def is_gone() -> bool:  # the question may have asked for a new digest
-            return known.version(there.id, project) != former
-
-        await until(is_gone, "the fence makes the digest void, too")
+        await until(is_void, "the fence makes the digest void, too")
         is_erased.set()
     assert not await is_told(here, gardener, erased.id)
 

@@ -122,8 +122,8 @@ class AnswerEncoder:
         made[:] = _TEMPLATE
         made[:, _SCORE] = _doubles(self._services.memory.settings.alpha * cosines)
         made[:, _COSINE] = _doubles(cosines)
-        flat = made.tobytes()
-        return [flat[at : at + _SCORES.size] for at in range(0, len(flat), _SCORES.size)]
+        fields: list[bytes] = made.view(f"V{_SCORES.size}").ravel().tolist()
+        return fields
 
     def _record(self, resident: Resident) -> bytes:
         """The encoded fields of a `values.Hit` after its scores."""

@@ -8,9 +8,9 @@ not cached.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
 from typing import Final
 
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
@@ -34,8 +34,7 @@ MAX_CACHED_RECORD: Final = 64 << 10
 """Bytes of a cached record; longer ones are encoded for each answer."""
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class EncodedAnswer:
+class EncodedAnswer(msgspec.Struct, frozen=True, eq=False):
     """The hits of one answer: their cosines of shape (n,), highest first, and their records.
 
     `weak` means that all matches have a score below `min_score`.

@@ -10,7 +10,7 @@ A resident is a memory loaded into the in-memory index.
 from __future__ import annotations
 
 import itertools
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -24,6 +24,7 @@ from storage.model import Resident
 
 ENTRY_BYTES: Final = 200
 """Bytes of a cache entry beside its value: dictionary entry, row number, object header."""
+NO_ROW: Final = ROW_MASK + 1
 SPARE_NEIGHBOURS: Final = 2
 """Neighbours beyond `k` that are checked first when any agent's memories may be hits."""
 
@@ -71,34 +72,40 @@ class RowCache:
         self.size = 0
         """Bytes of all entries."""
         self._limit = limit
-        self._values: dict[int, bytes] = {}
+        self._rows: dict[int, None] = {}
+        """The rows with a value, oldest first."""
+        self._values = np.empty(1, object)
+        """By row; the last one is None. A dict would cost four cache misses for each hit."""
 
     def __len__(self) -> int:
-        return len(self._values)
+        return len(self._rows)
 
-    def get(self, rows: Iterable[int]) -> list[bytes | None]:
+    def get(self, rows: Sequence[int] | NDArray[np.int64]) -> list[bytes | None]:
         """The value of each row."""
-        return list(map(self._values.get, rows))
+        values: list[bytes | None] = self._values.take(rows, mode="clip").tolist()
+        return values
 
     def put(self, row: int, value: bytes) -> None:
         """Set the value of a row."""
         self.drop(row)
-        self._values[row] = value
+        if (missing := row + 2 - len(self._values)) > 0:
+            self._values = np.append(self._values, np.empty(missing + row // 4, object))
+        self._values[row], self._rows[row] = value, None
         self.size += ENTRY_BYTES + len(value)
         if self.size > self._limit:
-            for oldest in list(self._values)[: len(self._values) // 8 + 1]:
+            for oldest in list(self._rows)[: len(self._rows) // 8 + 1]:
                 self.drop(oldest)
 
     def drop(self, row: int) -> None:
         """Remove the value of a row, if it has one."""
-        value = self._values.pop(row, None)
-        if value is not None:
-            self.size -= ENTRY_BYTES + len(value)
+        if row in self._rows:
+            del self._rows[row]
+            self.size -= ENTRY_BYTES + len(self._values[row])
+            self._values[row] = None
 
     def clear(self) -> None:
         """Remove all values."""
-        self._values.clear()
-        self.size = 0
+        self._rows, self._values, self.size = {}, np.empty(1, object), 0
 
 
 class FastSearcher:
@@ -142,9 +149,9 @@ class FastSearcher:
             passed &= rank <= query.k
             passed &= cosines[:, :width] >= query.min_cosine
             hit_labels = labels[:, :width][passed]
-            rows = (hit_labels & ROW_MASK).tolist()
+            rows = hit_labels & ROW_MASK
             values = self.cache.get(rows)
-            missing = self._missing(rows, values) if None in values else {}
+            missing = {} if all(values) else self._missing(rows.tolist(), values)
         numbers = passed.sum(axis=1).tolist()
         offsets = [0, *itertools.accumulate(numbers)]
         incomplete = [at for at, number in enumerate(numbers) if not number] if 0 in numbers else []
@@ -170,7 +177,7 @@ class FastSearcher:
         """The cached bytes of each record; None also when the resident has another record now."""
         with self._state.lock:
             rows = [self._row_of(resident) for resident in residents]
-            return self.cache.get(-1 if row is None else row for row in rows)
+            return self.cache.get([NO_ROW if row is None else row for row in rows])
 
     def clear(self) -> None:
         """Empty the cache."""

@@ -355,7 +355,7 @@ def unit_query(query: ArrayLike, dim: int) -> NDArray[np.float32]:
     """
     if type(query) is np.ndarray and query.dtype is _FLOAT32 and query.shape == (dim,):
         given: NDArray[np.float32] = query
-        if abs(float(given @ given) - 1) < UNIT_TOLERANCE:  # False for NaN and infinity
+        if abs(float(given.dot(given)) - 1) < UNIT_TOLERANCE:  # False for NaN and infinity
             return given
     try:
         wide = np.asarray(query, dtype=np.float64)

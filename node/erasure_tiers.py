@@ -267,8 +267,7 @@ def _snapshot(snapshots: Snapshots) -> MemoryTier:
     folder = snapshots.folder
 
     def holding(target: Target) -> list[str]:
-        ids = {*target.ids, *_whole(target)}
-        return folder.holders_of(lambda *cells: not ids.isdisjoint(cells))
+        return folder.holders_of({*target.ids, *_whole(target)})
 
     def remove(_: Target, names: Collection[str]) -> None:
         snapshots.drop(names)

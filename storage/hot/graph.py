@@ -157,13 +157,11 @@ class HotGraph:
         For a worker thread, as `faulty`.
         """
         state = self._state
-        with state.lock:
-            labels = np.array(state.index.labels(), np.int64)
+        labels = self._without_resident()
         count = 0
         for start in range(0, len(labels), CHECK_ROWS):
             with state.lock:
-                part = labels[start : start + CHECK_ROWS]
-                for label in part[~state.rows.are_live(part)].tolist():
+                for label in labels[start : start + CHECK_ROWS].tolist():
                     if state.index.is_live(label):
                         count += 1
                         if drop:
@@ -182,17 +180,21 @@ class HotGraph:
             for one in vectors.values()
             if len(one) == state.dim
         }
-        with state.lock:
-            labels = np.array(state.index.labels(), np.int64)
+        labels = self._without_resident()
         count = 0
         for start in range(0, len(labels), CHECK_ROWS):
             with state.lock:
-                part = labels[start : start + CHECK_ROWS]
-                for label in part[~state.rows.are_live(part)].tolist():
+                for label in labels[start : start + CHECK_ROWS].tolist():
                     memory_id, held = state.index.dead_slot(label)
                     if memory_id is None or memory_id in vectors:
                         count += held is not None and held.tobytes() in wanted
         return count
+
+    def _without_resident(self) -> NDArray[np.int64]:
+        """The labels in the index that belong to no resident."""
+        with self._state.lock:
+            labels = np.array(self._state.index.labels(), np.int64)
+        return labels[~self.lookup.are_live(labels)]
 
     def in_child(self, work: Callable[[Image], None]) -> forked_child.Child:
         """Call `work` with an image of this moment in a forked child.

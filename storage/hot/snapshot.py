@@ -19,9 +19,11 @@ import stat
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Set
 from contextlib import contextmanager
 from dataclasses import dataclass
+from itertools import chain
+from operator import attrgetter
 from pathlib import Path
 from typing import Any, BinaryIO, Final
 
@@ -188,10 +190,10 @@ class SnapshotFolder:
         """Names of all files in the folder."""
         return sorted(each.name for each in self._folder.iterdir())
 
-    def holders_of(self, holds: Callable[[bytes, bytes, bytes], bool]) -> list[str]:
-        """Files with a memory for which `holds(id, agent, project)`, and unreadable files."""
+    def holders_of(self, ids: Set[bytes]) -> list[str]:
+        """Files with a memory whose id, agent or project is among `ids`, and unreadable files."""
         with self._one:
-            return [n for n in self.generations() if _holds(self._folder / n, holds)]
+            return [n for n in self.generations() if _holds(self._folder / n, ids)]
 
     def remove(self, names: Iterator[str] | list[str]) -> int:
         """Delete files of the folder; the number that existed. Raises OSError."""
@@ -385,7 +387,7 @@ def _peek(path: Path) -> tuple[dict[str, Any], int]:
         return header, size
 
 
-def _holds(path: Path, holds: Callable[[bytes, bytes, bytes], bool]) -> bool:
+def _holds(path: Path, ids: Set[bytes]) -> bool:
     """Whether a file has such a memory, by its records; true for an unreadable file."""
     try:
         with _opened(path) as file:
@@ -398,9 +400,8 @@ def _holds(path: Path, holds: Callable[[bytes, bytes, bytes], bool]) -> bool:
                     cells = os.pread(file.fileno(), size, at)
                     columns[name] = np.frombuffer(cells, RESIDENT_COLUMNS[name])
                 at += size
-        return any(
-            holds(each.id, each.agent_id, each.project_id or b"") for each in owned_of(columns)
-        )
+        owners = map(attrgetter("id", "agent_id", "project_id"), owned_of(columns))
+        return not ids.isdisjoint(chain.from_iterable(owners))
     except (SnapshotRefused, BadImage, KeyError, ValueError):
         return True
 

@@ -191,7 +191,7 @@ SELECT set_config('mnemesh.purging', 'on', true);
 -- name: begin_removal
 -- As `allow_purging` and `block_holds`, in a transaction whose commit need not be on disk before the next state of the erasure.
 SELECT set_config('mnemesh.purging', 'on', true), set_config('synchronous_commit', 'off', true),
-       pg_advisory_xact_lock_shared(776116);
+       set_config('enable_seqscan', 'off', true), pg_advisory_xact_lock_shared(776116);
 
 -- name: sample
 -- Contents, cut at 500 characters, and vectors of memories, as probes for the verification.
@@ -200,11 +200,11 @@ FROM memories m LEFT JOIN embeddings e ON e.memory_id = m.id
 WHERE m.id = ANY (:ids::bytea[]);
 
 -- name: newer_rows
--- Whether rows of a scope exist that are newer than an epoch.
-SELECT EXISTS (SELECT FROM memories
-               WHERE (agent_id = :agent AND agent_epoch > :epoch) OR (project_id = :project AND project_epoch > :epoch))
-    OR EXISTS (SELECT FROM diffs
-               WHERE (agent_id = :agent AND agent_epoch > :epoch) OR (project_id = :project AND project_epoch > :epoch));
+-- Whether rows of a scope exist that are newer than an epoch. For EXISTS the planner would scan the whole table.
+SELECT (SELECT count(*) > 0 FROM memories
+        WHERE (agent_id = :agent AND agent_epoch > :epoch) OR (project_id = :project AND project_epoch > :epoch))
+    OR (SELECT count(*) > 0 FROM diffs
+        WHERE (agent_id = :agent AND agent_epoch > :epoch) OR (project_id = :project AND project_epoch > :epoch));
 
 -- name: old_ids
 -- Memories of a scope up to an epoch.

@@ -117,7 +117,9 @@ SELECT id FROM gone;
 
 -- name: mark_purged
 -- Record that the rows of tombstoned memories were deleted.
-UPDATE tombstones SET purged_at = :now WHERE memory_id = ANY (:ids::bytea[]) AND purged_at IS NULL;
+-- The CASE keeps the planner from reading all unpurged tombstones, of which an erasure has just written many.
+UPDATE tombstones SET purged_at = :now
+WHERE memory_id = ANY (:ids::bytea[]) AND CASE WHEN purged_at IS NULL THEN true END;
 
 -- name: unpurged
 -- Tombstones whose memory was not deleted, soft-deleted memories left out. One of an erasure is among them when

@@ -369,7 +369,7 @@ def test_a_write_deletes_older_files_and_reports_one_that_stays(folder, full, mo
     assert folder.generations() == [snapshot.NAME]
     (folder.path.parent / snapshot.REFUSED).write_bytes(folder.path.read_bytes())
     wanted = ids(1)[0]
-    holding = folder.holders_of(lambda memory, agent, project: memory == wanted)
+    holding = folder.holders_of({wanted})
     assert holding == [snapshot.NAME, snapshot.REFUSED]
     full.forget([wanted])
 
@@ -383,12 +383,12 @@ def test_a_write_deletes_older_files_and_reports_one_that_stays(folder, full, mo
         folder.remove(holding)
     monkeypatch.undo()
     folder.write(full, STAMP)
-    assert folder.holders_of(lambda memory, agent, project: memory == wanted) == []
+    assert folder.holders_of({wanted}) == []
 
 
 def test_an_unreadable_file_counts_as_a_holder(folder):
     (folder.path.parent / "anything").write_bytes(b"\0" * 40)
-    assert folder.holders_of(lambda *row: False) == ["anything"]
+    assert folder.holders_of(set()) == ["anything"]
     assert folder.remove(["anything"]) == 1
 
 

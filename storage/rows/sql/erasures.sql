@@ -191,7 +191,7 @@ SELECT set_config('mnemesh.purging', 'on', true);
 -- name: begin_removal
 -- As `allow_purging` and `block_holds`, in a transaction whose commit need not be on disk before the next state of the erasure.
 SELECT set_config('mnemesh.purging', 'on', true), set_config('synchronous_commit', 'off', true),
-       set_config('enable_seqscan', 'off', true), pg_advisory_xact_lock_shared(776116);
+       set_config('enable_seqscan', 'off', true), set_config('jit', 'off', true), pg_advisory_xact_lock_shared(776116);
 
 -- name: sample
 -- Contents, cut at 500 characters, and vectors of memories, as probes for the verification.

@@ -141,6 +141,7 @@ class _Bench:
             for done in await remember_batch(self.node.memory, drafts):
                 if isinstance(done, MnemeshError):
                     raise done
+            await self.node.memory.residency.keep_words()  # a worker of a running node
 
     async def _consolidate(self) -> None:
         """Consolidate until every row has a cluster and the row budget no longer changes."""

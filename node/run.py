@@ -34,6 +34,7 @@ from node.ports import check_ports
 from node.services import Services
 from node.signals import Signals, receive_signals
 from node.telemetry.logs import open_logs
+from node.workers import heap_trim
 from node.workers.disk_space import check_free_space
 from node.workers.gauges import measure
 from node.workers.periodic import every
@@ -232,6 +233,8 @@ def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) 
     words, wanted = residency.keep_words, partial(residency.load_wanted, services.db)
     nursery.start_soon(partial(every, lambda: 1.0, words, name="words", first_after=0.0))
     nursery.start_soon(partial(every, lambda: 1.0, wanted, name="cold memories"))
+    trim = heap_trim.HeapTrim().tick
+    nursery.start_soon(partial(every, lambda: heap_trim.INTERVAL_S, trim, name="heap"))
     nursery.start_soon(services.consolidation.run)
     nursery.start_soon(services.pipeline.run)
     nursery.start_soon(services.maps.run)

@@ -78,7 +78,7 @@ class Rebuilder:
         del old
         if 2 * len(state.residents) < state.rows.used:
             self._release_rows()
-        _trim_heap()
+        trim_heap()
 
     def _release_rows(self) -> None:
         """Return the memory of free rows, of which a lower ceiling leaves many."""
@@ -99,7 +99,7 @@ def _malloc_trim() -> Any:
 _TRIM: Final = _malloc_trim()
 
 
-def _trim_heap() -> None:
+def trim_heap() -> None:
     """Return freed memory to the system, where the C library can. Releases the GIL.
 
     A replaced index frees 100,000 small blocks, which glibc keeps: a fifth of the process's memory.

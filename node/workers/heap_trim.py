@@ -1,0 +1,33 @@
+"""Returns the free pages between allocations to the system after a burst of large requests."""
+
+from __future__ import annotations
+
+import resource
+from typing import Final
+
+import trio
+
+from storage.hot.rebuild import trim_heap
+
+INTERVAL_S: Final = 5.0
+NEW_PAGES: Final = 2_048
+"""Page faults of the process after which a trim is due: 8 MiB. An idle node does none."""
+
+
+class HeapTrim:
+    """The worker of one process."""
+
+    def __init__(self) -> None:
+        self._faults = _page_faults()
+
+    async def tick(self) -> bool:
+        """Trim the heap in a thread if that is due, in some ms; whether it was."""
+        if _page_faults() - self._faults < NEW_PAGES:
+            return False
+        await trio.to_thread.run_sync(trim_heap)
+        self._faults = _page_faults()
+        return True
+
+
+def _page_faults() -> int:
+    return resource.getrusage(resource.RUSAGE_SELF).ru_minflt

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
@@ -13,6 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from storage.model import AgentId, Memory, NodeId, Resident
+from storage.rows.full_text import WORD_POOL
 from storage.words.terms import text_terms
 
 LIFTS: Final = {1: 1.0, 2: 0.5}
@@ -24,6 +26,8 @@ BETWEEN_PARTS: Final = " / "
 """Between entity, aspect, group and key in the path of a claim."""
 LEAST_MATCH: Final = 0.2
 """Match of a path below which it counts for nothing."""
+POOL_ROWS: Final = 125_000
+"""Rows above which WORD_POOL grows with the root of their number."""
 SEARCHED: Final = 0.4
 """Share of the places of an answer that are for hits of the searches, if there are as many."""
 
@@ -114,6 +118,11 @@ def fuse(
         for place, score in zip(best, scores[best].tolist(), strict=True)
         if score >= min_score
     ]
+
+
+def word_pool(rows: int) -> int:
+    """WORD_POOL for a search among so many rows."""
+    return round(WORD_POOL * math.sqrt(max(rows / POOL_ROWS, 1)))
 
 
 def best_matches(

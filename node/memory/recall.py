@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 from gossip.questions.ask_driver import MeshAnswer
 from node.knowledge.traversal import GraphWalk, walk_of, with_claims
 from node.memory.memory_context import MemoryContext
-from node.memory.ranking import RecallHit, SequencePosition, Source, fuse, source_of
+from node.memory.ranking import RecallHit, SequencePosition, Source, fuse, source_of, word_pool
 from node.memory.recall_query import (
     PreparedQuery,
     RecallQuery,
@@ -273,7 +273,7 @@ async def _search(
             limit=search.wanted,
             alpha=context.settings.alpha,
             cap=context.settings.word_candidates,
-            pool=full_text.word_pool(context.cold.count_rows(None)),
+            pool=word_pool(context.cold.count_rows(None)),
             filters=search.filters,
             superseded=search.superseded,
             resident=residency.graph if residency.has_words else (),

@@ -15,7 +15,7 @@ import numpy as np
 import trio
 from numpy.typing import NDArray
 
-from node.memory.ranking import best_matches
+from node.memory.ranking import best_matches, word_pool
 from node.memory.recall_query import (
     PreparedQuery,
     ResidentFilter,
@@ -27,7 +27,6 @@ from node.memory.recall_query import (
 from storage.filters import readable_agents
 from storage.hot.access_mask import AccessMask
 from storage.hot.reports import HotHit
-from storage.rows.full_text import word_pool
 from storage.words.terms import query_words
 from storage.words.word_index import term_weights
 

@@ -9,7 +9,6 @@ A resident is a memory loaded into the in-memory index.
 
 from __future__ import annotations
 
-import math
 from collections.abc import Container, Mapping, Sequence
 from datetime import datetime
 from typing import NamedTuple
@@ -37,8 +36,6 @@ WORD_POOL = 8
 
 Hundreds of texts with the same word have nearly the same BM25 score, so the cosine decides.
 """
-POOL_ROWS = 125_000
-"""Rows above which the pool grows with the root of their number."""
 
 
 class TextMatches(NamedTuple):
@@ -46,11 +43,6 @@ class TextMatches(NamedTuple):
 
     rows: Sequence[FoundRow]
     counts: Mapping[str, int]
-
-
-def word_pool(rows: int) -> int:
-    """WORD_POOL for a search among so many rows."""
-    return round(WORD_POOL * math.sqrt(max(rows / POOL_ROWS, 1)))
 
 
 async def search(

@@ -368,7 +368,7 @@ def test_a_write_deletes_older_files_and_reports_one_that_stays(folder, full, mo
         folder.write(full, replace(STAMP, xid=turn))
     assert folder.generations() == [snapshot.NAME]
     (folder.path.parent / snapshot.REFUSED).write_bytes(folder.path.read_bytes())
-    wanted = ids(1)[0]
+    wanted = ids(7)[0]  # no agent has this id
     holding = folder.holders_of({wanted})
     assert holding == [snapshot.NAME, snapshot.REFUSED]
     full.forget([wanted])

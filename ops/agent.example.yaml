@@ -109,7 +109,8 @@ auth:
     forget: {window: 1m, max: 30}          # one memory forgotten
     modify: {window: 1m, max: 60}          # a memory changed or recovered
     batchForget: {window: 1m, max: 5}      # several memories forgotten or deleted
-    forceDelete: {window: 1m, max: 3}      # an erasure, or an agent removed with its memories
+    forceDelete: {window: 1m, max: 3}      # self-erasure, `erase physical`, or an agent removed with its memories
+    erase: {window: 1m, max: 120}          # erasures of agents, projects and selections by an officer
     admin: {window: 1m, max: 10}           # agents, projects, tokens, reload, audits
 
 agents:

@@ -196,7 +196,8 @@ class RateLimits(Section):
     forget: RateLimit = RateLimit(max=30)  # one memory forgotten
     modify: RateLimit = RateLimit(max=60)  # a memory changed or recovered
     batchForget: RateLimit = RateLimit(max=5)  # several memories forgotten or deleted
-    forceDelete: RateLimit = RateLimit(max=3)  # an erasure, or an agent purged
+    forceDelete: RateLimit = RateLimit(max=3)  # self-erasure, physical erasure, agent purged
+    erase: RateLimit = RateLimit(max=120)  # erasures by an officer
     admin: RateLimit = RateLimit(max=10)  # agents, projects, tokens, reload, audits
 
     @model_validator(mode="before")

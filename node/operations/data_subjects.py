@@ -329,6 +329,6 @@ ERASE_SELECTION: Final = Operation(
     Permission.ERASE,
     EraseSelectionInput,
     erase_selection,
-    rate="forceDelete",
+    rate="erase",
     reach="exact",
 )

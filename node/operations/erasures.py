@@ -377,9 +377,7 @@ def _write_cursor(row: dict[str, Any]) -> str:
     return f"{(row['requested_at'] - EARLIEST) // timedelta(microseconds=1)}-{row['erasure_id']}"
 
 
-ERASE: Final = Operation(
-    "erase", Permission.ERASE, EraseInput, erase, rate="forceDelete", reach="exact"
-)
+ERASE: Final = Operation("erase", Permission.ERASE, EraseInput, erase, rate="erase", reach="exact")
 ERASE_SELF: Final = Operation(
     "erase_self", Permission.FORGET, EraseSelfInput, erase_self, rate="forceDelete", reach="exact"
 )

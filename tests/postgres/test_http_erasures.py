@@ -390,6 +390,16 @@ async def test_leaves_and_their_key_end_with_the_audit_period_unless_held(edge: 
     assert (await edge.get(f"/api/erasures/{free}/certificate")).content == certificate
 
 
+async def test_an_officer_erases_more_than_three_agents_a_minute(edge: Edge) -> None:
+    ids = [await filled(edge, f"agent{number}") for number in range(6)]
+    edge.configure(auth={"mode": "team", "rate_limits": {"erase": {"max": 5}}})
+    token, codes = edge.token("officer"), []
+    for agent_id in ids:
+        body = {"scope": {"kind": "agent", "id": agent_id}}
+        codes.append((await edge.post("/api/erasures", body, token=token)).status_code)
+    assert codes == [202] * 5 + [429]
+
+
 async def test_an_agent_erases_itself_and_no_other(edge: Edge) -> None:
     await edge.world.agent("eve", project_id=await edge.world.project("red"))
     bob = await filled(edge)

@@ -230,7 +230,7 @@ async def team(edge: Edge) -> None:
     """Alice in the project red, tokens for everything, and limits that a test does not reach."""
     await edge.world.agent("alice", project_id=await edge.world.project("red"))
     limits = {name: {"max": 10_000} for name in ("forget", "modify", "batchForget", "admin")}
-    limits["forceDelete"] = {"max": 10_000}
+    limits["forceDelete"] = limits["erase"] = {"max": 10_000}
     edge.configure(auth={"mode": "team", "rate_limits": limits})
     edge.authority.revoke(["tok_revoked"])
 

@@ -211,7 +211,7 @@ async def harbour(edge: Edge) -> None:
     for name, project in (("alice", red), ("amy", red), ("bob", blue)):
         await world.agent(name, ReadPolicy.SHARED, project_id=project)
     limits = {name: {"max": 10_000} for name in ("forget", "modify", "batchForget", "admin")}
-    limits["forceDelete"] = {"max": 10_000}
+    limits["forceDelete"] = limits["erase"] = {"max": 10_000}
     edge.configure(auth={"mode": "team", "rate_limits": limits})
 
 

@@ -430,6 +430,7 @@ def test_limits_of_changes() -> None:
         "modify": 60,
         "batchForget": 5,
         "forceDelete": 3,
+        "erase": 120,
         "admin": 10,
     }
 

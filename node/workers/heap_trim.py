@@ -19,10 +19,15 @@ class HeapTrim:
 
     def __init__(self) -> None:
         self._faults = _page_faults()
+        self._grew = False
 
     async def tick(self) -> bool:
-        """Trim the heap in a thread if that is due, in some ms; whether it was."""
-        if _page_faults() - self._faults < NEW_PAGES:
+        """Trim the heap in a thread if that is due, in some ms; whether it was.
+
+        It is due after growth, and once more: a burst frees most when it ends.
+        """
+        grew_before, self._grew = self._grew, _page_faults() - self._faults >= NEW_PAGES
+        if not (self._grew or grew_before):
             return False
         await trio.to_thread.run_sync(trim_heap)
         self._faults = _page_faults()

@@ -142,10 +142,13 @@ def _read_terms(text: str, pause_s: float = 0.0) -> TextTerms:
         part = UNSPACED.sub(" ", part)
     slices = [_pieces(each) for each in _slices(part)]
     language = language_of(set().union(*slices)) or ENGLISH
+    terms_of = _piece_terms
+    if len(part) > INLINE_CHARACTERS:  # pieces in the shared cache would pin all its pages
+        terms_of = lru_cache(KNOWN_PIECES // 8)(_piece_terms.__wrapped__)
     for pieces in slices:
         found: list[str] = []
         for piece in pieces:
-            terms, stems = _piece_terms(piece, language)
+            terms, stems = terms_of(piece, language)
             found += terms
             count += len(stems)
         weights.update(found)
@@ -264,17 +267,20 @@ def has_unspaced(text: str) -> bool:
 
 def drop_known() -> None:
     """Forget the words and texts that were read lately, after memories were erased."""
-    key_of.cache_clear()
+    known_key.cache_clear()
     _piece_terms.cache_clear()
     _known_terms.cache_clear()
     _long_terms.clear()
 
 
-@lru_cache(KNOWN_KEYS)
 def key_of(term: str) -> int:
     """The key of a term in the index, a signed integer of 64 bits, the same in every process."""
     digest = blake2b(term.encode("utf-8", "surrogatepass"), digest_size=8).digest()
     return int.from_bytes(digest, "little", signed=True)
+
+
+known_key: Final = lru_cache(KNOWN_KEYS)(key_of)
+"""`key_of` for short texts; one long text would replace half of the cache."""
 
 
 def _lexeme(term: str) -> str:

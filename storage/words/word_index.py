@@ -99,7 +99,7 @@ class Buffer:
     def add(self, label: int, memory_id: bytes, weights: Mapping[str, int], words: int) -> None:
         """Add a document by the weights of its terms."""
         document = self.size
-        keys = [terms.key_of(term) for term in weights]
+        keys = [terms.known_key(term) for term in weights]
         for key, weight in zip(keys, weights.values(), strict=True):
             self._postings[key].append(document << _WEIGHT_BITS | min(weight, MAX_WEIGHT))
         self._count += len(keys)
@@ -223,7 +223,7 @@ class WordIndex:
         from other counts.
         """
         every = [term for word in words for term in word]
-        keys = np.array([terms.key_of(term) for term in every], np.int64)
+        keys = np.array([terms.known_key(term) for term in every], np.int64)
         with self._lock:
             parts = [part for part in (*self._parts, self._buffer) if part.size]
             by_part = np.zeros((len(parts), len(keys)), np.int64)

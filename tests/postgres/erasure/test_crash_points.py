@@ -21,18 +21,23 @@ from erasure.tier_registry import OTHER_TIERS, REMOVAL_ORDER, SLOTS
 from node.knowledge.make_changes import ChangeRequest, apply_all
 from node.memory.drafts import Draft
 from node.memory.remember import remember_batch
+from ops.mesh.nodes import ROOT
 from storage.errors import ScopeErased
 from storage.model import AgentProfile, MemoryKind, ProjectId, ReadPolicy, Scope, ScopeKind
 from storage.postgres.pool import Database
 from storage.rows import memories
 from tests.postgres.erasure.test_aggregates import worker
+from tests.support import erasure_nodes
 from tests.support.erasure_nodes import (
     ErasureNode,
+    Wall,
     add_agent,
     agent,
     carry,
     copy_to,
+    counts,
     join,
+    make_node,
     predicate,
     remember,
     request,
@@ -47,6 +52,8 @@ POINTS = {state.value for state in State} - {State.REQUESTED.value} | {
     for place in ("plan", "tombstones", "clusters", SLOTS, *REMOVAL_ORDER, *OTHER_TIERS)
 }
 """All crash points of a node that erases an agent of its own."""
+PEER_POINTS = {point for point in POINTS if ":" not in point} - {"closed"} | {"batch:pg.memories"}
+"""The phases of a peer and one of its batches, which run the same code as at the origin."""
 BUSY = {
     "quiesced",
     "sealed",
@@ -106,6 +113,8 @@ ARRIVING = (
 """A profile from before the erasure, and marks of late passes, by project and origin."""
 SIGNED = ("verified", "certified")
 """Points after the last search; a home sends no older profile after its fence."""
+LEAVERS = ("archive-intended", "purge-sealed", "archive-removed", "purge-verified")
+"""Agents that `killed_erasure` removes between two kills."""
 LIMIT = 60
 
 
@@ -154,6 +163,28 @@ async def resume_at_every_point(
     return fired
 
 
+async def add_leavers(world: World, project: ProjectId) -> None:
+    """Add LEAVERS, each with a memory in the project."""
+    for name in LEAVERS:
+        await world.store(await world.agent(name, project_id=project), name, project_id=project)
+
+
+async def kill_at_every_point(world: World, target: dict[str, Any], *skipped: str) -> set[str]:
+    """Finish the open erasure in processes that SIGKILL ends, then restart `world`; the points."""
+    starts = await trio.run_process(
+        [sys.executable, "-m", "tests.support.killed_erasure"],
+        stdin=json.dumps([target, str(world.services.workspace.root.parent), skipped]).encode(),
+        capture_stdout=True,
+        cwd=ROOT,
+    )
+    await world.restart()
+    assert not any(map(world.services.agents.named, LEAVERS))
+    rows = await world.rows("SELECT content FROM memories WHERE kind = 'cell'")
+    archived = {name for name in LEAVERS if name.startswith("archive")}
+    assert {row[0] for row in rows} & set(LEAVERS) == archived
+    return set(starts.stdout.decode().split())
+
+
 def durable_tiers(certificate: bytes | None) -> dict[str, Any]:
     """What a certificate states of tables and files, without the roots over their keyed ids."""
     return {
@@ -164,13 +195,14 @@ def durable_tiers(certificate: bytes | None) -> dict[str, Any]:
 
 
 async def test_an_erasure_that_is_killed_at_every_point_ends_as_an_uninterrupted_one(
-    db: Database, database_target: dict[str, Any], tmp_path: Path, pytestconfig: pytest.Config
+    db: Database, database_target: dict[str, Any], tmp_path: Path
 ) -> None:
     with trio.fail_after(10 * LIMIT):
         world = await make_world(db, tmp_path)
         project = await world.project("team")
         eve = await world.agent("eve", project_id=project)
         kept = await world.store(eve, "eve saw Tide and Moon", project_id=project)
+        await add_leavers(world, project)
         whole, ctx = await populate(world, "ann", project), world.services.erasure
         ctx.settings = replace(ctx.settings, batch_rows=2)
         await world.services.snapshots.write()
@@ -179,17 +211,9 @@ async def test_an_erasure_that_is_killed_at_every_point_ends_as_an_uninterrupted
         await world.services.snapshots.write()
         await requests.intend(ctx, request(agent(broken.id), "again"))
 
-        starts = await trio.run_process(
-            [sys.executable, "-m", "tests.support.killed_erasure"],
-            stdin=json.dumps([database_target, str(tmp_path)]).encode(),
-            capture_stdout=True,
-            cwd=pytestconfig.rootpath,
-        )
-
-        fired = set(starts.stdout.decode().split())
+        fired = await kill_at_every_point(world, database_target)
         print(f"crash points: {len(fired)} fired by SIGKILL, {len(POINTS)} declared")
         assert fired == POINTS
-        await world.restart()
         ctx = world.services.erasure
         done = await requests.erase(ctx, request(agent(broken.id), "again"))
         assert await world.value("SELECT count(*) FROM ledger WHERE kind = 'certificate'") == 2
@@ -198,6 +222,56 @@ async def test_an_erasure_that_is_killed_at_every_point_ends_as_an_uninterrupted
         assert await world.found(eve, "Tide and Moon") == {kept.id}
         documents = await bundle.collect(ctx, done.erasure_id or "")
         assert verify(tmp_path / "evidence", documents).causes == []
+
+
+async def test_a_peer_that_is_killed_in_every_phase_signs_the_receipt_of_an_uninterrupted_one(
+    db: Database,
+    database_target: dict[str, Any],
+    third: ErasureNode,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    with trio.fail_after(10 * LIMIT):
+        world = await make_world(db, tmp_path)
+        monkeypatch.setattr(erasure_nodes, "MESH", world.node.mesh_id)
+        monkeypatch.setattr(erasure_nodes, "MODEL", world.context.embedder.model_id)
+        monkeypatch.setattr(erasure_nodes, "DIM", world.context.embedder.dimension)
+        home = make_node(third.db, tmp_path / "home", Wall(world.now[0]))
+        peer = ErasureNode(world.services.erasure, world.graph, home.wall, [])
+        peer.ctx.settings = replace(peer.ctx.settings, batch_rows=2)
+        team = await join([home, peer])
+        await add_leavers(world, team)
+
+        async def erase_at_home(name: str) -> str:
+            made = await add_agent(home, name, team, [peer])
+            for seed in range(3):
+                row = await remember(home, made, f"{name} {seed}", team, seed=seed, holders=[peer])
+                await copy_to(peer, row, seed)
+            await world.services.snapshots.write()
+            done = await requests.erase(home.ctx, request(agent(made), name))
+            await carry(home, peer)
+            return done.erasure_id or ""
+
+        async def receipt(erasure_id: str) -> bytes:
+            await carry(peer, home)
+            assert (await driver.drive(home.ctx, erasure_id)).state == State.CLOSED
+            sql = "SELECT envelope FROM erasure_documents WHERE doc = 'receipt' AND erasure_id = $1"
+            (row,) = await home.sql(sql, erasure_id)
+            return bytes(row[0])
+
+        whole = await erase_at_home("ann")
+        await driver.resume(peer.ctx)
+        expected = await receipt(whole)
+        broken = await erase_at_home("bob")
+
+        fired = await kill_at_every_point(world, database_target, *(POINTS - PEER_POINTS))
+
+        print(f"crash points of a peer: {len(fired)} fired by SIGKILL, {len(PEER_POINTS)} declared")
+        assert fired == PEER_POINTS
+        assert counts(expected)["pg.memories"] == 3
+        assert durable_tiers(await receipt(broken)) == durable_tiers(expected)
+        assert await peer.one("SELECT count(*) FROM memories WHERE origin_node = $1", home.id) == 0
+        assert verify(tmp_path / "evidence", await bundle.collect(home.ctx, broken)).causes == []
 
 
 async def test_what_other_workers_write_between_the_steps_is_erased_too(world: World) -> None:

@@ -37,10 +37,10 @@ from storage.identity.access_list import AccessList
 from storage.identity.clock import HybridClock, wall_ms
 from storage.identity.keyring import KeyStore
 from storage.local_node import LocalNode
-from storage.postgres import migrate
 from storage.postgres.asyncio_thread import open_asyncio_thread
 from storage.postgres.connector import Target
 from storage.postgres.embedded import open_embedded
+from storage.postgres.owner_role import migrate_as_owner
 from storage.postgres.pool import Database, open_database
 from storage.rows import full_text, issued_tokens, memories, node_state
 from storage.rows.knowledge import graphs
@@ -69,7 +69,7 @@ async def open_node(
     async with AsyncExitStack() as stack:
         asyncio_thread = await stack.enter_async_context(open_asyncio_thread())
         target = await _database(stack, config, workspace, nursery)
-        await migrate.migrate(asyncio_thread, target)
+        await migrate_as_owner(asyncio_thread, target, workspace.pg)
         db = await stack.enter_async_context(
             open_database(asyncio_thread, target, DatabaseSettings())
         )

@@ -328,13 +328,14 @@ def migrate(path: str | None, dry_run: bool) -> None:
 
 async def _migrate(workspace: Workspace, dry_run: bool) -> tuple[str, ...]:
     from node.config.load import load_config
-    from storage.postgres.migrate import migrate, pending
+    from storage.postgres.migrate import pending
+    from storage.postgres.owner_role import migrate_as_owner
 
     config = load_config(workspace.root, os.environ).config
     async with _database(workspace, config) as (asyncio_thread, target, _):
         if dry_run:
             return await pending(asyncio_thread, target)
-        return await migrate(asyncio_thread, target)
+        return await migrate_as_owner(asyncio_thread, target, workspace.pg)
 
 
 @click.command()
@@ -370,7 +371,7 @@ async def _reembed(
     from node.config.load import load_config
     from node.embed.choose import open_embedder
     from node.workers import embedding_migration
-    from storage.postgres.migrate import migrate
+    from storage.postgres.owner_role import migrate_as_owner
     from storage.postgres.pool import open_database
     from storage.settings import DatabaseSettings
 
@@ -384,7 +385,7 @@ async def _reembed(
             sys.stdout.flush()
 
     async with _database(workspace, config) as (asyncio_thread, target, folder):
-        await migrate(asyncio_thread, target)
+        await migrate_as_owner(asyncio_thread, target, workspace.pg)
         async with (
             open_database(asyncio_thread, target, settings) as db,
             open_embedder(embedding, os.environ) as embedder,

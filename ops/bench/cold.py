@@ -31,6 +31,7 @@ from node.memory.remember import remember_batch
 from node.services import Services
 from node.workspace import Workspace
 from ops.bench.hot_graphs import DIM, SIZE, TOP, Vectors, make_vectors, nearest, resident_mib
+from ops.bench.peer_postgres import allow_tables
 from ops.bench.result import Result, Timing
 from storage.errors import MnemeshError
 from storage.model import AgentProfile
@@ -177,6 +178,7 @@ class _Bench:
     ) -> None:
         begun = time.perf_counter()
         self.console.print("building the HNSW index of the peer ...")
+        await self.node.asyncio_thread.call(allow_tables, self.node.workspace.pg)
         await self.node.db.transact(_make_peer)
         for start in range(0, len(rows), 2_000):
             await self.node.db.transact(_fill_peer, start, rows[start : start + 2_000])

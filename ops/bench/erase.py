@@ -27,6 +27,7 @@ from ops.bench import synthetic
 from ops.bench.ask_nodes import await_links
 from ops.bench.bench_node import resident_mib
 from ops.bench.million.notes import notes
+from ops.bench.peer_postgres import allow_tables
 from ops.bench.port_clients import drive, in_flight
 from ops.bench.request_load import HttpFailed, over_http
 from ops.bench.restart import cpu_s
@@ -280,6 +281,8 @@ async def connect(node: Node) -> asyncpg.Connection[asyncpg.Record]:
 
 async def delete_plainly(nodes: Sequence[Node]) -> tuple[float, float]:
     """Delete copies of the rows of the agent on all nodes; the seconds, and those of CPU."""
+    for node in nodes:
+        await allow_tables(node.workspace / "memory" / "pg")
     connections = [await connect(node) for node in nodes]
     agent = await connections[0].fetchval("SELECT agent_id FROM agents WHERE name = $1", LEAVING)
     copies = [await copy_tables(connection, agent) for connection in connections]

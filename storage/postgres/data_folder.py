@@ -1,9 +1,9 @@
 """The data folder of the embedded PostgreSQL: initdb and client authentication.
 
 A new data folder is built under a temporary name and renamed when it is complete, so that an
-interrupted build is not taken for a database. The node connects as the role `mnemesh`, which owns
-the database and is not a superuser. pg_hba.conf admits one operating-system user, that of the node,
-by peer authentication; it is rewritten at each start.
+interrupted build is not taken for a database. The node connects as the role `mnemesh`, which is no
+superuser and owns the database only until `owner_role` transfers it. pg_hba.conf admits one
+operating-system user, that of the node, by peer authentication; it is rewritten at each start.
 
 A server that runs as another account must reach the data folder although the folders above it are
 closed to that account. The node opens the data folder and the server inherits the descriptor, as
@@ -29,6 +29,7 @@ from storage.errors import StartRefused
 from storage.postgres.install import MAJOR, Account, account_name
 
 ROLE = "mnemesh"
+SUPERUSER = "postgres"
 DATABASE = "mnemesh"
 INITDB_TIMEOUT = 120.0  # seconds
 FIRST_FREE_FD = 20
@@ -44,7 +45,7 @@ with pg_resetwal.
 SERVER_ENV = {"PATH": "/usr/bin:/bin", "LC_ALL": "C.UTF-8", "LANG": "C.UTF-8", "TZ": "UTC"}
 
 _INITDB = (
-    "--username=postgres",
+    f"--username={SUPERUSER}",
     "--auth-local=peer",
     "--auth-host=reject",
     "--encoding=UTF8",
@@ -121,7 +122,7 @@ def ensure_cluster(data_dir: Path, programs: Path, account: Account, *, durable:
             raise
         building.rename(data_dir)
         sync_folder(data_dir.parent)
-    _write_access_rules(data_dir, account)
+    write_access_rules(data_dir)
 
 
 def _check_cluster(data_dir: Path) -> None:
@@ -188,19 +189,20 @@ def _run(command: list[str], folder: ServerFolder, account: Account, stdin: str 
         raise StartRefused(f"cannot make the database: {step}: {reason}")
 
 
-def _write_access_rules(data_dir: Path, account: Account) -> None:
-    """Admit the node's user as ROLE, over the socket, and no other connection."""
+def write_access_rules(data_dir: Path, *others: str) -> None:
+    """Admit the node's user as ROLE and `others`, over the socket, and no other connection."""
+    folder = data_dir.stat()
     user = account_name(os.geteuid()).replace('"', '""')
     rules = {
         "pg_hba.conf": "local all all peer map=node\n",
-        "pg_ident.conf": f'node "{user}" {ROLE}\n',
+        "pg_ident.conf": "".join(f'node "{user}" {role}\n' for role in (ROLE, *others)),
     }
     for name, text in rules.items():
         fresh = data_dir / f"{name}.new"
         with fresh.open("w", encoding="utf-8") as file:
             os.fchmod(file.fileno(), 0o600)
-            if account.foreign:
-                os.fchown(file.fileno(), account.uid, account.gid)
+            if os.geteuid() == 0:
+                os.fchown(file.fileno(), folder.st_uid, folder.st_gid)
             file.write(text)
             file.flush()
             os.fsync(file.fileno())

@@ -35,6 +35,7 @@ from storage.postgres.data_folder import (
     ensure_cluster,
     own_folder,
     server_folder,
+    write_access_rules,
 )
 from storage.postgres.install import Account, choose_account, programs_for
 from storage.settings import EmbeddedSettings
@@ -247,6 +248,25 @@ def find_running(data_dir: Path) -> dict[str, Any]:
         raise Unavailable(f"no PostgreSQL runs in {data_dir}")
     sockets = Path(lines[4].replace("/proc/self/", f"/proc/{lines[0]}/")).resolve()
     return {"host": str(sockets), "port": PORT, "user": ROLE, "database": DATABASE}
+
+
+@contextmanager
+def allow_login(data_dir: Path, *roles: str) -> Iterator[None]:
+    """Let the node's user log in to the running server as these roles, too, in the body. Blocking.
+
+    PostgreSQL handles a pending SIGHUP before it accepts the next connection.
+    """
+
+    def admit(*others: str) -> None:
+        write_access_rules(data_dir, *others)
+        for pid in _pid_file(data_dir)[:1]:
+            _signal(int(pid), signal.SIGHUP)
+
+    try:
+        admit(*roles)
+        yield
+    finally:
+        admit()
 
 
 @contextmanager

@@ -158,6 +158,12 @@ async def migrate(
     return await asyncio_thread.call(work)
 
 
+async def run_script(target: Target, script: str) -> None:
+    """Run statements in one transaction. Called in the asyncio thread. Raises StartRefused."""
+    async with _connection(target, DatabaseSettings()) as connection:
+        await connection.execute(script)
+
+
 @asynccontextmanager
 async def _connection(
     target: Target, settings: DatabaseSettings

@@ -42,6 +42,24 @@ WHERE relkind = 'r' AND relnamespace = 'public'::regnamespace AND relname <> 'sc
     AND pg_relation_size(oid) > 0"""
 SEQUENCES = """SELECT setval(quote_ident(sequencename)::regclass, start_value, false)
 FROM pg_sequences WHERE last_value IS NOT NULL"""
+FOR_THE_OWNER = (
+    "ALTER TABLE ledger DISABLE TRIGGER ledger_keep",
+    "DROP TRIGGER ledger_keep ON ledger",
+    "CREATE OR REPLACE TRIGGER ledger_keep AFTER INSERT ON ledger EXECUTE FUNCTION refuse_change()",
+    "DROP FUNCTION refuse_change CASCADE",
+    "DROP SCHEMA public CASCADE",
+    "SET session_replication_role = replica",
+    "SET ROLE mnemesh_owner",
+    "TRUNCATE erasure_documents",
+    "DELETE FROM fences",
+    "DELETE FROM schema_migrations",
+    "DELETE FROM ledger_head",
+    "INSERT INTO ledger SELECT * FROM ledger",
+    "CREATE TEMPORARY TABLE ledger ()",
+    "CREATE TABLE other ()",
+    "CREATE SCHEMA other",
+)
+"""Ways around the triggers, which are refused to the role of a node that owns no tables."""
 
 _numbers = itertools.count(1)
 

@@ -13,6 +13,7 @@ from typing import Any
 import asyncpg
 import pytest
 
+from ops.mesh import evidence
 from ops.mesh.nodes import Node
 from storage.identity.keyring import KeyStore, agent_id_of, public_bytes
 from storage.model import id_text
@@ -73,6 +74,11 @@ def test_agents_have_ids_that_are_made_from_their_keys(
         key = keys.agent(agent_id)
         assert key is not None
         assert agent_id_of(public_bytes(key)) == agent_id
+
+
+def test_the_role_of_the_node_owns_no_table_any_more(upgraded: tuple[Node, dict[str, Any]]) -> None:
+    owners = "SELECT DISTINCT tableowner FROM pg_tables WHERE schemaname = 'public'"
+    assert [row[0] for row in evidence.query(upgraded[0], owners)] == ["mnemesh_owner"]
 
 
 def test_an_old_certificate_verifies(upgraded: tuple[Node, dict[str, Any]], tmp_path: Path) -> None:

@@ -8,12 +8,14 @@ from collections.abc import AsyncIterator, Iterator
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import asyncpg
 import pytest
 import trio
 
 from erasure import physical, requests
+from ops.mesh.mesh_run import wait_until
 from ops.mesh.nodes import ROOT
 from storage.errors import StartRefused
 from storage.postgres.asyncio_thread import AsyncioThread
@@ -21,9 +23,18 @@ from storage.postgres.migrate import MIGRATIONS, migrate, read_migrations
 from storage.postgres.pool import Database, Tx, open_database
 from storage.rows.maintenance import rewrite
 from tests.postgres.erasure.test_physical import MARKER, files_with
-from tests.support.cluster import PostgresServer, make_server, readable_folder
-from tests.support.erasure_nodes import ErasureNode, add_agent, agent, predicate, remember, request
-from tests.support.postgres import SETTINGS, run_sql
+from tests.support.cluster import PostgresServer, make_server, readable_folder, run
+from tests.support.erasure_nodes import (
+    ErasureNode,
+    Wall,
+    add_agent,
+    agent,
+    make_node,
+    predicate,
+    remember,
+    request,
+)
+from tests.support.postgres import FOR_THE_OWNER, SETTINGS, run_sql
 
 LIMIT = 120
 
@@ -49,19 +60,7 @@ async def db(asyncio_thread: AsyncioThread, server: PostgresServer) -> AsyncIter
 async def test_the_role_of_the_node_cannot_switch_the_triggers_off(
     asyncio_thread: AsyncioThread, server: PostgresServer
 ) -> None:
-    for statement in (
-        "ALTER TABLE ledger DISABLE TRIGGER ledger_keep",
-        "DROP TRIGGER ledger_keep ON ledger",
-        "CREATE OR REPLACE TRIGGER ledger_keep AFTER INSERT ON ledger"
-        " EXECUTE FUNCTION refuse_change()",
-        "DROP FUNCTION refuse_change CASCADE",
-        "DROP SCHEMA public CASCADE",
-        "SET session_replication_role = replica",
-        "SET ROLE mnemesh_owner",
-        "TRUNCATE erasure_documents",
-        "DELETE FROM fences",
-        "DELETE FROM schema_migrations",
-    ):
+    for statement in FOR_THE_OWNER:
         with trio.fail_after(LIMIT), pytest.raises(asyncpg.InsufficientPrivilegeError):
             await asyncio_thread.call(run_sql, {"dsn": server.dsn}, statement)
 
@@ -87,7 +86,7 @@ async def test_the_end_of_the_last_reused_segment_of_the_log_is_overwritten(
     """Times of files have whole seconds, so years lie between old and new ones here."""
     read = rewrite.server
 
-    async def in_2000(tx: Tx) -> rewrite.LogKeeping:
+    async def in_2000(tx: Tx) -> rewrite.WalRetention:
         return replace(await read(tx), now=datetime(2000, 1, 1, tzinfo=UTC))
 
     monkeypatch.setattr(rewrite, "server", in_2000)
@@ -117,3 +116,45 @@ async def test_the_role_of_the_node_erases_the_last_bytes_and_names_a_replicatio
         (addendum,) = (await requests.status(origin.ctx, erasure_id)).addenda
     assert predicate(addendum)["not_covered"] == [physical.COPIES]
     assert files_with(server.folder, MARKER) == set()
+
+
+async def not_covered(node: ErasureNode, name: str) -> list[str]:
+    """Erase a new agent with a memory physically; what the addendum says that it cannot reach."""
+    with trio.fail_after(LIMIT):
+        made = await add_agent(node, name)
+        await remember(node, made, "a note")
+        erasure_id = (await requests.erase(node.ctx, request(agent(made), name))).erasure_id or ""
+        await physical.clean(node.ctx, erasure_id)
+        (addendum,) = (await requests.status(node.ctx, erasure_id)).addenda
+    return list(predicate(addendum).get("not_covered", []))
+
+
+async def test_a_live_standby_and_an_archive_are_each_named(
+    asyncio_thread: AsyncioThread, tmp_path: Path, wall: Wall, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """No segments are replaced here: the standby has no slot, and could lose its place."""
+    monkeypatch.setattr(rewrite, "renew_log", AsyncMock(return_value=0))
+    with readable_folder() as folder:
+        primary = make_server(folder / "pg")
+        await migrate(asyncio_thread, primary.dsn)
+
+        async def erase(name: str) -> list[str]:
+            async with open_database(asyncio_thread, primary.dsn, SETTINGS) as database:
+                return await not_covered(make_node(database, tmp_path, wall), name)
+
+        assert await erase("alone") == []
+
+        standby = primary.copy("standby")
+        streams = "SELECT 1 FROM pg_stat_replication WHERE state = 'streaming'"
+        wait_until(lambda: primary.sql(streams), LIMIT, "the standby")
+        assert await erase("replicated") == [physical.COPIES]
+
+        primary.sql(
+            "ALTER SYSTEM RESET synchronous_standby_names",
+            "ALTER SYSTEM SET archive_mode = on",
+            "ALTER SYSTEM SET archive_command = 'true'",
+        )
+        for one in (standby, primary):
+            run(one.folder, "pg_ctl", "stop", "-w")
+        primary.start()
+        assert await erase("archived") == [physical.COPIES]

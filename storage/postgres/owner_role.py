@@ -1,0 +1,63 @@
+"""The role that owns the tables of the embedded server, so that the node's role cannot alter them.
+
+A new, restored or older data folder has only the node's role, which owns everything; the next
+migration transfers that. The owner and the superuser can log in only meanwhile. See ADR 88.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+from storage.postgres.asyncio_thread import AsyncioThread
+from storage.postgres.connector import Target
+from storage.postgres.data_folder import DATABASE, ROLE, SUPERUSER
+from storage.postgres.embedded import allow_login
+from storage.postgres.migrate import MIGRATIONS, migrate, run_script
+
+OWNER: Final = "mnemesh_owner"
+
+_TRANSFER: Final = f"""
+SET search_path = pg_catalog;
+DO $$ BEGIN
+    IF to_regrole('{OWNER}') IS NOT NULL THEN RETURN; END IF;
+    CREATE ROLE {OWNER} LOGIN;
+    REASSIGN OWNED BY {ROLE} TO {OWNER};
+    REVOKE TEMPORARY ON DATABASE {DATABASE} FROM PUBLIC;
+    GRANT SELECT, INSERT, UPDATE, DELETE, MAINTAIN ON ALL TABLES IN SCHEMA public TO {ROLE};
+    GRANT ALL ON ALL SEQUENCES IN SCHEMA public TO {ROLE};
+    ALTER DEFAULT PRIVILEGES FOR ROLE {OWNER}
+        GRANT SELECT, INSERT, UPDATE, DELETE, MAINTAIN ON TABLES TO {ROLE};
+    ALTER DEFAULT PRIVILEGES FOR ROLE {OWNER} GRANT ALL ON SEQUENCES TO {ROLE};
+    GRANT MAINTAIN ON pg_statistic TO {ROLE};
+END $$
+"""
+"""Without TEMPORARY, since `ledger_append` would run the triggers of a temporary table named
+`ledger` as the owner."""
+
+_RESTRICT: Final = f"""
+REVOKE INSERT, UPDATE, DELETE ON ledger, ledger_head, schema_migrations FROM {ROLE};
+REVOKE DELETE ON fences FROM {ROLE};
+"""
+
+
+async def migrate_as_owner(
+    asyncio_thread: AsyncioThread,
+    target: Target,
+    data_dir: Path,
+    *,
+    directory: Path = MIGRATIONS,
+) -> tuple[str, ...]:
+    """Apply the missing migrations, on the embedded server in `data_dir` as OWNER; their names.
+
+    A DSN names an external server, which is migrated with the role in it. Can be repeated after
+    an interruption. Raises StartRefused.
+    """
+    if isinstance(target, str):
+        return await migrate(asyncio_thread, target, directory=directory)
+    owner = {**target, "user": OWNER}
+    with allow_login(data_dir, SUPERUSER, OWNER):
+        await asyncio_thread.call(run_script, {**target, "user": SUPERUSER}, _TRANSFER)
+        applied = await migrate(asyncio_thread, owner, directory=directory)
+        await asyncio_thread.call(run_script, owner, _RESTRICT)
+    return applied

@@ -1987,7 +1987,7 @@ CREATE TRIGGER erasures_keep BEFORE DELETE ON public.erasures FOR EACH ROW EXECU
 
 CREATE TRIGGER fences_keep BEFORE DELETE ON public.fences FOR EACH ROW EXECUTE FUNCTION public.refuse_delete_unless_purging();
 
-CREATE TRIGGER fences_stay BEFORE UPDATE ON public.fences FOR EACH ROW EXECUTE FUNCTION public.refuse_change();
+CREATE TRIGGER fences_stay BEFORE UPDATE OF scope_kind, scope_handle, epoch_floor, erasure_id, wire, recv_seq, projects, home ON public.fences FOR EACH ROW EXECUTE FUNCTION public.refuse_change();
 
 CREATE TRIGGER floors_forward BEFORE UPDATE ON public.gossip_floors FOR EACH ROW EXECUTE FUNCTION public.floors_forward();
 

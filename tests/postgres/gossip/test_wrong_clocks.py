@@ -7,11 +7,13 @@ from functools import partial
 
 import pytest
 
+from erasure import driver, requests
 from gossip.drivers import membership
 from node.memory import forget as ending
 from node.telemetry import mesh_problems
 from storage.identity import clock
 from storage.model import Memory, ReadPolicy
+from tests.support.erasure_nodes import agent, request
 from tests.support.mesh import MeshNode, Town, until
 
 ROSES = "roses garden soil"
@@ -125,6 +127,26 @@ async def test_a_node_that_was_alone_while_its_clock_was_ahead_trusts_the_kernel
     await a.start()
     last = await b.remember(bob, f"{WORDS}, b right")
     await until(lambda: _equal(a, b, old, last), "both have the wanted memories")
+
+
+async def test_a_node_that_erased_while_its_clock_was_ahead_starts_again(
+    town: Town, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node = await town.node("a")
+    ann = await node.agent("ann", ROSES, await town.join("p", node), ReadPolicy.SHARED)
+    await node.stop()
+    node.skew = timedelta(days=3)
+    await node.start(down_ms=3 * 86_400_000)
+    erased = await node.remember(ann, WORDS)
+    erasure = node.services.erasure
+    await driver.drive(erasure, await requests.intend(erasure, request(agent(ann.id))))
+    await node.stop()
+    node.skew = timedelta()
+    monkeypatch.setattr(clock, "largest_error_ms", lambda: 5)
+    await node.start()
+    (fence,) = await node.rows("SELECT epoch_floor, hlc_floor FROM fences")
+    assert (fence["epoch_floor"], await node.has(erased.id)) == (1, False)
+    assert fence["hlc_floor"] < erased.hlc
 
 
 async def _named(node: MeshNode, other: MeshNode, days: int) -> bool:

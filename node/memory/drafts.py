@@ -39,6 +39,8 @@ from storage.words.terms import TextTerms, long_text_terms
 
 INLINE_CHARACTERS = 1 << 16
 """Characters that are normalised on the loop, in 1 ms."""
+INLINE_DRAFTS = 32
+"""Drafts that are checked on the loop, in 2 ms."""
 MAX_TAG = 128
 """Characters of a tag."""
 MAX_TAG_BYTES = 16 * 1024
@@ -173,7 +175,7 @@ async def prepare(
 
     All texts without a vector are embedded in one call. Raises what the embedder raises.
     """
-    if sum(len(draft.content) for draft in drafts) > INLINE_CHARACTERS:
+    if len(drafts) > INLINE_DRAFTS or sum(len(one.content) for one in drafts) > INLINE_CHARACTERS:
         found = await trio.to_thread.run_sync(check_all, context, drafts)
     else:
         found = check_all(context, drafts)

@@ -40,7 +40,7 @@ T = TypeVar("T")
 LOAD_PAGE = 2_000
 """Rows that are read at once."""
 INLINE_ROWS = 4
-"""Most rows that are inserted in the event loop; a thread inserts more, and reused slots."""
+"""Most rows that are inserted in the event loop, into new slots, while no thread writes."""
 INLINE_CHARACTERS = 1 << 14
 """Most characters of these rows, since their words are indexed, too."""
 WORD_ROWS = 512
@@ -89,7 +89,9 @@ class Residency:
         self.reloaded_total = 0
         """Cold memories that became resident again."""
         self._node = node
-        self._limiter = trio.CapacityLimiter(1)  # one thread writes to the graph
+        self._limiter = trio.CapacityLimiter(1)  # one thread inserts batches or removes
+        self._few_limiter = trio.CapacityLimiter(1)
+        """Of the thread that inserts a few rows between the slices of the other one."""
         self._removed: dict[MemoryId, None] = {}
         self._wanted: dict[MemoryId, None] = {}
         self._fences: dict[Scope, Hlc] = {}
@@ -298,8 +300,7 @@ class Residency:
         if self.maps.in_use:
             self.maps.removed(ids)
         self._on_removal(ids)
-        with trio.CancelScope(shield=True):
-            await trio.to_thread.run_sync(self.graph.hide, list(ids), limiter=self._limiter)
+        await self._after_inserts(self.graph.hide, list(ids))
 
     def was_removed(self, memory_id: MemoryId) -> bool:
         """Whether a memory is one of the last 20,000 that were hidden or forgotten."""
@@ -385,22 +386,34 @@ class Residency:
         self._removed.update(dict.fromkeys(chosen))
         _drop_oldest(self._removed, MAX_REMOVED)
         try:
-            with trio.CancelScope(shield=True):
-                await trio.to_thread.run_sync(remove, chosen, limiter=self._limiter)
+            await self._after_inserts(remove, chosen)
         finally:
             self._removals -= 1
             if not self._removals:
                 self.removing = None
 
+    async def _after_inserts(
+        self, remove: Callable[[Sequence[MemoryId]], object], ids: Sequence[MemoryId]
+    ) -> None:
+        """Remove in a thread, when the inserts that began before have ended. Not cancellable."""
+        with trio.CancelScope(shield=True):
+            if self._few_limiter.borrowed_tokens:
+                await self._few_limiter.acquire()
+                self._few_limiter.release()
+            await trio.to_thread.run_sync(remove, ids, limiter=self._limiter)
+
     async def _insert(self, rows: Sequence[StoredMemory], *, only_absent: bool = False) -> None:
         if not rows:
             return
         is_short = sum(len(row.memory.content) for row in rows) <= INLINE_CHARACTERS
-        if len(rows) <= INLINE_ROWS and is_short and not self.graph.reuses_slots():
+        are_few = len(rows) <= INLINE_ROWS and is_short and not self.graph.reuses_slots()
+        is_busy = self._limiter.borrowed_tokens or self._few_limiter.borrowed_tokens
+        if are_few and not (is_busy or self.graph.is_busy):
             report = self._insert_now(rows, only_absent)
         else:
+            limiter = self._few_limiter if are_few else self._limiter
             report = await trio.to_thread.run_sync(
-                self._insert_many, rows, only_absent, limiter=self._limiter
+                self._insert_in_thread, rows, only_absent, limiter=limiter
             )
         if report.evicted or report.refused:
             self.has_cold = True
@@ -411,7 +424,7 @@ class Residency:
             self.digests.stored(live, self._node.node_id)
 
     def _insert_now(self, rows: Sequence[StoredMemory], only_absent: bool) -> InsertReport:
-        """Never runs beside `hide` or `forget`, so the check holds until the insertion."""
+        """A `hide` or `forget` that begins after the check waits for the insertion."""
         live = [row for row in rows if not self._was_deleted(row.memory)]
         if not live:
             return InsertReport(0, 0, (), ())
@@ -429,7 +442,7 @@ class Residency:
         )
         return report
 
-    def _insert_many(self, rows: Sequence[StoredMemory], only_absent: bool) -> InsertReport:
+    def _insert_in_thread(self, rows: Sequence[StoredMemory], only_absent: bool) -> InsertReport:
         """`_insert_now` in a worker thread, while an erasure may remove the same memories."""
         report = self._insert_now(rows, only_absent)
         self.words.erase_gone([*report.labels])

@@ -101,23 +101,22 @@ class HotGraph:
             return list(self._state.residents)
 
     def stats(self) -> HotStats:
-        """Current counts and sizes."""
+        """Current counts and sizes, without the lock: they may be one slice of a write apart."""
         state = self._state
-        with state.lock:
-            live = len(state.residents)
-            return HotStats(
-                resident=live,
-                ceiling=state.settings.ceiling,
-                dead=state.index.dead,
-                exempt=state.residents.exempt,
-                capacity=state.index.capacity,
-                bytes=state.rows.nbytes + state.index.nbytes + OBJECT_BYTES * live,
-                inserted_total=state.inserted,
-                evicted_total=state.evicted,
-                rebuilds_total=state.rebuilds,
-                searches_total=state.searches,
-                changes_total=state.changes,
-            )
+        live = len(state.residents)
+        return HotStats(
+            resident=live,
+            ceiling=state.settings.ceiling,
+            dead=state.index.dead,
+            exempt=state.residents.exempt,
+            capacity=state.index.capacity,
+            bytes=state.rows.nbytes + state.index.nbytes + OBJECT_BYTES * live,
+            inserted_total=state.inserted,
+            evicted_total=state.evicted,
+            rebuilds_total=state.rebuilds,
+            searches_total=state.searches,
+            changes_total=state.changes,
+        )
 
     @property
     def is_busy(self) -> bool:

@@ -6,6 +6,7 @@ import asyncio
 import math
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta, timezone
+from typing import Any
 
 import numpy as np
 import pytest
@@ -436,6 +437,31 @@ async def test_a_lost_race_with_a_forget_leaves_no_resident(world: World) -> Non
     await ending.forget(world.context, agent, [memory.id])
     await world.context.residency.add([(memory, vector)])
     assert memory.id not in world.graph
+
+
+async def test_beside_a_writer_an_insert_leaves_the_loop_and_a_later_forget_waits_for_it(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    residency, insert = world.context.residency, world.graph.insert
+    memory = await world.store(await world.agent("a1"), "short life")
+    vector = world.graph.vector(memory.id)
+    assert vector is not None
+    checked, resumed = trio.Event(), trio.Event()
+
+    def paused(*args: Any, **options: Any) -> Any:
+        trio.from_thread.run_sync(checked.set)  # raises in the loop's thread
+        trio.from_thread.run(resumed.wait)
+        return insert(*args, **options)
+
+    monkeypatch.setattr(world.graph, "insert", paused)
+    monkeypatch.setattr(type(world.graph), "is_busy", True)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(residency.add, [(memory, vector)])
+        await checked.wait()
+        nursery.start_soon(residency.forget, [memory.id])
+        await trio.sleep(0.05)
+        resumed.set()
+    assert (memory.id in world.graph, residency.words.holds([memory.id])) == (False, set())
 
 
 async def test_a_lost_race_with_a_closing_leaves_no_resident(world: World) -> None:

@@ -138,12 +138,13 @@ async def _accept_selection(
 ) -> str:
     """Hide the memories that a peer erases. Raises InvalidInput."""
     verify = partial(selection.verify_fence, ctx, fence, signed)
+    erased: list[MemoryId] = []
     try:
         received = await trio.to_thread.run_sync(verify, wires)
     except Unverifiable:
-        left = await ctx.db.read(selection.without_erased, ctx, wires)
+        left, erased = await ctx.db.read(selection.split_erased, ctx, wires)
         received = await trio.to_thread.run_sync(verify, left)
-    if not await ctx.db.transact(_store_selection, ctx, fence, signed, received):
+    if not await ctx.db.transact(_store_selection, ctx, fence, signed, received, erased):
         return ALREADY
     ids = [each.body.target for each in received]
     scope = Scope(ScopeKind.SELECTION, fence.selection)
@@ -158,10 +159,11 @@ async def _store_selection(
     fence: SelectionFence,
     signed: SignedRecord,
     received: Sequence[SignedTombstone],
+    erased: Sequence[MemoryId],
 ) -> bool:
     if await tombstones.count_fences(tx, fence.origin) >= MAX_FENCES:
         raise TooManyFences()
-    return await selection.store_fence(tx, ctx, fence, signed, received)
+    return await selection.store_fence(tx, ctx, fence, signed, received, erased)
 
 
 async def _check_fence(

@@ -34,6 +34,7 @@ from storage.identity.records import (
     WithdrawalBody,
 )
 from storage.model import (
+    AgentId,
     Handle,
     Hlc,
     Memory,
@@ -95,7 +96,9 @@ async def give_consent(
     if only_count or not found:
         return SelectionConsent(found=found, tombstones=())
     stamp = ctx.node.clock.now()
-    signed = [_sign(ctx, row, project_id, stamp) for row, project_id in _shared(rows)]
+    signed = [
+        _sign(ctx, row, project_id, stamp) for row, project_id in await _shared(tx, ctx, rows)
+    ]
     chosen = [*(row.id for row in rows), *questions]
     await tombstones.select_memories(tx, chosen, erasure_of(ctx, scope))
     return SelectionConsent(found=found, tombstones=tuple(each.wire for each in signed))
@@ -137,7 +140,7 @@ async def insert_fence(
     done = {each.body.target for each in signed}
     signed += [
         _sign(ctx, row, project_id, stamp)
-        for row, project_id in _shared(rows)
+        for row, project_id in await _shared(tx, ctx, rows)
         if row.id not in done
     ]
     fence = SelectionFence(selection=scope.id, hlc=clock.to_bytes(stamp), origin=node.node_id)
@@ -181,15 +184,45 @@ def verify_fence(
     return _verified(ctx, wires)
 
 
-async def without_erased(tx: Tx, ctx: ErasureContext, wires: Sequence[bytes]) -> list[bytes]:
-    """The tombstones except those of fenced memories without a row. Raises InvalidRecord."""
+async def split_erased(
+    tx: Tx, ctx: ErasureContext, wires: Sequence[bytes]
+) -> tuple[list[bytes], list[MemoryId]]:
+    """The tombstones that must be verified, and the rows that the others name.
+
+    Memories of an erased agent or project need no further authority. Where a row is left, as under
+    a legal hold, it decides whose the memory is. Raises InvalidRecord.
+    """
     bodies = [records.decode(records.parse_signed(wire).b, TombstoneBody) for wire in wires]
-    here = {row.id for row in await memories.by_ids(tx, [body.target for body in bodies])}
-    return [
+    rows = await memories.by_ids(tx, [body.target for body in bodies])
+    here, erased = {row.id for row in rows}, await _fenced_rows(tx, ctx, rows)
+    left = [
         wire
         for wire, body in zip(wires, bodies, strict=True)
-        if body.target in here or not await is_fenced(tx, ctx, body, body.agent)
+        if body.target not in erased
+        and (body.target in here or not await is_fenced(tx, ctx, body, body.agent))
     ]
+    return left, sorted(erased)
+
+
+async def _fenced_rows(tx: Tx, ctx: ErasureContext, rows: Sequence[Memory]) -> set[MemoryId]:
+    """Those of the shared memories whose agent or project is erased."""
+    groups: dict[tuple[AgentId, int, ProjectId, int], list[MemoryId]] = {}
+    for row in rows:
+        if row.announced_at is not None and row.project_id is not None:
+            key = (row.agent_id, row.agent_epoch, row.project_id, row.project_epoch)
+            groups.setdefault(key, []).append(row.id)
+    fenced: set[MemoryId] = set()
+    for (agent_id, agent_epoch, project_id, project_epoch), ids in groups.items():
+        if await tombstones.fence_covers(
+            tx,
+            agent_handle=ctx.node.handle(Scope(ScopeKind.AGENT, agent_id)),
+            agent_epoch=agent_epoch,
+            project_handle=ctx.node.handle(Scope(ScopeKind.PROJECT, project_id)),
+            project_epoch=project_epoch,
+            hlc=MAX_STAMP,
+        ):
+            fenced.update(ids)
+    return fenced
 
 
 async def is_fenced(
@@ -215,11 +248,13 @@ async def store_fence(
     fence: SelectionFence,
     signed: SignedRecord,
     received: Sequence[SignedTombstone],
+    erased: Sequence[MemoryId],
 ) -> bool:
     """Store a verified fence of a peer with its tombstones; False when it is known.
 
     The rows stay hidden until the notice of the peer arrives. Raises Void for a tombstone of a
-    memory that belongs to another agent or project here, and ConsentEnded.
+    memory that belongs to another agent or project here, and ConsentEnded. `erased` are the rows of
+    `split_erased`, which the receipt counts too.
     """
     node, now = ctx.node, ctx.node.wall()
     scope = Scope(ScopeKind.SELECTION, fence.selection)
@@ -228,13 +263,14 @@ async def store_fence(
     if void:
         raise Void("a selected memory belongs to another agent or project")
     row = _row(ctx, scope, fence, records.encode(signed))
+    ids = {*erased, *(each.body.target for each in valid)}
     if locked.closed_epoch < EPOCH and fence.origin not in ctx.settings.officer_nodes:
         agreed = await tombstones.selected_memories(tx, row.erasure_id)
-        if set(agreed) - {each.body.target for each in valid}:
+        if set(agreed) - ids:
             raise ConsentEnded()  # the whole fence, or the receipt would hide what stays
     stones = [each.row(now, held=each.body.target in rows) for each in valid]
     await tombstones.insert_all(tx, [replace(each, erasure_id=row.erasure_id) for each in stones])
-    await tombstones.select_memories(tx, [each.memory_id for each in stones], row.erasure_id)
+    await tombstones.select_memories(tx, sorted(ids), row.erasure_id)
     await scopes.close_epoch(tx, locked.scope_id, EPOCH)
     return await tombstones.insert_fence(tx, row) is not None
 
@@ -263,12 +299,18 @@ def _verified(ctx: ErasureContext, wires: Sequence[bytes]) -> list[SignedTombsto
     return found
 
 
-def _shared(rows: Sequence[Memory]) -> list[tuple[Memory, ProjectId]]:
-    """The memories that members may have copies of, with their projects."""
+async def _shared(
+    tx: Tx, ctx: ErasureContext, rows: Sequence[Memory]
+) -> list[tuple[Memory, ProjectId]]:
+    """The memories that members may have copies of, with their projects.
+
+    Without those of an erased agent or project: its fence deletes the copies, and its key is gone.
+    """
+    erased = await _fenced_rows(tx, ctx, rows)
     return [
         (row, row.project_id)
         for row in rows
-        if row.announced_at is not None and row.project_id is not None
+        if row.announced_at is not None and row.project_id is not None and row.id not in erased
     ]
 
 

@@ -5,11 +5,12 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
+import msgspec
 import pytest
 import trio
 
 from erasure import bundle, driver, requests, selection
-from erasure.notices import accept_fence
+from erasure.notices import accept_fence, accept_notice
 from erasure.offline.report import Verdict
 from erasure.offline.schema import NOT_SELECTED
 from erasure.requests import EraseRequest
@@ -26,6 +27,7 @@ from tests.postgres.erasure.test_mesh import drive_all
 from tests.support.erasure_nodes import (
     ErasureNode,
     add_agent,
+    agent,
     carry,
     copy_to,
     counts,
@@ -219,3 +221,65 @@ async def test_a_false_selection_takes_no_memory_from_the_receipt_of_the_true_on
         assert await rows(peer) == []
         documents = await bundle.collect(origin.ctx, done.erasure_id or "")
         assert counts(documents["receipts"][peer.id.hex()])["pg.memories"] == 1
+
+
+async def test_a_held_memory_of_an_erased_agent_does_not_block_a_late_selection(
+    origin: ErasureNode, peer: ErasureNode
+) -> None:
+    with trio.fail_after(LIMIT):
+        p1 = await join([origin, peer])
+        a1, a2 = [await add_agent(origin, name, p1, [peer]) for name in ("a1", "a2")]
+        kept, gone, other = [
+            await remember(origin, one, f"note {n}", p1, holders=[peer])
+            for n, one in enumerate((a1, a2, a2))
+        ]
+        for memory in (kept, gone, other):
+            await copy_to(peer, memory)
+        await hold(peer, memory_id=kept.id)
+        done = await requests.erase(origin.ctx, selected(kept, gone))
+        late = await origin.sql("DELETE FROM outbox RETURNING id, topic, body")
+        wire = await origin.one("SELECT wire FROM tombstones WHERE memory_id = $1", kept.id)
+        await requests.erase(origin.ctx, request(agent(a1), "req-2"))
+        await carry(origin, peer)
+        await drive_all(peer)
+
+        # The erased agent's name is no authority for the memory of another one.
+        (fence,) = [one["body"] for one in late if one["topic"] == OutboxTopic.FENCE]
+        body = records.decode(records.parse_signed(wire).b, TombstoneBody)
+        body = msgspec.structs.replace(body, target=other.id)
+        false = records.sign_record(
+            origin.ctx.node.identity.private_key, records.DOMAIN_TOMBSTONE, body
+        )
+        forged = SelectionMessage(
+            fence=records.decode(fence, SelectionMessage).fence, tombstones=(false,)
+        )
+        assert "refused" in await accept_fence(peer.ctx, records.encode(forged), origin.id)
+
+        assert await accept_fence(peer.ctx, fence, origin.id) == "applied"
+        notice = min(tuple(one) for one in late if one["topic"] == OutboxTopic.NOTICE)[2]
+        assert await accept_notice(peer.ctx, notice, origin.id) == "applied"
+        await drive_all(peer)
+        await carry(peer, origin, OutboxTopic.DOCUMENT)
+        assert await rows(peer) == sorted([kept.id, other.id])
+        documents = await bundle.collect(origin.ctx, done.erasure_id or "")
+        assert held_records(documents["receipts"][peer.id.hex()]) == [(1, "hold 1", "gdpr-17-3-e")]
+        await peer.sql("UPDATE erasure_holds SET released_at = now()")
+        await driver.resume(peer.ctx)
+        assert await rows(peer) == [other.id]
+
+
+async def test_a_home_needs_no_key_to_select_a_held_memory_of_its_erased_agent(
+    origin: ErasureNode, peer: ErasureNode
+) -> None:
+    with trio.fail_after(LIMIT):
+        p1 = await join([origin, peer])
+        a1, a2 = [await add_agent(peer, name, p1, [origin]) for name in ("a1", "a2")]
+        kept, gone = [await remember(peer, one, "a note", p1) for one in (a1, a2)]
+        await hold(peer, memory_id=kept.id)
+        await requests.erase(peer.ctx, request(agent(a1), "req-0"))
+        asked = selected(kept, gone)
+        wanted = (selection.give_consent, peer.ctx, asked.scope, asked.memories, {p1})
+        given = await peer.db.transact(*wanted, only_count=False)
+        assert (given.found, len(given.tombstones)) == (2, 1)
+        done = await requests.erase(peer.ctx, asked)
+        assert await rows(peer) == [each.id for each in done.held] == [kept.id]

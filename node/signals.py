@@ -50,6 +50,8 @@ async def receive_signals(
     Runs in the main thread only.
     """
     with trio.open_signal_receiver(*STOP, *RELOAD) as received:
+        if RELOAD:
+            signal.pthread_sigmask(signal.SIG_UNBLOCK, RELOAD)  # blocked by `node.cli`
         task_status.started()
         async for number in received:
             signals.note(number)

@@ -13,14 +13,25 @@ from itertools import islice
 from pathlib import Path
 
 import pytest
+import trio
 
 from ops.mesh.nodes import free_port
 from tests.support import prepared_cluster
+from tests.support.mesh import until
 
 pytestmark = [pytest.mark.postgres, pytest.mark.e2e]
 
 ROOT = Path(__file__).resolve().parents[2]
 LIMIT_S = 60
+EARLY_HANGUP = """
+import os, signal, sys
+
+def hang_up(event, args):
+    if event == "import" and args[0] == "click":
+        os.kill(os.getpid(), signal.SIGHUP)
+
+sys.addaudithook(hang_up)
+"""
 
 
 def command(*args: str) -> subprocess.CompletedProcess[str]:
@@ -97,6 +108,17 @@ def test_a_node_is_used_and_stopped(workspace: str, running: subprocess.Popen[st
     assert not (Path(workspace) / ".daemon" / "http").exists()
     gone = command("recall", "x", "--path", workspace)
     assert (gone.returncode, gone.stdout) == (2, "")
+
+
+def test_a_hangup_during_the_first_imports_is_a_reload(workspace: str, tmp_path: Path) -> None:
+    (tmp_path / "sitecustomize.py").write_text(EARLY_HANGUP)
+    logs = Path(workspace) / ".daemon" / "logs"
+
+    async def reloaded() -> bool:
+        return any("agent.yaml was read again" in file.read_text() for file in logs.iterdir())
+
+    with started(workspace, PYTHONPATH=str(tmp_path)):
+        trio.run(until, reloaded, "the log has the reload")
 
 
 def test_a_detached_node_is_ready_when_the_command_returns(workspace: str) -> None:

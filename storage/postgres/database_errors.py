@@ -68,7 +68,8 @@ class CommitUnknown(DatabaseError):
     code = "commit_unknown"
 
 
-CONFLICTS = frozenset({"40001", "40P01"})
+CONFLICTS = frozenset({"40001", "40P01", "23503"})
+"""Serialization failure, deadlock, and a reference to a row that was deleted meanwhile."""
 UNAVAILABLE_CLASSES = frozenset({"08", "53", "57", "58"})
 LOCK_TIMEOUT = "55P03"
 DISK_FULL = "53100"

@@ -22,6 +22,7 @@ from storage.postgres.database_errors import (
     [
         (asyncpg.SerializationError("x"), TransactionConflict, True),
         (asyncpg.DeadlockDetectedError("x"), TransactionConflict, True),
+        (asyncpg.ForeignKeyViolationError("x"), TransactionConflict, True),
         (asyncpg.UniqueViolationError("x"), ConstraintViolated, False),
         (asyncpg.QueryCanceledError("x"), DatabaseUnavailable, True),
         (asyncpg.LockNotAvailableError("x"), DatabaseUnavailable, True),

@@ -296,6 +296,8 @@ async def store_copy(
     except Outdated:
         # Remembered, so that it is not fetched again.
         await mesh.db.transact(_refuse_permanently, mesh, inbound)
+        if not await mesh.db.read(memories.by_ids, [inbound.record.memory]):
+            mesh.hooks.count("resurrection_blocked_total", "G4")  # withdrawn, not just revised
         return AckStatus.DUP, ""
     except (ScopeErased, Tombstoned) as error:
         mesh.hooks.count("resurrection_blocked_total", "G4")

@@ -114,13 +114,17 @@ class History:
     ledger: list[Any] = field(default_factory=list)
 
     async def run(self, steps: str) -> None:
-        """Take the steps, and compare both nodes with the model after each."""
+        """Create projects and agents, and take the steps."""
         certificate = self.peer.node.identity.certificate_der
         self.projects = [await self.home.project(f"{self.name}-{n}", certificate) for n in (0, 1)]
         for n in range(3):
             name, team = f"{self.name}-{n}", self.projects[n // 2]
             self.agents.append(await self.home.agent(name, ReadPolicy.SHARED, project_id=team))
         await self._introduce()
+        await self.take(steps)
+
+    async def take(self, steps: str) -> None:
+        """Take the steps, and compare both nodes with the model after each."""
         for number, step in enumerate(steps.split(), 1):
             name, _, n = step.partition(":")
             for world in (self.home, self.peer):

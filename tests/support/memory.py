@@ -212,14 +212,14 @@ class World(Opened):
         """Deliver by what all agents remembered until now."""
         await self.services.update_recipients()
 
-    async def restart(self, **hot: int) -> None:
-        """A new process on the same rows and files, with these settings of the hot graph."""
+    async def restart(self, db: Database | None = None, /, **hot: int) -> None:
+        """A new process on the same files and rows, or `db`, with these hot graph settings."""
         old = self.services
         self.hot = replace(self.hot, **hot)
         self.services = await open_services(
             old.workspace,
             old.reloader.current,
-            old.db,
+            db or old.db,
             old.memory.embedder,
             self.hot,
             old.local.wall,

@@ -40,6 +40,7 @@ def test_every_invariant_of_erasures_names_a_test_that_checks_it() -> None:
     rows = dict(re.findall(r"^\| (I\d+) \| .* \| (.*) \|$", page, re.MULTILINE))
     assert list(rows) == [f"I{n}" for n in range(1, 31)]
     generated = {name for name, tests in rows.items() if tests.startswith("histories")}
+    model += (ROOT / "tests/support/hostile_histories.py").read_text(encoding="utf-8")
     assert generated == set(re.findall(r'"(I\d+)', model))
     assert [name for name in rows.keys() - generated if "`test_" not in rows[name]] == []
     assert unknown_tests(page) == []

@@ -16,30 +16,45 @@ from typing import Any, NamedTuple
 import pytest
 import trio
 
-from erasure import driver, ledger_check, notices, removal, requests
+from erasure import (
+    driver,
+    journal,
+    ledger_check,
+    notices,
+    removal,
+    requests,
+    tree_heads,
+    verification,
+)
 from gossip.drivers import content_fetch, inbound, repair
 from node import erasure_tiers
 from node.memory.exported_memory import find_copies
 from node.workers.snapshot_schedule import Snapshots
-from storage.postgres.pool import Database
+from storage.model import selection_of
+from storage.postgres.asyncio_thread import AsyncioThread
+from storage.postgres.embedded import EmbeddedServer
+from storage.postgres.pool import Database, open_database
 from storage.postgres.queries import Queries
 from storage.rows import memories, new_memories
 from storage.rows.maintenance import reembed_rows, retention
 from storage.rows.scopes import Scopes
 from tests.postgres.erasure import test_journal
-from tests.support.erasure_histories import History
-from tests.support.erasure_nodes import ErasureNode
+from tests.support.erasure_nodes import ErasureNode, agent, project, request
 from tests.support.guards import replace_guard
+from tests.support.hostile_histories import HostileHistory
 from tests.support.memory import make_world
+from tests.support.postgres import SETTINGS, create_database, drop_database
 
 pytestmark = pytest.mark.postgres
 
-Play = Callable[[str], Awaitable[None]]
+Play = Callable[[str], Awaitable[HostileHistory]]
+SEEDS = range(int(os.environ.get("ERASURE_SEEDS", "3")))
 
 WORK = ["remember", "remember", "copy", "copy", "consolidate", "snapshot", "hold"]
 MEANWHILE = [
     *WORK,
     *["advance", "deliver"] * 4,
+    *["fail"] * 2,
     *("restart", "release", "collect", "finish", "follow", "reopen", "read", "forge"),
     *("insert_late", "reload", "import_", "reembed", "fetch", "come_back"),
 ]
@@ -61,16 +76,97 @@ async def play(db: Database, peer: ErasureNode, tmp_path: Path) -> AsyncIterator
         home = await make_world(db, tmp_path / "home")
         other, numbers = await make_world(peer.db, tmp_path / "other"), count()
 
-        async def run(steps: str) -> None:
+        async def run(steps: str) -> HostileHistory:
             await home.change("DELETE FROM outbox")
-            await History(home, other, tmp_path, f"history{next(numbers)}").run(steps)
+            history = HostileHistory(home, other, tmp_path, f"history{next(numbers)}")
+            await history.run(steps)
+            return history
 
         yield run
 
 
-@pytest.mark.parametrize("seed", range(int(os.environ.get("ERASURE_SEEDS", "3"))))
+@pytest.mark.parametrize("seed", SEEDS)
 async def test_the_invariants_hold_after_each_step_of_any_history(play: Play, seed: int) -> None:
-    await play(generate(seed))
+    await play(f"{generate(seed)} tamper:{seed} shorten:{seed}")
+
+
+@pytest.mark.parametrize("seed", SEEDS[::3])
+async def test_erasures_in_any_order_leave_the_same_state(play: Play, seed: int) -> None:
+    rng = random.Random(seed)
+    work = " ".join(f"{step}:{rng.randrange(24)}" for step in rng.sample(WORK, len(WORK)))
+    order, writer, chosen = rng.sample(range(3), 3), rng.randrange(2), rng.sample(range(1, 7), 2)
+    states = []
+    for turns in (order, order[::-1]):
+        history = await play(f"remember:2 remember remember:1 remember:2 remember:2 copy {work}")
+        notes = list(history.notes)
+        ids = tuple(sorted(notes[at] for at in (0, *chosen)))
+        scopes = [agent(history.agents[writer].id), project(history.projects[0])]
+        for turn in turns:
+            if turn < len(scopes):
+                await history._erase_scope(scopes[turn:], 0)
+            else:
+                await history._intend(request(selection_of(ids), memories=ids), set(ids))
+            await history.take("settle")
+        states.append(await state_of(history))
+    assert states[0] == states[1], "I28"
+
+
+async def state_of(history: HostileHistory) -> list[object]:
+    """For each node and place, which of the memories and agents are there."""
+    things = [*history.notes, *(one.id for one in history.agents)]
+    state: list[object] = []
+    for world in (history.home, history.peer):
+        state.append([one in world.graph for one in history.notes])
+        for place in (
+            *(f"id FROM {table}" for table in ("memories", "live_rows")),
+            *(f"memory_id FROM {table}" for table in ("embeddings", "diffs", "memory_history")),
+            *(f"agent_id FROM {table}" for table in ("agents", "agent_cards")),
+        ):
+            found = {row[0] for row in await world.rows(f"SELECT {place}")}
+            state.append((place, [one in found for one in things]))
+    return state
+
+
+@pytest.mark.parametrize("seed", SEEDS[::3])
+async def test_a_backup_from_any_step_serves_nothing_that_was_erased_later(
+    asyncio_thread: AsyncioThread,
+    postgres_server: EmbeddedServer,
+    migrated_template: str,
+    peer: ErasureNode,
+    tmp_path: Path,
+    seed: int,
+) -> None:
+    """The start is refused; with the ledger's file, agents and projects are erased again."""
+    steps, server = generate(seed).split()[:-3], (asyncio_thread, postgres_server)
+    last = max(at for at, step in enumerate(steps) if step.startswith(("erase_a", "erase_p")))
+    cut, folder = random.Random(seed).randint(5, last), tmp_path / "home"
+    with trio.fail_after(600):
+        target = await create_database(*server, migrated_template)
+        other = await make_world(peer.db, tmp_path / "other")
+        async with open_database(asyncio_thread, target, SETTINGS) as db:
+            home = await make_world(db, folder)
+            history = HostileHistory(home, other, tmp_path, "history")
+            await history.run(" ".join(steps[:cut]))
+        backup = await create_database(*server, target["database"])
+        async with open_database(asyncio_thread, target, SETTINGS) as db:
+            await home.restart(db)
+            history.recent.clear()
+            await history.take(" ".join([*steps[cut : last + 1], "finish"]))
+        async with open_database(asyncio_thread, backup, SETTINGS) as db:
+            await home.restart(db)
+            ctx = home.services.erasure
+            with pytest.raises(journal.RestoredDatabase):
+                await driver.resume(ctx)
+            assert await ledger_check.recover(db, ctx.ledger_dir), "I29"
+            await driver.resume(ctx)
+            await notices.repeat_lost(ctx)
+            await driver.resume(ctx)
+            served = await history._ids(home, "live_rows")
+            for order in history.orders.values():
+                if not order.request.memories:
+                    assert not any(one in served or one in home.graph for one in order.ids), "I29"
+        for each in (target, backup):
+            await drop_database(*server, each)
 
 
 OVERLAPS = {
@@ -149,6 +245,12 @@ MUTANTS = {
         ),
         Mutant("authority", "I8", requests._reopen, "raise NotEntitled()", "pass"),
     ],
+    "remember erase_agent fail": [
+        Mutant("search", "I26", verification.verify, "counts.hits or counts.residue", "False"),
+    ],
+    "remember erase_agent settle shorten": [
+        Mutant("witness", "I19", tree_heads._record_peers, "not head.continues(kept)", "False"),
+    ],
     "forge": [Mutant("authority", "I25", notices._check_fence, "verify_record", "")],
 }
 """By the history that kills them. A call without its function is a tuple: true, and no effect."""
@@ -173,7 +275,7 @@ async def test_without_any_one_guard_an_invariant_fails(play: Play, third: Erasu
     assert [mutant for mutant in killed if not killed[mutant]] == []
 
 
-async def failure(test: Awaitable[None]) -> str:
+async def failure(test: Awaitable[object]) -> str:
     """The message of the assertion that fails; empty when none does."""
     try:
         await test

@@ -212,6 +212,7 @@ class ErasureContext:
             "mode": settings.mode,
             "backup_window_ms": settings.backup_window_ms,
             "max_offline_ms": settings.max_offline_ms,
+            "content_suppression_ms": settings.content_suppression_ms,
         }
 
     def intent_committed(self) -> None:

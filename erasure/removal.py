@@ -41,6 +41,7 @@ from storage.postgres.pool import Tx
 from storage.rows import erasure_items, erasures, scopes, tombstones
 from storage.rows.erasure_items import ErasureItem
 from storage.rows.knowledge import derived_memories
+from storage.rows.privacy import suppressed_texts
 from storage.rows.scopes import Bounds
 
 SAMPLES = 20
@@ -109,6 +110,8 @@ async def write_tombstones(ctx: ErasureContext, run: ErasureRun) -> None:
     ids = (await target_of(ctx, run)).ids
     for start in range(0, len(ids), run.batch_rows):
         part = ids[start : start + run.batch_rows]
+        if run.row.config.get("content_suppression_ms"):
+            await ctx.db.transact(suppressed_texts.add, ctx.node, run.row, part)
         await ctx.db.transact(insert_tombstones, ctx.node, run, part)
         ctx.checkpoint("batch:tombstones")
 

@@ -25,6 +25,7 @@ RELOADABLE: Final = frozenset(
         "due_ms",
         "audit_until_ms",
         "keep_names_ms",
+        "content_suppression_ms",
         "officer_nodes",
     }
 )
@@ -44,6 +45,7 @@ class ErasureSettings:
     due_ms: int = 30 * DAY_MS  # from the request to the closure
     audit_until_ms: int = 6 * YEAR_MS  # from an erasure to the end of its leaves and their key
     keep_names_ms: int = YEAR_MS  # how long the list of erasures has names; 0: not at all
+    content_suppression_ms: int = 0  # how long erased texts are refused; 0: not at all
     # whose officers may find and erase what this node has about a person
     officer_nodes: frozenset[NodeId] = frozenset()
     two_keys: bool = False  # whether the erasure of a project needs an approver
@@ -58,6 +60,7 @@ class ErasureSettings:
         _within("due", self.due_ms, DAY_MS, 90 * DAY_MS, "1d", "90d")
         _within("audit_until", self.audit_until_ms, YEAR_MS, 100 * YEAR_MS, "1y", "100y")
         _within("keep_names", self.keep_names_ms, 0, 10 * YEAR_MS, "0d", "10y")
+        _within("content_suppression", self.content_suppression_ms, 0, 10 * YEAR_MS, "0d", "10y")
         if self.graph not in ("rebuild", "overwrite"):
             raise InvalidInput("erasure.graph: expected rebuild or overwrite")
         if self.mode != "clear":

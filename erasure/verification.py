@@ -41,6 +41,7 @@ from storage.model import MemoryId, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows import erasure_items, erasures, scopes, tombstones
 from storage.rows.erasure_items import HELD, LeafBatch, split
+from storage.rows.privacy import suppressed_texts
 from storage.rows.scopes import ScopedTable
 from storage.words.terms import all_of
 
@@ -361,6 +362,9 @@ async def _retained(tx: Tx, run: ErasureRun) -> list[Retained]:
     if run.row.name_until is not None:
         what, until = "encrypted name", run.row.name_until.date().isoformat()
         kept.append(Retained(what, 1, "names it in this node's list", _INTEREST, until))
+    if texts := await suppressed_texts.of_erasure(tx, run.row):
+        what, until = "keyed hashes of texts", texts[1].date().isoformat()
+        kept.append(Retained(what, texts[0], "refuse the same texts", _INTEREST, until))
     kept += await _held(tx, run)
     scope = run.scope
     if scope is None:

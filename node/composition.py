@@ -345,4 +345,5 @@ def memory_settings(config: Config, calibration: Calibration) -> MemorySettings:
         hop_max=config.gossip.hop_max,
         diff_grace_ms=config.retention.diff_grace_h * 3_600_000,
         soft_deleted_ttl_ms=config.retention.soft_deleted_ttl,
+        suppresses=config.erasure.content_suppression > 0,
     )

@@ -94,6 +94,7 @@ erasure:                            # a running erasure keeps its values
   due: 30d                          # [hot] latest end of an erasure, 1d to 90d
   audit_until: 6y                   # [hot] keyed hashes of erased ids and their key, 1y to 100y
   keep_names: 1y                    # [hot] names in the node's list of erasures, 0d to 10y
+  content_suppression: 0d           # [hot] how long erased texts are refused, 0d to 10y
   two_keys: false                   # [cold] a second credential approves erasures of projects
   officer_nodes: []                 # [hot] ids of nodes whose officers may search and erase here
   mode: clear                       # [cold] contents are stored unencrypted

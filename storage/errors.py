@@ -69,6 +69,12 @@ class ContentTooLarge(InvalidInput):
     code = "content_too_large"
 
 
+class ContentSuppressed(InvalidInput):
+    """This text was erased and is refused for `erasure.content_suppression`."""
+
+    code = "content_suppressed"
+
+
 class NotFound(MnemeshError):
     """Not found."""
 

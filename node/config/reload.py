@@ -27,6 +27,7 @@ HOT_KEYS: Final = frozenset(
         "erasure.audit_until",
         "erasure.backup_window",
         "erasure.batch_rows",
+        "erasure.content_suppression",
         "erasure.due",
         "erasure.graph",
         "erasure.k_min",

@@ -140,6 +140,7 @@ class ErasureSection(Section):
     max_offline: Duration = 30 * DAY_MS  # a peer that is silent for longer is reported absent
     due: Duration = 30 * DAY_MS  # promised end after the request
     keep_names: Duration = YEAR_MS  # how long the list of erasures has names; 0: never
+    content_suppression: Duration = 0  # how long erased texts are refused; 0: never
     audit_until: Duration = 6 * YEAR_MS  # how long the leaves of an erasure and their key are kept
     # nodes whose officers may find and erase what this node has about a person
     officer_nodes: Annotated[tuple[NodeIdText, ...], BeforeValidator(as_tuple)] = ()
@@ -157,6 +158,7 @@ class ErasureSection(Section):
             due_ms=self.due,
             audit_until_ms=self.audit_until,
             keep_names_ms=self.keep_names,
+            content_suppression_ms=self.content_suppression,
             officer_nodes=frozenset(map(bytes.fromhex, self.officer_nodes)),
             two_keys=self.two_keys,
             mode=self.mode,

@@ -23,6 +23,7 @@ from node.memory.forget import StateConflict
 from node.memory.modify import VersionConflict
 from storage.errors import (
     Conflict,
+    ContentSuppressed,
     ContentTooLarge,
     Forbidden,
     InvalidInput,
@@ -80,6 +81,7 @@ class Problem:
 
 _STATUS: Final[tuple[tuple[type[MnemeshError], int], ...]] = (
     (ContentTooLarge, 413),
+    (ContentSuppressed, 410),
     (InvalidInput, 400),
     (Unauthenticated, 401),
     (Forbidden, 403),

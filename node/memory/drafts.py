@@ -1,4 +1,4 @@
-"""Drafts (memories not yet stored): validation, normalisation, vector and row. No database IO."""
+"""Drafts (memories not yet stored): validation, normalisation, vector and row."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from node.embed.embedder import client_vector
 from node.memory.exported_memory import ExportedMemory
 from node.memory.memory_context import MemoryContext
 from storage.content import NormalContent, check_name, check_text, normal_label, normalize
-from storage.errors import InvalidInput
+from storage.errors import ContentSuppressed, InvalidInput
 from storage.identity.records import MAX_LABEL_BYTES, MAX_TAGS
 from storage.item_values import ITEM, item_content
 from storage.model import (
@@ -34,6 +34,7 @@ from storage.model import (
     name_key,
 )
 from storage.rows.new_memories import CHUNK
+from storage.rows.privacy import suppressed_texts
 from storage.rows.scopes import Epochs, ScopeKey
 from storage.words.terms import TextTerms, long_text_terms
 
@@ -180,6 +181,7 @@ async def prepare(
     else:
         found = check_all(context, drafts)
     checked, contents, vectors, refused = found
+    refused |= await pop_suppressed(context, contents)
     texts = [at for at, content in contents.items() if at not in vectors and content.storage]
     if texts:
         made = await context.embedder.embed([contents[position].storage for position in texts])
@@ -193,6 +195,18 @@ async def prepare(
         position: PreparedDraft(checked[position], content, vectors.get(position), terms)
         for position, content in contents.items()
     }, refused
+
+
+async def pop_suppressed(
+    context: MemoryContext, contents: dict[int, NormalContent]
+) -> dict[int, InvalidInput]:
+    """Remove erased texts that are still refused from `contents`; their errors by position."""
+    if not context.settings.suppresses:
+        return {}
+    refused = await context.db.read(suppressed_texts.listed, context.node, contents)
+    for position in refused:
+        del contents[position]
+    return {position: ContentSuppressed() for position in refused}
 
 
 def check_all(

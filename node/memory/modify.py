@@ -22,6 +22,7 @@ from node.memory.drafts import (
     check_type_and_tags,
     fields_of_source,
     normal_content,
+    pop_suppressed,
 )
 from node.memory.forget import StateConflict, checked_filters, missing
 from node.memory.memory_context import MemoryContext
@@ -330,6 +331,8 @@ async def archive_all(context: MemoryContext, agent: AgentProfile, *, actor: str
 
 async def _embed(context: MemoryContext, text: str) -> _Text:
     content = normal_content(context, text)
+    if refused := await pop_suppressed(context, {0: content}):
+        raise refused[0]
     return _Text(content, as_stored(await context.embedder.embed([content.storage]))[0])
 
 

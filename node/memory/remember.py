@@ -24,6 +24,7 @@ from node.memory.drafts import (
     PreparedDraft,
     check_all,
     normal_content,
+    pop_suppressed,
     prepare,
 )
 from node.memory.fair_queue import LONG_TEXT
@@ -158,6 +159,7 @@ async def check_drafts(
     for the quotas.
     """
     checked, contents, _, refused = await trio.to_thread.run_sync(check_all, context, drafts)
+    refused |= await pop_suppressed(context, contents)
     prepared = {
         position: PreparedDraft(checked[position], content, np.empty(0, np.float32))
         for position, content in contents.items()

@@ -54,5 +54,7 @@ class MemorySettings:
     """Milliseconds in which a soft-deleted memory can be recovered."""
     word_candidates: int = 1_000
     """Rows that the search by words ranks for a term."""
+    suppresses: bool = False
+    """Whether texts on the suppression list of erasures are refused."""
     quotas: Quotas = Quotas()
     recall_deadline_s: float = 2.0

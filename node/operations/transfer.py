@@ -38,6 +38,7 @@ from node.operations.memory import (
 from node.operations.operation import Call, Operation
 from storage.errors import (
     Conflict,
+    ContentSuppressed,
     InvalidInput,
     MnemeshError,
     NotFound,
@@ -234,8 +235,8 @@ async def _in_batches(
 
 
 def is_refused(outcome: Outcome) -> bool:
-    """Whether a line was refused because its memory, agent or project was deleted here."""
-    return isinstance(outcome, ScopeErased | Tombstoned)
+    """Whether a line was refused because its memory, text, agent or project was deleted here."""
+    return isinstance(outcome, ScopeErased | Tombstoned | ContentSuppressed)
 
 
 def _exported(line: ImportLine) -> ExportedMemory:

@@ -29,6 +29,7 @@ from storage.postgres.pool import Database, Tx
 from storage.rows import memories, node_state, outbox
 from storage.rows.knowledge import mentions, tasks
 from storage.rows.maintenance import logged_recalls, retention
+from storage.rows.privacy import suppressed_texts
 from storage.rows.registry import LiveAccess
 
 log = logging.getLogger(__name__)
@@ -55,7 +56,15 @@ LIFECYCLE: Final = (
     "erasure_leaves",
     "registers",
 )
-MESH: Final = ("diffs", "deliveries", "a2a_tasks", "recall_log", "tombstone_records", "outbox")
+MESH: Final = (
+    "diffs",
+    "deliveries",
+    "a2a_tasks",
+    "recall_log",
+    "tombstone_records",
+    "outbox",
+    "suppressed_texts",
+)
 ALL: Final = (*LIFECYCLE, *MESH)
 RESULT_NAMES: Final = {
     GRAPH_LINKS: "graphLinksPurged",
@@ -77,6 +86,7 @@ RESULT_NAMES: Final = {
     "recall_log": "recallQaPurged",
     "tombstone_records": "tombstoneRecordsPurged",
     "outbox": "outboxPurged",
+    "suppressed_texts": "suppressedTextsPurged",
 }
 
 CATEGORIES: Final = {
@@ -95,6 +105,7 @@ CATEGORIES: Final = {
     "sent messages": "outbox",
     "names of erased agents": "erasure_names",
     "hashes of erased ids": "erasure_leaves",
+    "hashes of erased texts": "suppressed_texts",
     "requests of persons, holds": "registers",
 }
 """The step that deletes each category of `settings.retention_periods`, after those it needs."""
@@ -238,6 +249,7 @@ class Retention:
             "recall_log": lambda at: self._run(logged_recalls.drop_old, at.recalls),
             "tombstone_records": self._collect_tombstones,
             "outbox": lambda at: self._run(outbox.drop_done, at.outbox),
+            "suppressed_texts": lambda at: self._run(suppressed_texts.drop_expired, at.now),
         }
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:

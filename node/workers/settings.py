@@ -137,6 +137,13 @@ def retention_periods(config: Config) -> list[dict[str, str]]:
             "erasure.audit_until",
         ),
         (
+            "hashes of erased texts",
+            "refusal of the same texts",
+            format_duration(erased.content_suppression),
+            "if it is on",
+            "erasure.content_suppression",
+        ),
+        (
             "requests of persons, holds",
             "proof of answers",
             format_duration(kept.register_ttl),

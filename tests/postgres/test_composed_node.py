@@ -62,7 +62,7 @@ def other_value(key: str, default: Any) -> dict[str, Any]:
     if isinstance(default, bool):
         others = (not default,)
     elif isinstance(default, int | float):
-        others = (default - 1, default + 1, default * 0.9, f"{round(default * 0.9)}ms")
+        others = (default - 1, default + 1, default * 0.9, f"{round(default * 0.9)}ms", "10d")
     for value in others:
         try:
             made = parse_config(nested(key, value), {})

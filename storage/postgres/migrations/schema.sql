@@ -1536,6 +1536,13 @@ ALTER TABLE public.subject_requests ALTER COLUMN number ADD GENERATED ALWAYS AS 
     CACHE 1
 );
 
+CREATE TABLE public.suppressed_texts (
+    digest bytea NOT NULL,
+    erasure_id text NOT NULL,
+    expires_at timestamp with time zone NOT NULL
+);
+ALTER TABLE ONLY public.suppressed_texts ALTER COLUMN digest SET STATISTICS 0;
+
 CREATE TABLE public.sync_marks (
     peer_id public.id16 NOT NULL,
     project_id public.id16 NOT NULL,
@@ -1760,6 +1767,9 @@ ALTER TABLE ONLY public.selected_memories
 ALTER TABLE ONLY public.subject_requests
     ADD CONSTRAINT subject_requests_pkey PRIMARY KEY (number);
 
+ALTER TABLE ONLY public.suppressed_texts
+    ADD CONSTRAINT suppressed_texts_pkey PRIMARY KEY (digest, erasure_id);
+
 ALTER TABLE ONLY public.sync_marks
     ADD CONSTRAINT sync_marks_pkey PRIMARY KEY (peer_id, project_id);
 
@@ -1942,6 +1952,8 @@ CREATE INDEX scopes_name ON public.scopes USING btree (name_handle) WHERE (name_
 CREATE INDEX seen_drop ON public.seen USING btree (drop_after);
 
 CREATE INDEX subject_requests_open ON public.subject_requests USING btree (due_at) WHERE (decided_at IS NULL);
+
+CREATE INDEX suppressed_texts_expiry ON public.suppressed_texts USING btree (expires_at);
 
 CREATE INDEX task_meta_retention ON public.task_meta USING btree (retention_until);
 

@@ -285,6 +285,8 @@ WITH exempt AS MATERIALIZED (SELECT memory_id, kind, ext_id FROM retention_exemp
     UNION ALL
     SELECT 'jobs_dead', false FROM memory_jobs WHERE status = 'dead' AND failed_at < :dead_jobs
     UNION ALL
+    SELECT 'suppressed_texts', false FROM suppressed_texts WHERE expires_at < :now
+    UNION ALL
     SELECT 'erasure_names', false FROM erasures WHERE name_until < :now
     UNION ALL
     SELECT 'erasure_leaves', NOT (e.state = 'closed' OR (e.state = 'certified' AND e.role = 'peer'))

@@ -1,0 +1,66 @@
+"""The suppression list: erased texts are refused for `erasure.content_suppression`.
+
+It has an HMAC of each normalised text, so that a source that is imported again under another agent
+does not bring them back. The key is derived from the node's key, which is not in the database.
+"""
+
+from __future__ import annotations
+
+import hmac
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import datetime, timedelta
+from hashlib import sha256
+from typing import Final
+
+from storage.content import NormalContent
+from storage.local_node import LocalNode
+from storage.model import MemoryId
+from storage.postgres.pool import Tx
+from storage.postgres.queries import load
+from storage.rows.erasures import ErasureRow
+
+SQL = load("suppressed_texts")
+KEY_LABEL: Final = b"mnemesh/erasure/suppress/v1"
+
+
+async def add(tx: Tx, node: LocalNode, erasure: ErasureRow, ids: Sequence[MemoryId]) -> None:
+    """List the texts of memories that still have a row, if their erasure suppresses. Idempotent."""
+    if expires_at := _expiry(erasure):
+        digests = _keyed(
+            node, (row["hash"] for row in await tx.fetch(SQL.text_hashes, ids=list(ids)))
+        )
+        await tx.execute(
+            SQL.add, erasure_id=erasure.erasure_id, expires_at=expires_at, digests=digests
+        )
+
+
+async def listed(tx: Tx, node: LocalNode, contents: Mapping[int, NormalContent]) -> list[int]:
+    """The positions of the texts that are refused now."""
+    digests = _keyed(node, (sha256(one.normalized.encode()).digest() for one in contents.values()))
+    found = {
+        row["digest"] for row in await tx.fetch(SQL.in_force, digests=digests, now=node.wall())
+    }
+    return [at for at, digest in zip(contents, digests, strict=True) if digest in found]
+
+
+async def of_erasure(tx: Tx, erasure: ErasureRow) -> tuple[int, datetime] | None:
+    """The number of an erasure's texts, and their expiry; None without any."""
+    if (expires_at := _expiry(erasure)) is None:
+        return None
+    n = await tx.fetchval(SQL.count_of, erasure_id=erasure.erasure_id, expires_at=expires_at)
+    return (int(n), expires_at) if n else None
+
+
+async def drop_expired(tx: Tx, before: datetime, limit: int) -> int:
+    """Delete up to `limit` expired hashes; their number."""
+    return await tx.execute(SQL.drop_expired, before=before, limit=limit)
+
+
+def _expiry(erasure: ErasureRow) -> datetime | None:
+    period = erasure.config.get("content_suppression_ms")
+    return erasure.started_at + timedelta(milliseconds=period) if period else None
+
+
+def _keyed(node: LocalNode, hashes: Iterable[bytes]) -> list[bytes]:
+    key = hmac.digest(node.identity.private_key.private_bytes_raw(), KEY_LABEL, "sha256")
+    return [hmac.digest(key, one, "sha256") for one in hashes]

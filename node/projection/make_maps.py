@@ -62,7 +62,7 @@ class MapMaker:
         Later pages use the same map as the first, even if it is stale. Raises MapFailed, or
         Unavailable when the queue is full.
         """
-        key = MapKey(agent.id, agent.project_id if agent.confined else None, dimensions, others)
+        key = MapKey(self._context.agents.reader(agent), dimensions, others)
         found = self._cache.get(key)
         if found is not None and not (first_page and found.is_old and found.is_read):
             found.is_read = True
@@ -106,7 +106,7 @@ class MapMaker:
 
     async def _lay_out(self, agent: AgentProfile, key: MapKey) -> MemoryMap:
         context, now, dimensions = self._context, self._context.now(), key.dimensions
-        reader, model = context.agents.reader(agent), context.embedder.model_id
+        reader, model = key.reader, context.embedder.model_id
         total, ids = await context.db.read(
             memory_lists.map_ids, None if key.others else agent.id, reader, now, model, MAX_PLACED
         )

@@ -13,20 +13,26 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from storage.model import AgentId, Memory, MemoryId, ProjectId, id_text
+from storage.filters import visible
+from storage.model import Memory, MemoryId, Reader, Resident, id_text
 
 MAX_MAPS: Final = 32
 """Maps that are kept, 0.7 MB each at most."""
 
 
 class MapKey(NamedTuple):
-    """Identifies a map: its agent, and its project if it is limited to one."""
+    """Identifies a map: an agent whose rights change gets another one."""
 
-    agent_id: AgentId
-    project_id: ProjectId | None
+    reader: Reader
     dimensions: int
     others: bool = False
     """Whether it also has what the agent may read of other agents."""
+
+    def shows(self, memory: Memory) -> bool:
+        """Whether a memory belongs on this map, unless it has expired."""
+        if not self.others and memory.agent_id != self.reader.agent_id:
+            return False
+        return visible(Resident.of(memory, memory.origin_node), self.reader, 0)
 
 
 @dataclass(slots=True)
@@ -84,14 +90,16 @@ class MapCache:
         return True
 
     def stored(self, memories: Iterable[Memory]) -> None:
-        """Memories were stored, changed or loaded."""
-        newest: dict[AgentId, datetime] = {}
-        for memory in memories:
-            at = newest.get(memory.agent_id)
-            newest[memory.agent_id] = max(memory.updated_at, at or memory.updated_at)
-        for key, each in self._maps.items():
-            at = max(newest.values(), default=None) if key.others else newest.get(key.agent_id)
-            each.is_old = each.is_old or (at is not None and at >= each.read_at)
+        """Memories were stored, changed or loaded.
+
+        Only maps that have or lack them become old: others would tell of writes to their readers.
+        """
+        changed = list(memories)
+        for key, each in [*self._maps.items()]:
+            each.is_old = each.is_old or any(
+                one.updated_at >= each.read_at and (one.id in each.known or key.shows(one))
+                for one in changed
+            )
 
     def removed(self, ids: Collection[MemoryId]) -> None:
         """Drop the maps that have one of these memories."""
@@ -102,8 +110,8 @@ class MapCache:
         self.in_use = bool(self._maps) or self._removed is not None
 
     def holding(self, ids: Collection[MemoryId]) -> list[str]:
-        """The maps that have one of these memories, by agent and dimensions."""
-        return [f"{id_text(key.agent_id)}:{key.dimensions}" for key in self._holding(ids)]
+        """The maps that have one of these memories, by agent and a hash of the key."""
+        return [f"{id_text(key.reader.agent_id)}:{hash(key):x}" for key in self._holding(ids)]
 
     def count(self, ids: Collection[MemoryId]) -> int:
         """The number of cached points for these memories."""

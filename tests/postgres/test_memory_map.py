@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -96,6 +97,26 @@ async def test_a_map_with_others_has_only_what_the_credential_may_read(edge: Edg
         await forget(world.context, bob, [note.id])
         assert world.context.residency.maps.count([note.id]) == 0
         nursery.cancel_scope.cancel()
+
+
+async def test_a_map_tells_nothing_of_memories_that_its_agent_cannot_read(edge: Edge) -> None:
+    """Neither when they are written, nor how many there are after its rights have ended."""
+    world = edge.world
+    ann, bob = [await world.agent(name, ReadPolicy.SHARED) for name in ("ann", "bob")]
+    rita = await world.agent("rita", ReadPolicy.SHARED, project_id=await world.project("red"))
+    asked = {"agent_id": "ann", "others": "true"}
+    token = edge.token("readonly", {"agent": "ann"})
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(edge.services.maps.run)
+        before = await drawn(edge, params=asked, token=token)
+        nursery.cancel_scope.cancel()
+    world.pass_time(seconds=1)
+    await world.store(rita, "a note in another project", project_id=rita.project_id)
+    secret = {"agent_id": bob.name, "content": "a secret", "visibility": "private"}
+    assert (await edge.post("/api/memory/remember", secret)).is_success
+    assert (await edge.get(PLACE, params=asked, token=token)).json() == before
+    isolated = replace(ann, read_policy=ReadPolicy.ISOLATED)
+    assert edge.services.maps.find(isolated, 2, first_page=False, others=True) is None
 
 
 async def test_a_page_of_a_map_links_only_its_own_points(served: Edge) -> None:

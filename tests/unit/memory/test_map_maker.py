@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import numpy as np
@@ -12,7 +13,7 @@ import trio
 
 from node.projection.make_maps import MapMaker
 from node.projection.map_cache import MapCache, MapKey, MemoryMap
-from storage.model import AgentProfile
+from storage.model import AgentProfile, Reader
 
 NOTE = bytes(range(16))
 
@@ -21,8 +22,8 @@ async def test_an_agent_that_forgets_all_the_time_holds_up_no_other(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     cache = MapCache()
-    none: Any = None
-    maker = MapMaker(none, cache, Path())
+    context: Any = SimpleNamespace(agents=SimpleNamespace(reader=lambda agent: Reader(agent.id)))
+    maker = MapMaker(context, cache, Path())
     busy, calm = AgentProfile(b"b" * 16, "busy"), AgentProfile(b"c" * 16, "calm")
 
     async def lay_out(_: MapMaker, agent: AgentProfile, key: MapKey) -> MemoryMap:
@@ -41,3 +42,11 @@ async def test_an_agent_that_forgets_all_the_time_holds_up_no_other(
                 await trio.lowlevel.checkpoint()
         assert maker.find(busy, 2, first_page=True) is None
         nursery.cancel_scope.cancel()
+
+
+def test_an_erasure_counts_each_map_of_an_agent() -> None:
+    cache, places, edges = MapCache(), np.zeros((1, 2), np.float32), np.zeros((0, 2), np.int32)
+    for others in (False, True):
+        made = MemoryMap((NOTE,), places, edges, "none", 1, datetime.now(UTC))
+        cache.finish(MapKey(Reader(bytes(16)), 2, others), made)
+    assert len(set(cache.holding([NOTE]))) == 2

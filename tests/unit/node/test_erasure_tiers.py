@@ -33,7 +33,7 @@ from node.erasure_tiers import (
 )
 from node.projection.map_cache import MapCache, MapKey, MemoryMap
 from node.workers.memory_summary import HEAD, SummaryFile
-from storage.model import MemoryId, Scope, ScopeKind, id_text
+from storage.model import MemoryId, Reader, Scope, ScopeKind, id_text
 from storage.rows.tombstones import Fence
 from tests.unit.storage.test_words import Store, memory_id
 
@@ -97,7 +97,7 @@ def maps(_: Path) -> MemoryTier:
     made = MemoryMap((MEMORY,), places, np.empty((0, 2), np.int32), "pca", 1, datetime.now(UTC))
     made.known = frozenset()
     cache.begin()
-    cache.finish(MapKey(AGENT, None, 2), made)
+    cache.finish(MapKey(Reader(AGENT), 2), made)
     return _maps(cache)
 
 

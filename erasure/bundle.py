@@ -16,10 +16,11 @@ from erasure.offline import signed_json
 from erasure.offline.log_range import write_range
 from erasure.offline.signed_json import Envelope, keyid, public_bytes
 from erasure.offline.trust import KeyRole
+from storage import peer_keys
 from storage.errors import NotFound
 from storage.model import NodeId
 from storage.postgres.pool import Tx
-from storage.rows import erasures, ledger, peers
+from storage.rows import erasures, ledger
 from storage.rows.erasures import DocumentRow
 
 
@@ -144,24 +145,17 @@ async def _read_proof(tx: Tx, seq: int, log: bytes) -> tuple[bytes | None, bytes
 async def _trust(
     tx: Tx, node_id: NodeId, own: dict[KeyRole, bytes], documents: list[DocumentRow]
 ) -> dict[str, Any]:
-    """The known keys by id.
+    """The known keys by id, also those that peers have replaced.
 
-    Peers publish keys without proof of possession, so own keys and those that signed a document
-    of their node win over other claims.
+    Earlier versions stored keys without proof of possession, so own keys and those that signed a
+    document of their node win over other claims.
     """
     signers = {
         (one.node_id, KeyRole.ERASURE, signature.keyid)
         for one in documents
         for signature in Envelope.from_bytes(one.envelope).signatures
     }
-    keys = []
-    for peer in await peers.all_peers(tx):
-        for role, public in (
-            (KeyRole.ERASURE, peer.erasure_key),
-            (KeyRole.LEDGER, peer.ledger_key),
-        ):
-            if public is not None:
-                keys.append((peer.peer_id, role, public))
+    keys = [(node, KeyRole(role), public) for node, role, public in await peer_keys.known(tx)]
     keys.sort(key=lambda one: (one[0], one[1], keyid(one[2])) in signers)
     keys += [(node_id, role, public) for role, public in own.items()]
     return {

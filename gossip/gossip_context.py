@@ -50,6 +50,7 @@ from gossip.wire.hello import (
     ANSWERS_QUESTIONS,
     CHECKS_TOMBSTONES,
     PROTOCOL_VERSION,
+    PROVES_KEYS,
 )
 from gossip.wire.messages import MAX_PROJECTS, Ask, Hello, Message, ProfileMsg, SubjectAsk
 from storage.local_node import LocalNode, Notifier
@@ -136,7 +137,7 @@ class GossipContext:
     dim: int  # components of its vectors
     diff_grace_h: int = 24  # hours that an expired diff is kept
     tombstones_kept_d: int = 90  # days after which tombstones may be collected
-    features: tuple[str, ...] = (CHECKS_TOMBSTONES, ANSWERS_QUESTIONS)  # named in the hello
+    features: tuple[str, ...] = (CHECKS_TOMBSTONES, ANSWERS_QUESTIONS, PROVES_KEYS)  # of the hello
     rng: random.Random = field(default_factory=random.Random)
     relay: RelayCache = field(default_factory=RelayCache)
     profiles: KnownProfiles = field(default_factory=KnownProfiles)  # of peers and of this node

@@ -22,8 +22,9 @@ from gossip.cores.quarantine import MemberChanged, MemberRemoved, Synced
 from gossip.drivers.channel import LinkClosed, PeerChannel
 from gossip.gossip_context import GossipContext
 from gossip.wire.codec import paginate
+from gossip.wire.hello import PROVES_KEYS
 from gossip.wire.messages import CARDS_PER_PAGE, Acl, Cards, ProfileMsg
-from storage import agent_cards
+from storage import agent_cards, peer_keys
 from storage.errors import InvalidInput
 from storage.identity import clock, records
 from storage.identity.access_list import Card, ProjectAccess
@@ -32,6 +33,7 @@ from storage.identity.keyring import public_bytes
 from storage.identity.record_verification import Unverifiable, open_card
 from storage.identity.records import BadSignature, InvalidRecord, NodeCard
 from storage.model import AgentId, MemoryId, NodeId, ProjectId, Scope, ScopeKind
+from storage.peer_keys import KeyProof
 from storage.postgres.pool import Tx
 from storage.rows import (
     erasures,
@@ -75,8 +77,12 @@ def profile_message(mesh: GossipContext, project_id: ProjectId) -> ProfileMsg | 
 
 
 def card_messages(mesh: GossipContext, channel: PeerChannel) -> list[Cards]:
-    """This node's own card and all agent cards of the shared projects."""
+    """This node's own card, the proof of its keys, and all agent cards of the shared projects."""
     wires = [node_card(mesh)]
+    if PROVES_KEYS in channel.hello.features:
+        node = mesh.node
+        proof = peer_keys.prove(node.node_id, node.keys)
+        wires.insert(0, records.sign_record(node.identity.private_key, records.DOMAIN_CARD, proof))
     for project_id in sorted(channel.shared_projects):
         wires += [card.wire for card in mesh.access.current.projects[project_id].cards.values()]
     return [Cards(page) for page in paginate(wires, CARDS_PER_PAGE)]
@@ -140,7 +146,7 @@ def announce_cards(mesh: GossipContext) -> None:
 
 
 def node_card(mesh: GossipContext) -> bytes:
-    """The signed card with the keys for this node's erasure documents and tree heads."""
+    """The signed card with this node's time, and its keys for peers that take no `KeyProof`."""
     keys = mesh.node.keys
     return records.sign_record(
         mesh.node.identity.private_key,
@@ -410,19 +416,25 @@ def _notify_quarantine(mesh: GossipContext, node_id: NodeId, event: MemberChange
 
 
 async def _take_node_card(mesh: GossipContext, channel: PeerChannel, wire: bytes) -> bool:
-    """True when the record is a node card; it must be the peer's own. Raises InvalidRecord."""
+    """True for a node card or key proof; it must be the peer's own. Raises InvalidRecord."""
     signed = records.parse_signed(wire, max_bytes=2048)
+    card: NodeCard | KeyProof
     try:
-        card = records.decode(signed.b, NodeCard)
+        if records.unpack_map(signed.b).get("kind") == "keys":
+            card = records.decode(signed.b, KeyProof)
+        else:
+            card = records.decode(signed.b, NodeCard)
     except InvalidRecord:
         return False
     entry = mesh.access.current.nodes().get(channel.peer_id)
-    if entry is None or card.node != channel.peer_id:
+    if entry is None or (isinstance(card, NodeCard) and card.node != channel.peer_id):
         raise InvalidRecord("a node card of another node")
     if not records.verified(entry.public_key, records.DOMAIN_CARD, signed.b, signed.s):
         raise BadSignature()
-    await mesh.db.transact(peers.set_keys, channel.peer_id, card.erasure, card.ledger)
-    await _compare_clocks(mesh, channel.peer_id, clock.millis(clock.from_bytes(card.hlc)))
+    if isinstance(card, KeyProof):
+        await mesh.db.transact(peer_keys.accept, channel.peer_id, card)
+    else:
+        await _compare_clocks(mesh, channel.peer_id, clock.millis(clock.from_bytes(card.hlc)))
     return True
 
 

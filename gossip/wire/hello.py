@@ -36,6 +36,9 @@ PROTOCOL_VERSION = 2
 CHECKS_TOMBSTONES = "tomb-gate"
 """The feature of a node that refuses memories with a tombstone or fence. Others get no content."""
 
+PROVES_KEYS = "key-proof"
+"""The feature of a node that exchanges a `KeyProof` with its cards."""
+
 ANSWERS_QUESTIONS = "ask"
 """The feature of a node that knows `DigestPull` and `Ask`; others would close the link."""
 

@@ -52,10 +52,20 @@ async def drop_profiles(
 
 
 async def set_keys(tx: Tx, peer_id: NodeId, erasure_key: bytes, ledger_key: bytes) -> None:
-    """Store the keys that sign a peer's erasure documents and tree heads."""
+    """Store the keys that sign a peer's erasure documents and tree heads; the former ones stay."""
     await tx.execute(
         SQL.upsert_keys, peer_id=peer_id, erasure_key=erasure_key, ledger_key=ledger_key
     )
+
+
+async def lock_keys(tx: Tx) -> None:
+    """Block other changes of keys until commit."""
+    await tx.execute(SQL.lock_keys)
+
+
+async def former_keys(tx: Tx) -> list[Peer]:
+    """The pairs of keys that peers have replaced, by peer and age."""
+    return [Peer(**dict(row)) for row in await tx.fetch(SQL.former_keys)]
 
 
 async def all_peers(tx: Tx) -> list[Peer]:

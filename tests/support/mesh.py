@@ -31,7 +31,7 @@ from gossip.settings import (
     OutboxSettings,
     RepairSettings,
 )
-from gossip.wire.hello import ANSWERS_QUESTIONS, CHECKS_TOMBSTONES
+from gossip.wire.hello import ANSWERS_QUESTIONS, CHECKS_TOMBSTONES, PROVES_KEYS
 from node.memory.drafts import Draft
 from node.memory.forget import forget
 from node.memory.memory_writer import RememberResult
@@ -130,7 +130,7 @@ class MeshNode(Opened):
     settings: GossipSettings = FAST
     embedder: FakeEmbedder = field(default_factory=FakeEmbedder)
     skew: timedelta = timedelta()
-    features: tuple[str, ...] = (CHECKS_TOMBSTONES, ANSWERS_QUESTIONS)
+    features: tuple[str, ...] = (CHECKS_TOMBSTONES, ANSWERS_QUESTIONS, PROVES_KEYS)
     counted: Counts = field(default_factory=Counts)
     _scope: trio.CancelScope | None = None
     _ended: trio.Event = field(default_factory=trio.Event)

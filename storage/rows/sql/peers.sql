@@ -21,9 +21,26 @@ DELETE FROM profiles p WHERE p.project_id = :project_id AND (p.version < :oldest
 RETURNING p.node_id;
 
 -- name: upsert_keys
--- Store the public keys of a peer for erasure documents and tree heads.
-INSERT INTO peers (peer_id, erasure_key, ledger_key) VALUES (:peer_id, :erasure_key, :ledger_key)
+-- Store the public keys of a peer for erasure documents and tree heads. Those that they replace are appended
+-- to a value of `node_state`, 64 bytes for each change.
+WITH replaced AS (
+    INSERT INTO node_state (key, value)
+    SELECT 'former_keys:' || encode(peer_id, 'hex'), erasure_key::bytea || ledger_key::bytea FROM peers
+    WHERE peer_id = :peer_id::bytea AND (erasure_key <> :erasure_key::bytea OR ledger_key <> :ledger_key::bytea)
+    ON CONFLICT (key) DO UPDATE SET value = node_state.value || excluded.value
+)
+INSERT INTO peers (peer_id, erasure_key, ledger_key) VALUES (:peer_id::bytea, :erasure_key::bytea, :ledger_key::bytea)
 ON CONFLICT (peer_id) DO UPDATE SET erasure_key = excluded.erasure_key, ledger_key = excluded.ledger_key;
+
+-- name: former_keys
+-- The pairs of keys that peers have replaced.
+SELECT p.peer_id, substr(s.value, n, 32) AS erasure_key, substr(s.value, n + 32, 32) AS ledger_key
+FROM peers p JOIN node_state s ON s.key = 'former_keys:' || encode(p.peer_id, 'hex')
+CROSS JOIN generate_series(1, length(s.value), 64) AS n ORDER BY p.peer_id, n;
+
+-- name: lock_keys
+-- Block other changes of keys until the commit.
+SELECT pg_advisory_xact_lock(hashtextextended('mnemesh.peer_keys', 0));
 
 -- name: peers
 -- All peers that published keys.

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import json
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
+
+import pytest
 
 from erasure import addenda, bundle, driver, receipts, requests
 from erasure.log_entries import log_id
@@ -12,6 +15,9 @@ from erasure.offline.schema import AddendumKind, RecipientStatus
 from erasure.offline.signed_json import Envelope, Signature, keyid, public_bytes, seal
 from erasure.parts import Recipient
 from node.subjects.certificate_page import verified_page
+from storage import peer_keys
+from storage.identity.keyring import KeyStore
+from storage.identity.records import InvalidRecord
 from storage.rows import erasures, peers
 from tests.postgres.erasure.test_mesh import drive_all, shared_agent
 from tests.support.erasure_nodes import ErasureNode, agent, carry, request
@@ -63,6 +69,30 @@ async def test_a_member_cannot_spoil_evidence_with_the_keys_of_others(
     theirs = public_bytes(peer.ctx.node.keys.erasure_key())
     await origin.db.transact(peers.set_keys, b"\xff" * 16, theirs, public_bytes(keys.ledger_key()))
     assert VALID in await page(origin, erasure_id)
+
+
+async def test_receipts_stay_valid_when_their_member_changes_its_keys(
+    origin: ErasureNode, peer: ErasureNode, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def publish(keys: KeyStore) -> None:
+        keys.prepare()
+        await origin.db.transact(peer_keys.accept, peer.id, peer_keys.prove(peer.id, keys))
+
+    monkeypatch.setattr(peer_keys, "MAX_CHANGES", 2)
+    erasure_id = await erased(origin, peer, (await shared_agent(origin, peer))[1])
+    receipt = await peer.one("SELECT body FROM outbox WHERE topic = 'erasure.document'")
+    await carry(peer, origin)
+    second, third, swapped = (KeyStore(tmp_path / f"keys{n}") for n in range(3))
+    await publish(second)
+    monkeypatch.setattr(swapped, "ledger_key", peer.ctx.node.keys.erasure_key)
+    with pytest.raises(InvalidRecord, match="role"):
+        await publish(swapped)
+    await publish(third)
+    await publish(third)
+    with pytest.raises(InvalidRecord, match="changes"):
+        await publish(second)
+    assert VALID in await page(origin, erasure_id)
+    assert await receipts.record_document(origin.ctx, peer.id, receipt) == "refused:bad_signature"
 
 
 async def test_a_planted_certificate_does_not_replace_that_of_the_origin(

@@ -1,0 +1,43 @@
+"""A member can neither take the keys of another nor take back its own."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from gossip.drivers import membership
+from gossip.wire.messages import Cards
+from storage import peer_keys
+from storage.identity import records
+from storage.identity.records import InvalidRecord, NodeCard
+from storage.peer_keys import KeyProof
+from tests.support.mesh import Town, until
+
+
+async def test_a_member_cannot_claim_the_keys_of_a_third(town: Town) -> None:
+    """Not even before the third has shown them."""
+    a, liar, third = [await town.node(name) for name in ("a", "liar", "third")]
+    await town.join("p", a, liar)
+    await a.linked(liar)
+
+    async def has_keys() -> bool:
+        return bool(await a.mesh.db.read(peer_keys.known))
+
+    await until(has_keys, "the keys of the liar")
+    before = await a.mesh.db.read(peer_keys.known)
+    own, theirs = (peer_keys.prove(each.id, each.mesh.node.keys) for each in (liar, third))
+    card = records.decode(records.parse_signed(membership.node_card(liar.mesh)).b, NodeCard)
+    lies: tuple[NodeCard | KeyProof, ...] = (
+        replace(card, ledger=theirs.ledger),
+        replace(own, ledger=theirs.ledger, by_ledger=theirs.by_ledger),
+        theirs,
+    )
+    channel = a.mesh.links.live(liar.id)[0]
+    for lie in lies:
+        wire = records.sign_record(liar.mesh.node.identity.private_key, records.DOMAIN_CARD, lie)
+        await membership.handle_cards(a.mesh, channel, Cards((wire,)))
+        assert await a.mesh.db.read(peer_keys.known) == before
+    lent = peer_keys.prove(third.id, liar.mesh.node.keys)
+    with pytest.raises(InvalidRecord, match="another node"):
+        await a.mesh.db.transact(peer_keys.accept, third.id, lent)
+    await a.mesh.db.transact(peer_keys.accept, third.id, theirs)

@@ -128,7 +128,7 @@ class Snapshots:
             extra={"data": {"source": source}},
         )
         self._mark = self._now()
-        if source != "snapshot" or self.start.reloaded:
+        if source != "snapshot" or self.start.reloaded or self.start.gone:
             self._mark.changes -= 1  # the file is missing or old, so the next snapshot is due
         return self.start
 

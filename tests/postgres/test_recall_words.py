@@ -127,6 +127,33 @@ async def test_an_erasure_clears_the_words_and_names_the_place(world: World) -> 
     assert all(part.counts(key) == 0 for part in (*words._parts, words._buffer))
 
 
+async def test_words_of_forgotten_and_erased_memories_leave_the_snapshot(world: World) -> None:
+    """As texts and as keys of the index, also when the node crashes after the forget."""
+    words = ["quagga", "okapi", "zebra"]
+
+    def saved() -> list[str]:
+        data = b"".join(each.read_bytes() for each in world.services.workspace.hot.iterdir())
+        found = [one for one in words if np.int64(key_of(one)).tobytes() in data]
+        assert found == [one for one in words if one.encode() in data]
+        return found
+
+    agents = [await world.agent(f"a{n}") for n in range(3)]
+    first, *_ = [await world.store(*each) for each in zip(agents, words, strict=True)]
+    await world.services.snapshots.last_write()
+    assert saved() == words
+    await forget.forget(world.context, agents[0], [first.id])
+    await world.restart()
+    await world.services.snapshots.last_write()
+    assert saved() == words[1:]
+    await world.restart()
+    await driver.resume(world.services.erasure)
+    done = await requests.erase(world.services.erasure, request(erased_agent(agents[1].id)))
+    tiers = predicate(done.certificate)["tiers"]
+    assert (tiers["mem.words"]["removed"], tiers["file.snapshot"]["removed"], saved()) == (1, 1, [])
+    await world.services.snapshots.last_write()
+    assert saved() == words[2:]
+
+
 async def test_a_filter_comes_before_the_limit(world: World) -> None:
     agent = await world.agent("a1")
     await crowd(world, agent)

@@ -197,7 +197,7 @@ class RateLimits(Section):
     modify: RateLimit = RateLimit(max=60)  # a memory changed or recovered
     batchForget: RateLimit = RateLimit(max=5)  # several memories forgotten or deleted
     forceDelete: RateLimit = RateLimit(max=3)  # self-erasure, physical erasure, agent purged
-    erase: RateLimit = RateLimit(max=120)  # erasures by an officer
+    erase: RateLimit = RateLimit(max=120)  # erasures by an officer, and the register of requests
     admin: RateLimit = RateLimit(max=10)  # agents, projects, tokens, reload, audits
 
     @model_validator(mode="before")

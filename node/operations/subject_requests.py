@@ -212,10 +212,10 @@ def _check_grant(found: SubjectRequest, *, is_checked: bool) -> None:
 
 
 ADD_REQUEST: Final = Operation(
-    "add_request", Permission.ERASE, NewRequestInput, add_request, rate="admin"
+    "add_request", Permission.ERASE, NewRequestInput, add_request, rate="erase"
 )
 LIST_REQUESTS: Final = Operation("list_requests", READERS, RequestListInput, list_requests)
 GET_REQUEST: Final = Operation("get_request", READERS, RequestNumber, get_request)
 CHANGE_REQUEST: Final = Operation(
-    "change_request", Permission.ERASE, ChangeRequestInput, change_request, rate="admin"
+    "change_request", Permission.ERASE, ChangeRequestInput, change_request, rate="erase"
 )

@@ -400,6 +400,13 @@ async def test_an_officer_erases_more_than_three_agents_a_minute(edge: Edge) -> 
     assert codes == [202] * 5 + [429]
 
 
+async def test_the_register_of_requests_has_the_limit_of_erasures(edge: Edge) -> None:
+    edge.configure(auth={"mode": "team", "rate_limits": {"erase": {"max": 3}, "admin": {"max": 1}}})
+    token, body = edge.token("officer"), {"reference": "ticket", "basis": "contract"}
+    answers = [await edge.post("/api/requests", body, token=token) for _ in range(4)]
+    assert [each.status_code for each in answers] == [200, 200, 200, 429]
+
+
 async def test_an_agent_erases_itself_and_no_other(edge: Edge) -> None:
     await edge.world.agent("eve", project_id=await edge.world.project("red"))
     bob = await filled(edge)

@@ -308,14 +308,13 @@ async def _remove_from_graphs(tx: Tx, node: LocalNode, run: ErasureRun) -> Count
     """
     await erasures.begin_removal(tx)
     held = await tombstones.under_hold(tx, run.bounds.selected)
-    named = await derived_memories.unlink(tx, sorted({*run.bounds.selected} - held))
+    named = await derived_memories.unlink(tx, run.bounds.selected, held)
     left = await erasure_items.unremoved(tx, run.id)
     removed: Counter[str] = Counter()
     for name in (f"pg.{table}" for table in GRAPH_TABLES):
         for n in left.get(name, ()):
             removed[name] += await _remove_batch(tx, node, run, tier_named(name), n)
-    dropped = await derived_memories.drop(tx, named)
-    orphans = {f"pg.{table}": [one.hex() for one in ids] for table, ids in dropped.items() if ids}
+    orphans = await derived_memories.erase(tx, named)
     await _add_items(tx, run, orphans)
     await erasure_items.mark_tiers(tx, run.id, list(orphans))
     return removed + Counter({name: len(rids) for name, rids in orphans.items()})

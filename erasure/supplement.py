@@ -10,6 +10,7 @@ is the signed final status of all peers. The hot graph is the in-memory HNSW ind
 
 from __future__ import annotations
 
+from collections.abc import Collection, Mapping
 from contextlib import aclosing
 from dataclasses import replace
 from functools import partial
@@ -35,10 +36,12 @@ from storage.model import MemoryId, Scope
 from storage.postgres.pool import Tx
 from storage.rows import erasure_items, erasures, scopes, tombstones
 from storage.rows.erasures import ErasureRow
+from storage.rows.knowledge import derived_memories
 from storage.rows.scopes import Bounds
 
 CAUSE = "found again when the erasure was repeated"
 RELEASED = "legal hold released"
+ORPHANED = "entities without other data after a legal hold"
 
 Found = dict[str, list[str]]
 """Record ids by tier."""
@@ -75,20 +78,23 @@ async def remove_residue(ctx: ErasureContext, row: ErasureRow, scope: Scope) -> 
 async def remove_released(ctx: ErasureContext, erasure_id: str) -> None:
     """Remove the records whose hold was released since the certificate. Idempotent."""
     key = await trio.to_thread.run_sync(ctx.node.keys.erasure_key)
+    leaf_key = await trio.to_thread.run_sync(ctx.node.keys.create_leaf_key, erasure_id)
     removed = 0
-    while batch := await ctx.db.transact(_remove_released, ctx, erasure_id, key):
+    while batch := await ctx.db.transact(_remove_released, ctx, erasure_id, key, leaf_key):
         removed += batch
     if removed:
         await tree_heads.publish(ctx, erasure_id)
 
 
 async def _remove_released(
-    tx: Tx, ctx: ErasureContext, erasure_id: str, key: Ed25519PrivateKey
+    tx: Tx, ctx: ErasureContext, erasure_id: str, key: Ed25519PrivateKey, leaf_key: bytes
 ) -> int:
     row = await erasures.lock(tx, erasure_id)
     if row is None:
         return 0
     items = await erasure_items.released(tx, erasure_id, int(row.config["batch_rows"]))
+    ids = [bytes.fromhex(item.rid) for item in items if item.tier in MEMORY_TIERS]
+    named = await derived_memories.unlink(tx, ids)
     removed = {}
     for name in dict.fromkeys(item.tier for item in items):
         part = [item for item in items if item.tier == name]
@@ -103,6 +109,9 @@ async def _remove_released(
         change = LateChange(AddendumKind.HOLD_RELEASE, RELEASED, removed)
         await addenda.add(tx, ctx, row, key, change)
         await scopes.clear_raw_id(tx, row.scope_id)
+    if orphans := await derived_memories.erase(tx, named):
+        removed = await _keep_leaves(tx, erasure_id, leaf_key, orphans)
+        await addenda.add(tx, ctx, row, key, LateChange(AddendumKind.SUPPLEMENT, ORPHANED, removed))
     return len(items)
 
 
@@ -163,10 +172,18 @@ async def _remove_batch(
         if name in found:
             await scopes.delete_records(tx, tier_named(name).remove, found[name])
     await tombstones.mark_purged(tx, ids, ctx.node.wall())
-    removed = {}
-    for name, rids in found.items():
-        keyed = {hashes.leaf(run.leaf_key, name, rid) for rid in rids}
-        removed[name] = hashes.tier_root(keyed)
-        await erasure_items.keep_leaves(tx, run.id, {name: b"".join(sorted(keyed))})
+    removed = await _keep_leaves(tx, run.id, run.leaf_key, found)
     await addenda.add(tx, ctx, row, key, LateChange(AddendumKind.SUPPLEMENT, CAUSE, removed))
     return sum(n for n, _ in removed.values()), ids
+
+
+async def _keep_leaves(
+    tx: Tx, erasure_id: str, leaf_key: bytes, found: Mapping[str, Collection[str]]
+) -> dict[str, tuple[int, bytes]]:
+    """Keep the leaves of removed records; their number and root by tier."""
+    removed = {}
+    for name, rids in found.items():
+        keyed = {hashes.leaf(leaf_key, name, rid) for rid in rids}
+        removed[name] = hashes.tier_root(keyed)
+        await erasure_items.keep_leaves(tx, erasure_id, {name: b"".join(sorted(keyed))})
+    return removed

@@ -120,6 +120,8 @@ class _Kept:
 async def _read_kept(tx: Tx, run: ErasureRun) -> _Kept:
     tables = {tier_named(name).table for name in await erasure_items.count_held(tx, run.id)}
     held = await erasure_items.held(tx, run.id, MEMORY_TIERS)
+    if held and run.bounds.selected:  # pairs of ids, which are deleted with the memory's row
+        tables |= {"derived_memories", "memory_entity_mentions"}
     return _Kept(frozenset(one.id for one in held), frozenset(tables))
 
 

@@ -41,6 +41,7 @@ from storage.model import MemoryId, NodeId, Scope, id_text, selection_of
 from storage.postgres.pool import Tx
 from storage.rows import data_subjects, erasures, memories, tombstones
 from storage.rows.data_subjects import SearchedPart
+from storage.rows.knowledge import derived_memories
 from storage.rows.maintenance import logged_recalls
 
 MAX_NEAR: Final = 8  # texts
@@ -162,12 +163,25 @@ async def erase_selection(call: Call, given: EraseSelectionInput) -> ErasureStat
     is_known = await call.services.db.read(_check_selected, call, scope, ids, foreign)
     request = replace(
         await read_request(call, given, scope),
-        memories=ids,
+        memories=ids if is_known else await call.services.db.read(_with_derived, call, ids),
         consents=() if is_known else await _ask_homes(call, scope, ids, given),
         not_searched=tuple(given.not_searched),
         not_found=await call.services.db.read(_count_unknown, sorted({*ids} - foreign)),
     )
     return await start_erasure(call, request, given)
+
+
+async def _with_derived(tx: Tx, call: Call, ids: Sequence[MemoryId]) -> tuple[MemoryId, ...]:
+    """The memories, and the claims made of them that the caller may erase. Raises InvalidInput."""
+    bound = call.credential.bound
+    rows = await memories.by_ids(tx, await derived_memories.made_of(tx, ids))
+    made = [row.id for row in rows if bound is None or bound.id in (row.agent_id, row.project_id)]
+    if len(ids) + len(made) > MAX_SELECTED:
+        raise InvalidInput(
+            f"with the {len(made)} claims made of them these are more than {MAX_SELECTED} "
+            "memories: erase them in several lists, the claims first"
+        )
+    return tuple(sorted({*ids, *made}))
 
 
 async def _count_unknown(tx: Tx, ids: Sequence[MemoryId]) -> int:

@@ -8,7 +8,7 @@ topic.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from dataclasses import dataclass
 
 from storage.model import MemoryId
@@ -57,16 +57,21 @@ async def take(tx: Tx, ids: Sequence[MemoryId]) -> tuple[list[MemoryId], OrphanC
     )
 
 
-async def unlink(tx: Tx, ids: Sequence[MemoryId]) -> OrphanCandidates:
+async def unlink(
+    tx: Tx, ids: Sequence[MemoryId], held: Set[MemoryId] = frozenset()
+) -> OrphanCandidates:
     """Delete the mentions of memories, and return what they and their claims and links refer to.
 
-    Locks the graphs of these entities. For an erasure, which deletes the rest and calls `drop`.
+    Locks the graphs of these entities. For an erasure, which deletes the rest and calls `erase`.
+    Memories that are `held` mention all their entities afterwards, which stay until the release.
     """
     rows = await tx.fetch(SQL.traces, ids=list(ids), derived=list(ids))
     others = await tx.fetch(SQL.other_traces, ids=list(ids))
     entities = frozenset(row["entity_id"] for row in [*rows, *others])
     await tx.execute(mentions.SQL.lock_graphs_of, ids=list(entities))
-    await mentions.unlink(tx, ids)
+    if held:
+        await tx.execute(SQL.mention_traces, ids=list(held))
+    await mentions.unlink(tx, sorted({*ids} - held))
     return OrphanCandidates(entities, frozenset(row["aspect_id"] for row in rows) - {None})
 
 
@@ -75,3 +80,27 @@ async def drop(tx: Tx, left: OrphanCandidates) -> dict[str, list[bytes]]:
     aspects = await tx.fetch(SQL.drop_empty_aspects, ids=list(left.aspects))
     entities = await mentions.drop_unknown(tx, left.entities)
     return {"entity_aspects": [row["id"] for row in aspects], "entities": entities}
+
+
+async def erase(tx: Tx, left: OrphanCandidates) -> dict[str, set[str]]:
+    """As `drop`, with the logs about these entities; the ids of all deleted records by tier."""
+    if not left.entities:
+        return {}
+    rows = await tx.fetch(SQL.dependents, ids=list(left.entities))
+    await tx.execute(SQL.allow_purging)
+    dropped = await drop(tx, left)
+    entities = set(dropped["entities"])
+    rows = [row for row in rows if row["entity_id"] in entities]
+    gone = [("entity_aspects", one) for one in dropped["entity_aspects"]]
+    gone += [(row["place"], row["id"]) for row in rows]
+    logged = await tx.fetch(
+        SQL.drop_logged,
+        graphs=list({row["graph_id"] for row in rows}),
+        ids=[row["id"] for row in rows],
+    )
+    found: dict[str, set[str]] = {}
+    for table, one in gone:
+        found.setdefault(f"pg.{table}", set()).add(one.hex())
+    for row in logged:
+        found.setdefault(f"pg.{row['place']}", set()).add(row["rid"])
+    return found

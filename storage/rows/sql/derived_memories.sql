@@ -30,6 +30,18 @@ UNION
 SELECT unnest(ARRAY[source_entity_id::bytea, target_entity_id::bytea]) FROM entity_dependencies
 WHERE memory_id = ANY (:ids::bytea[]);
 
+-- name: mention_traces
+-- Link memories to the entities of their claims, quotes and links, which are about to be deleted.
+INSERT INTO memory_entity_mentions (memory_id, entity_id, graph_id)
+SELECT t.id, e.id, e.graph_id FROM (
+    SELECT c.id::bytea, p.entity_id::bytea FROM entity_attributes c JOIN entity_aspects p ON p.id = c.aspect_id
+    WHERE c.id = ANY (:ids::bytea[])
+    UNION SELECT id, entity_id FROM epistemic_assertions WHERE id = ANY (:ids::bytea[])
+    UNION SELECT memory_id, unnest(ARRAY[source_entity_id::bytea, target_entity_id::bytea]) FROM entity_dependencies
+    WHERE memory_id = ANY (:ids::bytea[])
+) t JOIN entities e ON e.id = t.entity_id
+ON CONFLICT DO NOTHING;
+
 -- name: drop_links
 -- Delete the links that were made of memories, with their reasons; their ends.
 WITH links AS (
@@ -44,3 +56,27 @@ SELECT unnest(ARRAY[source_entity_id::bytea, target_entity_id::bytea]) AS entity
 DELETE FROM entity_aspects p
 WHERE p.id = ANY (:ids::bytea[]) AND NOT EXISTS (SELECT FROM entity_attributes c WHERE c.aspect_id = p.id)
 RETURNING p.id;
+
+-- name: dependents
+-- The rows that are deleted with each of some entities, and the entities themselves.
+WITH chosen AS (SELECT id, graph_id FROM entities WHERE id = ANY (:ids::bytea[]))
+SELECT e.id AS entity_id, e.graph_id, r.place, r.id FROM chosen e CROSS JOIN LATERAL (
+    SELECT 'entities' AS place, e.id::bytea
+    UNION ALL SELECT 'entity_aliases', id FROM entity_aliases WHERE entity_id = e.id
+    UNION ALL SELECT 'entity_aspects', id FROM entity_aspects WHERE entity_id = e.id AND archived_at IS NOT NULL
+    UNION ALL SELECT 'entity_communities', entity_id FROM entity_communities WHERE entity_id = e.id
+    UNION ALL SELECT 'entity_dependencies', id FROM entity_dependencies
+    WHERE (source_entity_id = e.id OR target_entity_id = e.id) AND archived_at IS NOT NULL) r;
+
+-- name: drop_logged
+-- Delete the operations whose result names one of some deleted rows, and the changes of these links.
+WITH operations AS (
+    DELETE FROM ontology_proposals p WHERE graph_id = ANY (:graphs::integer[]) AND status = 'applied' AND EXISTS (
+        SELECT FROM json_each_text(CASE json_typeof(p.result) WHEN 'object' THEN p.result END) r
+        WHERE r.value IN (SELECT encode(id, 'hex')::uuid::text FROM unnest(:ids::bytea[]) AS id))
+    RETURNING p.id
+), changes AS (
+    DELETE FROM entity_dependency_history WHERE dependency_id = ANY (:ids::bytea[]) RETURNING id
+)
+SELECT 'ontology_proposals' AS place, encode(id, 'hex') AS rid FROM operations
+UNION ALL SELECT 'entity_dependency_history', id::text FROM changes;

@@ -53,11 +53,12 @@ SELECT graph_id FROM graphs WHERE graph_id IN (SELECT graph_id FROM entities WHE
 ORDER BY graph_id FOR UPDATE;
 
 -- name: drop_unknown
--- Delete those of some entities of which nothing is known: no text, aspect, link, quote or task. Pinned ones stay.
+-- Delete those of some entities of which nothing is known: no text, aspect, claim, link, quote or task. Pinned ones stay.
 DELETE FROM entities e
 WHERE e.id = ANY (:ids::bytea[]) AND e.pinned_at IS NULL AND e.archived_at IS NULL
   AND NOT EXISTS (SELECT FROM memory_entity_mentions m WHERE m.entity_id = e.id)
-  AND NOT EXISTS (SELECT FROM entity_aspects a WHERE a.entity_id = e.id AND a.archived_at IS NULL)
+  AND NOT EXISTS (SELECT FROM entity_aspects a WHERE a.entity_id = e.id
+                  AND (a.archived_at IS NULL OR EXISTS (SELECT FROM entity_attributes c WHERE c.aspect_id = a.id)))
   AND NOT EXISTS (SELECT FROM epistemic_assertions s WHERE s.entity_id = e.id)
   AND NOT EXISTS (SELECT FROM task_meta t WHERE t.entity_id = e.id)
   AND NOT EXISTS (SELECT FROM entity_dependencies d

@@ -1,0 +1,83 @@
+"""What the erasure of a selection takes from a knowledge graph, and what it must leave."""
+
+from __future__ import annotations
+
+import trio
+
+from erasure import bundle, driver, legal_holds, requests, supplement
+from node.subjects.certificate_page import verified_page
+from storage.model import MemoryId, selection_of
+from storage.rows.privacy.holds import HoldFacts
+from tests.postgres.test_ontology_changes import change
+from tests.postgres.test_remember_facts import FACTS, HOME, LINK, TEXT, remember
+from tests.support.erasure_nodes import counts, request
+from tests.support.memory import World, world
+from tests.support.services import Edge, edge
+
+__all__ = ["edge", "world"]
+
+CELLS = "SELECT array_agg(id ORDER BY id) FROM memories WHERE kind = 'cell'"
+
+
+async def erase(world: World, *ids: MemoryId) -> requests.ErasureStatus:
+    with trio.fail_after(60):
+        asked = request(selection_of(ids), memories=ids)
+        return await requests.erase(world.services.erasure, asked)
+
+
+async def tables_with(world: World, pattern: str) -> list[str]:
+    tables = await world.rows("SELECT tablename FROM pg_tables WHERE schemaname = 'public'")
+    found = " UNION ".join(
+        f"SELECT '{name}' AS name FROM {name} t WHERE t::text ~* '{pattern}'"
+        for name in (row["tablename"] for row in tables)
+    )
+    return sorted(row["name"] for row in await world.rows(found))
+
+
+async def test_the_name_of_a_removed_entity_is_in_no_log(world: World) -> None:
+    a1 = await world.agent("a1")
+    await change(world, a1, "create_entity", name="Alice")
+    await change(world, a1, "create_entity", name="Orbit")
+    await change(world, a1, "create_entity_alias", entity="Alice", alias="Lissy")
+    link = await change(world, a1, "create_link", **LINK | {"target_entity": "Orbit"})
+    await change(world, a1, "archive_link", link=link["dependencyId"], reason="Alice left")
+    done = await erase(world, (await world.store(a1, TEXT)).id)
+    assert await tables_with(world, "alice|lissy|she moved") == []
+    assert await tables_with(world, "orbit") == ["entities", "ontology_proposals"]
+    removed = counts(done.certificate)
+    tiers = ("entities", "entity_aliases", "entity_dependencies", "ontology_proposals")
+    assert [removed[f"pg.{tier}"] for tier in tiers] == [1, 1, 1, 4]
+
+
+async def test_a_claim_that_was_not_selected_keeps_its_entity(world: World) -> None:
+    a1 = await world.agent("a1")
+    await change(world, a1, "set_claim_value", **HOME)
+    await change(world, a1, "archive_aspect", entity="Alice", aspect="life")
+    await erase(world, (await world.store(a1, TEXT)).id)
+    assert await world.value("SELECT count(*) FROM entity_attributes") == 1
+
+
+async def test_a_selected_text_takes_the_claims_that_were_made_of_it(edge: Edge) -> None:
+    """As `mnemesh forget --evidence` asks for it."""
+    stored = await remember(edge, facts=FACTS | {"apply": True})
+    asked = {"memories": [stored["id"]]}
+    erasure_id = (await edge.post("/api/erasures/selection", asked)).json()["erasure_id"]
+    with trio.fail_after(60):
+        await driver.drive(edge.world.services.erasure, erasure_id)
+    assert (await edge.post("/api/erasures/selection", asked)).json()["erasure_id"] == erasure_id
+    assert await tables_with(edge.world, "alice|bergen") == []
+
+
+async def test_a_name_goes_when_the_hold_on_its_last_memory_ends(edge: Edge) -> None:
+    world, ctx = edge.world, edge.world.services.erasure
+    await remember(edge, facts=FACTS | {"apply": True})
+    ids = await world.value(CELLS)
+    await legal_holds.place(
+        ctx, ids, HoldFacts(ground="gdpr-17-3-e", placed_by="file 1", review_at=None)
+    )
+    erasure_id = (await erase(world, *ids)).erasure_id or ""
+    assert "entities" in await tables_with(world, "alice")
+    await world.change("UPDATE erasure_holds SET released_at = now()")
+    await supplement.remove_released(ctx, erasure_id)
+    assert await tables_with(world, "alice|bergen|harbour") == []
+    assert b"Valid." in verified_page(await bundle.read_files(ctx, erasure_id))

@@ -32,8 +32,7 @@ DO $$ BEGIN
     GRANT MAINTAIN ON pg_statistic TO {ROLE};
 END $$
 """
-"""Without TEMPORARY, since `ledger_append` would run the triggers of a temporary table named
-`ledger` as the owner."""
+"""Without TEMPORARY: the node needs none, and such tables can hide others from a function."""
 
 _RESTRICT: Final = f"""
 REVOKE INSERT, UPDATE, DELETE ON ledger, ledger_head, schema_migrations FROM {ROLE};

@@ -246,7 +246,7 @@ CREATE FUNCTION public.item_value(content text) RETURNS text
 
 CREATE FUNCTION public.ledger_append(p_seq bigint, p_kind text, p_payload bytea, p_leaf bytea, p_prev bytea, p_head bytea, p_root bytea, p_frontier bytea[]) RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER
-    SET search_path TO 'pg_catalog', 'public'
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
     AS $$
 DECLARE
     present ledger_head%ROWTYPE;

@@ -263,10 +263,15 @@ def _maps(maps: MapCache) -> MemoryTier:
 
 
 def _snapshot(snapshots: Snapshots) -> MemoryTier:
-    """Snapshots of the hot graph; those that contain the target are deleted."""
+    """Snapshots of the hot graph; those that contain the target are deleted.
+
+    For a selection also those with forgotten memories, which no search can have listed.
+    """
     folder = snapshots.folder
 
     def holding(target: Target) -> list[str]:
+        if snapshots.has_forgotten and target.scope and target.scope.kind is ScopeKind.SELECTION:
+            return folder.generations()
         return folder.holders_of({*target.ids, *_whole(target)})
 
     def remove(_: Target, names: Collection[str]) -> None:

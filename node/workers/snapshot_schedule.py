@@ -41,9 +41,9 @@ TICK_S: Final = 30.0
 MAX_COMMIT_LAG_S: Final = 25.0
 """Seconds within which every commit reaches the graph; a younger stamp is not used."""
 BUSY_INTERVAL_S: Final = 60.0
-"""Least seconds between two snapshots, when there were many changes."""
+"""Least seconds between two snapshots, after many changes or a forget."""
 MAX_INTERVAL_S: Final = 900.0
-"""Seconds after which any change makes a snapshot due, so that the file loses forgotten vectors."""
+"""Seconds after which any change makes a snapshot due."""
 CHANGES: Final = 1_000
 """Changes after which the short interval applies; while more come, a tenth of the residents."""
 MAX_SHARE: Final = 0.05
@@ -128,8 +128,9 @@ class Snapshots:
             extra={"data": {"source": source}},
         )
         self._mark = self._now()
-        if source != "snapshot" or self.start.reloaded or self.start.gone:
+        if source != "snapshot" or self.start.reloaded:
             self._mark.changes -= 1  # the file is missing or old, so the next snapshot is due
+        self._mark.forgotten -= self.start.gone
         return self.start
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -203,6 +204,11 @@ class Snapshots:
         self._mark, self.last, self.last_at = mark, written, self._node.wall()
         self._count("written")
         return written
+
+    @property
+    def has_forgotten(self) -> bool:
+        """Whether the file may contain memories that were forgotten since it was written."""
+        return self._residency.forgotten_total != self._mark.forgotten
 
     def drop(self, names: Collection[str]) -> None:
         """Delete files of the folder; the next `tick` writes a new one. For a worker thread.
@@ -305,7 +311,7 @@ class Snapshots:
         now = self._now()
         age = now.at - self._mark.at
         least = CHANGES if is_quiet else max(CHANGES, len(self._residency.graph) // 10)
-        many = now.changes - self._mark.changes >= least
+        many = now.changes - self._mark.changes >= least or self.has_forgotten
         took = self.last.seconds if self.last is not None else 0.0
         return age >= MAX_INTERVAL_S or (many and age >= max(BUSY_INTERVAL_S, took / MAX_SHARE))
 

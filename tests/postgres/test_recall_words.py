@@ -12,7 +12,7 @@ from erasure import driver, requests
 from node.memory import forget
 from node.memory.ranking import BELOW_NEIGHBOUR
 from storage.filters import Filters
-from storage.model import AgentProfile, Memory
+from storage.model import AgentProfile, Memory, selection_of
 from storage.rows import full_text, node_state
 from storage.words.terms import key_of
 from storage.words.word_index import WordIndex
@@ -152,6 +152,20 @@ async def test_words_of_forgotten_and_erased_memories_leave_the_snapshot(world: 
     assert (tiers["mem.words"]["removed"], tiers["file.snapshot"]["removed"], saved()) == (1, 1, [])
     await world.services.snapshots.last_write()
     assert saved() == words[2:]
+
+
+async def test_a_selection_deletes_a_snapshot_with_a_text_that_was_forgotten_before(
+    world: World,
+) -> None:
+    agent, snapshots = await world.agent("a1"), world.services.snapshots
+    old = await world.store(agent, "Ada keeps a quagga")
+    await snapshots.last_write()
+    await forget.forget(world.context, agent, [old.id])
+    ids = ((await world.store(agent, "Ada keeps an okapi")).id,)
+    assert len(snapshots.folder.generations()) == 1
+    await driver.resume(world.services.erasure)
+    await requests.erase(world.services.erasure, request(selection_of(ids), memories=ids))
+    assert snapshots.folder.generations() == []
 
 
 async def test_a_filter_comes_before_the_limit(world: World) -> None:

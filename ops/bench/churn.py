@@ -24,7 +24,7 @@ ROUNDS: Final = 20  # in each, half of the vectors are replaced
 QUERIES: Final = 1_000
 FORGOTTEN: Final = 0.05  # share of the removed vectors that is forgotten, not evicted
 RECALL: Final = 0.97  # least recall@10, to that of a new graph
-FLAT: Final = 1.05  # most growth of memory and time, last round to third
+FLAT: Final = 1.05  # most growth of memory and file, last round to third
 SETTLED: Final = 3
 """The round that later ones are compared with."""
 

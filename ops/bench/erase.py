@@ -10,12 +10,15 @@ from __future__ import annotations
 
 import asyncio
 import io
+import os
 import shutil
+import subprocess
+import sys
 import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Final
 
@@ -63,6 +66,7 @@ IDLE_TIMEOUT_S: Final = 1_800.0
 """For what nodes do after 100,000 new memories, which is not measured here."""
 RECALL: Final = "/api/memory/recall"
 STAYING, LEAVING, CROWD = "staying", "leaving", "crowd"
+SPIN: Final = "import os\nwhile os.getppid() == {parent}: sum(range(100_000))"
 WALKED: Final = """
 INSERT INTO seen (diff_id, first_hlc, drop_after, energy_in, energy_out, fanout, outcome)
 SELECT diff_id, hlc, drop_after, 0, 0, 0, 'forwarded' FROM diffs ON CONFLICT DO NOTHING
@@ -146,6 +150,8 @@ def _measure(size: int, nodes: Sequence[Node], result: Result, console: Console)
     plain, plain_cpu = asyncio.run(delete_plainly(nodes))
     console.print(f"plain DELETE: {plain:.2f} s")
     quiet = recalls_until(home, texts, lambda begun: time.monotonic() - begun > 10)
+    with busy_processes(len(nodes)):
+        control = recalls_until(home, texts, lambda begun: time.monotonic() - begun > 10)
     begun, before = time.monotonic(), sum(map(cpu_s, nodes))
     erased = home.api.post("/api/erasures", {"scope": {"kind": "agent", "id": LEAVING}})
     path = f"/api/erasures/{erased['erasure_id']}"
@@ -164,6 +170,7 @@ def _measure(size: int, nodes: Sequence[Node], result: Result, console: Console)
         "closed_s": round(closed, 3),
         "closed_cpu_s": round(closed_cpu, 2),
         "recall_quiet_p99_ms": round(quiet.percentile(99), 2),
+        "recall_beside_busy_processes_p99_ms": round(control.percentile(99), 2),
         "recall_meanwhile_p99_ms": round(meanwhile.percentile(99), 2),
         "phases_s": {
             labels["state"]: round(seconds, 3)
@@ -193,6 +200,17 @@ def _measure(size: int, nodes: Sequence[Node], result: Result, console: Console)
     seconds = erase(home, "one")
     result.figures["residents"] = residents
     result.check("one", f"s for one memory beside {residents:,}", seconds, "<=", ONE_S)
+
+
+@contextmanager
+def busy_processes(count: int) -> Iterator[None]:
+    """Processes that only compute: what shared cores cost a recall without any erasure."""
+    with ExitStack() as stack:
+        for _ in range(count):
+            command = [sys.executable, "-c", SPIN.format(parent=os.getpid())]
+            process = stack.enter_context(subprocess.Popen(command, start_new_session=True))
+            stack.callback(process.kill)
+        yield
 
 
 def erase_small(node: Node, number: int) -> float:

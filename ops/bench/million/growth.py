@@ -38,6 +38,9 @@ SQL_ROWS: Final = 300_000
 DIMENSION: Final = 256
 PASSES_S: Final = 60.0
 """The interval of the workers."""
+SETTLED_S: Final = 8.0
+"""CPU seconds of an interval below which the workers have caught up with a load."""
+BACKLOG_MINUTES: Final = 6  # that they get for it
 TIMEOUT_S: Final = 900.0
 
 
@@ -98,14 +101,13 @@ class _Size:
 
     def passes(self, node: Node) -> float:
         """CPU seconds of the node and its server in the minute after a batch."""
-        time.sleep(PASSES_S)  # for the pass over the end of the load
-        _await_pause(node)
+        backlog = self.result.figures[f"backlog_cpu_s_{self.rows}"] = [_minute(node)]
+        while backlog[-1] > SETTLED_S and len(backlog) < BACKLOG_MINUTES:
+            backlog.append(_minute(node))
         texts = [f"change {self.rows + number}" for number in range(BATCH)]
         drafts = drafts_of(texts, -self.corpus.vectors[-BATCH:])
         drive(node.workspace, lambda client: client.remember_batch(drafts))
-        before = cpu_s(node)
-        time.sleep(PASSES_S)
-        return round(cpu_s(node) - before, 2)
+        return _minute(node)
 
     def measure(self, node: Node) -> None:
         fast, recall = self._ask_residents(node)
@@ -130,7 +132,7 @@ class _Size:
         """The timing of 16 fast recalls in flight, and their recall."""
         corpus = self.corpus
         _await_pause(node)
-        fast_one, near = _ask(node, corpus.checked, 1, fast=True)
+        fast_one, near = _ask(node, corpus.questions[: len(corpus.nearest)], 1, fast=True)
         one, fused = _ask(node, corpus.checked, 1)
         fast, _ = _ask(node, corpus.questions, 16, fast=True)
         many, _ = _ask(node, corpus.questions, 16)
@@ -141,6 +143,9 @@ class _Size:
         self._compare_hybrid(f"{self.rows:,}", one, many)
         recall = recall_of(near, corpus.nearest)
         self._check("recall", "of the ten nearest, found", recall, ">=", 0.97)
+        self.result.figures[f"none_found_{self.rows}"] = sum(
+            map(set.isdisjoint, corpus.nearest, near)
+        )
         self.result.figures[f"hybrid_recall_{self.rows}"] = round(recall_of(fused, corpus.fused), 3)
         least = 0.25 if self.rows <= ROWS else 0.2
         self._check("hybrid_by_fast", "rate, 16 in flight", many.rate / fast.rate, ">=", least)
@@ -191,6 +196,13 @@ class _Size:
     def _check(self, name: str, what: str, value: float, relation: Relation, limit: float) -> None:
         self.console.print(f"  {name} {value:.3f}: {what}", highlight=False)
         self.result.check(f"{name}_{self.rows}", what, value, relation, limit)
+
+
+def _minute(node: Node) -> float:
+    """CPU seconds of a node and its server in the next interval of the workers."""
+    before = cpu_s(node)
+    time.sleep(PASSES_S)
+    return round(cpu_s(node) - before, 2)
 
 
 def _await_pause(node: Node) -> None:

@@ -20,6 +20,7 @@ SEED: Final = 5
 TOP: Final = 10  # hits of a recall
 ASKED: Final = 3_000  # questions
 CHECKED: Final = 300  # of them are compared with an exact search
+CHECKED_FAST: Final = 1_000  # the same by vector alone, where a few questions miss all
 ALPHA: Final = 0.5  # weight of the cosine beside words
 
 
@@ -44,7 +45,7 @@ class NoteCorpus:
             for place, vector in zip(places, self.asked, strict=True)
         ]
         self.checked = self.questions[:CHECKED]
-        self.nearest = synthetic.nearest(vectors, self.asked[:CHECKED], TOP)
+        self.nearest = synthetic.nearest(vectors, self.asked[:CHECKED_FAST], TOP)
         self.fused = self._fused()
         """By cosine and BM25 over all notes; common words weigh nothing, as in the node."""
 

@@ -74,7 +74,7 @@ async def _ask_sql(sockets: Path, corpus: NoteCorpus) -> SqlTimings:
             for ef in EFS[1::2]:
                 await connection.execute(f"SET hnsw.ef_search = {ef}")
                 timing = await by_tasks(near, corpus.checked, 1)
-                nearest.append((recall_of(found[-CHECKED:], corpus.nearest), timing))
+                nearest.append((recall_of(found[-CHECKED:], corpus.nearest[:CHECKED]), timing))
                 if nearest[-1][0] >= ENOUGH:
                     break
     return SqlTimings(len(corpus.texts), fused, rare, nearest)
@@ -102,7 +102,7 @@ def measure_hnswlib(workspace: Path, corpus: NoteCorpus, recall: float) -> float
         index.add_items(corpus.vectors[later], np.array(later), num_threads=2)  # below all labels
     for ef in EFS:
         index.set_ef(ef)
-        labels, _ = index.knn_query(corpus.asked[:CHECKED], k=TOP, num_threads=2)
+        labels, _ = index.knn_query(corpus.asked[: len(corpus.nearest)], k=TOP, num_threads=2)
         found = [[places.get(label, label) for label in row] for row in labels.tolist()]
         if recall_of(found, corpus.nearest) >= recall:
             break

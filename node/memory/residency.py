@@ -430,7 +430,7 @@ class Residency:
             return InsertReport(0, 0, (), ())
         report = self.graph.insert(
             [Resident.of(row.memory, self._node.node_id) for row in live],
-            np.stack([row.vector for row in live]),
+            np.array([row.vector for row in live]),
             only_absent=only_absent,
         )
         self.words.add(

@@ -233,7 +233,7 @@ class Consolidation:
         if len(rows) <= cluster_plan.MAX_CLUSTER_SIZE:
             return []
         chosen = await trio.to_thread.run_sync(
-            cluster_plan.plan_splitting, _vectors(rows), limiter=self._limiter
+            lambda: cluster_plan.plan_splitting(_vectors(rows)), limiter=self._limiter
         )
         new_parts: dict[int, list[MemoryId]] = defaultdict(list)
         for part, row in zip(chosen.tolist(), rows, strict=True):
@@ -255,7 +255,7 @@ class Consolidation:
         centroids = {each.id: each.centroid for each in near}
         own = [row.cluster_id or 0 for row in rows]
         moves = await trio.to_thread.run_sync(
-            cluster_plan.plan_moves, _vectors(rows), own, centroids, limiter=self._limiter
+            lambda: cluster_plan.plan_moves(_vectors(rows), own, centroids), limiter=self._limiter
         )
         return await self._db.transact(
             _move_members,
@@ -494,4 +494,4 @@ def _regions(splits: Sequence[Sequence[int]], by_id: Mapping[int, Cluster]) -> l
 
 
 def _vectors(rows: Sequence[ClusterMember]) -> cluster_plan.Floats:
-    return np.stack([row.vector for row in rows])
+    return np.array([row.vector for row in rows])

@@ -337,6 +337,10 @@ def unit_rows(vectors: ArrayLike, dim: int, name: str = "vectors") -> NDArray[np
 
 
 def _units(wide: NDArray[np.float64], dim: int, name: str) -> NDArray[np.float64]:
+    squares = np.einsum("ij,ij->i", wide, wide)
+    if all(1e-60 < each < 1e60 for each in squares.tolist()):  # False for NaN
+        wide /= np.sqrt(squares)[:, np.newaxis]
+        return wide
     if not np.isfinite(wide).all():
         raise InvalidInput(f"{name} of dimension {dim} must be finite")
     # Dividing by the largest component first keeps the squares inside float64.

@@ -34,6 +34,8 @@ FEW_CANDIDATES: Final = 256
 """Candidates in a graph of up to `exact_limit` residents, which find nearly all neighbours."""
 EF_RESIDENTS: Final = 40_000
 """Residents up to which a search has as many candidates as `settings.ef` says."""
+EF_POWER: Final = 2 / 3
+"""With the square root, recall@10 among a million was between .957 and .970 from build to build."""
 MAX_LONG_CHARACTERS: Final = 8 << 20
 """Characters of all long texts together, so that a few writers of such texts cannot fill RAM."""
 
@@ -97,9 +99,9 @@ class GraphState:
 
     @property
     def ef(self) -> int:
-        """Candidates of a search; they rise with the root of the residents to keep the recall."""
+        """Candidates of a search; they rise with the residents to keep the recall."""
         more = len(self.residents) / EF_RESIDENTS
-        return self.settings.ef if more <= 1 else round(self.settings.ef * math.sqrt(more))
+        return self.settings.ef if more <= 1 else round(self.settings.ef * more**EF_POWER)
 
     def add(
         self,

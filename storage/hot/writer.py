@@ -291,7 +291,7 @@ class Writer:
         if excess > 0:
             tally.evicted += state.evict_coldest(excess + state.settings.ceiling // SPARE_DIVISOR)
         if residents:
-            labels = state.add(residents, np.stack(units), heats, now_ms)
+            labels = state.add(residents, np.array(units), heats, now_ms)
             tally.labels.update(zip((each.id for each in residents), labels, strict=True))
             tally.evicted += state.evict_long_texts()
         state.changes += len(residents)

@@ -20,6 +20,7 @@ from datetime import datetime
 from types import MappingProxyType
 from typing import Final
 
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
@@ -50,8 +51,7 @@ class Cluster:
     """Differs after any update of the row."""
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class ClusterMember:
+class ClusterMember(msgspec.Struct, frozen=True, eq=False, gc=False):
     """A vector with its memory, float32 of shape (dim,); without a cluster `cluster_id` is None."""
 
     memory_id: MemoryId

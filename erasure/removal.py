@@ -111,7 +111,9 @@ async def write_tombstones(ctx: ErasureContext, run: ErasureRun) -> None:
     for start in range(0, len(ids), run.batch_rows):
         part = ids[start : start + run.batch_rows]
         if run.row.config.get("content_suppression_ms"):
-            await ctx.db.transact(suppressed_texts.add, ctx.node, run.row, part)
+            await ctx.db.transact(
+                suppressed_texts.add, ctx.node.identity.private_key, run.row, part
+            )
         await ctx.db.transact(insert_tombstones, ctx.node, run, part)
         ctx.checkpoint("batch:tombstones")
 

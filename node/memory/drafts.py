@@ -187,7 +187,7 @@ async def prepare(
         made = await context.embedder.embed([contents[position].storage for position in texts])
         vectors |= zip(texts, made, strict=True)
     if vectors:
-        vectors = dict(zip(vectors, as_stored(np.stack(list(vectors.values()))), strict=True))
+        vectors = dict(zip(vectors, as_stored(np.array(list(vectors.values()))), strict=True))
     terms: TextTerms | None = None
     if len(drafts) == 1 and len(drafts[0].content) > INLINE_CHARACTERS and contents:
         terms = await trio.to_thread.run_sync(long_text_terms, contents[0].storage)
@@ -203,7 +203,9 @@ async def pop_suppressed(
     """Remove erased texts that are still refused from `contents`; their errors by position."""
     if not context.settings.suppresses:
         return {}
-    refused = await context.db.read(suppressed_texts.listed, context.node, contents)
+    refused = await context.db.read(
+        suppressed_texts.listed, context.node.identity.private_key, contents, context.now()
+    )
     for position in refused:
         del contents[position]
     return {position: ContentSuppressed() for position in refused}

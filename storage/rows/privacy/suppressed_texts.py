@@ -12,8 +12,9 @@ from datetime import datetime, timedelta
 from hashlib import sha256
 from typing import Final
 
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+
 from storage.content import NormalContent
-from storage.local_node import LocalNode
 from storage.model import MemoryId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
@@ -23,23 +24,27 @@ SQL = load("suppressed_texts")
 KEY_LABEL: Final = b"mnemesh/erasure/suppress/v1"
 
 
-async def add(tx: Tx, node: LocalNode, erasure: ErasureRow, ids: Sequence[MemoryId]) -> None:
+async def add(
+    tx: Tx, node_key: Ed25519PrivateKey, erasure: ErasureRow, ids: Sequence[MemoryId]
+) -> None:
     """List the texts of memories that still have a row, if their erasure suppresses. Idempotent."""
     if expires_at := _expiry(erasure):
         digests = _keyed(
-            node, (row["hash"] for row in await tx.fetch(SQL.text_hashes, ids=list(ids)))
+            node_key, (row["hash"] for row in await tx.fetch(SQL.text_hashes, ids=list(ids)))
         )
         await tx.execute(
             SQL.add, erasure_id=erasure.erasure_id, expires_at=expires_at, digests=digests
         )
 
 
-async def listed(tx: Tx, node: LocalNode, contents: Mapping[int, NormalContent]) -> list[int]:
+async def listed(
+    tx: Tx, node_key: Ed25519PrivateKey, contents: Mapping[int, NormalContent], now: datetime
+) -> list[int]:
     """The positions of the texts that are refused now."""
-    digests = _keyed(node, (sha256(one.normalized.encode()).digest() for one in contents.values()))
-    found = {
-        row["digest"] for row in await tx.fetch(SQL.in_force, digests=digests, now=node.wall())
-    }
+    digests = _keyed(
+        node_key, (sha256(one.normalized.encode()).digest() for one in contents.values())
+    )
+    found = {row["digest"] for row in await tx.fetch(SQL.in_force, digests=digests, now=now)}
     return [at for at, digest in zip(contents, digests, strict=True) if digest in found]
 
 
@@ -61,6 +66,6 @@ def _expiry(erasure: ErasureRow) -> datetime | None:
     return erasure.started_at + timedelta(milliseconds=period) if period else None
 
 
-def _keyed(node: LocalNode, hashes: Iterable[bytes]) -> list[bytes]:
-    key = hmac.digest(node.identity.private_key.private_bytes_raw(), KEY_LABEL, "sha256")
+def _keyed(node_key: Ed25519PrivateKey, hashes: Iterable[bytes]) -> list[bytes]:
+    key = hmac.digest(node_key.private_bytes_raw(), KEY_LABEL, "sha256")
     return [hmac.digest(key, one, "sha256") for one in hashes]

@@ -56,13 +56,15 @@ async def read_files(ctx: ErasureContext, erasure_id: str) -> dict[str, bytes]:
 
 
 async def read_log(ctx: ErasureContext, erasure_id: str) -> list[bytes] | None:
-    """The ledger from the entry of this node's certificate on, as lines for the verifier.
+    """The ledger from the first receipt or the certificate on, as lines for the verifier.
 
-    None without a certificate.
+    A peer can be faster than the origin. None without a certificate of this node.
     """
-    for one in await ctx.db.read(erasures.documents, erasure_id):
+    documents = await ctx.db.read(erasures.documents, erasure_id)
+    receipts = [one.ledger_seq for one in documents if one.doc == "receipt" and one.ledger_seq]
+    for one in documents:
         if one.doc == "certificate" and one.node_id == ctx.node.node_id and one.ledger_seq:
-            return await ctx.db.read(read_part, one.ledger_seq, None)
+            return await ctx.db.read(read_part, min([one.ledger_seq, *receipts]), None)
     return None
 
 

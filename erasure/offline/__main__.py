@@ -122,7 +122,7 @@ def _parser(command: str | None) -> argparse.ArgumentParser:
         ("--addenda", "addenda: a folder, or one file"),
         ("--proof", "inclusion proof of the certificate's ledger entry"),
         ("--head", "signed tree head of the ledger"),
-        ("--log", "the ledger from the certificate's entry on"),
+        ("--log", "the ledger from the first document's entry on"),
         ("--opening", "inclusion proof of one record's leaf"),
     ):
         required = option == "--trust"

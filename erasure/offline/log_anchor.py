@@ -159,7 +159,7 @@ class LogAnchor:
     def check_log(self, lines: Iterable[bytes] | None, documents: Iterable[SignedDocument]) -> None:
         """Check that the documents are those that the ledger lists for the erasure.
 
-        `lines` is the part of the ledger from the certificate's entry on, None without one. Call it
+        `lines` is the part of the ledger from the first document on, None without one. Call it
         after `check`.
         """
         if lines is None:

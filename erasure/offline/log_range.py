@@ -1,10 +1,10 @@
 """Reads a part of a ledger, and finds the documents of an erasure that it lists.
 
-The part begins with the certificate's entry. Its first line has the number of that entry and the
-subtree roots (peaks) of the Merkle tree before it; each further line is one entry. The root of a
-tree head covers every entry, so omissions, changes and reordering are detected. Up to a head
-cosigned by another node, the part therefore lists every document of the erasure that its node had
-signed or received.
+The part begins with the certificate's entry, or with a receipt that arrived before. Its first line
+has the number of that entry and the subtree roots (peaks) of the Merkle tree before it; each
+further line is one entry. The root of a tree head covers every entry, so omissions, changes and
+reordering are detected. Up to a head cosigned by another node, the part therefore lists every
+document of the erasure that its node had signed or received since.
 
 The ledger is a node's append-only audit log. A receipt is a peer's signed confirmation of an
 erasure.

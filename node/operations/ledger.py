@@ -88,7 +88,7 @@ async def ledger_entries(call: Call, given: LedgerPart) -> list[bytes]:
 
 
 async def erasure_log(call: Call, given: ErasureId) -> list[bytes]:
-    """The ledger from the entry of a certificate on; it lists all documents of the erasure."""
+    """The ledger from a certificate or earlier receipt on; it lists the erasure's documents."""
     await check_access(call, given.id)
     lines = await bundle.read_log(call.services.erasure, given.id)
     if lines is None:

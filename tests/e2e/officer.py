@@ -13,7 +13,7 @@ from typing import Final
 from click.testing import CliRunner, Result
 
 from node.cli.main import cli
-from ops.mesh.mesh_run import wait_until
+from ops.mesh.mesh_run import NotInTime, wait_until
 from ops.mesh.nodes import ROOT, Node
 
 TITLE: Final = "## From a request to closed evidence"
@@ -38,7 +38,7 @@ class Officer:
         self.mesh = mesh
         self.folder: Path = mesh[0].workspace.parent / "officer"
         self.folder.mkdir()
-        self.erasure = ""
+        self.erasure = self._last = ""
 
     def run(
         self, lines: list[str], *, everywhere: bool = False, until_complete: bool = False
@@ -49,7 +49,11 @@ class Officer:
         """
         nodes = self.mesh if everywhere else self.mesh[:1]
         if until_complete:
-            wait_until(lambda: all(map(self._succeeds, lines)), WAIT_S, "complete evidence")
+            try:
+                wait_until(lambda: all(map(self._succeeds, lines)), WAIT_S, "complete evidence")
+            except NotInTime as error:
+                error.add_note(self._last)
+                raise
             return ""
         shown = ""
         for line in lines:
@@ -69,7 +73,9 @@ class Officer:
         words = shlex.split(line)
         if "-o" in words:
             shutil.rmtree(self.folder / words[words.index("-o") + 1], ignore_errors=True)
-        return self._type(self.mesh[0], line).exit_code == 0
+        done = self._type(self.mesh[0], line)
+        self._last = f"{line}: {done.output}"
+        return done.exit_code == 0
 
     def _type(self, node: Node, line: str) -> Result:
         words = shlex.split(line.replace("ER_ID", self.erasure))

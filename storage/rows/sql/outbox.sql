@@ -26,9 +26,10 @@ UPDATE outbox SET state = 'sent', attempts = attempts + 1, not_before = :retry_a
 WHERE id = ANY (:ids::bigint[]) AND state IN ('ready', 'sent');
 
 -- name: mark_done
--- Record the peer's acknowledgement.
+-- Record the peer's acknowledgement. For a head that was not sent, it is that of the one which it replaced.
 UPDATE outbox SET state = 'done', done_at = :now
 WHERE topic = :topic AND peer = :peer AND subject = ANY (:subjects::bytea[]) AND state <> 'done'
+  AND (topic <> 'ledger.head' OR state = 'sent')
 RETURNING id;
 
 -- name: mark_revised

@@ -9,15 +9,15 @@ from pathlib import Path
 import pytest
 import trio
 
-from erasure import bundle, driver, journal, notices, receipts, requests, tree_heads
+from erasure import bundle, driver, journal, notices, receipts, requests, tree_heads, verification
 from erasure.certificates import Addendum, Notice, seal
-from erasure.erasure_context import LedgerForked
+from erasure.erasure_context import ErasureContext, ErasureRun, LedgerForked
 from erasure.log_entries import LedgerKind
 from erasure.offline import hashes, signed_json
 from erasure.offline.report import PendingKind, Verdict
 from erasure.offline.schema import AddendumKind
 from erasure.offline.signed_json import Envelope
-from erasure.parts import Pending, ScopeRef
+from erasure.parts import Pending, ScopeRef, Verification
 from erasure.tombstone import NoSigningKey
 from node.telemetry.log_lines import describe
 from storage.errors import ScopeErased
@@ -107,6 +107,42 @@ async def test_an_erasure_over_two_nodes_closes_and_verifies_offline(
             [],
             {PendingKind.PHYSICAL, PendingKind.BACKUP},
         )
+
+
+async def test_a_receipt_that_arrives_before_the_certificate_is_witnessed(
+    origin: ErasureNode, peer: ErasureNode, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    verify_removal = verification.verify
+
+    async def after_the_peer(ctx: ErasureContext, run: ErasureRun) -> Verification:
+        if ctx is origin.ctx:
+            await carry(origin, peer)
+            await drive_all(peer)
+            early = await carry(peer, origin, OutboxTopic.DOCUMENT)
+            assert early == [("erasure.document", "accepted")]
+        return await verify_removal(ctx, run)
+
+    monkeypatch.setattr(verification, "verify", after_the_peer)
+    with trio.fail_after(LIMIT):
+        _, a1 = await shared_agent(origin, peer)
+        done = await requests.erase(origin.ctx, request(agent(a1)))
+        await exchange(origin, peer)
+        report = verify(tmp_path / "files", await collect(origin, done.erasure_id or ""))
+    pending = {item.kind for item in report.pending}
+    assert (report.causes, pending) == ([], {PendingKind.PHYSICAL, PendingKind.BACKUP})
+
+
+async def test_a_late_acknowledgement_does_not_end_a_head_that_was_not_sent(
+    origin: ErasureNode, peer: ErasureNode
+) -> None:
+    await join([origin, peer])
+    await append_entries(origin, "er_1")
+    await tree_heads.send_head(origin.ctx, [peer.id])
+    (head,) = await origin.db.read(outbox.ready, peer.id, origin.wall(), 10)
+    await origin.db.transact(
+        outbox.mark_done, OutboxTopic.HEAD, peer.id, [head.subject], origin.wall()
+    )
+    assert await exchange(origin, peer) == ["accepted"]
 
 
 async def append_entries(node: ErasureNode, *names: str) -> None:

@@ -10,7 +10,7 @@ The hot graph is the in-memory HNSW index.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
 
@@ -18,7 +18,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from storage.model import ID_BYTES
-from storage.words.terms import EXACT_WEIGHT, key_of
+from storage.words.terms import EXACT_WEIGHT, TextTerms, key_of
 
 K1: Final = 1.2
 B: Final = 0.75
@@ -181,11 +181,10 @@ class Segment:
         return np.array([at for at in near.tolist() if self.ids[at].tobytes() in chosen], np.intp)
 
 
-def segment_of(
-    label: int, memory_id: bytes, weights: Mapping[str, int], words: int, average: float
-) -> Segment:
-    """A segment with one document, by the weights of its terms; `average` as in `impacts`."""
-    keys = np.fromiter(map(key_of, weights), np.int64, len(weights))
+def segment_of(label: int, memory_id: bytes, terms: TextTerms, average: float) -> Segment:
+    """A segment with one document, by its terms; `average` as in `impacts`."""
+    weights, words = terms.weights, terms.words
+    keys = np.array(terms.keys or [*map(key_of, weights)], np.int64)
     capped = np.fromiter(weights.values(), np.float32, len(weights)).clip(max=MAX_WEIGHT)
     postings = Postings(
         [1] * len(keys),

@@ -10,11 +10,13 @@ from __future__ import annotations
 import re
 import time
 import unicodedata
+from array import array
 from collections import Counter
-from collections.abc import Collection, Iterator
-from dataclasses import dataclass
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from hashlib import blake2b
+from itertools import islice
 from typing import Final
 from weakref import WeakValueDictionary
 
@@ -56,6 +58,8 @@ INLINE_CHARACTERS: Final = 1 << 15
 """Characters of texts whose terms are made in an event loop; a thread makes those of others."""
 SLICE: Final = 1 << 12
 """Characters that are read at once, in 1 ms; other threads run between slices."""
+SLICE_KEYS: Final = 512
+"""Keys that are computed at once, in 1 ms."""
 SLICE_PAUSE_S: Final = 0.003
 """Seconds between two slices of a text that is not urgent."""
 ENGLISH: Final = "english"
@@ -108,6 +112,8 @@ class TextTerms:
     words: int
     """Words and character pairs of the text."""
     language: str
+    keys: Sequence[int] = ()
+    """Of the terms in their order; only `long_text_terms` computes them."""
 
 
 def text_terms(text: str) -> TextTerms:
@@ -127,7 +133,11 @@ def long_text_terms(text: str) -> TextTerms:
     For a worker thread: sleeps for longer than it computes, so that others rarely wait for it.
     """
     found = _read_terms(text, SLICE_PAUSE_S)
-    _long_terms[text] = found
+    keys, left = array("q"), map(key_of, found.weights)
+    while len(keys) < len(found.weights):
+        keys.extend(islice(left, SLICE_KEYS))
+        time.sleep(SLICE_PAUSE_S)
+    found = _long_terms[text] = replace(found, keys=keys)
     return found
 
 

@@ -204,7 +204,7 @@ class WordIndex:
                     self._buffer.average = average
                     self._buffer.add(label, memory_id, found.weights, found.words)
                     continue
-            made = segment.segment_of(label, memory_id, found.weights, found.words, average)
+            made = segment.segment_of(label, memory_id, found, average)
             with self._lock:
                 self._parts += (made,)
 

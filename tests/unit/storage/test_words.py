@@ -119,8 +119,8 @@ def test_other_threads_run_between_the_slices_of_a_long_text(
 ) -> None:
     pauses: list[float] = []
     monkeypatch.setattr(time, "sleep", pauses.append)
-    long_text_terms("ab " * SLICE)
-    assert len(pauses) == 3
+    found = long_text_terms("ab " * SLICE)
+    assert (len(pauses), list(found.keys)) == (4, [key_of("ab")])  # the last after its keys
 
 
 def test_the_terms_of_a_long_text_are_made_once_and_go_with_their_last_caller() -> None:

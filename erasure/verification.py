@@ -364,7 +364,8 @@ async def _retained(tx: Tx, run: ErasureRun) -> list[Retained]:
     if run.row.name_until is not None:
         what, until = "encrypted name", run.row.name_until.date().isoformat()
         kept.append(Retained(what, 1, "names it in this node's list", _INTEREST, until))
-    if texts := await suppressed_texts.of_erasure(tx, run.row):
+    suppresses = run.row.config.get("content_suppression_ms")
+    if suppresses and (texts := await suppressed_texts.of_erasure(tx, run.row)):
         what, until = "keyed hashes of texts", texts[1].date().isoformat()
         kept.append(Retained(what, texts[0], "refuse the same texts", _INTEREST, until))
     kept += await _held(tx, run)

@@ -217,7 +217,7 @@ async def _forget_ids(
             tx, context.node, context.access.current, rows, actor=actor, reason=reason
         )
         if is_known:
-            await derived_memories.drop(tx, left)
+            await derived_memories.erase(tx, left)
         return replace(done, already=tuple(sorted({*done.already, *missing})))
 
     done = await context.residency.change(context.db, touched, work)

@@ -27,7 +27,7 @@ from storage.local_node import LocalNode
 from storage.model import MemoryId
 from storage.postgres.pool import Database, Tx
 from storage.rows import memories, node_state, outbox
-from storage.rows.knowledge import mentions, tasks
+from storage.rows.knowledge import derived_memories, tasks
 from storage.rows.maintenance import logged_recalls, retention
 from storage.rows.privacy import suppressed_texts
 from storage.rows.registry import LiveAccess
@@ -443,7 +443,9 @@ class Retention:
     async def _drop_unknown(self, at: Cutoffs) -> int:
         if not self._unlinked:
             return 0
-        return len(await self._db.transact(mentions.drop_unknown, self._unlinked))
+        left = derived_memories.OrphanCandidates(frozenset(self._unlinked))
+        gone = await self._db.transact(derived_memories.erase, left)
+        return len(gone.get("pg.entities", ()))
 
     async def _drop_vectors(self, at: Cutoffs) -> int:
         await self._residency.forget(self._due_ids)

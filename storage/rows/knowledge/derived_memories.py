@@ -12,7 +12,7 @@ from collections.abc import Sequence, Set
 from dataclasses import dataclass
 
 from storage.model import MemoryId
-from storage.postgres.pool import Tx
+from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
 from storage.rows import tombstones
 from storage.rows.knowledge import mentions
@@ -22,10 +22,11 @@ SQL = load("derived_memories")
 
 @dataclass(frozen=True, slots=True)
 class OrphanCandidates:
-    """Entities and aspects that may be orphaned once the memories are deleted."""
+    """Entities and aspects that may be orphaned once the memories are deleted, and their links."""
 
     entities: frozenset[bytes]
-    aspects: frozenset[bytes]
+    aspects: frozenset[bytes] = frozenset()
+    links: frozenset[bytes] = frozenset()  # derived from the memories; the caller deletes them
 
 
 async def derive(tx: Tx, graph: int, made: Sequence[tuple[MemoryId, MemoryId]]) -> None:
@@ -44,17 +45,14 @@ async def made_of(tx: Tx, ids: Sequence[MemoryId]) -> list[MemoryId]:
 async def take(tx: Tx, ids: Sequence[MemoryId]) -> tuple[list[MemoryId], OrphanCandidates]:
     """Prepare the deletion of `ids`; returns the derived memories and the possible orphans.
 
-    Deletes the derived links with their history; call `drop` after deleting the memories.
+    Deletes the derived links with their history; call `erase` after deleting the memories.
     """
     made = await made_of(tx, ids)
     rows = await tx.fetch(SQL.traces, ids=[*ids, *made], derived=made)
     held = await tombstones.under_hold(tx, ids)
     await tx.execute(SQL.allow_purging)
     ends = await tx.fetch(SQL.drop_links, ids=sorted(set(ids) - held))
-    aspects = {row["aspect_id"] for row in rows} - {None}
-    return made, OrphanCandidates(
-        frozenset(row["entity_id"] for row in [*rows, *ends]), frozenset(aspects)
-    )
+    return made, _candidates(rows, ends)
 
 
 async def unlink(
@@ -67,36 +65,40 @@ async def unlink(
     """
     rows = await tx.fetch(SQL.traces, ids=list(ids), derived=list(ids))
     others = await tx.fetch(SQL.other_traces, ids=list(ids))
-    entities = frozenset(row["entity_id"] for row in [*rows, *others])
-    await tx.execute(mentions.SQL.lock_graphs_of, ids=list(entities))
+    left = _candidates(rows, others)
+    await tx.execute(mentions.SQL.lock_graphs_of, ids=list(left.entities))
     if held:
         await tx.execute(SQL.mention_traces, ids=list(held))
     await mentions.unlink(tx, sorted({*ids} - held))
-    return OrphanCandidates(entities, frozenset(row["aspect_id"] for row in rows) - {None})
+    return left
 
 
-async def drop(tx: Tx, left: OrphanCandidates) -> dict[str, list[bytes]]:
-    """Delete the aspects and entities that have no data left; their ids by table."""
-    aspects = await tx.fetch(SQL.drop_empty_aspects, ids=list(left.aspects))
-    entities = await mentions.drop_unknown(tx, left.entities)
-    return {"entity_aspects": [row["id"] for row in aspects], "entities": entities}
+def _candidates(traces: Sequence[Record], ends: Sequence[Record]) -> OrphanCandidates:
+    return OrphanCandidates(
+        frozenset(row["entity_id"] for row in [*traces, *ends]),
+        frozenset(row["aspect_id"] for row in traces) - {None},
+        frozenset(row["link_id"] for row in ends) - {None},
+    )
 
 
 async def erase(tx: Tx, left: OrphanCandidates) -> dict[str, set[str]]:
-    """As `drop`, with the logs about these entities; the ids of all deleted records by tier."""
+    """Delete the aspects and entities that have no data left; the ids of deleted records by tier.
+
+    The logs about them, and about the deleted links, are deleted too.
+    """
     if not left.entities:
         return {}
     rows = await tx.fetch(SQL.dependents, ids=list(left.entities))
     await tx.execute(SQL.allow_purging)
-    dropped = await drop(tx, left)
-    entities = set(dropped["entities"])
-    rows = [row for row in rows if row["entity_id"] in entities]
-    gone = [("entity_aspects", one) for one in dropped["entity_aspects"]]
-    gone += [(row["place"], row["id"]) for row in rows]
+    aspects = await tx.fetch(SQL.drop_empty_aspects, ids=list(left.aspects))
+    entities = set(await mentions.drop_unknown(tx, left.entities))
+    gone = [("entity_aspects", row["id"]) for row in aspects]
+    gone += [(row["place"], row["id"]) for row in rows if row["entity_id"] in entities]
+    ids = [*left.links, *(one for _, one in gone)]
+    if not ids:
+        return {}
     logged = await tx.fetch(
-        SQL.drop_logged,
-        graphs=list({row["graph_id"] for row in rows}),
-        ids=[row["id"] for row in rows],
+        SQL.drop_logged, graphs=list({row["graph_id"] for row in rows}), ids=ids
     )
     found: dict[str, set[str]] = {}
     for table, one in gone:

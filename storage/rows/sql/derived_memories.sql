@@ -25,9 +25,9 @@ WHERE c.id = ANY (:derived::bytea[]);
 
 -- name: other_traces
 -- The entities of quotes, and the ends of the links that were made of memories.
-SELECT entity_id::bytea FROM epistemic_assertions WHERE id = ANY (:ids::bytea[])
+SELECT entity_id::bytea, NULL::bytea AS link_id FROM epistemic_assertions WHERE id = ANY (:ids::bytea[])
 UNION
-SELECT unnest(ARRAY[source_entity_id::bytea, target_entity_id::bytea]) FROM entity_dependencies
+SELECT unnest(ARRAY[source_entity_id::bytea, target_entity_id::bytea]), id FROM entity_dependencies
 WHERE memory_id = ANY (:ids::bytea[]);
 
 -- name: mention_traces
@@ -49,7 +49,7 @@ WITH links AS (
 ), changes AS (
     DELETE FROM entity_dependency_history h USING links l WHERE h.dependency_id = l.id
 )
-SELECT unnest(ARRAY[source_entity_id::bytea, target_entity_id::bytea]) AS entity_id FROM links;
+SELECT unnest(ARRAY[source_entity_id::bytea, target_entity_id::bytea]) AS entity_id, id AS link_id FROM links;
 
 -- name: drop_empty_aspects
 -- Delete those of some aspects that have no claim, in any state.
@@ -69,14 +69,17 @@ SELECT e.id AS entity_id, e.graph_id, r.place, r.id FROM chosen e CROSS JOIN LAT
     WHERE (source_entity_id = e.id OR target_entity_id = e.id) AND archived_at IS NOT NULL) r;
 
 -- name: drop_logged
--- Delete the operations whose result names one of some deleted rows, and the changes of these links.
-WITH operations AS (
+-- Delete the operations whose result names one of some deleted rows, and the changes of these links. Links that
+-- still exist are skipped.
+WITH gone AS (
+    SELECT g.id FROM unnest(:ids::bytea[]) AS g (id) WHERE NOT EXISTS (SELECT FROM entity_dependencies d WHERE d.id = g.id)
+), operations AS (
     DELETE FROM ontology_proposals p WHERE graph_id = ANY (:graphs::integer[]) AND status = 'applied' AND EXISTS (
         SELECT FROM json_each_text(CASE json_typeof(p.result) WHEN 'object' THEN p.result END) r
-        WHERE r.value IN (SELECT encode(id, 'hex')::uuid::text FROM unnest(:ids::bytea[]) AS id))
+        WHERE r.value IN (SELECT encode(id, 'hex')::uuid::text FROM gone))
     RETURNING p.id
 ), changes AS (
-    DELETE FROM entity_dependency_history WHERE dependency_id = ANY (:ids::bytea[]) RETURNING id
+    DELETE FROM entity_dependency_history WHERE dependency_id = ANY (ARRAY(SELECT id FROM gone)) RETURNING id
 )
 SELECT 'ontology_proposals' AS place, encode(id, 'hex') AS rid FROM operations
 UNION ALL SELECT 'entity_dependency_history', id::text FROM changes;

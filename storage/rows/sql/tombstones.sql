@@ -106,7 +106,7 @@ WITH gone AS (
     UPDATE ontology_proposals
     SET payload = '{}', rationale = '', evidence = '[]',
         status = CASE status WHEN 'pending' THEN 'rejected' ELSE status END,
-        result = CASE status WHEN 'pending' THEN '{"reason":"its text was forgotten"}' ELSE result END
+        result = CASE status WHEN 'applied' THEN result ELSE '{"reason":"its text was forgotten"}' END
     WHERE memory_ids && :ids::bytea[]
 ), deletions AS (
     INSERT INTO memory_history (memory_id, agent_id, project_id, event, changed_by, created_at)

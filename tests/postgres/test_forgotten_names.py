@@ -1,0 +1,74 @@
+"""The log of a knowledge graph keeps no name of what is deleted with a memory."""
+
+from __future__ import annotations
+
+import pytest
+
+from node.memory.forget import forget, soft_delete
+from storage.model import id_text, parse_id
+from tests.postgres.erasure.test_selected_names import CELLS, erase, tables_with
+from tests.postgres.test_ontology_changes import change
+from tests.postgres.test_remember_facts import FACTS, HOME, LINK, TEXT, remember
+from tests.support.memory import World
+from tests.support.services import Edge, edge
+
+__all__ = ["edge"]
+
+pytestmark = pytest.mark.postgres
+
+
+async def test_a_forgotten_text_leaves_no_name_of_its_facts(edge: Edge) -> None:
+    stored = await remember(edge, facts=FACTS | {"apply": True})
+    await edge.post("/api/memory/forget", {"id": stored["id"]})
+    assert await tables_with(edge.world, "alice|bergen|harbour") == []
+
+
+@pytest.mark.parametrize("way", ["forget", "retention"])
+async def test_an_entity_that_goes_with_its_last_text_leaves_no_name(
+    world: World, way: str
+) -> None:
+    ann = await world.agent("ann")
+    for name in ("Alison", "Orbit"):
+        await change(world, ann, "create_entity", name=name)
+    await change(world, ann, "rename_entity", entity="Alison", new_name="Alice")
+    await change(world, ann, "create_entity_alias", entity="Alice", alias="Lissy")
+    link = await change(world, ann, "create_link", **LINK | {"target_entity": "Orbit"})
+    await change(world, ann, "archive_link", link=link["dependencyId"], reason="Alice left")
+    text = await world.store(ann, TEXT)
+    if way == "forget":
+        await forget(world.context, ann, [text.id])
+    else:
+        await soft_delete(world.context, ann, [text.id])
+        world.pass_time(days=31)
+        await world.retention().sweep()
+    assert await tables_with(world, "alice|alison|lissy|she moved") == []
+    assert await tables_with(world, "orbit") == ["entities", "ontology_proposals"]
+
+
+@pytest.mark.parametrize("way", ["forget", "erase"])
+async def test_an_aspect_and_a_link_leave_no_log_while_their_entities_stay(
+    edge: Edge, way: str
+) -> None:
+    world = edge.world
+    ann = await world.agent("ann")
+    for name in ("Alice", "Harbour"):
+        await change(world, ann, "create_entity", name=name)
+        await change(world, ann, "pin_entity", entity=name)
+    await change(world, ann, "create_aspect", entity="Alice", name="illness")
+    facts = {"claims": [HOME | {"aspect": "illness"}], "links": [LINK], "apply": True}
+    memory = parse_id((await remember(edge, agent_id="ann", facts=facts))["id"], "id")
+    link = id_text(await world.value("SELECT id FROM entity_dependencies"))
+    await change(world, ann, "archive_link", link=link, reason="too damp")
+    cells = await world.value(CELLS)
+    await (forget(world.context, ann, [memory]) if way == "forget" else erase(world, *cells))
+    assert await tables_with(world, "illness|damp|she moved") == []
+    assert await world.value("SELECT count(*) FROM ontology_proposals") == 4
+
+
+async def test_the_reason_of_a_rejection_goes_with_the_text(edge: Edge) -> None:
+    stored = await remember(edge, facts=FACTS)
+    first = stored["operations"][0]["id"]
+    await edge.post(f"/api/ontology/proposals/{first}/reject", {"reason": "Alice objects"})
+    assert await tables_with(edge.world, "objects") == ["ontology_proposals"]
+    await edge.post("/api/memory/forget", {"id": stored["id"]})
+    assert await tables_with(edge.world, "alice") == []

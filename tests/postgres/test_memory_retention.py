@@ -493,15 +493,19 @@ async def test_a_stable_tombstone_goes_with_holders_and_deliveries(world: World)
     assert await world.value("SELECT floor_hlc FROM gossip_floors") == 1
 
 
+AWAITED = ("pending", "partial", "unreachable")
+"""Statuses of a recipient of the tombstone's erasure."""
+
+
 @pytest.mark.parametrize(
-    "case", ["young", "unpurged", "unacked member", "never met", "unknown home", "erasing"]
+    "case", ["young", "unpurged", "unacked member", "never met", "unknown home", *AWAITED]
 )
 async def test_an_unstable_tombstone_stays(world: World, case: str) -> None:
     await member(world, PEER, acked={"unacked member": 0, "never met": None}.get(case, 100))
-    if case == "erasing":
+    if case in AWAITED:
         await world.change(
             "INSERT INTO erasure_recipients (erasure_id, node_id, status, source)"
-            f" VALUES ('er_1', {lit(PEER)}, 'pending', 'member')"
+            f" VALUES ('er_1', {lit(PEER)}, '{case}', 'member')"
         )
     await tombstone(
         world,
@@ -509,7 +513,7 @@ async def test_an_unstable_tombstone_stays(world: World, case: str) -> None:
         days=90 if case == "young" else 91,
         purged=case != "unpurged",
         home=OTHER if case == "unknown home" else None,
-        erasure="er_1" if case == "erasing" else None,
+        erasure="er_1" if case in AWAITED else None,
     )
     assert (await world.retention().tick())["tombstoneRecordsPurged"] == 0
     assert await left(world) == [1]

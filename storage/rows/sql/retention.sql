@@ -204,8 +204,8 @@ WHERE a.task_id = due.task_id AND a.state IN ('completed', 'failed', 'canceled',
 -- name: collect_tombstones
 -- Delete stable tombstones and raise the floor of their project. A tombstone is stable when it is old
 -- enough, its memory is purged here, all members and the home node of the memory acknowledged it, and
--- its erasure has no pending recipient. The floor is the largest stamp below which all are stable;
--- only tombstones up to the floor are deleted.
+-- each recipient of its erasure has a final status. The floor is the largest stamp below which all are
+-- stable; only tombstones up to the floor are deleted.
 WITH acked AS MATERIALIZED (
     SELECT m.project_id, min(coalesce(s.acked_recv_seq, 0)) AS seq
     FROM members m LEFT JOIN sync_marks s ON s.peer_id = m.node_id AND s.project_id = m.project_id
@@ -221,7 +221,7 @@ WITH acked AS MATERIALIZED (
                WHERE h.project_id = t.project_id AND h.node_id = t.home_node
                  AND (h.status = 'decommissioned' OR s.acked_recv_seq >= t.recv_seq)))
            AND NOT EXISTS (SELECT FROM erasure_recipients r
-                           WHERE r.erasure_id = t.erasure_id AND r.status = 'pending') AS stable
+                           WHERE r.erasure_id = t.erasure_id AND r.status IN ('pending', 'partial', 'unreachable')) AS stable
     FROM tombstones t LEFT JOIN acked a ON a.project_id = t.project_id
 ), unstable AS MATERIALIZED (
     SELECT project_id, min(hlc) AS hlc FROM judged WHERE NOT stable GROUP BY project_id

@@ -112,7 +112,7 @@ async def witnessed(tx: Tx, log_id: bytes, *, lock: bool = False) -> WitnessedRo
 
 
 async def put_witnessed(tx: Tx, log_id: bytes, size: int, root: bytes, head: bytes) -> None:
-    """Store a tree head, unless a larger one of the same log is stored."""
+    """Store a tree head, unless its log has a larger one stored, or another one of its size."""
     await tx.execute(SQL.upsert_witnessed, log_id=log_id, size=size, root=root, head=head)
 
 

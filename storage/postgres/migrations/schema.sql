@@ -570,6 +570,18 @@ BEGIN
     RETURN NEW;
 END $$;
 
+CREATE FUNCTION public.witnessed_keep() RETURNS trigger
+    LANGUAGE plpgsql
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    IF NOT EXISTS (SELECT FROM ledger_forks f
+                   WHERE f.log_id = OLD.log_id AND f.settled_at IS NOT NULL AND f.xmin = pg_current_xact_id()::xid) THEN
+        RAISE EXCEPTION 'DELETE on % is refused', TG_TABLE_NAME USING ERRCODE = 'insufficient_privilege';
+    END IF;
+    RETURN OLD;
+END $$;
+
 CREATE TABLE public.a2a_tasks (
     task_id text NOT NULL,
     agent_id public.id16 NOT NULL,
@@ -1993,15 +2005,31 @@ CREATE TRIGGER entity_dependency_history_keep BEFORE DELETE ON public.entity_dep
 
 CREATE TRIGGER erasure_documents_keep BEFORE DELETE OR UPDATE ON public.erasure_documents FOR EACH ROW EXECUTE FUNCTION public.refuse_change();
 
+CREATE TRIGGER erasure_requests_keep BEFORE DELETE OR UPDATE ON public.erasure_requests FOR EACH ROW EXECUTE FUNCTION public.refuse_change();
+
 CREATE TRIGGER erasures_forward BEFORE UPDATE ON public.erasures FOR EACH ROW EXECUTE FUNCTION public.erasures_forward();
 
 CREATE TRIGGER erasures_keep BEFORE DELETE ON public.erasures FOR EACH ROW EXECUTE FUNCTION public.refuse_change();
+
+CREATE TRIGGER erasures_stay BEFORE UPDATE OF erasure_id, scope_id, epoch, role, basis, request_digest, requester, requested_by, requested_at, due_by, started_at, config, intent_seq ON public.erasures FOR EACH ROW EXECUTE FUNCTION public.refuse_change();
 
 CREATE TRIGGER fences_keep BEFORE DELETE ON public.fences FOR EACH ROW EXECUTE FUNCTION public.refuse_delete_unless_purging();
 
 CREATE TRIGGER fences_stay BEFORE UPDATE OF scope_kind, scope_handle, epoch_floor, erasure_id, wire, recv_seq, projects, home ON public.fences FOR EACH ROW EXECUTE FUNCTION public.refuse_change();
 
 CREATE TRIGGER floors_forward BEFORE UPDATE ON public.gossip_floors FOR EACH ROW EXECUTE FUNCTION public.floors_forward();
+
+CREATE TRIGGER floors_keep BEFORE DELETE OR UPDATE OF project_id ON public.gossip_floors FOR EACH ROW EXECUTE FUNCTION public.refuse_change();
+
+CREATE TRIGGER forks_keep BEFORE DELETE OR UPDATE OF log_id, size, root, head, rival, seen_at ON public.ledger_forks FOR EACH ROW EXECUTE FUNCTION public.refuse_change();
+
+CREATE TRIGGER forks_settled BEFORE UPDATE ON public.ledger_forks FOR EACH ROW WHEN ((old.settled_at IS NOT NULL)) EXECUTE FUNCTION public.refuse_change();
+
+CREATE TRIGGER holds_keep BEFORE DELETE ON public.erasure_holds FOR EACH ROW WHEN ((old.released_at IS NULL)) EXECUTE FUNCTION public.refuse_change();
+
+CREATE TRIGGER holds_released BEFORE UPDATE ON public.erasure_holds FOR EACH ROW WHEN ((old.released_at IS NOT NULL)) EXECUTE FUNCTION public.refuse_change();
+
+CREATE TRIGGER holds_stay BEFORE UPDATE OF hold_id, scope_id, memory_id, ground, placed_by, placed_at, review_at ON public.erasure_holds FOR EACH ROW EXECUTE FUNCTION public.refuse_change();
 
 CREATE TRIGGER ledger_keep BEFORE DELETE OR UPDATE ON public.ledger FOR EACH ROW EXECUTE FUNCTION public.refuse_change();
 
@@ -2017,11 +2045,23 @@ CREATE TRIGGER memory_entity_mentions_insert AFTER INSERT ON public.memory_entit
 
 CREATE TRIGGER recipients_forward BEFORE UPDATE ON public.erasure_recipients FOR EACH ROW EXECUTE FUNCTION public.recipients_forward();
 
+CREATE TRIGGER recipients_keep BEFORE DELETE OR UPDATE OF erasure_id, node_id, source ON public.erasure_recipients FOR EACH ROW EXECUTE FUNCTION public.refuse_change();
+
 CREATE TRIGGER scopes_forward BEFORE UPDATE ON public.scopes FOR EACH ROW EXECUTE FUNCTION public.scopes_forward();
 
 CREATE TRIGGER scopes_keep BEFORE DELETE ON public.scopes FOR EACH ROW EXECUTE FUNCTION public.refuse_change();
 
+CREATE TRIGGER subject_requests_decided BEFORE UPDATE OF due_at, extension_reason, decision, refusal_ground, decided_at ON public.subject_requests FOR EACH ROW WHEN ((old.decided_at IS NOT NULL)) EXECUTE FUNCTION public.refuse_change();
+
+CREATE TRIGGER subject_requests_keep BEFORE DELETE ON public.subject_requests FOR EACH ROW WHEN ((old.decided_at IS NULL)) EXECUTE FUNCTION public.refuse_change();
+
+CREATE TRIGGER subject_requests_stay BEFORE UPDATE OF number, reference, basis, received_at ON public.subject_requests FOR EACH ROW EXECUTE FUNCTION public.refuse_change();
+
 CREATE TRIGGER witnessed_forward BEFORE UPDATE ON public.witnessed_heads FOR EACH ROW EXECUTE FUNCTION public.witnessed_forward();
+
+CREATE TRIGGER witnessed_keep BEFORE DELETE ON public.witnessed_heads FOR EACH ROW EXECUTE FUNCTION public.witnessed_keep();
+
+CREATE TRIGGER witnessed_stay BEFORE UPDATE ON public.witnessed_heads FOR EACH ROW WHEN ((((new.log_id)::bytea <> (old.log_id)::bytea) OR ((new.size = old.size) AND ((new.root)::bytea <> (old.root)::bytea)))) EXECUTE FUNCTION public.refuse_change();
 
 ALTER TABLE ONLY public.derived_memories
     ADD CONSTRAINT derived_memories_graph_id_fkey FOREIGN KEY (graph_id) REFERENCES public.graphs(graph_id) ON DELETE CASCADE;

@@ -31,11 +31,12 @@ SELECT size, root, head FROM witnessed_heads WHERE log_id = :log_id;
 SELECT size, root, head FROM witnessed_heads WHERE log_id = :log_id FOR UPDATE;
 
 -- name: upsert_witnessed
--- Store a tree head unless a larger one of the log is stored.
+-- Store a tree head unless a larger one of the log is stored, or another one of its size.
 INSERT INTO witnessed_heads (log_id, size, root, head) VALUES (:log_id, :size, :root, :head)
 ON CONFLICT (log_id) DO UPDATE
     SET size = excluded.size, root = excluded.root, head = excluded.head
-    WHERE witnessed_heads.size <= excluded.size;
+    WHERE witnessed_heads.size < excluded.size
+       OR (witnessed_heads.size = excluded.size AND witnessed_heads.root = excluded.root);
 
 -- name: cosigned_sizes
 -- The size of the largest head of this node's log that each peer signed.

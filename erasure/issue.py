@@ -70,6 +70,8 @@ FINAL = frozenset(
 """Statuses after which no receipt is expected."""
 SERVER_LOG, SERVER_COPIES = "database server log", "replicas of the database server"
 """Listed in `not_covered` by a node that uses an external PostgreSQL server."""
+ONE_ROLE = "changes of the ledger by the node's database role, which owns the tables"
+"""Listed in `not_covered` by a node whose role can switch off the triggers of the ledger."""
 LATE = timedelta(days=1)
 """Time for the receipts of an erasure that was begun after its due date."""
 
@@ -93,7 +95,7 @@ async def issue_certificate(
     clock_error = clock.largest_error_ms()
     entry = await journal.next_entry(tx, node, now)
     certificate = Certificate(
-        run=_summary(ctx, row, entry),
+        run=await _summary(tx, ctx, row, entry),
         request=Request(
             id_digest=row.request_digest or bytes(32),
             basis=row.basis,
@@ -194,7 +196,7 @@ async def answer_notices(
 async def _sign_receipt(
     tx: Tx, ctx: ErasureContext, row: ErasureRow, key: Ed25519PrivateKey, notice: ReceivedDocument
 ) -> Envelope:
-    summary = _summary(ctx, row, await journal.next_entry(tx, ctx.node, ctx.node.wall()))
+    summary = await _summary(tx, ctx, row, await journal.next_entry(tx, ctx.node, ctx.node.wall()))
     found = any(tier.found for tier in summary.tiers.values())
     forwarded = {one.node_id for one in await erasures.recipients(tx, row.erasure_id)}
     return seal(
@@ -349,7 +351,7 @@ def _scope_ref(row: ErasureRow) -> ScopeRef:
     return ScopeRef(ScopeKind(row.kind), row.handle, row.epoch)
 
 
-def _summary(ctx: ErasureContext, row: ErasureRow, entry: LedgerRef) -> RunSummary:
+async def _summary(tx: Tx, ctx: ErasureContext, row: ErasureRow, entry: LedgerRef) -> RunSummary:
     verified, counted = row.verification or {}, row.tiers or {}
     tiers = {name: _tier(fields) for name, fields in counted["tiers"].items()}
     completed = row.completed_at or row.started_at
@@ -371,6 +373,7 @@ def _summary(ctx: ErasureContext, row: ErasureRow, entry: LedgerRef) -> RunSumma
         not_covered=(
             *NOT_COVERED,
             *ctx.not_covered,
+            *([ONE_ROLE] if await ledger.role_owns_tables(tx) else []),
             *(NOT_SELECTED if row.kind == ScopeKind.SELECTION else ()),
             *(
                 f"node {one}, which was not searched completely"

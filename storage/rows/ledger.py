@@ -195,3 +195,8 @@ async def settle_forks(tx: Tx, log_id: bytes, now: datetime) -> int:
 async def forget_cosigned(tx: Tx) -> None:
     """Discard the record of which peers cosigned this node's log."""
     await tx.execute(SQL.forget_cosigned)
+
+
+async def role_owns_tables(tx: Tx) -> bool:
+    """Whether the node's role can switch off the triggers of the ledger, or drop its table."""
+    return bool(await tx.fetchval(SQL.role_owns_tables))

@@ -80,3 +80,8 @@ UPDATE ledger_forks SET settled_at = :now WHERE log_id = :log_id AND settled_at 
 -- name: delete_witnessed
 -- Take the next head of a log as its first.
 DELETE FROM witnessed_heads WHERE log_id = :log_id;
+
+-- name: role_owns_tables
+-- Whether this role can act as the owner of the ledger's table or schema; a superuser can.
+SELECT bool_or(pg_has_role(c.relowner, 'MEMBER') OR pg_has_role(n.nspowner, 'MEMBER'))
+FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = 'ledger'::regclass;

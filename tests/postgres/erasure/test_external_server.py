@@ -15,6 +15,7 @@ import pytest
 import trio
 
 from erasure import physical, requests
+from erasure.offline.schema import NOT_COVERED
 from ops.mesh.mesh_run import wait_until
 from ops.mesh.nodes import ROOT
 from storage.errors import StartRefused
@@ -113,7 +114,9 @@ async def test_the_role_of_the_node_erases_the_last_bytes_and_names_a_replicatio
         erasure_id = (await requests.erase(origin.ctx, request(agent(a1)))).erasure_id or ""
         assert files_with(server.folder, MARKER)
         await physical.clean(origin.ctx, erasure_id)
-        (addendum,) = (await requests.status(origin.ctx, erasure_id)).addenda
+        status = await requests.status(origin.ctx, erasure_id)
+    (addendum,) = status.addenda
+    assert predicate(status.certificate)["not_covered"] == sorted(NOT_COVERED)
     assert predicate(addendum)["not_covered"] == [physical.COPIES]
     assert files_with(server.folder, MARKER) == set()
 

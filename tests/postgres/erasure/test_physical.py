@@ -9,6 +9,7 @@ import trio
 
 from erasure import physical, requests
 from erasure.erasure_context import StillRunning
+from erasure.issue import ONE_ROLE
 from erasure.offline.report import PendingKind
 from erasure.settings import ErasureSettings
 from storage.postgres.embedded import EmbeddedServer
@@ -21,6 +22,7 @@ from tests.support.erasure_nodes import (
     carry,
     copy_to,
     join,
+    predicate,
     remember,
     request,
 )
@@ -66,6 +68,8 @@ async def test_an_erasure_is_complete_after_all_nodes_rewrote_their_files(
         documents = await collect(origin, erasure_id)
         report = verify(tmp_path / "complete", documents)
         assert (report.causes, report.pending) == ([], [])
+        for signed in (documents["certificate"], *documents["receipts"].values()):
+            assert ONE_ROLE in predicate(signed)["not_covered"]  # tests own their tables
         assert await physical.clean(origin.ctx, erasure_id) == 0
 
 

@@ -518,6 +518,8 @@ async def test_an_unstable_tombstone_stays(world: World, case: str) -> None:
     assert (await world.retention().tick())["tombstoneRecordsPurged"] == 0
     assert await left(world) == [1]
     assert await world.value("SELECT count(*) FROM gossip_floors") == 0
+    state = (await world.retention().states())["tombstones"]
+    assert state.held == state.due
 
 
 async def test_a_decommissioned_member_is_not_waited_for(world: World) -> None:

@@ -316,6 +316,10 @@ WITH exempt AS MATERIALIZED (SELECT memory_id, kind, ext_id FROM retention_exemp
                SELECT FROM members m LEFT JOIN sync_marks s ON s.peer_id = m.node_id AND s.project_id = m.project_id
                WHERE m.project_id = t.project_id AND m.node_id <> :node_id AND m.status <> 'decommissioned'
                  AND coalesce(s.acked_recv_seq, 0) < t.recv_seq)
+           OR (t.home_node <> :node_id AND NOT EXISTS (
+               SELECT FROM members h WHERE h.project_id = t.project_id AND h.node_id = t.home_node))
+           OR EXISTS (SELECT FROM erasure_recipients r
+                      WHERE r.erasure_id = t.erasure_id AND r.status IN ('pending', 'partial', 'unreachable'))
     FROM tombstones t WHERE t.created_at < :tombstones
     UNION ALL
     SELECT 'outbox', false FROM outbox WHERE state IN ('done', 'released') AND done_at < :outbox

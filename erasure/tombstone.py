@@ -36,6 +36,7 @@ from storage.model import (
 )
 from storage.postgres.pool import Tx
 from storage.rows import deliveries, diffs, history, memories, outbox, tombstones
+from storage.rows.knowledge import derived_memories
 from storage.rows.outbox import OutboxTopic
 from storage.rows.tombstones import Tombstone
 
@@ -58,7 +59,7 @@ class ForgetResult:
     enqueued: int = 0  # new outbox rows
     tombstones: Mapping[MemoryId, bytes] = field(default_factory=dict)  # signed, for peers
     kept: tuple[MemoryId, ...] = ()  # hidden, their rows kept by a legal hold
-    held: tuple[MemoryId, ...] = ()  # those of a peer's tombstones that had a row here
+    held: tuple[MemoryId, ...] = ()  # rows here that a peer's tombstones name, and derived ones
     void: tuple[bytes, ...] = ()  # records of a peer about memories of another agent or project
 
 
@@ -179,6 +180,7 @@ async def apply_tombstones(
     notice of the erasure, hidden. Idempotent.
     """
     now = node.wall()
+    await derived_memories.lock_graphs(tx, [each.body.target for each in received])
     rows, valid, void = await check_rows(tx, node, received)
     new: dict[MemoryId, SignedTombstone] = {}
     for each in valid:
@@ -192,14 +194,14 @@ async def apply_tombstones(
         for one in gone
         if one in rows and one not in erased and (one in new or rows[one].deleted_at is None)
     ]
-    await purge(tx, due, now=now, actor=f"peer:{peer.hex()}", reason=None)
+    _, derived = await purge_with_derived(tx, node, due, actor=f"peer:{peer.hex()}")
     await diffs.purge_unstored(tx, [(each.body.target, each.body.agent) for each in valid])
     return ForgetResult(
         gone=tuple(new),
         already=tuple(one for one in gone if one not in new),
-        enqueued=enqueued,
+        enqueued=enqueued + derived.enqueued,
         tombstones={one: each.wire for one, each in new.items()},
-        held=tuple(one for one in gone if one in rows),
+        held=(*(one for one in gone if one in rows), *derived.gone),
         void=tuple(each.wire for each in void),
     )
 
@@ -227,14 +229,16 @@ async def check_rows(
 async def finish_unpurged(tx: Tx, node: LocalNode, limit: int) -> list[MemoryId]:
     """Purge up to `limit` memories that have a tombstone but were not purged; returns their ids.
 
-    Erased ones are among them when no notice has come for NOTICE_WAIT.
+    Erased ones are among them when no notice has come for NOTICE_WAIT. The ids of the memories that
+    are forgotten with them follow.
     """
     ids = await tombstones.unpurged(tx, node.wall() - NOTICE_WAIT, limit)
+    await derived_memories.lock_graphs(tx, ids)
     rows = await memories.by_ids(tx, ids, lock=True)
-    kept = await purge(tx, rows, now=node.wall(), actor="restart", reason=None)
+    kept, derived = await purge_with_derived(tx, node, rows, actor="restart")
     done = [memory_id for memory_id in ids if memory_id not in kept]
     await tombstones.mark_purged(tx, done, node.wall())
-    return done
+    return [*done, *derived.gone]
 
 
 def sign_tombstone(
@@ -280,6 +284,27 @@ def _unsigned(node: LocalNode, memory: Memory, stamp: Hlc, now: datetime) -> Tom
         cause="forget",
         created_at=now,
     )
+
+
+async def purge_with_derived(
+    tx: Tx, node: LocalNode, rows: Sequence[Memory], *, actor: str
+) -> tuple[set[MemoryId], ForgetResult]:
+    """`purge` for deletions of peers, with what knowledge graphs here made of the rows.
+
+    Returns the ids under a legal hold, and the result of forgetting the derived memories whose home
+    is this node.
+    """
+    derived = ForgetResult()
+    async with derived_memories.purging(tx, [memory.id for memory in rows]) as made:
+        if made and (own := await _at_home(tx, node, made)):
+            derived = await forget(tx, node, AccessList(), own, actor=actor)  # their agents sign
+        kept = await purge(tx, rows, now=node.wall(), actor=actor, reason=None)
+    return kept, derived
+
+
+async def _at_home(tx: Tx, node: LocalNode, ids: Sequence[MemoryId]) -> list[Memory]:
+    rows = await memories.by_ids(tx, ids, lock=True)
+    return [row for row in rows if node.keys.has_agent(row.agent_id)]
 
 
 async def purge(

@@ -48,6 +48,7 @@ from storage.rows import (
     tombstones,
     withdrawals,
 )
+from storage.rows.knowledge import derived_memories
 from storage.rows.memories import StoredMemory
 from storage.rows.new_memories import SourceState
 from storage.rows.privacy import restrictions
@@ -276,4 +277,5 @@ async def follow_cards(context: MemoryContext) -> None:
 
 async def _delete_unshared(tx: Tx, context: MemoryContext, agent_id: AgentId) -> list[MemoryId]:
     ids = await memories.unshared_of(tx, agent_id, PAGE)
-    return await tombstones.purge(tx, ids, context.now())
+    async with derived_memories.purging(tx, ids):
+        return await tombstones.purge(tx, ids, context.now())

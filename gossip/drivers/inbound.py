@@ -397,7 +397,7 @@ async def apply_withdrawal(
     ]
     if mesh.node.keys.has_agent(record.agent):
         older = []  # the home keeps the text of what it withdrew
-    await tombstone.purge(tx, older, now=mesh.node.wall(), actor=f"peer:{peer.hex()}", reason=None)
+    await tombstone.purge_with_derived(tx, mesh.node, older, actor=f"peer:{peer.hex()}")
     await diffs.purge_older(tx, record.memory, version)
     await revision.send_to_holders(
         tx, mesh.node, record.memory, record.project, version, exclude=[record.origin, peer]

@@ -45,6 +45,7 @@ from storage.rows import (
     scopes,
     tombstones,
 )
+from storage.rows.knowledge import derived_memories
 
 log = logging.getLogger(__name__)
 
@@ -330,7 +331,8 @@ async def _purge_page(tx: Tx, mesh: GossipContext, project_id: ProjectId) -> lis
         if not keys.has_agent(agent_id) and keys.left_agent(agent_id) is None
     ]
     ids = await memories.ids_of_agents(tx, project_id, agents, PURGE_PAGE)
-    return await tombstones.purge(tx, ids, mesh.node.wall(), changed_by="revoke")
+    async with derived_memories.purging(tx, ids):
+        return await tombstones.purge(tx, ids, mesh.node.wall(), changed_by="revoke")
 
 
 async def _decommission(mesh: GossipContext) -> None:

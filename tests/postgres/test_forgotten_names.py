@@ -4,17 +4,38 @@ from __future__ import annotations
 
 import pytest
 
+from erasure import legal_holds
+from node.knowledge.make_changes import ChangeRequest, apply_all
 from node.memory.forget import forget, soft_delete
-from storage.model import id_text, parse_id
+from storage.model import AgentProfile, Memory, id_text, parse_id
+from storage.rows.privacy.holds import HoldFacts
 from tests.postgres.erasure.test_selected_names import CELLS, erase, tables_with
+from tests.postgres.test_memory_forget import apply, signed_by, tombstone
 from tests.postgres.test_ontology_changes import change
 from tests.postgres.test_remember_facts import FACTS, HOME, LINK, TEXT, remember
-from tests.support.memory import World
+from tests.support.memory import Opened, World
 from tests.support.services import Edge, edge
 
 __all__ = ["edge"]
 
 pytestmark = pytest.mark.postgres
+
+QUOTE = {"entity": "Orbit", "predicate": "claims", "content": "the ferry is late"}
+
+
+async def derive_facts(node: Opened, agent: AgentProfile, text: Memory) -> None:
+    """Make a claim, a link and a quote of a text, which does not name the entity of the quote."""
+    changes = {
+        "create_entity": {"name": "Orbit"},
+        "add_claim_value": HOME,
+        "create_link": LINK,
+        "create_assertion": QUOTE,
+    }
+    asked = [
+        ChangeRequest(operation=name, payload=one, source_kind="memory", source_id=id_text(text.id))
+        for name, one in changes.items()
+    ]
+    await apply_all(node.context, agent, asked)
 
 
 async def test_a_forgotten_text_leaves_no_name_of_its_facts(edge: Edge) -> None:
@@ -72,3 +93,29 @@ async def test_the_reason_of_a_rejection_goes_with_the_text(edge: Edge) -> None:
     assert await tables_with(edge.world, "objects") == ["ontology_proposals"]
     await edge.post("/api/memory/forget", {"id": stored["id"]})
     assert await tables_with(edge.world, "alice") == []
+
+
+@pytest.mark.parametrize("way", ["forget", "claims first", "tombstone of a peer", "after a hold"])
+async def test_what_was_made_of_a_text_goes_with_it(world: World, way: str) -> None:
+    team = await world.project("team")
+    ann = await world.agent("ann", project_id=team)
+    text = await world.store(ann, TEXT, project_id=team)
+    await derive_facts(world, ann, text)
+    cells = await world.value(CELLS)
+    if way == "claims first":
+        await forget(world.context, ann, [one for one in cells if one != text.id])
+    if way == "after a hold":
+        facts = HoldFacts(ground="gdpr-17-3-e", placed_by="file 1", review_at=None)
+        await legal_holds.place(world.services.erasure, cells, facts)
+    if way == "tombstone of a peer":
+        done = await apply(world, signed_by(world, ann, tombstone(world, text)))
+        assert sorted(done.held) == cells  # these leave the hot graph
+    else:
+        await forget(world.context, ann, [text.id])
+    if way == "after a hold":
+        assert "entity_dependencies" in await tables_with(world, "she moved")
+        await world.change("UPDATE erasure_holds SET released_at = now()")
+        world.pass_time(days=31)
+        await world.retention().sweep()
+    assert await tables_with(world, "alice|bergen|harbour|she moved|orbit|ferry") == []
+    assert await world.value("SELECT count(*) FROM tombstones") == len(cells)

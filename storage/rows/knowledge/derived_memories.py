@@ -8,11 +8,12 @@ topic.
 
 from __future__ import annotations
 
-from collections.abc import Sequence, Set
+from collections.abc import AsyncIterator, Sequence, Set
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
 from storage.model import MemoryId
-from storage.postgres.pool import Record, Tx
+from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows import tombstones
 from storage.rows.knowledge import mentions
@@ -48,11 +49,38 @@ async def take(tx: Tx, ids: Sequence[MemoryId]) -> tuple[list[MemoryId], OrphanC
     Deletes the derived links with their history; call `erase` after deleting the memories.
     """
     made = await made_of(tx, ids)
-    rows = await tx.fetch(SQL.traces, ids=[*ids, *made], derived=made)
-    held = await tombstones.under_hold(tx, ids)
-    await tx.execute(SQL.allow_purging)
-    ends = await tx.fetch(SQL.drop_links, ids=sorted(set(ids) - held))
-    return made, _candidates(rows, ends)
+    every = [*ids, *made]
+    left = await _candidates(tx, every)
+    if left.links:
+        held = await tombstones.under_hold(tx, every)
+        await tx.execute(SQL.allow_purging)
+        await tx.execute(SQL.drop_links, ids=sorted(set(every) - held))
+    return made, left
+
+
+async def lock_graphs(tx: Tx, ids: Sequence[MemoryId]) -> bool:
+    """Lock the graphs of the agents of these memories; False if there is none.
+
+    Writers of a graph lock it before any memory.
+    """
+    return bool(ids and await tx.fetch(SQL.lock_graphs_of_memories, ids=list(ids)))
+
+
+@asynccontextmanager
+async def purging(tx: Tx, ids: Sequence[MemoryId]) -> AsyncIterator[list[MemoryId]]:
+    """Delete what graphs have of the memories that the block purges; yields the derived memories.
+
+    Those that the block does not delete leave the graph and stay as memories, since only their home
+    can forget them. Rows under a legal hold stay as they are.
+    """
+    if not await lock_graphs(tx, ids):
+        yield []
+        return
+    made, left = await take(tx, ids)
+    yield made
+    if made:
+        await tx.execute(SQL.detach, ids=sorted(set(made) - await tombstones.under_hold(tx, made)))
+    await erase(tx, left)
 
 
 async def unlink(
@@ -63,9 +91,7 @@ async def unlink(
     Locks the graphs of these entities. For an erasure, which deletes the rest and calls `erase`.
     Memories that are `held` mention all their entities afterwards, which stay until the release.
     """
-    rows = await tx.fetch(SQL.traces, ids=list(ids), derived=list(ids))
-    others = await tx.fetch(SQL.other_traces, ids=list(ids))
-    left = _candidates(rows, others)
+    left = await _candidates(tx, ids)
     await tx.execute(mentions.SQL.lock_graphs_of, ids=list(left.entities))
     if held:
         await tx.execute(SQL.mention_traces, ids=list(held))
@@ -73,11 +99,12 @@ async def unlink(
     return left
 
 
-def _candidates(traces: Sequence[Record], ends: Sequence[Record]) -> OrphanCandidates:
+async def _candidates(tx: Tx, ids: Sequence[MemoryId]) -> OrphanCandidates:
+    rows = await tx.fetch(SQL.traces, ids=list(ids))
     return OrphanCandidates(
-        frozenset(row["entity_id"] for row in [*traces, *ends]),
-        frozenset(row["aspect_id"] for row in traces) - {None},
-        frozenset(row["link_id"] for row in ends) - {None},
+        frozenset(row["entity_id"] for row in rows),
+        frozenset(row["aspect_id"] for row in rows) - {None},
+        frozenset(row["link_id"] for row in rows) - {None},
     )
 
 

@@ -17,7 +17,7 @@ from storage.model import Memory, MemoryId, NodeId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows import memories, tombstones, withdrawals
-from storage.rows.knowledge import mentions
+from storage.rows.knowledge import derived_memories, mentions
 from storage.rows.privacy import holds
 
 SQL = load("retention")
@@ -83,11 +83,14 @@ async def drop_deleted(
     """Delete those of `ids` that are still soft-deleted, with their diffs and history texts.
 
     Returns their ids. For a memory without a tombstone, which expired, the delivery and holder rows
-    are deleted, too.
+    are deleted, too. One with a tombstone, which a legal hold kept, takes its part of the graph.
     """
+    forgotten = await tombstones.existing(tx, ids)
+    await derived_memories.lock_graphs(tx, sorted(forgotten))
     await holds.block_holds(tx)
     due = await _still_deleted(tx, ids, before)
-    gone = await tombstones.purge(tx, due, now)
+    async with derived_memories.purging(tx, [one for one in due if one in forgotten]):
+        gone = await tombstones.purge(tx, due, now)
     if gone:
         await tx.execute(SQL.delete_holders_without_tombstone, ids=gone)
         await tx.execute(SQL.allow_purging)

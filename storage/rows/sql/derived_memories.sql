@@ -16,18 +16,23 @@ SELECT memory_id FROM found ORDER BY memory_id;
 -- Allow this transaction to delete rows that are append-only.
 SELECT set_config('mnemesh.purging', 'on', true);
 
--- name: traces
--- The entities that memories name, and the aspects that claims are in, with their entities.
-SELECT entity_id, NULL::bytea AS aspect_id FROM memory_entity_mentions WHERE memory_id = ANY (:ids::bytea[])
-UNION
-SELECT p.entity_id, p.id FROM entity_attributes c JOIN entity_aspects p ON p.id = c.aspect_id
-WHERE c.id = ANY (:derived::bytea[]);
+-- name: lock_graphs_of_memories
+-- Lock the graphs of the agents of some memories until the commit, in order.
+SELECT graph_id FROM graphs WHERE agent_id IN (SELECT agent_id FROM memories WHERE id = ANY (:ids::bytea[]))
+ORDER BY graph_id FOR UPDATE;
 
--- name: other_traces
--- The entities of quotes, and the ends of the links that were made of memories.
-SELECT entity_id::bytea, NULL::bytea AS link_id FROM epistemic_assertions WHERE id = ANY (:ids::bytea[])
+-- name: traces
+-- The entities that memories name, the aspects and entities of claims and quotes, and the links that were made of
+-- memories, with their ends.
+SELECT entity_id::bytea, NULL::bytea AS aspect_id, NULL::bytea AS link_id FROM memory_entity_mentions
+WHERE memory_id = ANY (:ids::bytea[])
 UNION
-SELECT unnest(ARRAY[source_entity_id::bytea, target_entity_id::bytea]), id FROM entity_dependencies
+SELECT p.entity_id, p.id, NULL FROM entity_attributes c JOIN entity_aspects p ON p.id = c.aspect_id
+WHERE c.id = ANY (:ids::bytea[])
+UNION
+SELECT entity_id, NULL, NULL FROM epistemic_assertions WHERE id = ANY (:ids::bytea[])
+UNION
+SELECT unnest(ARRAY[source_entity_id::bytea, target_entity_id::bytea]), NULL, id FROM entity_dependencies
 WHERE memory_id = ANY (:ids::bytea[]);
 
 -- name: mention_traces
@@ -43,13 +48,20 @@ SELECT t.id, e.id, e.graph_id FROM (
 ON CONFLICT DO NOTHING;
 
 -- name: drop_links
--- Delete the links that were made of memories, with their reasons; their ends.
-WITH links AS (
-    DELETE FROM entity_dependencies WHERE memory_id = ANY (:ids::bytea[]) RETURNING id, source_entity_id, target_entity_id
-), changes AS (
-    DELETE FROM entity_dependency_history h USING links l WHERE h.dependency_id = l.id
+-- Delete the links that were made of memories, with their reasons.
+WITH links AS (DELETE FROM entity_dependencies WHERE memory_id = ANY (:ids::bytea[]) RETURNING id)
+DELETE FROM entity_dependency_history h USING links l WHERE h.dependency_id = l.id;
+
+-- name: detach
+-- Take claims and quotes out of the graph; their memories stay.
+WITH claims AS (
+    DELETE FROM entity_attributes WHERE id = ANY (:ids::bytea[])
+), quotes AS (
+    DELETE FROM epistemic_assertions WHERE id = ANY (:ids::bytea[])
+), names AS (
+    DELETE FROM memory_entity_mentions WHERE memory_id = ANY (:ids::bytea[])
 )
-SELECT unnest(ARRAY[source_entity_id::bytea, target_entity_id::bytea]) AS entity_id, id AS link_id FROM links;
+DELETE FROM derived_memories WHERE memory_id = ANY (:ids::bytea[]);
 
 -- name: drop_empty_aspects
 -- Delete those of some aspects that have no claim, in any state.

@@ -11,7 +11,7 @@ from storage.rows.privacy.holds import HoldFacts
 from tests.postgres.test_ontology_changes import change
 from tests.postgres.test_remember_facts import FACTS, HOME, LINK, TEXT, remember
 from tests.support.erasure_nodes import counts, request
-from tests.support.memory import World, world
+from tests.support.memory import Opened, World, world
 from tests.support.services import Edge, edge
 
 __all__ = ["edge", "world"]
@@ -25,7 +25,7 @@ async def erase(world: World, *ids: MemoryId) -> requests.ErasureStatus:
         return await requests.erase(world.services.erasure, asked)
 
 
-async def tables_with(world: World, pattern: str) -> list[str]:
+async def tables_with(world: Opened, pattern: str) -> list[str]:
     tables = await world.rows("SELECT tablename FROM pg_tables WHERE schemaname = 'public'")
     found = " UNION ".join(
         f"SELECT '{name}' AS name FROM {name} t WHERE t::text ~* '{pattern}'"

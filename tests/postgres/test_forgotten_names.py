@@ -8,12 +8,15 @@ from erasure import legal_holds
 from node.knowledge.make_changes import ChangeRequest, apply_all
 from node.memory.forget import forget, soft_delete
 from storage.model import AgentProfile, Memory, id_text, parse_id
+from storage.postgres.pool import Tx
+from storage.rows import tombstones
+from storage.rows.knowledge import derived_memories
 from storage.rows.privacy.holds import HoldFacts
 from tests.postgres.erasure.test_selected_names import CELLS, erase, tables_with
 from tests.postgres.test_memory_forget import apply, signed_by, tombstone
 from tests.postgres.test_ontology_changes import change
 from tests.postgres.test_remember_facts import FACTS, HOME, LINK, TEXT, remember
-from tests.support.memory import Opened, World
+from tests.support.memory import Opened, World, statement
 from tests.support.services import Edge, edge
 
 __all__ = ["edge"]
@@ -119,3 +122,33 @@ async def test_what_was_made_of_a_text_goes_with_it(world: World, way: str) -> N
         await world.retention().sweep()
     assert await tables_with(world, "alice|bergen|harbour|she moved|orbit|ferry") == []
     assert await world.value("SELECT count(*) FROM tombstones") == len(cells)
+
+
+LONG_LOG = """
+INSERT INTO ontology_proposals (id, graph_id, operation, status, payload, confidence, rationale,
+    evidence, created_by, result, memory_ids, created_at, updated_at)
+SELECT uuid_send(id), graph_id, 'add_claim_value', 'applied', '{}', 0, repeat('why ', 100), '[]',
+    'api', json_build_object('entityId', id), ARRAY[uuid_send(id)], now(), now()
+FROM graphs, (SELECT gen_random_uuid() AS id FROM generate_series(1, 2000)) AS made
+"""
+READ = """
+SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_xact_user_tables
+WHERE relname = 'ontology_proposals'
+"""
+
+
+async def test_a_deletion_reads_only_the_operations_about_it(world: World) -> None:
+    ann = await world.agent("ann")
+    text = await world.store(ann, TEXT)
+    await derive_facts(world, ann, text)
+    await world.change(LONG_LOG)
+    ids = [*await world.value(CELLS), *(n.to_bytes(16) for n in range(497))]
+
+    async def rows_read(tx: Tx) -> int:
+        before = await tx.fetchval(statement(READ))
+        async with derived_memories.purging(tx, ids):
+            await tombstones.purge(tx, ids, world.context.now())
+        return int(await tx.fetchval(statement(READ)) - before)
+
+    assert 0 < await world.db.transact(rows_read) < 100
+    assert await tables_with(world, "alice") == []

@@ -547,6 +547,10 @@ BEGIN
     RETURN OLD;
 END $$;
 
+CREATE FUNCTION public.result_ids(result json) RETURNS uuid[]
+    LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    RETURN ARRAY(SELECT (r.value)::uuid AS value FROM json_each_text(CASE json_typeof(result_ids.result) WHEN 'object'::text THEN result_ids.result ELSE NULL::json END) r(key, value) WHERE ((octet_length(r.value) = 36) AND (r.value ~ '^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$'::text)));
+
 CREATE FUNCTION public.scopes_forward() RETURNS trigger
     LANGUAGE plpgsql
     SET search_path TO 'pg_catalog'
@@ -1939,9 +1943,12 @@ CREATE INDEX ontology_contradictions_right ON public.ontology_contradictions USI
 
 CREATE INDEX ontology_proposals_age ON public.ontology_proposals USING btree (updated_at) WHERE (status <> 'pending'::text);
 
-CREATE INDEX ontology_proposals_memories ON public.ontology_proposals USING gin (memory_ids);
+CREATE INDEX ontology_proposals_memories ON public.ontology_proposals USING gin (memory_ids) WITH (fastupdate=off);
 
 CREATE INDEX ontology_proposals_newest ON public.ontology_proposals USING btree (graph_id, updated_at DESC, id);
+
+CREATE INDEX ontology_proposals_results ON public.ontology_proposals USING gin (public.result_ids(result)) WITH (fastupdate=off);
+ALTER INDEX public.ontology_proposals_results ALTER COLUMN 1 SET STATISTICS 0;
 
 CREATE INDEX ontology_proposals_state ON public.ontology_proposals USING btree (graph_id, status, updated_at DESC, id);
 

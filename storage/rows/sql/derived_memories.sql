@@ -82,14 +82,16 @@ SELECT e.id AS entity_id, e.graph_id, r.place, r.id FROM chosen e CROSS JOIN LAT
 
 -- name: drop_logged
 -- Delete the operations whose result names one of some deleted rows, and the changes of these links. Links that
--- still exist are skipped.
+-- still exist are skipped. `named` has no other condition, so that the planner cannot prefer the index of a graph.
 WITH gone AS (
     SELECT g.id FROM unnest(:ids::bytea[]) AS g (id) WHERE NOT EXISTS (SELECT FROM entity_dependencies d WHERE d.id = g.id)
+), named AS MATERIALIZED (
+    SELECT id, graph_id, status FROM ontology_proposals
+    WHERE result_ids(result) && ARRAY(SELECT encode(id, 'hex')::uuid FROM gone)
 ), operations AS (
-    DELETE FROM ontology_proposals p WHERE graph_id = ANY (:graphs::integer[]) AND status = 'applied' AND EXISTS (
-        SELECT FROM json_each_text(CASE json_typeof(p.result) WHEN 'object' THEN p.result END) r
-        WHERE r.value IN (SELECT encode(id, 'hex')::uuid::text FROM gone))
-    RETURNING p.id
+    DELETE FROM ontology_proposals
+    WHERE id = ANY (ARRAY(SELECT id::bytea FROM named WHERE graph_id = ANY (:graphs::integer[]) AND status = 'applied'))
+    RETURNING id
 ), changes AS (
     DELETE FROM entity_dependency_history WHERE dependency_id = ANY (ARRAY(SELECT id FROM gone)) RETURNING id
 )

@@ -88,7 +88,7 @@ WHERE EXISTS (SELECT FROM erasure_holds WHERE released_at IS NULL)
 -- name: purge
 -- Delete memories with their vectors, diffs, recalls that found them, and texts in the history and in the log of
 -- the graph, reasons included; operations that wait for a decision are rejected. Record each deletion, without a reason, if
--- `changed_by` is given.
+-- `changed_by` is given. The subselects hide the number of ids from the planner, which would read a whole log for many.
 WITH gone AS (
     DELETE FROM memories WHERE id = ANY (:ids::bytea[]) RETURNING id, agent_id, project_id
 ), vectors AS (
@@ -101,13 +101,13 @@ WITH gone AS (
     UPDATE memory_history SET old_content = NULL, new_content = NULL, reason = NULL
     WHERE memory_id = ANY (:ids::bytea[])
 ), recalls AS (
-    DELETE FROM recall_log WHERE memory_ids && :ids::bytea[]
+    DELETE FROM recall_log WHERE memory_ids && (SELECT :ids::bytea[])
 ), operations AS (
     UPDATE ontology_proposals
     SET payload = '{}', rationale = '', evidence = '[]',
         status = CASE status WHEN 'pending' THEN 'rejected' ELSE status END,
         result = CASE status WHEN 'applied' THEN result ELSE '{"reason":"its text was forgotten"}' END
-    WHERE memory_ids && :ids::bytea[]
+    WHERE memory_ids && (SELECT :ids::bytea[])
 ), deletions AS (
     INSERT INTO memory_history (memory_id, agent_id, project_id, event, changed_by, created_at)
     SELECT id, agent_id, project_id, 'deleted', :changed_by, :now FROM gone

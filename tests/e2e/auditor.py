@@ -7,10 +7,12 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from base64 import b64decode, b64encode
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
+
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from erasure.offline import hashes, signed_json
 from ops import pyz
@@ -30,11 +32,12 @@ def audit(evidence: Path, damage: Callable[[Path], None] | None = None) -> tuple
     return done.returncode, json.loads(done.stdout)
 
 
-def _overclaim(folder: Path) -> None:
+def _overclaim(key: Ed25519PrivateKey, folder: Path) -> None:
     file = folder / "certificate.json"
-    envelope = json.loads(file.read_bytes())
-    payload = b64decode(envelope["payload"]).replace(b'"L1"', b'"L2"')
-    file.write_text(json.dumps(envelope | {"payload": b64encode(payload).decode()}))
+    true = signed_json.Envelope.from_bytes(file.read_bytes())
+    false = signed_json.seal(json.loads(true.payload.replace(b'"L1"', b'"L2"')), key)
+    assert false.signatures[0].keyid == true.signatures[0].keyid
+    file.write_bytes(false.to_bytes())
 
 
 def _withhold_addenda(folder: Path) -> None:
@@ -62,11 +65,12 @@ def _backdate_log(folder: Path) -> None:
     file.write_bytes(b"".join(line + b"\n" for line in lines))
 
 
-DAMAGES = {
-    1: _overclaim,
-    2: _withhold_addenda,
-    3: _trust_no_signer,
-    4: _cut_closure,
-    5: _backdate_log,
-}
-"""Changes of complete evidence, by the exit code that they cause."""
+def damages(key: Ed25519PrivateKey) -> dict[int, Callable[[Path], None]]:
+    """Changes of complete evidence, by the exit code that they cause; `key` is its signer's."""
+    return {
+        1: partial(_overclaim, key),
+        2: _withhold_addenda,
+        3: _trust_no_signer,
+        4: _cut_closure,
+        5: _backdate_log,
+    }

@@ -16,8 +16,9 @@ from ops.mesh.erasure_check import TOLERATED, offline
 from ops.mesh.evidence import files_with, raw, rows_with, vectors
 from ops.mesh.mesh_run import wait_until
 from ops.mesh.nodes import Node
+from storage.identity.keyring import KeyStore
 from tests.e2e import canaries
-from tests.e2e.auditor import DAMAGES, audit
+from tests.e2e.auditor import audit, damages
 from tests.e2e.officer import Officer, chapter
 from tests.e2e.programs import add_agents, ask, hits, programs, say
 from tests.support.erasure_nodes import counts
@@ -210,9 +211,10 @@ def test_the_officers_chapter_ends_without_anything_pending(
     typed.run([line.replace("bob", "gus") for line in others[:2]], until_complete=True)
     for name in ("evidence", "evidence-gus", "evidence-team"):
         assert audit(typed.folder / name)[0] == 0
-    for code, damage in DAMAGES.items():
+    for code, damage in damages(KeyStore(nodes[0].workspace / "keys").erasure_key()).items():
         found, report = audit(typed.folder / "evidence-gus", damage)
         assert found == code, report
+        assert ("does not reach L2" in str(report)) == (code == 1), report
 
 
 def erase_marks_while_a_holder_is_away(typed: Officer) -> list[bytes]:

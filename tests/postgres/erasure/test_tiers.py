@@ -67,6 +67,14 @@ async def test_a_node_with_an_unregistered_table_does_not_start(origin: ErasureN
             await driver.resume(origin.ctx)
 
 
+async def test_a_node_without_the_table_of_a_tier_does_not_start(origin: ErasureNode) -> None:
+    """No table is optional, so none is reported as searched with nothing found."""
+    with trio.fail_after(LIMIT):
+        await origin.sql("DROP TABLE a2a_tasks CASCADE")
+        with pytest.raises(UnknownTier, match="without their table: a2a_tasks"):
+            await driver.resume(origin.ctx)
+
+
 @pytest.mark.parametrize(
     "definition",
     [

@@ -223,15 +223,17 @@ async def issue_notice(
     """Sign a notice and send it to `nodes`; the second one names the certificate."""
     now = ctx.node.wall()
     fence = await tombstones.fence_at(tx, row.kind, row.handle, row.epoch)
-    ids = await tombstones.ids_of_erasure(tx, row.erasure_id)
+    ids = hashes.SortedRoot()
+    async for part in tombstones.ids_of_erasure(tx, row.erasure_id, int(row.config["batch_rows"])):
+        ids.extend([one.hex().encode("ascii") for one in part])
     signed = seal(
         Notice(
             mesh_id=ctx.node.mesh_id,
             node_id=ctx.node.node_id,
             scope=_scope_ref(row),
             hlc_floor=fence.hlc_floor if fence else 0,
-            ids_n=len(ids),
-            ids_root=hashes.id_set_root(one.hex() for one in ids),
+            ids_n=ids.n,
+            ids_root=ids.root,
             certificate_sha256=certificate_sha256,
             issued_at=now,
         ),

@@ -125,9 +125,14 @@ async def _next_without_hold(tx: Tx, run: ErasureRun, tier: TableTier) -> list[s
     return []
 
 
+async def _tombstoned(tx: Tx, run: ErasureRun) -> tuple[MemoryId, ...]:
+    pages = tombstones.ids_of_erasure(tx, run.id, run.batch_rows)
+    return tuple([one async for page in pages for one in page])
+
+
 async def _clear_memory(ctx: ErasureContext, run: ErasureRun) -> Found:
     """Remove the scope from the hot graph, caches and files; returns the records found."""
-    ids = tuple(await ctx.db.read(tombstones.ids_of_erasure, run.id))
+    ids = await ctx.db.read(_tombstoned, run)
     target = Target(run.scope, ids, run.whole_scope)
     found: Found = {}
     graph = ctx.tiers.graph

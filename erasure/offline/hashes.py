@@ -14,6 +14,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from hashlib import sha256
 from hmac import compare_digest
+from itertools import islice
+from operator import ge
 
 EMPTY_ROOT = sha256(b"").digest()
 NO_LEAF = bytes(32)
@@ -23,6 +25,7 @@ MAX_SIZE = 1 << 53  # leaves of a tree
 _ERASURE_LABEL = b"mnemesh/erasure/v1"
 _LEAF_LABEL = b"mnemesh/erasure/leaf/v1"
 _REQUEST_LABEL = b"mnemesh/erasure/request/v1"
+_PAGE = 1024  # leaf hashes in memory
 _BLOCK_BYTES = 64  # of SHA-256
 _INNER_PAD, _OUTER_PAD = (bytes(byte ^ pad for byte in range(256)) for pad in (0x36, 0x5C))
 
@@ -53,15 +56,19 @@ class Frontier:
         return self.extend([hashed])
 
     def extend(self, hashes: Iterable[bytes]) -> Frontier:
-        """The tree with more leaf hashes."""
-        peaks, size = list(self.peaks), self.size
-        for hashed in hashes:
-            carry, total = size, hashed
-            while carry & 1:
-                total = node_hash(peaks.pop(), total)
-                carry >>= 1
-            peaks.append(total)
-            size += 1
+        """The tree with more leaf hashes; they are read in pages, and hashed level by level."""
+        peaks, size, unread = list(self.peaks), self.size, iter(hashes)
+        while level := list(islice(unread, _PAGE)):
+            before, size = size, size + len(level)
+            unpaired = []
+            while level:
+                if before & 1:
+                    level.insert(0, peaks.pop())
+                if len(level) & 1:
+                    unpaired.append(level.pop())
+                level = list(map(node_hash, level[::2], level[1::2]))
+                before >>= 1
+            peaks += reversed(unpaired)
         return Frontier(size, tuple(peaks))
 
     @property
@@ -247,8 +254,8 @@ class SortedRoot:
 
     def extend(self, values: Sequence[bytes]) -> None:
         """Add values. Raises ValueError unless each is above the one before."""
-        before = (self._last, *values[:-1])
-        if any(last is not None and last >= one for last, one in zip(before, values, strict=False)):
+        ordered = values if self._last is None else (self._last, *values)
+        if any(map(ge, ordered, ordered[1:])):
             raise ValueError("leaves are added in ascending order, each once")
         if values:
             self._last = values[-1]

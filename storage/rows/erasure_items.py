@@ -155,12 +155,8 @@ def split(leaves: bytes) -> Iterator[bytes]:
 
 async def keep_leaves(tx: Tx, erasure_id: str, by_tier: Mapping[str, bytes]) -> None:
     """Keep the leaves of records that were removed, for as long as the erasure's evidence."""
-    await tx.execute(
-        SQL.keep_leaves,
-        erasure_id=erasure_id,
-        tiers=list(by_tier),
-        leaves=list(by_tier.values()),
-    )
+    for tier, leaves in by_tier.items():
+        await tx.execute(SQL.keep_leaves, erasure_id=erasure_id, tier=tier, leaves=leaves)
 
 
 async def drop_held(tx: Tx, erasure_id: str, tier: str, leaves: Sequence[bytes]) -> None:

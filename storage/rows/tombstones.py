@@ -7,7 +7,7 @@ node that hosts it.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
 from dataclasses import asdict, dataclass
 from datetime import datetime
 
@@ -120,9 +120,10 @@ async def insert_erased(
         )
 
 
-async def ids_of_erasure(tx: Tx, erasure_id: str) -> list[MemoryId]:
-    """Memories that an erasure has tombstoned or selected."""
-    return [row["memory_id"] for row in await tx.fetch(SQL.ids_of_erasure, erasure_id=erasure_id)]
+async def ids_of_erasure(tx: Tx, erasure_id: str, size: int) -> AsyncIterator[list[MemoryId]]:
+    """Memories that an erasure has tombstoned or selected, sorted, in groups of `size`."""
+    async for rows in tx.pages(SQL.ids_of_erasure, size, erasure_id=erasure_id):
+        yield [row["memory_id"] for row in rows]
 
 
 async def select_memories(tx: Tx, ids: Sequence[MemoryId], erasure_id: str) -> None:

@@ -130,12 +130,11 @@ class Segment:
 
     def holds(self, ids: Collection[bytes]) -> set[bytes]:
         """Those of these memories that are documents here."""
-        return {each.tobytes() for each in self.ids[self._numbers(ids)]}
+        return set(_joined(self.ids[self._numbers(ids)]))
 
     def memory_ids(self) -> list[bytes]:
         """The memory id of each document, zeros for an erased one."""
-        raw = self.ids.tobytes()
-        return [raw[at : at + ID_BYTES] for at in range(0, len(raw), ID_BYTES)]
+        return _joined(self.ids)
 
     def erase(self, ids: Collection[bytes]) -> int:
         """Erase all postings of these memories, and terms of no other; the number of documents."""
@@ -177,8 +176,8 @@ class Segment:
     def _numbers(self, ids: Collection[bytes]) -> NDArray[np.intp]:
         wanted = _halves(ids)
         near = np.flatnonzero(np.isin(self.ids[:, 0], wanted[:, 0]))
-        chosen = set(ids)
-        return np.array([at for at in near.tolist() if self.ids[at].tobytes() in chosen], np.intp)
+        is_chosen = map(frozenset(ids).__contains__, _joined(self.ids[near]))
+        return near[np.fromiter(is_chosen, np.bool_, len(near))]
 
 
 def segment_of(label: int, memory_id: bytes, terms: TextTerms, average: float) -> Segment:
@@ -258,6 +257,11 @@ def merge(segments: Sequence[Segment], kept: Sequence[NDArray[np.bool_]]) -> Seg
 
 def _offsets(counts: NDArray[np.int64]) -> NDArray[np.int64]:
     return np.concatenate((np.zeros(1, np.int64), np.cumsum(counts)))
+
+
+def _joined(halves: NDArray[np.uint64]) -> list[bytes]:
+    ids: list[bytes] = np.frombuffer(halves.tobytes(), f"V{ID_BYTES}").tolist()
+    return ids
 
 
 def _halves(ids: Collection[bytes]) -> NDArray[np.uint64]:

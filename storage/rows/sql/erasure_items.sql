@@ -50,8 +50,7 @@ WHERE erasure_id = :erasure_id GROUP BY tier;
 
 -- name: keep_leaves
 -- Keep the leaves of removed records, after those that are kept already.
-INSERT INTO erasure_leaves (erasure_id, tier, leaves)
-SELECT :erasure_id, k.tier, k.leaves FROM unnest(:tiers::text[], :leaves::bytea[]) AS k (tier, leaves)
+INSERT INTO erasure_leaves (erasure_id, tier, leaves) VALUES (:erasure_id, :tier, :leaves)
 ON CONFLICT (erasure_id, tier) DO UPDATE SET leaves = erasure_leaves.leaves || excluded.leaves;
 
 -- name: drop_held

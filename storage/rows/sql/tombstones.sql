@@ -36,9 +36,9 @@ SELECT :erasure_id, id FROM unnest(:ids::bytea[]) AS id ON CONFLICT DO NOTHING;
 SELECT memory_id FROM selected_memories WHERE erasure_id = :erasure_id;
 
 -- name: ids_of_erasure
--- Memories that an erasure has tombstoned or selected.
+-- Memories that an erasure has tombstoned or selected, in order.
 SELECT memory_id FROM tombstones WHERE erasure_id = :erasure_id
-UNION SELECT memory_id FROM selected_memories WHERE erasure_id = :erasure_id;
+UNION SELECT memory_id FROM selected_memories WHERE erasure_id = :erasure_id ORDER BY 1;
 
 -- name: signed_of_selection
 -- The signed tombstones of selected memories in some projects.

@@ -47,6 +47,20 @@ def test_frontier_has_the_root_after_each_append() -> None:
     assert [*found, frontier.root] == ROOTS
 
 
+def test_frontier_has_the_root_however_the_leaves_are_split() -> None:
+    found = {
+        (size, hashes.Frontier().extend(HASHES[:cut]).extend(HASHES[cut:size]).root)
+        for size in range(LIMIT + 1)
+        for cut in range(size + 1)
+    }
+    assert found == set(enumerate(ROOTS))
+
+
+def test_root_of_thousands_of_leaves_equals_the_definition() -> None:
+    many = [hashes.leaf_hash(b"%d" % n) for n in range(3_333)]
+    assert hashes.Frontier().extend(many[:5]).extend(iter(many[5:])).root == defined_root(many)
+
+
 def test_frontier_that_does_not_fit_its_size_is_refused() -> None:
     with pytest.raises(ValueError, match="one hash for each set bit"):
         hashes.Frontier(3, (bytes(32),))

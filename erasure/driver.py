@@ -46,7 +46,8 @@ async def drive(ctx: ErasureContext, erasure_id: str) -> ErasureRow:
         while not reached(run.row.state, State.CERTIFIED):
             ctx.checkpoint(run.row.state)
             state, started = run.row.state, trio.current_time()
-            await _step(ctx, run)
+            with ctx.node.in_background():
+                await _step(ctx, run)
             ctx.count("phase_seconds", state, trio.current_time() - started)
             run.row = await ctx.db.read_committed(_load, erasure_id)
             log.debug(

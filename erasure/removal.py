@@ -13,7 +13,7 @@ from __future__ import annotations
 import os
 import random
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 
 import trio
@@ -158,7 +158,8 @@ async def clear_memory(ctx: ErasureContext, run: ErasureRun) -> Graph:
     target = await target_of(ctx, run)
     mode = Graph.UNTOUCHED
     if ctx.tiers.graph is not None:
-        purge = partial(ctx.tiers.graph.purge, rebuild=run.row.config["graph"] == "rebuild")
+        rebuild, check = run.row.config["graph"] == "rebuild", trio.from_thread.check_cancelled
+        purge = partial(ctx.tiers.graph.purge, rebuild=rebuild, check=check)
         report = await trio.to_thread.run_sync(purge, target.ids)
         ctx.checkpoint(f"batch:{SLOTS}")
         mode = Graph(report.mode)
@@ -279,13 +280,11 @@ def _find_in_memory(
 
 async def _add_items(tx: Tx, run: ErasureRun, found: Mapping[str, Collection[str]]) -> None:
     for name, rids in found.items():
-        await erasure_items.add(tx, run.id, name, _items(run, name, rids))
-
-
-def _items(run: ErasureRun, name: str, rids: Iterable[str]) -> list[ErasureItem]:
-    distinct = set(rids)
-    leaves = hashes.leaves(run.leaf_key, name, distinct)
-    return [ErasureItem(rid, leaf) for rid, leaf in zip(distinct, leaves, strict=True)]
+        distinct = [*dict.fromkeys(rids)]
+        for start in range(0, len(distinct), run.batch_rows):
+            part = distinct[start : start + run.batch_rows]
+            items = list(map(ErasureItem, part, hashes.leaves(run.leaf_key, name, part)))
+            await erasure_items.add(tx, run.id, name, items)
 
 
 async def _remove_batch(tx: Tx, node: LocalNode, run: ErasureRun, tier: TableTier, n: int) -> int:
@@ -331,8 +330,7 @@ async def _clear(ctx: ErasureContext, run: ErasureRun, target: Target, *, files:
     for tier in tiers:
         rids = await trio.to_thread.run_sync(tier.enumerate, target)
         if rids:
-            items = _items(run, tier.name, rids)
-            await ctx.db.transact(erasure_items.add, run.id, tier.name, items)
+            await ctx.db.transact(_add_items, run, {tier.name: rids})
             await trio.to_thread.run_sync(tier.remove, target, rids)
         ctx.checkpoint(f"batch:{tier.name}")
     await ctx.db.transact(erasure_items.mark_tiers, run.id, [tier.name for tier in tiers])

@@ -15,11 +15,10 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from heapq import merge
-from itertools import groupby, repeat
-from operator import itemgetter
+from operator import attrgetter
 from typing import Self
 
+import numpy as np
 import trio
 
 from erasure.erasure_context import ErasureContext, ErasureRun, ResidueFound, State, reached
@@ -36,18 +35,19 @@ from erasure.tier_registry import (
     tier_named,
 )
 from storage.errors import InvalidInput
+from storage.foreground import pause
 from storage.hot.graph import HotGraph
 from storage.model import MemoryId, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows import erasure_items, erasures, scopes, tombstones
-from storage.rows.erasure_items import HELD, LeafBatch, split
+from storage.rows.erasure_items import HELD, LEAF_BYTES, LeafBatch, split
 from storage.rows.privacy import suppressed_texts
 from storage.rows.scopes import ScopedTable
 from storage.words.terms import all_of
 
 CANARY_BYTES = 48  # shorter texts could also occur in unrelated rows
-PAGE = 500
-"""Leaves that are hashed at once."""
+PAGE_BYTES = 256 * LEAF_BYTES
+"""Bytes of the leaves that are hashed at once."""
 NEIGHBOURS = 10
 """Hits of each vector search that must not contain an erased memory."""
 _INTEREST = "legitimate-interest"
@@ -200,6 +200,7 @@ def _search_graph(graph: HotGraph, run: ErasureRun, erased: frozenset[MemoryId])
     for sample in run.samples:
         if sample.vector is None:
             continue
+        pause()
         try:
             near = graph.search(sample.vector, NEIGHBOURS)
         except InvalidInput:
@@ -235,44 +236,42 @@ def _batches(ids: Sequence[MemoryId], size: int) -> Iterator[Sequence[MemoryId]]
 class TierRecords:
     """The distinct records of one tier, and the Merkle roots over their leaves."""
 
-    by_plan: dict[str, int] = field(
-        default_factory=lambda: dict.fromkeys(("remove", "recompute", "drop", HELD), 0)
-    )
+    by_plan: Counter[str] = field(default_factory=Counter)
     left: int = 0  # records in batches that are not removed yet
-    leaves: bytearray = field(default_factory=bytearray)  # without those under a hold
+    leaves: bytes = b""  # in ascending order, without those under a hold
     removal: hashes.SortedRoot = field(default_factory=hashes.SortedRoot)  # over `leaves`
     plan: hashes.SortedRoot = field(default_factory=hashes.SortedRoot)  # over all
 
     @classmethod
     def of(cls, batches: Sequence[LeafBatch]) -> Self:
-        """Count the leaves of one tier. Takes 3 µs for each; for a worker thread."""
+        """Count the leaves of one tier. Takes 2 µs for each; for a worker thread.
+
+        A record in several batches counts for the first of their actions in the alphabet.
+        """
+        ordered = sorted(batches, key=attrgetter("plan"))
+        sizes = [len(each.leaves) // LEAF_BYTES for each in ordered]
+        given = np.frombuffer(b"".join(each.leaves for each in ordered), f"S{LEAF_BYTES}")
+        leaves, first = np.unique(given, return_index=True)
+        batch_of = np.repeat(np.arange(len(ordered)), sizes)[first]
         made = cls()
-        made.left = sum(
-            len(each.leaves) // erasure_items.LEAF_BYTES
-            for each in batches
-            if not each.removed and each.plan != HELD
-        )
-        has_held = any(each.plan == HELD for each in batches)
-        ordered = merge(*(zip(split(each.leaves), repeat(each.plan)) for each in batches))
-        page: list[tuple[bytes, str]] = []
-        for _, same in groupby(ordered, key=itemgetter(0)):
-            page.append(next(same))
-            if len(page) == PAGE:
-                made._add(page, has_held)
-                page = []
-        made._add(page, has_held)
-        if not has_held:
-            made.plan = made.removal
+        for each, size, own in zip(
+            ordered, sizes, np.bincount(batch_of, minlength=len(ordered)).tolist(), strict=True
+        ):
+            made.by_plan[each.plan] += own
+            made.left += 0 if each.removed or each.plan == HELD else size
+        is_freed = np.array([each.plan != HELD for each in ordered], np.bool_)
+        made.leaves = leaves[is_freed[batch_of]].tobytes()
+        made.removal = _root_over(made.leaves)
+        made.plan = _root_over(leaves.tobytes()) if made.by_plan[HELD] else made.removal
         return made
 
-    def _add(self, page: Sequence[tuple[bytes, str]], has_held: bool) -> None:
-        for _, plan in page:
-            self.by_plan[plan] += 1
-        freed = [leaf for leaf, plan in page if plan != HELD]
-        self.leaves += b"".join(freed)
-        self.removal.extend(freed)
-        if has_held:
-            self.plan.extend([leaf for leaf, _ in page])
+
+def _root_over(leaves: bytes) -> hashes.SortedRoot:
+    root = hashes.SortedRoot()
+    for start in range(0, len(leaves), PAGE_BYTES):
+        pause()
+        root.extend(list(split(leaves[start : start + PAGE_BYTES])))
+    return root
 
 
 def _count_records(planned: dict[str, list[LeafBatch]]) -> defaultdict[str, TierRecords]:
@@ -299,7 +298,7 @@ async def fix_counts(
         raise ResidueFound(f"{left} records of the plan are not removed")
     treatments = ctx.tiers.treatments(graph)
     tiers = {name: _tier(found[name], *each) for name, each in treatments.items()}
-    leaves = {name: bytes(one.leaves) for name, one in found.items() if one.leaves}
+    leaves = {name: one.leaves for name, one in found.items() if one.leaves}
     await ctx.db.transact(_set_verified, run, tiers, leaves, graph, verification, ctx.node.wall())
 
 

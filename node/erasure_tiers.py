@@ -31,6 +31,7 @@ from node.workers.memory_summary import SummaryFile
 from node.workers.snapshot_schedule import Snapshots
 from node.workspace import Workspace
 from storage.durable_files import sync_folder
+from storage.foreground import pause
 from storage.model import ID_BYTES, AgentId, MemoryId, Scope, ScopeKind, id_text
 from storage.postgres.pool import Database
 from storage.rows import memories
@@ -346,6 +347,7 @@ def _contains(path: Path, needles: Collection[bytes]) -> bool:
     try:
         with path.open("rb") as file:
             for part in iter(partial(file.read, CHUNK), b""):
+                pause()
                 window = overlap + part
                 if any(each in window for each in needles):
                     return True

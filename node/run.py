@@ -226,8 +226,9 @@ def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) 
     nursery.start_soon(partial(every, lambda: UNPURGED_S, forgets, name="forgets"))
     agent = services.registry.keep_default  # owns the node's own writes
     nursery.start_soon(partial(every, lambda: 1.0, agent, name="default agent"))
-    nursery.start_soon(services.retention.run)
-    nursery.start_soon(services.eviction.run)
+    with services.local.in_background():
+        nursery.start_soon(services.retention.run)
+        nursery.start_soon(services.eviction.run)
     nursery.start_soon(services.snapshots.run)
     residency = services.memory.residency
     words, wanted = residency.keep_words, partial(residency.load_wanted, services.db)

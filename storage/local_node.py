@@ -7,12 +7,14 @@ from __future__ import annotations
 
 import secrets
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import datetime
 
 import trio
 
+from storage.foreground import PAUSES_FOR, Foreground
 from storage.identity.clock import HybridClock
 from storage.identity.keyring import KeyStore, NodeIdentity
 from storage.model import Handle, NodeId, Scope
@@ -34,6 +36,7 @@ class LocalNode:
     mesh_id: str
     wall: Callable[[], datetime]
     random_bytes: Callable[[int], bytes] = secrets.token_bytes
+    foreground: Foreground = field(default_factory=Foreground)
     node_id: NodeId = field(init=False)
     """16 bytes, a hash of the node's public key."""
 
@@ -43,6 +46,15 @@ class LocalNode:
     def handle(self, scope: Scope) -> Handle:
         """The pseudonym of a scope in this mesh."""
         return scope.handle(self.scopes.handle_key)
+
+    @contextmanager
+    def in_background(self) -> Iterator[None]:
+        """Have the body pause for recalls, with its tasks, transactions and threads."""
+        token = PAUSES_FOR.set(self.foreground)
+        try:
+            yield
+        finally:
+            PAUSES_FOR.reset(token)
 
     def new_id(self) -> bytes:
         """A random UUID of version 4 as 16 bytes."""

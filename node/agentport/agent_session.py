@@ -47,6 +47,7 @@ from node.operations.memory import REMEMBER
 from node.operations.operation import Call, Operation, count_calls, observe
 from node.operations.search import RECALL
 from storage.errors import MnemeshError
+from storage.foreground import RECALL_S
 from storage.model import AgentProfile
 
 if TYPE_CHECKING:
@@ -411,6 +412,7 @@ class AgentSession:
         All are fast, or none is.
         """
         started = time.perf_counter()
+        self._services.local.foreground.until = started + RECALL_S
         context = self._services.memory
         searches: Sequence[PreparedQuery | MnemeshError]
         try:

@@ -17,6 +17,7 @@ from prometheus_client import Histogram
 
 from node.access.authority import OPEN, AccessTarget, Authority, Credential, Need, Reach, authorize
 from storage.errors import InvalidInput, MnemeshError, NotFound, NotHome, Unavailable
+from storage.foreground import ANSWER_S, RECALL_S
 from storage.model import AgentId, AgentProfile, ProjectId, find_id, id_text, name_key
 from storage.postgres.pool import CALLER
 
@@ -29,6 +30,8 @@ R = TypeVar("R")
 
 MAX_COMPARED: Final = 1_000
 """Maximum names compared for "did you mean" suggestions."""
+PRIORITY: Final = "recall"
+"""The operation for which background work pauses."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -216,6 +219,8 @@ def project_label(services: Services, project_id: ProjectId | None) -> str | Non
 def count_call(services: Services, operation: str) -> Iterator[None]:
     """Count the call in the body, with its duration and result."""
     started = time.perf_counter()
+    if operation == PRIORITY:
+        services.local.foreground.until = started + RECALL_S
     error: BaseException | None = None
     try:
         yield
@@ -230,6 +235,8 @@ def count_calls(
     services: Services, operation: str, errors: Iterable[BaseException | None], seconds: float
 ) -> None:
     """Count a batch of calls that took `seconds`; `errors` has one entry each, None for success."""
+    if operation == PRIORITY:
+        services.local.foreground.until = time.perf_counter() + ANSWER_S
     metrics = services.metrics.memory
     services.call_durations[operation].append(seconds)
     timing = metrics.seconds.labels(operation=operation)

@@ -61,9 +61,9 @@ class Eviction:
             self._metrics.seconds.observe(trio.current_time() - started)
             self._metrics.evicted_total.labels("idle").inc(evicted)
         await self._write_accesses()
-        if self._residency.graph.needs_rebuild():
-            check = trio.from_thread.check_cancelled
-            await trio.to_thread.run_sync(self._residency.graph.rebuild, check)
+        graph, check = self._residency.graph, trio.from_thread.check_cancelled
+        if graph.needs_rebuild():
+            await trio.to_thread.run_sync(graph.rebuild, check, graph.needs_rebuild)
         return evicted
 
     def _evict(self, check: Callable[[], object]) -> int:

@@ -12,6 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from storage.errors import InvalidInput
+from storage.foreground import pause
 from storage.hot import forked_child
 from storage.hot.columns import ROW_MASK, Rows
 from storage.hot.fast_search import FastSearcher
@@ -182,6 +183,7 @@ class HotGraph:
         labels = self._without_resident()
         count = 0
         for start in range(0, len(labels), CHECK_ROWS):
+            pause()
             with state.lock:
                 for label in labels[start : start + CHECK_ROWS].tolist():
                     memory_id, held = state.index.dead_slot(label)

@@ -52,8 +52,6 @@ class LabelIndex:
         self.capacity = capacity
         self.limit = settings.ceiling
         self.live = 0
-        self.is_torn = False
-        """Whether so many slots were overwritten at once that `nearest` would miss neighbours."""
         self._dim = dim
         self._slot_bytes = _slot_bytes(dim, settings)
         self._dead_ids: dict[int, bytes] = {}
@@ -74,7 +72,7 @@ class LabelIndex:
         index = cls.__new__(cls)
         index.capacity = state["max_elements"]
         index.limit = settings.ceiling
-        index.live, index.is_torn = live, False
+        index.live = live
         index._dim = state["dim"]
         index._slot_bytes = _slot_bytes(state["dim"], settings)
         index._dead_ids, index._dead_labels, index._recheck = {}, {}, deque()
@@ -189,11 +187,9 @@ class LabelIndex:
         """Labels and cosines of up to `count` neighbours of each query, best first.
 
         Queries have the shape (n, dim), both results (n, count). hnswlib uses several threads from
-        four queries a thread on. None when fewer than `count` are reachable from the entry point,
-        and for a torn index: the caller then compares all vectors.
+        four queries a thread on. None when fewer than `count` are reachable from the entry point:
+        the caller then compares all vectors.
         """
-        if self.is_torn:
-            return None
         count = min(count, self.live)
         if count == 0:
             return np.empty((len(queries), 0), np.int64), np.empty((len(queries), 0), np.float32)

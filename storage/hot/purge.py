@@ -6,11 +6,9 @@ The hot graph is the in-memory HNSW index.
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Final
 
-from storage.hot.image import zero_dead_slots
-from storage.hot.index import LabelIndex
 from storage.hot.rebuild import Rebuilder
 from storage.hot.reports import PurgeReport
 from storage.hot.state import GraphState
@@ -18,8 +16,8 @@ from storage.hot.writer import Writer, parts_of
 
 INSERTED: Final = 16
 """Vectors that a rebuild inserts in the time that overwriting one slot takes."""
-COPIED_SLOTS: Final = 100_000
-"""Slots of an index up to which a copy replaces it: 1 µs a slot, in which nothing else runs."""
+FEW_SLOTS: Final = 64
+"""Slots that are overwritten however small the graph is."""
 REPLAY_S: Final = 0.005
 """Seconds between polls of a rebuild that has a removed vector."""
 
@@ -32,14 +30,15 @@ class Purger:
         self._writer = writer
         self._rebuilder = rebuilder
 
-    def purge(self, ids: Iterable[bytes], *, rebuild: bool) -> PurgeReport:
+    def purge(
+        self, ids: Iterable[bytes], *, rebuild: bool, check: Callable[[], object] = lambda: None
+    ) -> PurgeReport:
         """Remove every byte of these memories, and report what was found.
 
         With `rebuild` the other residents move to a new index in shuffled order: that also drops
         the links that hnswlib made because of the removed vectors. Without it the slots are
-        overwritten. If they are many, a rebuild takes less time: a small graph then searches
-        without its index until the next one, a large one waits for it. Raises IndexFault;
-        idempotent, so call it again then.
+        overwritten, unless a rebuild takes less time. `check` cancels a rebuild by raising. Raises
+        IndexFault too; idempotent, so call it again then.
         """
         state = self._state
         slots: dict[bytes, int] = {}
@@ -55,14 +54,10 @@ class Purger:
         found = sum(slots.values())
         if not found:
             return PurgeReport("untouched", slots, vectors)
-        many = found * INSERTED > len(state.residents)
-        if rebuild or (many and state.index.used > COPIED_SLOTS):
-            self._rebuilder.rebuild()
+        if rebuild or found > max(FEW_SLOTS, len(state.residents) // INSERTED):
+            self._rebuilder.rebuild(check, lambda: rebuild or self.occupants(chosen))
             return PurgeReport("rebuilt", slots, vectors)
-        if many:
-            self._overwrite_dead_slots()
-        else:
-            self._writer.forget(chosen)
+        self._writer.forget(chosen)
         return PurgeReport("overwritten", slots, vectors)
 
     def occupants(self, ids: Iterable[bytes]) -> set[bytes]:
@@ -79,11 +74,3 @@ class Purger:
                     ):
                         found.add(memory_id)
         return found
-
-    def _overwrite_dead_slots(self) -> None:
-        """Replace the index by a copy in which all dead slots are zeros."""
-        state = self._state
-        with state.write_lock, state.lock:
-            copy = zero_dead_slots(state.index.state())
-            state.index = LabelIndex.restored(copy, state.index.live, state.settings)
-            state.index.is_torn = state.has_erased_slots = True

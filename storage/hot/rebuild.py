@@ -36,21 +36,27 @@ class Rebuilder:
         self._one = threading.Lock()
 
     def needs_rebuild(self) -> bool:
-        """Whether too many slots are dead, or searches cannot use the index."""
+        """Whether too many slots are dead."""
         state = self._state
         with state.lock:
             dead, live = state.index.dead, len(state.residents)
             share = ERASED_SHARE if state.has_erased_slots else state.settings.dead_share
-            return state.index.is_torn or dead > share * (live + dead)
+            return dead > share * (live + dead)
 
-    def rebuild(self, check: Callable[[], object] = lambda: None) -> None:
+    def rebuild(
+        self,
+        check: Callable[[], object] = lambda: None,
+        is_due: Callable[[], object] = lambda: True,
+    ) -> None:
         """Build a new index from the residents, in shuffled order, and serve from it.
 
         Takes 0.4 ms for each resident. `check` is called every few ms and cancels by raising.
-        Raises IndexFault too; the old index then still serves.
+        `is_due` is asked once, after a running rebuild has ended. Raises IndexFault too; the old
+        index then still serves.
         """
         with self._one:
-            self._rebuild(check)
+            if is_due():
+                self._rebuild(check)
 
     def _read(self, labels: NDArray[np.int64]) -> tuple[list[int], NDArray[np.float32]]:
         return self._state.residents.vectors(labels, self._state.index)

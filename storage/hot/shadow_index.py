@@ -12,6 +12,7 @@ from typing import Final, TypeAlias
 import numpy as np
 from numpy.typing import NDArray
 
+from storage.foreground import pause, spare_threads
 from storage.hot.columns import ROW_MASK
 from storage.hot.index import LabelIndex
 
@@ -72,6 +73,7 @@ class ShadowIndex:
         """
         for start in range(0, len(labels), BUILD_ROWS):
             check()
+            pause()
             self._copy(labels[start : start + BUILD_ROWS], read, lock)
             if self._removed:
                 self.catch_up(read, lock)
@@ -105,7 +107,7 @@ class ShadowIndex:
                     some, theirs = read(part[at : at + READ_ROWS])
                 live += some
                 vectors.append(theirs)
-            self.index.add(live, np.concatenate(vectors), self._threads)
+            self.index.add(live, np.concatenate(vectors), spare_threads(self._threads))
             built = np.asarray(live, np.int64)
             rows = built & ROW_MASK
             if len(rows) and rows.max() >= len(self._built):  # the table of rows has grown

@@ -17,6 +17,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from storage.errors import InvalidInput
+from storage.foreground import pause, slices
 from storage.hot.columns import first_heat, heat_after_access, plan_eviction
 from storage.hot.index import unit_rows
 from storage.hot.reports import InsertReport, LimitsReport
@@ -211,6 +212,7 @@ class Writer:
         self.hide(chosen)
         forgotten = done = 0
         while done < len(chosen):
+            pause()
             with state.lock:
                 part = chosen[done : done + self._slice.rows(state.searches)]
                 done += len(part)
@@ -300,8 +302,6 @@ class Writer:
         state.inserted += len(residents) - updated
 
 
-def parts_of(ids: Iterable[bytes]) -> Iterator[list[bytes]]:
-    """The ids in groups for one hold of the lock each."""
-    chosen = list(ids)
-    for start in range(0, len(chosen), REMOVE_ROWS):
-        yield chosen[start : start + REMOVE_ROWS]
+def parts_of(ids: Iterable[bytes]) -> Iterator[Sequence[bytes]]:
+    """The ids in groups for one hold of the lock each; background work pauses between them."""
+    return slices(list(ids), REMOVE_ROWS)

@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
+import time
 from collections.abc import (
     AsyncIterator,
     Awaitable,
@@ -34,6 +35,7 @@ import asyncpg
 import trio
 
 from storage.errors import StartRefused
+from storage.foreground import PAUSES_FOR
 from storage.postgres.asyncio_thread import AsyncioThread, AsyncioThreadClosed
 from storage.postgres.connector import NotConnected, Target, connect, dial
 from storage.postgres.database_errors import (
@@ -110,6 +112,16 @@ async def _translated(call: Callable[..., Awaitable[T]], *args: Any, **kwargs: A
     raise failure
 
 
+async def _statement(call: Callable[..., Awaitable[T]], *args: Any) -> T:
+    """`_translated`; background work then pauses for recalls, before it reads the result."""
+    result = await _translated(call, *args)
+    foreground = PAUSES_FOR.get()
+    if foreground is not None and time.perf_counter() < foreground.until:
+        for seconds in foreground.sleeps():
+            await asyncio.sleep(seconds)
+    return result
+
+
 def bind(query: Query, values: Mapping[str, Any]) -> tuple[Any, ...]:
     """The values of `$1, $2, ...`. Raises TypeError for missing and unknown parameters."""
     if values.keys() != set(query.params):
@@ -131,19 +143,19 @@ class Tx:
     async def fetch(self, query: Query, **params: Any) -> list[Record]:
         """All rows."""
         arguments = bind(query, params)
-        rows: list[Record] = await _translated(self._connection.fetch, query.text, *arguments)
+        rows: list[Record] = await _statement(self._connection.fetch, query.text, *arguments)
         return rows
 
     async def fetchrow(self, query: Query, **params: Any) -> Record | None:
         """The first row, or None."""
         arguments = bind(query, params)
-        row: Record | None = await _translated(self._connection.fetchrow, query.text, *arguments)
+        row: Record | None = await _statement(self._connection.fetchrow, query.text, *arguments)
         return row
 
     async def fetchval(self, query: Query, **params: Any) -> Any:
         """The first column of the first row, or None."""
         arguments = bind(query, params)
-        return await _translated(self._connection.fetchval, query.text, *arguments)
+        return await _statement(self._connection.fetchval, query.text, *arguments)
 
     async def pages(self, query: Query, size: int, **params: Any) -> AsyncIterator[list[Record]]:
         """All rows in groups of `size`, from one execution; a group is read when it is asked for.
@@ -152,13 +164,13 @@ class Tx:
         """
         arguments = bind(query, params)
         cursor = await _translated(self._connection.cursor, query.text, *arguments)
-        while rows := await _translated(cursor.fetch, size):
+        while rows := await _statement(cursor.fetch, size):
             yield rows
 
     async def execute(self, query: Query, **params: Any) -> int:
         """Execute a statement; returns the number of affected rows, 0 for other statements."""
         arguments = bind(query, params)
-        status: str = await _translated(self._connection.execute, query.text, *arguments)
+        status: str = await _statement(self._connection.execute, query.text, *arguments)
         count = status.rpartition(" ")[2]
         return int(count) if count.isdigit() else 0
 

@@ -20,6 +20,7 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from storage.foreground import pause
 from storage.hot.lookup import ResidentLookup
 from storage.model import ID_BYTES
 from storage.words import segment, terms
@@ -301,6 +302,7 @@ class WordIndex:
         done: set[IndexPart] = set()
         erased = 0
         while True:
+            pause()
             with self._lock:
                 part = next((one for one in (*self._parts, self._buffer) if one not in done), None)
                 if part is None:
@@ -312,9 +314,14 @@ class WordIndex:
 
     def holds(self, ids: Collection[bytes]) -> set[bytes]:
         """Those of these memories that have postings."""
+        chosen, found = frozenset(ids), set()
         with self._lock:
-            found = [part.holds(ids) for part in (*self._parts, self._buffer)]
-        return set().union(*found)
+            parts = (*self._parts, self._buffer)
+        for part in parts:
+            pause()
+            with self._lock:
+                found |= part.holds(chosen)
+        return found
 
     def ids(self) -> Iterator[bytes]:
         """The memory id of each document, independently of `holds`."""

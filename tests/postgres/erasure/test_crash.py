@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import replace
+from typing import Any
 
 import pytest
 import trio
@@ -205,10 +206,10 @@ async def test_after_a_fault_of_the_graph_memories_are_hidden_until_the_retry_re
         a1 = await populated(origin)
         purge, failures = origin.graph.purge, [IndexFault()]
 
-        def flaky(ids: Iterable[bytes], *, rebuild: bool) -> PurgeReport:
+        def flaky(ids: Iterable[bytes], **options: Any) -> PurgeReport:
             if failures:
                 raise failures.pop()
-            return purge(ids, rebuild=rebuild)
+            return purge(ids, **options)
 
         monkeypatch.setattr(origin.graph, "purge", flaky)
         with pytest.raises(IndexFault):

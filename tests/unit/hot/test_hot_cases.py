@@ -23,7 +23,7 @@ def clustered(rng, count, dim, centres=40):
 def test_an_erased_slot_returns_no_bytes(graph, resident, rng, tmp_path):
     hot = graph(dim=32)
     hot.insert([resident(n) for n in range(2_000)], rng.normal(size=(2_000, 32)))
-    erased = list(range(0, 2_000, 10))
+    erased = list(range(0, 2_000, 20))
     old = np.stack([hot.vector(memory_id) for memory_id in ids(erased)])
     labels = [hot._state.residents.get(memory_id).label for memory_id in ids(erased)]
     hot.purge(ids(erased), rebuild=False)
@@ -44,7 +44,7 @@ def test_an_erased_slot_returns_no_bytes(graph, resident, rng, tmp_path):
     hot.insert([resident(5_000, content="after")], fresh[np.newaxis, :])
     assert hot.search(fresh, 1)[0].resident.content == "after"
     np.testing.assert_allclose(hot.vector(resident(5_000).id), fresh, atol=1e-6)
-    assert hot.stats().dead == 200
+    assert hot.stats().dead == 100
 
 
 def test_few_live_unknown_and_removed_ids(graph, resident, rng):

@@ -151,22 +151,51 @@ def test_a_purge_can_empty_the_graph(ten, resident, rng):
     assert len(hot.search(np.ones(32), 5)) == 1
 
 
-def test_after_a_purge_of_many_all_are_compared_until_a_rebuild(graph, resident, rng, saved):
+def test_a_purge_of_many_leaves_an_index_that_finds_the_rest(graph, resident, rng, saved):
     hot = graph(dim=32, exact_limit=0)
     vectors = rng.normal(size=(300, 32)).astype(np.float32)
     hot.insert([resident(n) for n in range(300)], vectors)
     stored = [hot.vector(one).tobytes() for one in ids(*range(300))]
 
-    assert hot.purge(ids(*range(290)), rebuild=False).mode == "overwritten"
+    assert hot.purge(ids(*range(290)), rebuild=False).mode == "rebuilt"
 
     image = saved(hot)
     assert [vector in image for vector in stored] == [False] * 290 + [True] * 10
-    for _ in range(2):
-        found = [hot.search(vector, 1)[0].resident.id for vector in vectors[290:]]
-        assert found == ids(*range(290, 300))
-        if hot.needs_rebuild():
-            hot.rebuild()
-    assert (hot.stats().dead, hot.stats().rebuilds_total) == (0, 1)
+    found = [hot.search(vector, 1)[0].resident.id for vector in vectors[290:]]
+    assert (found, hot.stats().dead) == (ids(*range(290, 300)), 0)
+
+
+def test_a_purge_of_many_takes_the_rebuild_that_runs(graph, resident, rng):
+    hot = graph(dim=32)
+    hot.insert([resident(n) for n in range(600)], rng.normal(size=(600, 32)))
+    many, purges = ids(*range(300)), []
+    hot.hide(many[1:])
+
+    with ThreadPoolExecutor(1) as pool:
+
+        def check():
+            if not purges:
+                purges.append(pool.submit(hot.purge, many, rebuild=False))
+                while many[0] in hot:
+                    time.sleep(0.001)
+
+        hot.rebuild(check)
+        purges[0].result(timeout=20)
+    assert (hot.stats().rebuilds_total, hot.occupants(many)) == (1, set())
+
+
+def test_a_purge_whose_rebuild_is_cancelled_can_be_repeated(graph, resident, rng):
+    hot = graph(dim=32)
+    hot.insert([resident(n) for n in range(200)], rng.normal(size=(200, 32)))
+    many = ids(*range(100))
+
+    def cancel():
+        raise InterruptedError
+
+    with pytest.raises(InterruptedError):
+        hot.purge(many, rebuild=False, check=cancel)
+    assert (len(hot), hot.occupants(many)) == (100, set(many))
+    assert (hot.purge(many, rebuild=False).mode, hot.occupants(many)) == ("rebuilt", set())
 
 
 def test_more_than_a_third_dead_asks_for_a_rebuild(ten):

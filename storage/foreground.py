@@ -1,0 +1,88 @@
+"""Priority of recalls over background work in the same process.
+
+A thread that computes takes the GIL whenever a recall makes a system call or calls numpy, and keeps
+it for the switch interval; the recall then takes ten times as long. So background work runs in
+slices of a few ms, and pauses between them while a recall runs. Writes have no priority: they may
+wait for a lock that the paused work holds.
+"""
+
+from __future__ import annotations
+
+import math
+import os
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextvars import ContextVar
+from typing import Final, TypeVar
+
+import trio
+
+T = TypeVar("T")
+
+RECALL_S: Final = 0.05
+"""Seconds for which background work waits for a recall; a longer one waits for IO."""
+POLL_S: Final = 0.002
+"""Seconds of one sleep."""
+ANSWER_S: Final = 0.003
+"""Seconds after the end of a recall in which its answer is sent."""
+PAUSED_SHARE: Final = 0.5
+"""Most of its time that background work pauses, so that it ends under any load."""
+BURST_S: Final = 0.2
+"""Seconds over which PAUSED_SHARE is averaged."""
+BUSY_S: Final = 1.0
+"""Seconds after a recall in which background work leaves a core free."""
+
+
+class Foreground:
+    """The recalls of one node; for any thread, since a race changes only the length of a pause.
+
+    Of concurrent recalls the latest start or end counts.
+    """
+
+    __slots__ = ("_clock", "_paid", "until")
+
+    def __init__(self, clock: Callable[[], float] = time.perf_counter) -> None:
+        self.until = -math.inf
+        """Time up to which background work pauses. A recall sets it to RECALL_S after its start,
+        and to ANSWER_S after its end."""
+        self._clock = clock
+        self._paid = -math.inf
+        """When the pauses so far are within their share again."""
+
+    def sleeps(self) -> Iterator[float]:
+        """Seconds that background work sleeps, one after another, until it may go on.
+
+        The share is limited by the generic cell rate algorithm (ITU-T I.371).
+        """
+        now = self._clock()
+        while now < self.until and self._paid - now <= BURST_S:
+            yield POLL_S
+            before, now = now, self._clock()
+            self._paid = max(self._paid, before) + (now - before) / PAUSED_SHARE
+
+
+PAUSES_FOR: Final[ContextVar[Foreground | None]] = ContextVar("pauses for", default=None)
+"""Set in background work, by `LocalNode.in_background`. `Tx` then pauses after each statement."""
+
+
+def pause() -> None:
+    """In background work, sleep while a recall runs; not on the event loop. Hold no lock."""
+    foreground = PAUSES_FOR.get()
+    if foreground is not None and not trio.lowlevel.in_trio_run():
+        for seconds in foreground.sleeps():
+            time.sleep(seconds)
+
+
+def slices(items: Sequence[T], size: int) -> Iterator[Sequence[T]]:
+    """The items in groups of `size`, with a `pause` before each."""
+    for start in range(0, len(items), size):
+        pause()
+        yield items[start : start + size]
+
+
+def spare_threads(wanted: int) -> int:
+    """How many of `wanted` threads may compute; background work leaves a core to recalls."""
+    foreground = PAUSES_FOR.get()
+    if foreground is None or time.perf_counter() - foreground.until > BUSY_S:
+        return wanted
+    return max(1, min(wanted, (os.cpu_count() or 1) - 1))

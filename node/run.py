@@ -226,8 +226,8 @@ def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) 
     nursery.start_soon(partial(every, lambda: UNPURGED_S, forgets, name="forgets"))
     agent = services.registry.keep_default  # owns the node's own writes
     nursery.start_soon(partial(every, lambda: 1.0, agent, name="default agent"))
+    nursery.start_soon(services.retention.run)
     with services.local.in_background():
-        nursery.start_soon(services.retention.run)
         nursery.start_soon(services.eviction.run)
     nursery.start_soon(services.snapshots.run)
     residency = services.memory.residency

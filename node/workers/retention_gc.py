@@ -352,7 +352,8 @@ class Retention:
 
     async def _step(self, step: str, at: Cutoffs, report: RetentionReport) -> bool:
         try:
-            removed = await self._steps[step](at)
+            with self._node.in_background():
+                removed = await self._steps[step](at)
         except MnemeshError as error:
             self._failed(step, error, report)
             return False

@@ -91,9 +91,6 @@ def read_entry(payload: bytes, seq: int, prev: bytes | None) -> dict[str, Any]:
 
 def write_range(first: int, before: Iterable[bytes], payloads: Iterable[bytes]) -> Iterator[bytes]:
     """The lines of a part of a log; `before` are the leaf hashes of the entries before `first`."""
-    tree = hashes.Frontier()
-    for leaf in before:
-        tree = tree.append(leaf)
-    peaks = [peak.hex() for peak in tree.peaks]
+    peaks = [peak.hex() for peak in hashes.Frontier().extend(before).peaks]
     yield signed_json.encode({"first": first, "peaks": peaks, "v": 1})
     yield from payloads

@@ -215,6 +215,39 @@ def erasure_list(
     next_page(answer)
 
 
+@erasure.command("opening")
+@click.argument("erasure_id", metavar="ID_OR_NAME")
+@click.argument("memory_id", metavar="MEMORY")
+@click.option(
+    "-o",
+    "--output",
+    required=True,
+    type=click.Path(path_type=Path),
+    metavar="FILE",
+    help="The file for `mnemesh verify --opening`.",
+)
+@force_option
+@with_node
+def erasure_opening(node: Node, erasure_id: str, memory_id: str, output: Path, force: bool) -> None:
+    """Write the proof that the certificate of an erasure counts one memory.
+
+    It shows no other id, and the ledger records it. The exit codes are those of
+    `mnemesh certificate`.
+
+    \b
+    Example:
+      mnemesh erasure opening bob 1b4e28ba-2fa1-41d2-883f-0016d3cca427 -o opening.json
+      mnemesh verify evidence --trust evidence/trust.json --opening opening.json
+    """
+    from erasure.offline.signed_json import encode
+
+    path = f"/api/erasures/{find_erasure(node, erasure_id)}/opening"
+    with new_file(output, force=force) as opened:
+        answer = checked(node.request("POST", path, json={"memory_id": memory_id}))
+        opened.write(encode(read_json(answer)))
+    click.echo(f"wrote  {output}")
+
+
 @erasure.command("reopen")
 @click.argument("kind", type=click.Choice(["agent", "project"]))
 @click.argument("scope", metavar="ID")

@@ -19,6 +19,7 @@ from node.operations.erasures import (
     GET_DOCUMENTS,
     GET_ERASURE,
     LIST_ERASURES,
+    OPEN_MEMORY,
     REOPEN,
     Documents,
     ErasureId,
@@ -183,5 +184,6 @@ ERASURE_ROUTES: Final[tuple[Route[Any, Any], ...]] = (
         ),
         answers=(HTML,),
     ),
+    Route("POST", "/api/erasures/{id}/opening", OPEN_MEMORY, lambda _, opening: opening.as_json()),
     Route("POST", "/api/scopes/reopen", REOPEN, reopened_view),
 )

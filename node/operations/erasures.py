@@ -14,8 +14,9 @@ from typing import Annotated, Any, Final, TypeAlias
 import trio
 from pydantic import Field
 
-from erasure import bundle, physical, requests
+from erasure import bundle, opening, physical, requests
 from erasure.erasure_context import ApprovalRequired, State, reached
+from erasure.offline.hashes import Opening
 from erasure.offline.schema import BASES
 from erasure.requests import EraseRequest, ErasureStatus, InvalidScope, parse_scope
 from gossip import service
@@ -25,6 +26,7 @@ from node.access.tokens import Permission
 from node.operations.inputs import (
     EARLIEST,
     Day,
+    Id,
     IdText,
     Input,
     SequenceNumber,
@@ -128,6 +130,13 @@ class ErasureId(Input):
     """One erasure."""
 
     id: StorableText
+
+
+@dataclass(slots=True, kw_only=True)
+class OpeningInput(ErasureId):
+    """One erasure, and one of its memories."""
+
+    memory_id: Id
 
 
 @dataclass(frozen=True, slots=True)
@@ -288,6 +297,12 @@ async def erasure_page(call: Call, given: ErasureId) -> bytes:
     return await trio.to_thread.run_sync(verified_page, files)
 
 
+async def open_memory(call: Call, given: OpeningInput) -> Opening:
+    """Prove that the certificate counts a memory; the ledger records it."""
+    requester = requests.requester_of(call.services.local, call.credential.actor)
+    return await opening.open_memory(call.services.erasure, given.id, given.memory_id, requester)
+
+
 async def clean_files(call: Call, given: ErasureId) -> ErasureStatus:
     """Rewrite the database files to remove the bytes of erased rows; requests wait."""
     await physical.clean(call.services.erasure, given.id)
@@ -389,6 +404,7 @@ GET_DOCUMENTS: Final = Operation("get_documents", READERS, ErasureId, get_docume
 ERASURE_PAGE: Final = Operation(
     "erasure_page", READERS, ErasureId, erasure_page, rate="admin", reach="exact"
 )
+OPEN_MEMORY: Final = Operation("open_memory", READERS, OpeningInput, open_memory, rate="erase")
 CLEAN_FILES: Final = Operation(
     "clean_files", Permission.ERASE, ErasureId, clean_files, rate="forceDelete"
 )

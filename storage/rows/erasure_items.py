@@ -159,6 +159,12 @@ async def keep_leaves(tx: Tx, erasure_id: str, by_tier: Mapping[str, bytes]) -> 
         await tx.execute(SQL.keep_leaves, erasure_id=erasure_id, tier=tier, leaves=leaves)
 
 
+async def first_leaves(tx: Tx, erasure_id: str, tier: str, count: int) -> bytes:
+    """Up to `count` kept leaves of a tier; those of addenda follow those of the certificate."""
+    size = count * LEAF_BYTES
+    return await tx.fetchval(SQL.first_leaves, erasure_id=erasure_id, tier=tier, size=size) or b""
+
+
 async def drop_held(tx: Tx, erasure_id: str, tier: str, leaves: Sequence[bytes]) -> None:
     """Take records off the list of held ones, after their removal."""
     await tx.execute(SQL.drop_held, erasure_id=erasure_id, tier=tier, leaves=list(leaves))

@@ -132,6 +132,7 @@ clean_files      yes   yes     403      403      403   403     403    401     40
 reopen           yes   yes     403      403      403   403     yes    401     401     401
 list_erasures    yes   yes     403      403      403   403     yes    401     401     401
 get_erasure      yes   yes     403      403      403   403     yes    401     401     401
+open_memory      yes   yes     403      403      403   403     403    401     401     401
 erasure_page     yes   yes     403      403      403   403     yes    401     401     401
 get_documents    yes   yes     403      403      403   403     yes    401     401     401
 report_agent     yes   yes     403      403      403   403     yes    401     401     401

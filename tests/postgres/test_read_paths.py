@@ -271,6 +271,7 @@ TELLING_NOTHING: Final = {
     "GET /api/erasures/{id}/receipts", "GET /api/erasures/{id}/addenda", "POST /api/scopes/reopen",
     "GET /api/ledger/head", "GET /api/ledger/entries", "GET /api/ledger/consistency",
     "POST /api/ledger/check", "POST /api/ledger/settle", "GET /api/erasures/{id}/log",
+    "POST /api/erasures/{id}/opening",
     "POST /api/erasures/{id}/physical", "POST /api/memory/import/check",
     "GET /api/identity", "GET /api/pipeline", "POST /api/pipeline/retry",
     "GET /api/telemetry/usage", "GET /api/telemetry/latency", "GET /api/telemetry/errors",

@@ -53,6 +53,10 @@ WHERE erasure_id = :erasure_id GROUP BY tier;
 INSERT INTO erasure_leaves (erasure_id, tier, leaves) VALUES (:erasure_id, :tier, :leaves)
 ON CONFLICT (erasure_id, tier) DO UPDATE SET leaves = erasure_leaves.leaves || excluded.leaves;
 
+-- name: first_leaves
+-- The first bytes of the kept leaves of a tier.
+SELECT substr(leaves, 1, :size) FROM erasure_leaves WHERE erasure_id = :erasure_id AND tier = :tier;
+
 -- name: drop_held
 -- Delete records whose hold was released and that are removed now.
 DELETE FROM erasure_items WHERE erasure_id = :erasure_id AND tier = :tier AND leaf = ANY (:leaves::bytea[]);

@@ -126,11 +126,6 @@ class Workspace:
         return self.daemon / "credential"
 
     @property
-    def agent_socket(self) -> Path:
-        """The agent port."""
-        return self.daemon / "agent.sock"
-
-    @property
     def memory_summary(self) -> Path:
         """The generated working-memory summary."""
         return self.root / "MEMORY.md"

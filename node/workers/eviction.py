@@ -1,7 +1,8 @@
 """Eviction of idle memories from the hot graph (in-memory vector index); their rows stay.
 
-The same pass rebuilds an index with too many dead slots, and adds accesses to the counts in the
-rows: a restart loads the most recalled memories first.
+The same pass removes expired memories, which searches would have to skip until retention deletes
+them, rebuilds an index with too many dead slots, and adds accesses to the counts in the rows: a
+restart loads the most recalled memories first.
 """
 
 from __future__ import annotations
@@ -38,6 +39,8 @@ class Eviction:
         self._db = db
         self._wall = wall
         self._metrics = metrics
+        self._expired_ms = 0
+        """The wall clock when expired memories were last removed."""
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Call `tick` every minute, and within 5 s of a lower ceiling, until cancelled."""
@@ -69,7 +72,12 @@ class Eviction:
     def _evict(self, check: Callable[[], object]) -> int:
         while self._residency.graph.evict_excess():
             check()
-        return self._residency.evict(self._residency.graph.plan_eviction(wall_ms(self._wall)))
+        now_ms = wall_ms(self._wall)
+        if now_ms < self._expired_ms:  # the clock was set back, so they may be live again
+            self._residency.has_cold, self._expired_ms = True, 0
+        if self._residency.graph.hide_expired(now_ms):
+            self._expired_ms = now_ms
+        return self._residency.evict(self._residency.graph.plan_eviction(now_ms))
 
     async def _write_accesses(self) -> None:
         accesses = self._residency.take_accesses()

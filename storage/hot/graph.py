@@ -56,10 +56,10 @@ class HotGraph:
         self.needs_rebuild = rebuilder.needs_rebuild
         writer = Writer(self._state)
         self.insert = writer.insert
-        self.replace_record = writer.replace_record
         self.plan_eviction = writer.plan_eviction
         self.evict = writer.evict
         self.hide = writer.hide
+        self.hide_expired = writer.hide_expired
         self.forget = writer.forget
         self.reuses_slots = writer.reuses_slots
         self.set_limits = writer.set_limits

@@ -18,7 +18,7 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from storage.hot.columns import ROW_MASK, Rows, heats_after_accesses, plan_eviction
+from storage.hot.columns import FREE, ROW_MASK, Rows, heats_after_accesses, plan_eviction
 from storage.hot.index import LabelIndex
 from storage.model import (
     EXEMPT_KINDS,
@@ -275,13 +275,6 @@ class Residents:
         self._records[row] = None
         del self._rows_by_id[record.id]
 
-    def replace(self, row: int, resident: Resident) -> None:
-        """Replace the record of this row by one with the same id; agent and kind may differ."""
-        record = self._records[row]
-        assert record is not None
-        self._unlink(record, row)
-        self._records[row] = self._link(resident, row)
-
     def touch(self, ids: Iterable[bytes], now_ms: int, half_life_ms: int) -> None:
         """Count one access for each id, repeated ones too; the least used are evicted first."""
         by_id = self._rows_by_id
@@ -373,6 +366,14 @@ class Residents:
             self._records[row] if is_live else None
             for row, is_live in zip(rows.tolist(), (current == labels).tolist(), strict=True)
         ]
+
+    def expiring(self) -> NDArray[np.int64]:
+        """The labels of the residents that have an expiry."""
+        classes = enumerate(self.classes.by_number)
+        numbers = [number for number, each in classes if each is not None and each.expires]
+        table = self.rows.table[: self.rows.used if numbers else 0]
+        labels: NDArray[np.int64] = table["label"][np.isin(table["class"], numbers)]
+        return labels[labels != FREE]
 
     def record_at(self, row: int) -> Resident | None:
         """The record of a row; None for a free one."""

@@ -92,7 +92,7 @@ class GraphState:
         self.has_erased_slots = False
         """Whether the dead slots came zeroed from a snapshot."""
         self.row_listeners: list[Callable[[int], None]] = []
-        """Called with the row of each record that leaves or changes, under the lock."""
+        """Called with the row of each record that leaves, under the lock."""
         self.searches = self.changes = self.inserted = self.evicted = self.rebuilds = 0
         self.next_serial = 1
         """Serial number of the next label."""
@@ -125,7 +125,8 @@ class GraphState:
         entry = self.residents.get(memory_id)
         if entry is None:
             return False
-        self.row_changed(entry.row)
+        for listener in self.row_listeners:
+            listener(entry.row)
         self.changes += 1
         self.index.mark_deleted(entry.label, memory_id)
         self.residents.remove(entry.row)
@@ -149,11 +150,6 @@ class GraphState:
             self.remove(evicted[-1])
         self.evicted += len(evicted)
         return evicted
-
-    def row_changed(self, row: int) -> None:
-        """Call the listeners."""
-        for listener in self.row_listeners:
-            listener(row)
 
     def fetch_counts(
         self, k: int, agents: frozenset[bytes] | None, filtered: bool

@@ -125,30 +125,6 @@ class Writer:
         """Whether the next insert reuses a dead slot: 3 ms a memory instead of 0.3 ms."""
         return not self._state.index.has_slots(1)
 
-    def replace_record(self, resident: Resident) -> bool:
-        """Replace the record of a resident, not its vector; False when it is not resident after.
-
-        A memory that changes to one of EXEMPT_KINDS while these fill half of the ceiling is
-        evicted.
-        """
-        state = self._state
-        with state.lock:
-            entry = state.residents.get(resident.id)
-            if entry is None:
-                return False
-            was_exempt, is_exempt = (
-                each.kind in EXEMPT_KINDS for each in (entry.resident, resident)
-            )
-            half = state.settings.ceiling // 2
-            if is_exempt and not was_exempt and state.residents.exempt >= half:
-                state.remove(resident.id)
-                state.evicted += 1
-                return False
-            state.row_changed(entry.row)
-            state.residents.replace(entry.row, resident)
-            state.changes += 1
-            return True
-
     def plan_eviction(self, now_ms: int) -> list[bytes]:
         """Ids to evict now, coldest first: above the ceiling or idle, at most one `batch`."""
         state = self._state
@@ -199,6 +175,19 @@ class Writer:
             with self._state.lock:
                 for memory_id in part:
                     hidden += self._state.remove(memory_id)
+        return hidden
+
+    def hide_expired(self, now_ms: int) -> int:
+        """`hide` the residents that have expired by then; their number. For a worker thread."""
+        state, hidden = self._state, 0
+        with state.lock:
+            labels = state.residents.expiring()
+        for start in range(0, len(labels), REMOVE_ROWS):
+            pause()
+            with state.lock:
+                for each in state.residents.records(labels[start : start + REMOVE_ROWS]):
+                    if each is not None and (each.expires_ms or 0) <= now_ms:
+                        hidden += state.remove(each.id)
         return hidden
 
     def forget(self, ids: Iterable[bytes]) -> int:

@@ -70,13 +70,14 @@ async def change_visibility(world: World, memory: Memory) -> None:
     resident = world.graph.get(memory.id)
     assert resident is not None
     other = msgspec.structs.replace(resident, visibility=Visibility.PRIVATE, tags=("x",))
-    world.graph.replace_record(other)
+    world.graph.insert([other], [world.graph.vector(memory.id)])
 
 
 async def supersede(world: World, memory: Memory) -> None:
     resident = world.graph.get(memory.id)
     assert resident is not None
-    world.graph.replace_record(msgspec.structs.replace(resident, details=Details(superseded=True)))
+    other = msgspec.structs.replace(resident, details=Details(superseded=True))
+    world.graph.insert([other], [world.graph.vector(memory.id)])
 
 
 async def change_vector(world: World, memory: Memory) -> None:

@@ -166,3 +166,30 @@ async def test_a_start_takes_the_most_used_first(small: World) -> None:
     assert len(small.graph) == 20
     assert all(row.id in small.graph for row in used)
     assert small.context.residency.has_cold
+
+
+async def test_expired_memories_leave_the_graph_and_none_is_cold(small: World) -> None:
+    agent = await small.agent("a1")
+    await small.store(agent, "brief epsilon", ttl=timedelta(minutes=1))
+    staying = [
+        await small.store(agent, "longer epsilon", ttl=timedelta(hours=1)),
+        await small.store(agent, "lasting epsilon"),
+    ]
+    small.pass_time(minutes=2)
+
+    await eviction(small).tick()
+
+    assert {each.id for each in small.graph.residents()} == {each.id for each in staying}
+    assert not small.context.residency.has_cold
+
+
+async def test_a_memory_that_expired_by_a_wrong_clock_is_found_again(small: World) -> None:
+    agent, worker = await small.agent("a1"), eviction(small)
+    row = await small.store(agent, "brief zeta", ttl=timedelta(minutes=1))
+    small.now[0] += timedelta(hours=1)
+    await worker.tick()
+    small.now[0] -= timedelta(hours=1)
+
+    await worker.tick()
+
+    assert await small.found(agent, "brief zeta") == {row.id}

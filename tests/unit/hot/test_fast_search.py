@@ -55,14 +55,14 @@ def test_cached_bytes_are_returned_until_the_record_changes(resident, query) -> 
     first, second = list(fast.search(AXIS, query).missing.values())[:2]
     fast.keep([(first, b"first"), (second, b"second")])
     assert fast.search(AXIS, query).values == [b"first", b"second", None, None, None]
-    graph.replace_record(msgspec.structs.replace(first, content="changed"))
+    graph.insert([msgspec.structs.replace(first, content="changed")], AXIS)
     assert fast.kept([first, second]) == [None, b"second"]
 
 
 def test_a_record_that_changed_since_it_was_read_is_not_cached(resident) -> None:
     old = resident(1)
     graph = graph_of([old])
-    graph.replace_record(resident(1, content="new"))
+    graph.insert([resident(1, content="new")], AXIS)
     fast = graph.fast_searcher(1 << 20)
     fast.keep([(old, b"old")])
     assert len(fast.cache) == 0

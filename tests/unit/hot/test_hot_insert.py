@@ -215,35 +215,11 @@ class _Failing:
         return getattr(self._real, name)
 
 
-def test_a_replaced_record_keeps_its_vector(graph, resident, rng):
-    hot = graph()
-    hot.insert([resident(1, agent=1)], rng.normal(size=(1, 8)))
-    before = hot.vector(resident(1).id)
-    assert hot.replace_record(resident(1, agent=2, content="moved"))
-    np.testing.assert_array_equal(hot.vector(resident(1).id), before)
-    query = rng.normal(size=8)
-    assert hot.search(query, 5, agents=frozenset(ids(1))) == []
-    assert [h.resident.content for h in hot.search(query, 5, agents=frozenset(ids(2)))] == ["moved"]
-
-
 def test_records_of_one_agent_share_their_ids(graph, resident, rng):
     hot = graph()
     hot.insert([resident(n, agent=1) for n in range(3)], rng.normal(size=(3, 8)))
-    hot.replace_record(resident(0, agent=1, content="again"))
+    hot.insert([resident(0, agent=1, content="again")], rng.normal(size=(1, 8)))
     assert len({id(record.agent_id) for record in hot.residents()}) == 1
-
-
-def test_an_unknown_record_is_not_replaced(graph, resident):
-    hot = graph()
-    assert not hot.replace_record(resident(1))
-    assert resident(1).id not in hot
-
-
-def test_a_record_that_becomes_exempt_beyond_the_half_is_evicted(graph, resident, rng):
-    hot = graph(ceiling=2)
-    hot.insert([resident(1, kind=MemoryKind.L2), resident(2)], rng.normal(size=(2, 8)))
-    assert not hot.replace_record(resident(2, kind=MemoryKind.L2))
-    assert resident(2).id not in hot
 
 
 def test_a_lower_ceiling_evicts_and_a_higher_one_makes_room(graph, resident, rng):

@@ -181,7 +181,7 @@ def test_a_new_name_of_an_agent_or_a_project_drops_the_records() -> None:
     assert len(encoded) == 10
 
 
-@pytest.mark.parametrize("how", ["forget", "hide", "evict", "purge", "insert", "replace_record"])
+@pytest.mark.parametrize("how", ["forget", "hide", "evict", "purge", "insert"])
 def test_a_removed_or_changed_resident_loses_its_record(how: str) -> None:
     graph = graph_of(record(number, "other") for number in range(100, 130))
     query = search(1, 1, SHARED_READER).vector[np.newaxis, :]
@@ -191,14 +191,12 @@ def test_a_removed_or_changed_resident_loses_its_record(how: str) -> None:
     assert len(encoded) == 1
     if how == "insert":
         graph.insert([record(1, "new")], query)
-    elif how == "replace_record":
-        graph.replace_record(record(1, "new"))
     elif how == "purge":
         graph.purge([record(1).id], rebuild=False)
     else:
         getattr(graph, how)([record(1).id])
     assert (len(encoded), encoded.size_bytes) == (0, 0)
-    assert ask(encoded, 1).records == [b"new" if how in ("insert", "replace_record") else b"other"]
+    assert ask(encoded, 1).records == [b"new" if how == "insert" else b"other"]
 
 
 def test_the_cache_stays_below_its_limit() -> None:

@@ -15,7 +15,6 @@ from gossip.drivers import repair
 from gossip.wire.messages import Ack, AckStatus, Copy, Hop, TombPull, TombSynced
 from storage.errors import ScopeErased
 from storage.model import AgentProfile, Memory, Scope, ScopeKind
-from tests.support.memory import lit
 from tests.support.mesh import MeshNode, Town, until
 
 ROSES = "roses garden soil"
@@ -140,8 +139,10 @@ async def test_one_member_that_claims_to_be_in_sync_brings_no_deleted_memory_in(
             elif isinstance(message, Ack) and message.status is AckStatus.REFUSED:
                 return message.reason
 
-    cards = f"SELECT count(*) FROM agent_cards WHERE agent_id = {lit(writer.id)}"
-    await until(lambda: new.value(cards), "the newcomer knows who wrote it")
+    async def has_card() -> bool:
+        return writer.id in new.access.current.projects[project].cards
+
+    await until(has_card, "the newcomer knows who wrote it")
     for _ in range(5):
         assert await refusal() == "joining"
         await trio.sleep(0.3)

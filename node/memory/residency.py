@@ -450,7 +450,7 @@ class Residency:
 
     def forget_now(self, ids: Sequence[MemoryId]) -> None:
         """`forget` in a worker thread, before the node serves."""
-        self.graph.forget(ids)
+        self.graph.purge(ids, rebuild=False)
         self.words.erase(ids)
 
     def _was_deleted(self, memory: Memory) -> bool:

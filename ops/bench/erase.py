@@ -4,10 +4,6 @@ The plain DELETE removes the same rows on the same three nodes at once, from cop
 with the same indexes, without triggers and foreign keys, 500 memories in each durable transaction.
 `--size` is the number of memories of the erased agent; at the end one memory is erased beside ten
 times as many.
-
-The nodes share the cores of one machine, where three busy processes alone slow a recall down. So
-the limit for recalls applies during a second erasure of that size, of which the peers have no
-copies. The figures have both, and the busy processes.
 """
 
 from __future__ import annotations
@@ -62,7 +58,6 @@ ONE_S: Final = 1.0
 REMOVAL: Final = ("sealed", "tombstoned")
 """States of the erasure in which it writes tombstones and deletes rows."""
 PAUSE_S: Final = 0.05  # between recalls
-QUIET_S: Final = 10.0  # of recalls without an erasure
 IDLE_S, IDLE_SHARE = 2.0, 0.1
 """Nodes are idle when each takes at most this share of a core for so many seconds."""
 TIMEOUT_S: Final = 180.0
@@ -70,7 +65,7 @@ TIMEOUT_S: Final = 180.0
 IDLE_TIMEOUT_S: Final = 1_800.0
 """For what nodes do after 100,000 new memories, which is not measured here."""
 RECALL: Final = "/api/memory/recall"
-STAYING, LEAVING, UNCOPIED, CROWD = "staying", "leaving", "uncopied", "crowd"
+STAYING, LEAVING, CROWD = "staying", "leaving", "crowd"
 SPIN: Final = "import os\nwhile os.getppid() == {parent}: sum(range(100_000))"
 WALKED: Final = """
 INSERT INTO seen (diff_id, first_hlc, drop_after, energy_in, energy_out, fanout, outcome)
@@ -154,11 +149,13 @@ def _measure(size: int, nodes: Sequence[Node], result: Result, console: Console)
     await_idle(nodes)
     plain, plain_cpu = asyncio.run(delete_plainly(nodes))
     console.print(f"plain DELETE: {plain:.2f} s")
-    quiet = recalls_until(home, texts, lambda begun: time.monotonic() - begun > QUIET_S)
+    quiet = recalls_until(home, texts, lambda begun: time.monotonic() - begun > 10)
     with busy_processes(len(nodes)):
-        control = recalls_until(home, texts, lambda begun: time.monotonic() - begun > QUIET_S)
+        control = recalls_until(home, texts, lambda begun: time.monotonic() - begun > 10)
     begun, before = time.monotonic(), sum(map(cpu_s, nodes))
-    meanwhile = recalls_while_erasing(home, texts, LEAVING)
+    erased = home.api.post("/api/erasures", {"scope": {"kind": "agent", "id": LEAVING}})
+    path = f"/api/erasures/{erased['erasure_id']}"
+    meanwhile = recalls_until(home, texts, lambda _: home.api.get(path)["state"] == "closed")
     closed, closed_cpu = time.monotonic() - begun, sum(map(cpu_s, nodes)) - before
     console.print(f"closed on all nodes in {closed:.1f} s", highlight=False)
     metrics = home.api.text("/metrics")
@@ -174,7 +171,7 @@ def _measure(size: int, nodes: Sequence[Node], result: Result, console: Console)
         "closed_cpu_s": round(closed_cpu, 2),
         "recall_quiet_p99_ms": round(quiet.percentile(99), 2),
         "recall_beside_busy_processes_p99_ms": round(control.percentile(99), 2),
-        "recall_beside_three_erasures_p99_ms": round(meanwhile.percentile(99), 2),
+        "recall_meanwhile_p99_ms": round(meanwhile.percentile(99), 2),
         "phases_s": {
             labels["state"]: round(seconds, 3)
             for labels, seconds in samples(metrics, "mnemesh_erasure_phase_seconds_sum")
@@ -182,28 +179,8 @@ def _measure(size: int, nodes: Sequence[Node], result: Result, console: Console)
     }
     result.check("removal", "tombstones and rows, by a plain DELETE", removal / plain, "<=", 8)
     result.check("closed", "all three nodes until the closure, by it", closed / plain, "<=", 25)
-    console.print(f"{size:,} memories without copies ...")
-    home.api.post("/api/agents", {"name": UNCOPIED, "project": PROJECT})
-    store(home, UNCOPIED, texts[:size], vectors[:size])
-    await_idle(nodes)
-    _measure_recalls(home, texts, result)
-    _measure_small(size, nodes, result, console)
-
-
-def _measure_recalls(home: Node, texts: Sequence[str], result: Result) -> None:
-    quiet = recalls_until(home, texts, lambda begun: time.monotonic() - begun > QUIET_S)
-    meanwhile = recalls_while_erasing(home, texts, UNCOPIED)
-    for name, timing in (("before", quiet), ("meanwhile", meanwhile)):
-        result.figures[f"recall_{name}"] = {
-            "recalls": len(timing.latencies),
-            **{f"p{each}_ms": round(timing.percentile(each), 2) for each in (50, 90, 99)},
-        }
     slower = meanwhile.percentile(99) / quiet.percentile(99)
-    result.check("recall", "p99 of a recall while its node erases, by before", slower, "<=", 1.5)
-
-
-def _measure_small(size: int, nodes: Sequence[Node], result: Result, console: Console) -> None:
-    home = nodes[0]
+    result.check("recall", "p99 of a recall meanwhile, by one before", slower, "<=", 1.5)
     memory = [erase_small(home, number) for number in range(ROUNDS)]
     result.check(
         "memory",
@@ -364,13 +341,6 @@ async def delete_rows(
                 wanted = [row[column] for row in part]
                 statement = f"DELETE FROM bench.{table} WHERE {column} = ANY ($1)"  # noqa: S608
                 await connection.execute(statement, wanted)
-
-
-def recalls_while_erasing(node: Node, texts: Sequence[str], agent: str) -> Timing:
-    """Recalls of one client from the request of an agent's erasure to its closure."""
-    started = node.api.post("/api/erasures", {"scope": {"kind": "agent", "id": agent}})
-    path = f"/api/erasures/{started['erasure_id']}"
-    return recalls_until(node, texts, lambda _: node.api.get(path)["state"] == "closed")
 
 
 def recalls_until(node: Node, texts: Sequence[str], done: Callable[[float], bool]) -> Timing:

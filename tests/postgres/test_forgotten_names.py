@@ -92,7 +92,8 @@ async def test_an_aspect_and_a_link_leave_no_log_while_their_entities_stay(
 async def test_the_reason_of_a_rejection_goes_with_the_text(edge: Edge) -> None:
     stored = await remember(edge, facts=FACTS)
     first = stored["operations"][0]["id"]
-    await edge.post(f"/api/ontology/proposals/{first}/reject", {"reason": "Alice objects"})
+    reason = "Alice objects \x00 \\u"  # the index of results reads it
+    await edge.post(f"/api/ontology/proposals/{first}/reject", {"reason": reason})
     assert await tables_with(edge.world, "objects") == ["ontology_proposals"]
     await edge.post("/api/memory/forget", {"id": stored["id"]})
     assert await tables_with(edge.world, "alice") == []

@@ -549,7 +549,7 @@ END $$;
 
 CREATE FUNCTION public.result_ids(result json) RETURNS uuid[]
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
-    RETURN ARRAY(SELECT (r.value)::uuid AS value FROM json_each_text(CASE json_typeof(result_ids.result) WHEN 'object'::text THEN result_ids.result ELSE NULL::json END) r(key, value) WHERE ((octet_length(r.value) = 36) AND (r.value ~ '^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$'::text)));
+    RETURN ARRAY(SELECT (r.value)::uuid AS value FROM json_each_text(CASE json_typeof(result_ids.result) WHEN 'object'::text THEN (replace((result_ids.result)::text, '\u'::text, '\/'::text))::json ELSE NULL::json END) r(key, value) WHERE ((octet_length(r.value) = 36) AND (r.value ~ '^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$'::text)));
 
 CREATE FUNCTION public.scopes_forward() RETURNS trigger
     LANGUAGE plpgsql

@@ -64,6 +64,29 @@ async def drive(ctx: ErasureContext, erasure_id: str) -> ErasureRow:
     return await ctx.db.read_committed(_load, erasure_id)
 
 
+async def hide(ctx: ErasureContext, erasure_id: str) -> None:
+    """Remove the memories of a new erasure from searches, also while it waits for other erasures.
+
+    Does nothing once `drive` has begun, whose first step this is.
+    """
+    lock = ctx.run_lock(erasure_id)
+    if lock.locked():
+        return
+    async with lock:
+        row = await ctx.db.read_committed(_load, erasure_id)
+        if row.state == State.INTENDED:
+            with ctx.node.in_background():
+                await _hide(ctx, await _load_run(ctx, erasure_id))
+
+
+async def _hide(ctx: ErasureContext, run: ErasureRun) -> None:
+    if run.bounds.selected:
+        await trio.to_thread.run_sync(removal.hide_ids, ctx, run.id, run.bounds.selected)
+    elif run.scope is not None and run.whole_scope:
+        await ctx.scope_closed(run.scope)  # first, so that no insert follows the removal
+        await trio.to_thread.run_sync(removal.hide_scope, ctx, run.id, run.scope)
+
+
 async def _load_run(ctx: ErasureContext, erasure_id: str) -> ErasureRun:
     """The run of an erasure in its committed state. Raises NotFound."""
     row = await ctx.db.read_committed(_load, erasure_id)
@@ -156,11 +179,7 @@ async def _attempt(ctx: ErasureContext, erasure_id: str) -> bool:
 async def _step(ctx: ErasureContext, run: ErasureRun) -> None:
     state = State(run.row.state)
     if state is State.INTENDED:
-        if run.bounds.selected:
-            await trio.to_thread.run_sync(removal.hide_ids, ctx, run.id, run.bounds.selected)
-        elif run.scope is not None and run.whole_scope:
-            await ctx.scope_closed(run.scope)  # first, so that no insert follows the removal
-            await trio.to_thread.run_sync(removal.hide_scope, ctx, run.id, run.scope)
+        await _hide(ctx, run)
         await ctx.db.transact(erasures.set_state, run.id, State.QUIESCED.value)
     elif state is State.QUIESCED:
         run.whole_scope = await ctx.db.read_committed(erasures.is_newest, run.row)

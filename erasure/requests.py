@@ -186,7 +186,7 @@ async def erase(ctx: ErasureContext, request: EraseRequest) -> ErasureStatus:
 
 
 async def intend(ctx: ErasureContext, request: EraseRequest) -> str | ErasureStatus:
-    """Commit the intent to erase, and return the erasure's id; the service loop does the rest.
+    """Commit the intent, hide the memories, and return the id; the service loop does the rest.
 
     Idempotent. A dry run and a statement of absence return their status. Raises InvalidInput,
     NotFound, NoSigningKey, HoldInForce, ApprovalRequired and RequestIdConflict.
@@ -219,6 +219,7 @@ async def intend(ctx: ErasureContext, request: EraseRequest) -> str | ErasureSta
             break
     await journal.extend_file(ctx)
     ctx.intent_committed()
+    await driver.hide(ctx, erasure_id)
     return erasure_id
 
 

@@ -14,6 +14,7 @@ from pathlib import Path
 from tempfile import mkdtemp
 from types import SimpleNamespace
 from typing import Any, TypeVar
+from unittest.mock import patch
 
 import numpy as np
 
@@ -202,6 +203,11 @@ class History:
 
     async def erase_project(self, n: int) -> None:
         await self._erase_scope([project(one) for one in self.projects], n)
+
+    async def erase_unhidden(self, n: int) -> None:
+        """`erase_project`, up to the commit of its intent; the caches still have the project."""
+        with patch.object(driver, "hide"):
+            await self.erase_project(n)
 
     async def erase_selection(self, n: int) -> None:
         live = [one for one in self.notes if one not in self.erased()]

@@ -81,6 +81,15 @@ async def test_tombstoned_rows_are_not_readable_before_their_removal(origin: Era
         assert len(origin.graph) == 1
 
 
+async def test_an_erasure_that_waits_for_its_turn_is_not_searched(origin: ErasureNode) -> None:
+    with trio.fail_after(LIMIT):
+        erasure_id = await requests.intend(origin.ctx, request(agent(await populated(origin))))
+        assert isinstance(erasure_id, str)
+        assert len(origin.graph) == 1
+        await driver.drive(origin.ctx, erasure_id)
+        assert counts((await requests.status(origin.ctx, erasure_id)).certificate) == EXPECTED
+
+
 async def test_a_second_request_joins_the_running_one(origin: ErasureNode) -> None:
     with trio.fail_after(LIMIT):
         a1 = await populated(origin)

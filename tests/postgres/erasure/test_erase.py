@@ -66,7 +66,7 @@ async def test_all_records_of_an_agent_are_removed_and_counted(
         assert await origin.one("SELECT count(*) FROM memories") == 0
         assert len(origin.graph) == 0
         assert origin.ctx.node.keys.agent(a1) is None
-        assert origin.closed == [agent(a1)]
+        assert set(origin.closed) == {agent(a1)}
 
 
 async def test_a_finished_erasure_keeps_32_bytes_for_each_record(origin: ErasureNode) -> None:

@@ -207,10 +207,10 @@ MUTANTS = {
         Mutant("G1", "I6", inbound.lock_and_check, "await check_not_deleted", ""),
         Mutant("G4", "I6", repair._store, "await lock_and_check", ""),
     ],
-    "remember erase_project remember import_ fetch reembed advance:1 insert_late": [
+    "remember erase_unhidden remember import_ fetch reembed advance:1 insert_late": [
         Mutant("G2", "I7", (new_memories.SQL, "insert_memories"), "s.open_epoch = e.epoch", "true"),
         Mutant("G3", "I4", erasure_tiers.drop_scope, "residency.fence(scope)", "pass"),
-        Mutant("G8", "I4", driver._step, "removal.hide_scope", "lambda *_: None"),
+        Mutant("G8", "I4", driver._hide, "removal.hide_scope", "lambda *_: None"),
         Mutant("G9", "I9", find_copies, "epoch <= closed[scope]", "False"),
         Mutant("G10", "I4", content_fetch._content, "await check_row_not_deleted", ""),
         Mutant("G12", "I7", Scopes._open, "raise ScopeErased()", "return 1"),

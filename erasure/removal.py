@@ -164,19 +164,26 @@ async def clear_memory(ctx: ErasureContext, run: ErasureRun) -> Graph:
         ctx.checkpoint(f"batch:{SLOTS}")
         mode = Graph(report.mode)
     if mode is Graph.UNTOUCHED:
-        mode = await ctx.db.read(_former_mode, run)
+        mode = await _former_mode(ctx, run)
     await ctx.db.transact(erasures.set_graph, run.id, mode.value)
     await ctx.db.transact(erasure_items.mark_tiers, run.id, (SLOTS, VECTORS))
     await _clear(ctx, run, target, files=False)
     return mode
 
 
-async def _former_mode(tx: Tx, run: ErasureRun) -> Graph:
-    """How an interrupted pass cleaned the hot graph; a restart since then counts as a rebuild."""
+async def _former_mode(ctx: ErasureContext, run: ErasureRun) -> Graph:
+    """How a hot graph without the planned slots was cleaned; rebuilds it if the settings ask to.
+
+    Slots that were reused, or left out of a snapshot, count as overwritten: their links remain.
+    """
     if run.row.tiers is not None:
         return Graph(run.row.tiers["graph"])
-    planned = SLOTS in await erasure_items.unremoved(tx, run.id)
-    return Graph.REBUILT if planned else Graph.UNTOUCHED
+    if {SLOTS, VECTORS}.isdisjoint(await ctx.db.read(erasure_items.unremoved, run.id)):
+        return Graph.UNTOUCHED
+    if ctx.tiers.graph is None or run.row.config["graph"] != "rebuild":
+        return Graph.OVERWRITTEN
+    await trio.to_thread.run_sync(ctx.tiers.graph.rebuild, trio.from_thread.check_cancelled)
+    return Graph.REBUILT
 
 
 async def remove_files(ctx: ErasureContext, run: ErasureRun) -> None:

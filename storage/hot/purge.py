@@ -55,8 +55,9 @@ class Purger:
         if not found:
             return PurgeReport("untouched", slots, vectors)
         if rebuild or found > max(FEW_SLOTS, len(state.residents) // INSERTED):
-            self._rebuilder.rebuild(check, lambda: rebuild or self.occupants(chosen))
-            return PurgeReport("rebuilt", slots, vectors)
+            # A rebuild that was running may have inserted the vectors, and overwritten them.
+            is_new = self._rebuilder.rebuild(check, lambda: rebuild or self.occupants(chosen))
+            return PurgeReport("rebuilt" if is_new else "overwritten", slots, vectors)
         self._writer.forget(chosen)
         return PurgeReport("overwritten", slots, vectors)
 

@@ -47,16 +47,18 @@ class Rebuilder:
         self,
         check: Callable[[], object] = lambda: None,
         is_due: Callable[[], object] = lambda: True,
-    ) -> None:
+    ) -> bool:
         """Build a new index from the residents, in shuffled order, and serve from it.
 
         Takes 0.4 ms for each resident. `check` is called every few ms and cancels by raising.
-        `is_due` is asked once, after a running rebuild has ended. Raises IndexFault too; the old
-        index then still serves.
+        Returns the answer of `is_due`, which is asked once, after a running rebuild has ended.
+        Raises IndexFault too; the old index then still serves.
         """
         with self._one:
-            if is_due():
-                self._rebuild(check)
+            if not is_due():
+                return False
+            self._rebuild(check)
+            return True
 
     def _read(self, labels: NDArray[np.int64]) -> tuple[list[int], NDArray[np.float32]]:
         return self._state.residents.vectors(labels, self._state.index)

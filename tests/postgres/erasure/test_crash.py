@@ -107,6 +107,28 @@ async def test_a_second_request_joins_the_running_one(origin: ErasureNode) -> No
         assert await origin.one("SELECT count(*) FROM ledger WHERE kind = 'intent'") == 1
 
 
+@pytest.mark.parametrize(
+    ("setting", "point", "stated"),
+    [("overwrite", State.REMOVED, "overwritten"), ("rebuild", State.INTENDED, "rebuilt")],
+)
+async def test_a_certificate_states_only_a_rebuild_that_ran(
+    origin: ErasureNode, setting: Any, point: State, stated: str
+) -> None:
+    with trio.fail_after(LIMIT):
+        origin.ctx.settings = replace(origin.ctx.settings, graph=setting)
+        a1 = await populated(origin)
+        ids = [one.id for one in origin.graph.residents() if one.agent_id == a1]
+
+        def checkpoint(reached: str) -> None:
+            if reached == point:
+                origin.graph.forget(ids)  # as a start from a snapshot
+
+        origin.ctx.checkpoint = checkpoint
+        done = await requests.erase(origin.ctx, request(agent(a1)))
+        assert predicate(done.certificate)["graph"] == stated
+        assert origin.graph.stats().rebuilds_total == (stated == "rebuilt")
+
+
 async def test_a_leaf_key_without_an_intent_is_removed_at_start(origin: ErasureNode) -> None:
     with trio.fail_after(LIMIT):
         origin.ctx.node.keys.create_leaf_key("er_" + "a" * 52)

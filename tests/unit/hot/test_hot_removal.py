@@ -180,7 +180,7 @@ def test_a_purge_of_many_takes_the_rebuild_that_runs(graph, resident, rng):
                     time.sleep(0.001)
 
         hot.rebuild(check)
-        purges[0].result(timeout=20)
+        assert purges[0].result(timeout=20).mode == "overwritten"
     assert (hot.stats().rebuilds_total, hot.occupants(many)) == (1, set())
 
 

@@ -2,8 +2,8 @@
 
 Peers, or the kernel's clock synchronisation status, must confirm that the clock was ahead, since a
 clock that is now behind looks the same. Peers reject such timestamps, so they have none of these
-versions. Replicas of other nodes' memories with such timestamps are deleted; repair fetches them
-again from their owners, whose clocks were also wrong.
+versions. Replicas of other nodes' memories with such timestamps are deleted, unless a legal hold
+keeps them; repair fetches them again from their owners, whose clocks were also wrong.
 """
 
 from __future__ import annotations
@@ -49,6 +49,7 @@ async def replace_future_stamps(context: MemoryContext) -> bool:
     node.clock.set_back(latest - ROOM)
     while await context.db.transact(_move_page, context, latest, timedelta(milliseconds=ahead_ms)):
         node.clock.set_back(node.clock.last + PAGE)
+    await context.db.transact(restamp.unstamp_held, latest)
     while await context.db.transact(_drop_copies, context, latest):
         continue
     await context.db.transact(_drop_rest, context, latest)

@@ -34,6 +34,7 @@ from storage.model import (
     NodeId,
     Scope,
     ScopeKind,
+    id_text,
     may_own,
 )
 from storage.postgres.pool import Tx
@@ -136,7 +137,8 @@ async def take_memories(
     """Store memories of an agent that moves here; returns the stored and refused counts.
 
     Call it before `take`. Lines that are not memories of the agent are refused; up-to-date,
-    forgotten and erased ones are skipped. Raises Conflict as `take`.
+    forgotten and erased ones are skipped. Raises Conflict as `take`, and when a legal hold keeps
+    another text of a memory.
     """
     given = [each for line in lines if (each := _read(agent_id, line)) is not None]
     if not given:
@@ -185,6 +187,8 @@ async def _store(
         if memory.id in ended or newest > memory.hlc or (is_stored and newest == memory.hlc):
             continue
         if old is not None:  # a replica lacks the fields that are not announced
+            if old.content != memory.content and await tombstones.under_hold(tx, [old.id]):
+                raise Conflict(f"another text of memory {id_text(old.id)} is under a hold here")
             await memories.purge(tx, [old.id])
         if not await memories.insert(tx, memory):
             continue

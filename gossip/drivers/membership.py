@@ -14,6 +14,7 @@ import logging
 from collections.abc import Collection, Iterable
 
 from erasure import receipts
+from erasure.tombstone import purge_with_derived
 from gossip.cores import profile
 from gossip.cores.limits import PeerEvent
 from gossip.cores.liveness import LivenessEvent, PeerState, SendPing
@@ -45,7 +46,6 @@ from storage.rows import (
     scopes,
     tombstones,
 )
-from storage.rows.knowledge import derived_memories
 
 log = logging.getLogger(__name__)
 
@@ -321,7 +321,8 @@ def _agents_without_home(project: ProjectAccess) -> list[AgentId]:
 async def _purge_page(tx: Tx, mesh: GossipContext, project_id: ProjectId) -> list[MemoryId]:
     """Delete memories of agents that have no home any more; returns the ids of one page.
 
-    Those of an agent that was moving from here to the removed node stay for another move.
+    Those of an agent that was moving from here to the removed node stay for another move. Those
+    under a legal hold are hidden.
     """
     await tombstones.lock(tx)  # waits for transactions that are storing a copy
     keys, project = mesh.node.keys, mesh.access.current.projects[project_id]
@@ -331,8 +332,8 @@ async def _purge_page(tx: Tx, mesh: GossipContext, project_id: ProjectId) -> lis
         if not keys.has_agent(agent_id) and keys.left_agent(agent_id) is None
     ]
     ids = await memories.ids_of_agents(tx, project_id, agents, PURGE_PAGE)
-    async with derived_memories.purging(tx, ids):
-        return await tombstones.purge(tx, ids, mesh.node.wall(), changed_by="revoke")
+    await purge_with_derived(tx, mesh.node, await memories.by_ids(tx, ids), actor="revoke")
+    return ids
 
 
 async def _decommission(mesh: GossipContext) -> None:

@@ -385,7 +385,7 @@ async def description_memory(tx: Tx, agent_id: AgentId) -> Memory | None:
 async def ids_of_agents(
     tx: Tx, project_id: ProjectId, agents: Sequence[AgentId], limit: int
 ) -> list[MemoryId]:
-    """Memories of the given agents in a project, locked."""
+    """Memories of the given agents in a project, locked; without deleted ones under a hold."""
     rows = await tx.fetch(SQL.ids_of_agents, project_id=project_id, agents=agents, limit=limit)
     return [row["id"] for row in rows]
 

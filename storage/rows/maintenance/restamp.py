@@ -36,6 +36,11 @@ async def restamp_memories(
     return [row["id"] for row in rows]
 
 
+async def unstamp_held(tx: Tx, latest: Hlc) -> None:
+    """Make replicas after `latest` that a legal hold keeps older than every other version."""
+    await tx.execute(SQL.unstamp_held, latest=latest)
+
+
 async def memories_after(tx: Tx, latest: Hlc, limit: int) -> list[MemoryId]:
     """Up to `limit` memories with a timestamp after `latest`, locked."""
     rows = await tx.fetch(SQL.memories_after, latest=latest, limit=limit)

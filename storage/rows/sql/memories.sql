@@ -154,8 +154,9 @@ WHERE m.deleted_at IS NULL
 ORDER BY m.created_at DESC LIMIT 1;
 
 -- name: ids_of_agents
--- Memories of some agents in a project.
+-- Memories of some agents in a project, without deleted ones that a legal hold keeps.
 SELECT id FROM memories WHERE project_id = :project_id AND agent_id = ANY (:agents::bytea[])
+AND (deleted_at IS NULL OR NOT is_held(id, agent_id, project_id))
 ORDER BY id LIMIT :limit FOR UPDATE;
 
 -- name: take_over

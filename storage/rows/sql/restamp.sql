@@ -16,6 +16,13 @@ UPDATE memories m SET hlc = :base + r.place,
 FROM ranked r WHERE m.id = r.id
 RETURNING m.id;
 
+-- name: unstamp_held
+-- Give memories with a later stamp that are under a legal hold the earliest one, and delete their diffs.
+WITH held AS (
+    UPDATE memories SET hlc = 0, first_hlc = 0 WHERE hlc > :latest AND is_held(id, agent_id, project_id) RETURNING id
+)
+DELETE FROM diffs WHERE memory_id IN (SELECT id FROM held);
+
 -- name: memories_after
 -- Memories with a later stamp, locked.
 SELECT id FROM memories WHERE hlc > :latest ORDER BY id LIMIT :limit FOR UPDATE;

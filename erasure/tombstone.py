@@ -38,6 +38,7 @@ from storage.postgres.pool import Tx
 from storage.rows import deliveries, diffs, history, memories, outbox, tombstones
 from storage.rows.knowledge import derived_memories
 from storage.rows.outbox import OutboxTopic
+from storage.rows.privacy import restrictions
 from storage.rows.tombstones import Tombstone
 
 NOTICE_WAIT: Final = timedelta(days=1)
@@ -292,7 +293,7 @@ async def purge_with_derived(
     """`purge` for deletions of peers, with what knowledge graphs here made of the rows.
 
     Returns the ids under a legal hold, and the result of forgetting the derived memories whose home
-    is this node.
+    is this node. Restricted ones stay, as after a forget here.
     """
     derived = ForgetResult()
     async with derived_memories.purging(tx, [memory.id for memory in rows]) as made:
@@ -304,7 +305,8 @@ async def purge_with_derived(
 
 async def _at_home(tx: Tx, node: LocalNode, ids: Sequence[MemoryId]) -> list[Memory]:
     rows = await memories.by_ids(tx, ids, lock=True)
-    return [row for row in rows if node.keys.has_agent(row.agent_id)]
+    restricted = await restrictions.among(tx, ids)
+    return [row for row in rows if node.keys.has_agent(row.agent_id) and row.id not in restricted]
 
 
 async def purge(

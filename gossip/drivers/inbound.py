@@ -39,6 +39,7 @@ from storage.metadata import parse_metadata
 from storage.model import MAX_AHEAD, Memory, MemoryId, MemoryKind, NodeId, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows import deliveries, diffs, memories, tombstones, withdrawals
+from storage.rows.knowledge import derived_memories
 from storage.rows.memories import StoredMemory
 from storage.rows.scopes import Epochs
 
@@ -376,6 +377,7 @@ async def apply_withdrawal(
     Stored even if this node never had the memory. Idempotent. Raises ScopeErased and Tombstoned.
     """
     version = clock.from_bytes(record.hlc)
+    await derived_memories.lock_graphs(tx, [record.memory])
     rows = await memories.by_ids(tx, [record.memory], lock=True)
     if any(row.agent_id != record.agent for row in rows):
         raise Void("the memory is another agent's")

@@ -11,6 +11,7 @@ from storage.model import AgentProfile, Memory, id_text, parse_id
 from storage.postgres.pool import Tx
 from storage.rows import tombstones
 from storage.rows.knowledge import derived_memories
+from storage.rows.privacy import restrictions
 from storage.rows.privacy.holds import HoldFacts
 from tests.postgres.erasure.test_selected_names import CELLS, erase, tables_with
 from tests.postgres.test_memory_forget import apply, signed_by, tombstone
@@ -123,6 +124,18 @@ async def test_what_was_made_of_a_text_goes_with_it(world: World, way: str) -> N
         await world.retention().sweep()
     assert await tables_with(world, "alice|bergen|harbour|she moved|orbit|ferry") == []
     assert await world.value("SELECT count(*) FROM tombstones") == len(cells)
+
+
+async def test_a_tombstone_of_a_peer_leaves_restricted_claims(world: World) -> None:
+    team = await world.project("team")
+    ann = await world.agent("ann", project_id=team)
+    text = await world.store(ann, TEXT, project_id=team)
+    await derive_facts(world, ann, text)
+    made = [one for one in await world.value(CELLS) if one != text.id]
+    await soft_delete(world.context, ann, made)
+    await world.db.transact(restrictions.restrict, made, made, world.context.now())
+    await apply(world, signed_by(world, ann, tombstone(world, text)))
+    assert await world.value(CELLS) == made
 
 
 LONG_LOG = """

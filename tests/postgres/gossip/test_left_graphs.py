@@ -2,19 +2,44 @@
 
 from __future__ import annotations
 
+import asyncio
+import threading
+from collections.abc import Awaitable, Callable
 from functools import partial
 
 import pytest
+import trio
 
 from node.memory.forget import soft_delete
 from storage.model import Visibility
+from storage.postgres.pool import Tx
 from tests.postgres.erasure.test_selected_names import tables_with
 from tests.postgres.gossip.test_moved_agents import ROSES, adopted, has_none, moved
 from tests.postgres.test_forgotten_names import derive_facts
 from tests.postgres.test_remember_facts import TEXT
-from tests.support.mesh import Town, until
+from tests.support.memory import statement
+from tests.support.mesh import MeshNode, Town, until
 
 NAMES = "alice|harbour|she moved|orbit"
+WAITS = "SELECT EXISTS (SELECT FROM pg_locks WHERE pg_backend_pid() = ANY (pg_blocking_pids(pid)))"
+
+
+async def withdraw_behind_a_lock(node: MeshNode, withdraw: Callable[[], Awaitable[object]]) -> None:
+    """A withdrawal that waits for the graph has no lock that a tombstone takes after the graph."""
+    locked = threading.Event()
+
+    async def as_a_tombstone(tx: Tx) -> None:
+        await tx.execute(statement("SELECT FROM graphs FOR UPDATE"))
+        locked.set()
+        async with asyncio.timeout(60):
+            while not await tx.fetchval(statement(WAITS)):  # noqa: ASYNC110
+                await asyncio.sleep(0.01)
+        await tx.execute(statement("SELECT FROM memories FOR UPDATE NOWAIT"))
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(node.db.transact, as_a_tombstone)
+        await trio.to_thread.run_sync(locked.wait, 60)
+        await withdraw()
 
 
 @pytest.mark.parametrize("end", ["forget", "delete", "private", "revoke"])
@@ -36,7 +61,7 @@ async def test_a_text_that_leaves_the_old_home_takes_its_part_of_the_graph(
     if end == "forget":
         await b.forget(writer, text.id)
     elif end == "delete":
-        await soft_delete(b.context, writer, [text.id])
+        await withdraw_behind_a_lock(a, partial(soft_delete, b.context, writer, [text.id]))
     elif end == "revoke":
         await a.projects.revoke("p", b.id.hex())
     await until(partial(has_none, a, text), "a deletes the text")

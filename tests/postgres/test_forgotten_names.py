@@ -53,9 +53,11 @@ async def test_an_entity_that_goes_with_its_last_text_leaves_no_name(
     world: World, way: str
 ) -> None:
     ann = await world.agent("ann")
-    for name in ("Alison", "Orbit"):
+    for name in ("Alison", "Orbit", "Miss Liddell", "Liddell"):
         await change(world, ann, "create_entity", name=name)
     await change(world, ann, "rename_entity", entity="Alison", new_name="Alice")
+    await change(world, ann, "merge_entities", entity="Liddell", sources=["Miss Liddell"])
+    await change(world, ann, "merge_entities", entity="Alice", sources=["Liddell"])
     await change(world, ann, "create_entity_alias", entity="Alice", alias="Lissy")
     link = await change(world, ann, "create_link", **LINK | {"target_entity": "Orbit"})
     await change(world, ann, "archive_link", link=link["dependencyId"], reason="Alice left")
@@ -66,7 +68,7 @@ async def test_an_entity_that_goes_with_its_last_text_leaves_no_name(
         await soft_delete(world.context, ann, [text.id])
         world.pass_time(days=31)
         await world.retention().sweep()
-    assert await tables_with(world, "alice|alison|lissy|she moved") == []
+    assert await tables_with(world, "alice|alison|liddell|lissy|she moved") == []
     assert await tables_with(world, "orbit") == ["entities", "ontology_proposals"]
 
 

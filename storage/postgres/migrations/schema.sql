@@ -1843,6 +1843,8 @@ CREATE INDEX embeddings_cluster ON public.embeddings USING btree (cluster_id);
 
 CREATE INDEX embeddings_project ON public.embeddings USING btree (project_id);
 
+CREATE INDEX entities_merged ON public.entities USING btree (archive_reason) WHERE (archive_reason IS NOT NULL);
+
 CREATE UNIQUE INDEX entities_name ON public.entities USING btree (graph_id, canonical_name, entity_type) WHERE (archived_at IS NULL);
 
 CREATE INDEX entities_pinned ON public.entities USING btree (graph_id) WHERE (pinned_at IS NOT NULL);

@@ -111,7 +111,8 @@ async def _candidates(tx: Tx, ids: Sequence[MemoryId]) -> OrphanCandidates:
 async def erase(tx: Tx, left: OrphanCandidates) -> dict[str, set[str]]:
     """Delete the aspects and entities that have no data left; the ids of deleted records by tier.
 
-    The logs about them, and about the deleted links, are deleted too.
+    The entities that were merged into them are deleted too, and the logs about all these and about
+    the deleted links.
     """
     if not left.entities:
         return {}
@@ -121,6 +122,7 @@ async def erase(tx: Tx, left: OrphanCandidates) -> dict[str, set[str]]:
     entities = set(await mentions.drop_unknown(tx, left.entities))
     gone = [("entity_aspects", row["id"]) for row in aspects]
     gone += [(row["place"], row["id"]) for row in rows if row["entity_id"] in entities]
+    gone += await _drop_merged(tx, list(entities))
     ids = [*left.links, *(one for _, one in gone)]
     if not ids:
         return {}
@@ -133,3 +135,12 @@ async def erase(tx: Tx, left: OrphanCandidates) -> dict[str, set[str]]:
     for row in logged:
         found.setdefault(f"pg.{row['place']}", set()).add(row["rid"])
     return found
+
+
+async def _drop_merged(tx: Tx, ids: list[bytes]) -> list[tuple[str, bytes]]:
+    """Delete the entities that were merged into these, also by several steps; (table, id)."""
+    gone: list[tuple[str, bytes]] = []
+    while ids and (ids := [row["id"] for row in await tx.fetch(SQL.merged_into, ids=ids)]):
+        gone += [(row["place"], row["id"]) for row in await tx.fetch(SQL.dependents, ids=ids)]
+        await tx.execute(SQL.drop_entities, ids=ids)
+    return gone

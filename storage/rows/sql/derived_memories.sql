@@ -75,10 +75,22 @@ WITH chosen AS (SELECT id, graph_id FROM entities WHERE id = ANY (:ids::bytea[])
 SELECT e.id AS entity_id, e.graph_id, r.place, r.id FROM chosen e CROSS JOIN LATERAL (
     SELECT 'entities' AS place, e.id::bytea
     UNION ALL SELECT 'entity_aliases', id FROM entity_aliases WHERE entity_id = e.id
-    UNION ALL SELECT 'entity_aspects', id FROM entity_aspects WHERE entity_id = e.id AND archived_at IS NOT NULL
+    UNION ALL SELECT 'entity_aspects', id FROM entity_aspects WHERE entity_id = e.id
     UNION ALL SELECT 'entity_communities', entity_id FROM entity_communities WHERE entity_id = e.id
     UNION ALL SELECT 'entity_dependencies', id FROM entity_dependencies
     WHERE (source_entity_id = e.id OR target_entity_id = e.id) AND archived_at IS NOT NULL) r;
+
+-- name: merged_into
+-- The entities that were merged into some others, and kept no text, claim or task.
+SELECT e.id FROM entities e
+WHERE e.archive_reason = ANY (ARRAY(SELECT 'Merged into ' || encode(id, 'hex')::uuid FROM unnest(:ids::bytea[]) AS id))
+  AND NOT EXISTS (SELECT FROM memory_entity_mentions m WHERE m.entity_id = e.id)
+  AND NOT EXISTS (SELECT FROM entity_aspects a JOIN entity_attributes c ON c.aspect_id = a.id WHERE a.entity_id = e.id)
+  AND NOT EXISTS (SELECT FROM task_meta t WHERE t.entity_id = e.id);
+
+-- name: drop_entities
+-- Delete entities.
+DELETE FROM entities WHERE id = ANY (:ids::bytea[]);
 
 -- name: drop_logged
 -- Delete the operations whose result names one of some deleted rows, and the changes of these links. Links that

@@ -38,7 +38,8 @@ async def test_the_name_of_a_removed_entity_is_in_no_log(world: World) -> None:
     a1 = await world.agent("a1")
     await change(world, a1, "create_entity", name="Alice")
     await change(world, a1, "create_entity", name="Orbit")
-    await change(world, a1, "create_entity_alias", entity="Alice", alias="Lissy")
+    await change(world, a1, "create_entity", name="Lissy")
+    await change(world, a1, "merge_entities", entity="Alice", sources=["Lissy"])
     link = await change(world, a1, "create_link", **LINK | {"target_entity": "Orbit"})
     await change(world, a1, "archive_link", link=link["dependencyId"], reason="Alice left")
     done = await erase(world, (await world.store(a1, TEXT)).id)
@@ -46,7 +47,7 @@ async def test_the_name_of_a_removed_entity_is_in_no_log(world: World) -> None:
     assert await tables_with(world, "orbit") == ["entities", "ontology_proposals"]
     removed = counts(done.certificate)
     tiers = ("entities", "entity_aliases", "entity_dependencies", "ontology_proposals")
-    assert [removed[f"pg.{tier}"] for tier in tiers] == [1, 1, 1, 4]
+    assert [removed[f"pg.{tier}"] for tier in tiers] == [2, 1, 1, 5]
 
 
 async def test_a_claim_that_was_not_selected_keeps_its_entity(world: World) -> None:

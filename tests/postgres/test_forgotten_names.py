@@ -9,7 +9,7 @@ from node.knowledge.make_changes import ChangeRequest, apply_all
 from node.memory.forget import forget, soft_delete
 from storage.model import AgentProfile, Memory, id_text, parse_id
 from storage.postgres.pool import Tx
-from storage.rows import tombstones
+from storage.rows import scopes, tombstones
 from storage.rows.knowledge import derived_memories
 from storage.rows.privacy import restrictions
 from storage.rows.privacy.holds import HoldFacts
@@ -168,3 +168,22 @@ async def test_a_deletion_reads_only_the_operations_about_it(world: World) -> No
 
     assert 0 < await world.db.transact(rows_read) < 100
     assert await tables_with(world, "alice") == []
+
+
+LONG_RECALL_LOG = """
+INSERT INTO recall_log (agent_id, query, memory_ids, scores, duration_ms, created_at, question_id)
+SELECT id, 'why', ARRAY[id, md5(id)::bytea, sha256(id)], '{1,1,1}', 1, now(), id
+FROM (SELECT uuid_send(gen_random_uuid()) AS id FROM generate_series(1, 2000)) AS made
+"""
+
+
+async def test_a_verification_reads_only_the_recalls_of_its_memories(world: World) -> None:
+    await world.change(LONG_RECALL_LOG)
+    read = statement(READ.replace("ontology_proposals", "recall_log"))
+
+    async def rows_read(tx: Tx) -> int:
+        before = await tx.fetchval(read)
+        await scopes.count_references(tx, [n.to_bytes(16) for n in range(500)])
+        return int(await tx.fetchval(read) - before)
+
+    assert await world.db.transact(rows_read) == 0

@@ -1962,7 +1962,7 @@ CREATE INDEX recall_log_age ON public.recall_log USING btree (created_at);
 
 CREATE INDEX recall_log_agent ON public.recall_log USING btree (agent_id, id);
 
-CREATE INDEX recall_log_memories ON public.recall_log USING gin (memory_ids);
+CREATE INDEX recall_log_memories ON public.recall_log USING gin (memory_ids) WITH (fastupdate=off);
 
 CREATE INDEX recall_log_project ON public.recall_log USING btree (project_id);
 

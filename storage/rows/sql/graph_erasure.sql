@@ -10,7 +10,7 @@ WITH made AS (
     SELECT 'ontology_contradictions', id FROM ontology_contradictions
     WHERE left_id = ANY (:selected::bytea[]) OR right_id = ANY (:selected::bytea[])
     UNION ALL
-    SELECT 'ontology_proposals', id FROM ontology_proposals WHERE memory_ids && :selected::bytea[]
+    SELECT 'ontology_proposals', id FROM ontology_proposals WHERE memory_ids && (SELECT :selected::bytea[])
     UNION ALL
     SELECT 'entity_dependencies', id FROM entity_dependencies WHERE memory_id = ANY (:selected::bytea[])
     UNION ALL  -- links that are removed by now, whose history others may have added to

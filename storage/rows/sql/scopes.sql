@@ -183,14 +183,13 @@ WHERE p.erasure_id = :erasure_id;
 DELETE FROM memory_jobs WHERE id = ANY (SELECT r::bigint FROM unnest(:rids::text[]) AS r);
 
 -- name: plan_recalls
--- Logged recalls of a scope, selected ones, and those that found planned memories.
+-- Logged recalls of a scope, selected ones, and those that found planned or selected memories.
 SELECT id::text AS rid, 'remove' AS plan FROM recall_log
-WHERE agent_id = :agent OR project_id = :project OR memory_ids && :selected::bytea[]
-   OR question_id = ANY (:selected::bytea[])
+WHERE agent_id = :agent OR project_id = :project OR question_id = ANY (:selected::bytea[])
 UNION
 SELECT l.id::text, 'remove' FROM recall_log l CROSS JOIN unnest(l.memory_ids) AS h (memory_id)
-JOIN planned_memories p ON p.memory_id = h.memory_id
-WHERE p.erasure_id = :erasure_id AND p.tier = 'pg.memories';
+WHERE h.memory_id IN (SELECT memory_id FROM planned_memories WHERE erasure_id = :erasure_id AND tier = 'pg.memories'
+                      UNION ALL SELECT unnest(:selected::bytea[]));
 
 -- name: remove_recalls
 -- Delete logged recalls. No tombstone follows for a selected one, so its selection ends here.
@@ -333,7 +332,7 @@ SELECT DISTINCT name FROM unnest(:names::text[]) AS n (name) WHERE to_regclass(n
 -- name: count_references
 -- Deliveries of these memories to agents, and logged recalls that found one of them.
 SELECT (SELECT count(*) FROM deliveries WHERE recipient_kind = 'agent' AND memory_id = ANY (:ids::bytea[])),
-       (SELECT count(*) FROM recall_log WHERE memory_ids && :ids::bytea[]);
+       (SELECT count(*) FROM recall_log WHERE memory_ids && (SELECT :ids::bytea[]));
 
 -- name: count_marks
 -- Marks of planned diffs.

@@ -372,8 +372,9 @@ class Residents:
         classes = enumerate(self.classes.by_number)
         numbers = [number for number, each in classes if each is not None and each.expires]
         table = self.rows.table[: self.rows.used if numbers else 0]
-        labels: NDArray[np.int64] = table["label"][np.isin(table["class"], numbers)]
-        return labels[labels != FREE]
+        wanted = np.isin(table["class"], numbers) & (table["label"] != FREE)
+        labels: NDArray[np.int64] = table["label"][wanted]
+        return labels
 
     def record_at(self, row: int) -> Resident | None:
         """The record of a row; None for a free one."""

@@ -149,13 +149,11 @@ def _measure(size: int, nodes: Sequence[Node], result: Result, console: Console)
     await_idle(nodes)
     plain, plain_cpu = asyncio.run(delete_plainly(nodes))
     console.print(f"plain DELETE: {plain:.2f} s")
-    quiet = recalls_until(home, texts, lambda begun: time.monotonic() - begun > 10)
+    quiet = recalls_during(home, texts, lambda: time.sleep(10))
     with busy_processes(len(nodes)):
-        control = recalls_until(home, texts, lambda begun: time.monotonic() - begun > 10)
+        control = recalls_during(home, texts, lambda: time.sleep(10))
     begun, before = time.monotonic(), sum(map(cpu_s, nodes))
-    erased = home.api.post("/api/erasures", {"scope": {"kind": "agent", "id": LEAVING}})
-    path = f"/api/erasures/{erased['erasure_id']}"
-    meanwhile = recalls_until(home, texts, lambda _: home.api.get(path)["state"] == "closed")
+    meanwhile = recalls_during(home, texts, lambda: erase(home, LEAVING, IDLE_TIMEOUT_S))
     closed, closed_cpu = time.monotonic() - begun, sum(map(cpu_s, nodes)) - before
     console.print(f"closed on all nodes in {closed:.1f} s", highlight=False)
     metrics = home.api.text("/metrics")
@@ -223,12 +221,12 @@ def erase_small(node: Node, number: int) -> float:
     return resident_mib(node)
 
 
-def erase(node: Node, agent: str) -> float:
+def erase(node: Node, agent: str, timeout_s: float = TIMEOUT_S) -> float:
     """Erase an agent and wait until all nodes signed; the seconds."""
     begun = time.monotonic()
     started = node.api.post("/api/erasures", {"scope": {"kind": "agent", "id": agent}})
     path = f"/api/erasures/{started['erasure_id']}"
-    wait_until(lambda: node.api.get(path)["state"] == "closed", TIMEOUT_S, f"closure of {agent}")
+    wait_until(lambda: node.api.get(path)["state"] == "closed", timeout_s, f"closure of {agent}")
     return time.monotonic() - begun
 
 
@@ -343,8 +341,8 @@ async def delete_rows(
                 await connection.execute(statement, wanted)
 
 
-def recalls_until(node: Node, texts: Sequence[str], done: Callable[[float], bool]) -> Timing:
-    """Recalls of one client until a condition is true."""
+def recalls_during(node: Node, texts: Sequence[str], work: Callable[[], object]) -> Timing:
+    """Recalls of one client while `work` runs."""
     latencies: list[float] = []
     stopping = threading.Event()
 
@@ -360,8 +358,7 @@ def recalls_until(node: Node, texts: Sequence[str], done: Callable[[float], bool
     begun = time.monotonic()
     thread.start()
     try:
-        while not done(begun):
-            time.sleep(0.1)
+        work()
     finally:
         stopping.set()
         thread.join()

@@ -1,27 +1,31 @@
-"""Reads the documents of an erasure for the offline verifier.
+"""Reads the documents and proofs of an erasure for the offline verifier.
 
 The ledger is a node's append-only audit log.
 """
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 import trio
 
-from erasure import log_entries
+from erasure import journal, log_entries
 from erasure.certificates import read
-from erasure.erasure_context import ErasureContext, Role
-from erasure.offline import signed_json
+from erasure.erasure_context import ErasureContext, Role, State, reached
+from erasure.log_entries import LedgerKind
+from erasure.offline import hashes, signed_json
 from erasure.offline.log_range import write_range
 from erasure.offline.signed_json import Envelope, keyid, public_bytes
 from erasure.offline.trust import KeyRole
 from storage import peer_keys
-from storage.errors import NotFound
-from storage.model import NodeId
+from storage.errors import Conflict, NotFound
+from storage.model import MemoryId, NodeId
 from storage.postgres.pool import Tx
-from storage.rows import erasures, ledger
+from storage.rows import erasure_items, erasures, ledger
 from storage.rows.erasures import DocumentRow
+
+MEMORIES: Final = "pg.memories"
+"""The tier whose records have openings."""
 
 
 async def collect(ctx: ErasureContext, erasure_id: str) -> dict[str, Any]:
@@ -78,6 +82,43 @@ async def read_part(tx: Tx, first: int, limit: int | None) -> list[bytes]:
         raise NotFound(f"the ledger has no entry {first}")
     rows = await ledger.page(tx, first - 1, limit)
     return list(write_range(first, before, [row.payload for row in rows]))
+
+
+async def open_memory(
+    ctx: ErasureContext, erasure_id: str, memory_id: MemoryId, requester: bytes
+) -> hashes.Opening:
+    """The proof that this node's certificate counts a memory; it shows no other id.
+
+    The ledger gets an entry with the keyed hash of the id and `requester`, the pseudonym of the
+    credential. Raises NotFound for an unknown erasure and any other memory, and Conflict at a peer,
+    before the certificate and after `erasure.audit_until`.
+    """
+    row = await ctx.db.read(erasures.get, erasure_id)
+    if row is None:
+        raise NotFound("erasure not found")
+    if row.role != Role.ORIGIN:
+        raise Conflict("the certificate is of another node; ask there")
+    if not reached(row.state, State.CERTIFIED):
+        raise Conflict("the erasure has no certificate yet")
+    count = (row.tiers or {})["tiers"][MEMORIES]["n"]
+    leaves = await ctx.db.read(erasure_items.first_leaves, erasure_id, MEMORIES, count)
+    key = await trio.to_thread.run_sync(ctx.node.keys.leaf_key, erasure_id)
+    if key is None or len(leaves) < count * erasure_items.LEAF_BYTES:
+        raise Conflict("the hashes of the erased ids were destroyed; see erasure.audit_until")
+    try:
+        opening = await trio.to_thread.run_sync(
+            hashes.open_record, key, MEMORIES, memory_id.hex(), erasure_items.split(leaves)
+        )
+    except LookupError:
+        raise NotFound("the certificate does not count this memory") from None
+    fields: dict[str, str | bytes] = {
+        "erasure_id": erasure_id,
+        "leaf": opening.leaf,
+        "requester": requester,
+    }
+    await ctx.db.transact(journal.append, ctx.node, LedgerKind.OPENED, ctx.node.wall(), fields)
+    await journal.extend_file(ctx)
+    return opening
 
 
 async def _collect(

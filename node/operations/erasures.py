@@ -14,7 +14,7 @@ from typing import Annotated, Any, Final, TypeAlias
 import trio
 from pydantic import Field
 
-from erasure import bundle, opening, physical, requests
+from erasure import bundle, physical, requests
 from erasure.erasure_context import ApprovalRequired, State, reached
 from erasure.offline.hashes import Opening
 from erasure.offline.schema import BASES
@@ -300,7 +300,7 @@ async def erasure_page(call: Call, given: ErasureId) -> bytes:
 async def open_memory(call: Call, given: OpeningInput) -> Opening:
     """Prove that the certificate counts a memory; the ledger records it."""
     requester = requests.requester_of(call.services.local, call.credential.actor)
-    return await opening.open_memory(call.services.erasure, given.id, given.memory_id, requester)
+    return await bundle.open_memory(call.services.erasure, given.id, given.memory_id, requester)
 
 
 async def clean_files(call: Call, given: ErasureId) -> ErasureStatus:

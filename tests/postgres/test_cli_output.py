@@ -129,6 +129,7 @@ PRINTS = {
     "agent remove": Prints("{agent}", "{agent} {agent_id}"),
 }
 ELSEWHERE = {
+    "erasure opening": "needs the id of an erased memory, prints its file: test_openings.py",
     "ledger witness": "needs keys of a witness: test_cli_node.py",
     "agent adopt": "prints what `agent info` prints: test_cli_node.py",
     "agent move": "needs another member, prints a sentence: test_cli_node.py",

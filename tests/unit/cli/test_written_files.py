@@ -22,6 +22,7 @@ TIERS = b64encode(b'{"predicate": {"tiers": {}}}').decode()
 WRITING: dict[str, tuple[tuple[str, ...], dict[str, Any]]] = {
     "agent move": (("ann", "--to", "n"), {"name": "ann"}),
     "certificate": (("er_1",), {"payload": TIERS}),
+    "erasure opening": (("er_1", "1" * 32), {"index": 0}),
     "export": ((), {"content": "x"}),
     "ledger export": ((), {"first": 1}),
     "project admit": (("team", "-"), {"invitation": {"mesh": "m"}}),

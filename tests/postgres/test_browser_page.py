@@ -18,7 +18,7 @@ from typing import Any, Final
 import pytest
 import trio
 from axe_playwright_python.base import AXE_SCRIPT
-from playwright.sync_api import ConsoleMessage, Locator, Page, expect
+from playwright.sync_api import ConsoleMessage, Error, Locator, Page, expect
 
 from node.http.browser_page import PREFIX, page_files
 from ops.browser import PROGRAM, chromium, loaded_bytes
@@ -153,10 +153,15 @@ def unreached(page: Page) -> list[str]:
 
 
 def expect_drawn(canvas: Locator) -> None:
-    """Wait until a canvas shows data in colour."""
+    """Wait until a canvas shows data in colour; it may still replace a placeholder or a chart."""
 
     def is_drawn() -> bool:
-        picture = base64.b64encode(canvas.screenshot()).decode()
+        try:
+            picture = base64.b64encode(canvas.screenshot()).decode()
+        except Error as error:
+            if "not attached to the DOM" not in error.message:
+                raise
+            return False
         return bool(canvas.page.evaluate(COLOURED, picture) > 10)
 
     wait_until(is_drawn, WAIT_MS / 1000, "data on the canvas")

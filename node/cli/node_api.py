@@ -66,7 +66,7 @@ class Node:
                 headers=headers,
                 timeout=TIMEOUT_S,
                 trust_env=False,
-                verify=_trust(certificate) if url.startswith("https:") else True,
+                verify=_trust(url, certificate),
             )
         except httpx.InvalidURL as error:
             raise Failure(f"{url} is not a URL of a node: {error}") from error
@@ -357,11 +357,16 @@ def _absence(workspace: Workspace) -> str:
     return f"the node of {workspace.root} is not running; start it with `{command}`"
 
 
-def _trust(certificate: str | None) -> ssl.SSLContext:
-    """TLS trust for this certificate only, ignoring host names; without one, the system CAs."""
+def _trust(url: str, certificate: str | None) -> ssl.SSLContext:
+    """TLS trust for this certificate only, ignoring host names; without one, the system CAs.
+
+    For plain HTTP nothing is trusted: loading the CAs takes longer than a request.
+    """
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    if url.lower().startswith("http:"):
+        return context
     if certificate is None:
         return ssl.create_default_context()
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     context.load_verify_locations(cadata=certificate)

@@ -140,6 +140,7 @@ class Snapshots:
             try:
                 await self._reload_changed()
                 await self._fill()
+                await self._stamp()  # or the next start reads these rows once more
                 break
             except MnemeshError as error:
                 log.warning("the graph is not filled yet: %s", error)

@@ -166,6 +166,25 @@ async def test_many_rows_that_changed_since_the_file_are_read_while_the_node_ser
     await equal_to_rows(saved)
 
 
+async def test_rows_that_were_read_while_the_node_served_are_not_read_at_the_next_start(
+    saved: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def write_once(*_: object, **__: object) -> None:
+        await saved.services.snapshots.write()
+
+    monkeypatch.setattr("node.workers.snapshot_schedule.MAX_RELOADED", 1)
+    monkeypatch.setattr("node.workers.snapshot_schedule.MAX_COMMIT_LAG_S", 0)
+    monkeypatch.setattr("node.workers.snapshot_schedule.every", write_once)
+    await saved.restart()
+    await saved.services.snapshots.run()
+
+    await saved.restart()
+
+    start = saved.services.snapshots.start
+    assert start is not None
+    assert (start.source, start.reloaded) == ("snapshot", 0)
+
+
 async def test_recalls_since_the_file_leave_no_row_to_read_again(saved: World) -> None:
     await saved.store(await saved.agent("a"), "the last one")
     await saved.services.snapshots.last_write()

@@ -23,8 +23,8 @@ RECALL_S: Final = 0.05
 """Seconds for which background work waits for a recall; a longer one waits for IO."""
 POLL_S: Final = 0.002
 """Seconds of one sleep."""
-ANSWER_S: Final = 0.003
-"""Seconds after the end of a recall in which its answer is sent."""
+ANSWER_S: Final = 0.008
+"""Seconds after the end of a recall in which its answer is encoded and sent."""
 PAUSED_SHARE: Final = 0.5
 """Most of its time that background work pauses, so that it ends under any load."""
 BURST_S: Final = 0.2
@@ -39,7 +39,7 @@ class Foreground:
     Of concurrent recalls the latest start or end counts.
     """
 
-    __slots__ = ("_clock", "_paid", "until")
+    __slots__ = ("_clock", "_counted", "_paid", "until")
 
     def __init__(self, clock: Callable[[], float] = time.perf_counter) -> None:
         self.until = -math.inf
@@ -48,6 +48,8 @@ class Foreground:
         self._clock = clock
         self._paid = -math.inf
         """When the pauses so far are within their share again."""
+        self._counted = -math.inf
+        """End of the last sleep; what several workers sleep at once counts once."""
 
     def sleeps(self) -> Iterator[float]:
         """Seconds that background work sleeps, one after another, until it may go on.
@@ -57,7 +59,8 @@ class Foreground:
         now = self._clock()
         while now < self.until and self._paid - now <= BURST_S:
             yield POLL_S
-            before, now = now, self._clock()
+            before, now = max(now, self._counted), self._clock()
+            self._counted = now
             self._paid = max(self._paid, before) + (now - before) / PAUSED_SHARE
 
 

@@ -95,3 +95,16 @@ def test_background_work_leaves_a_core_to_recalls(monkeypatch: pytest.MonkeyPatc
     PAUSES_FOR.reset(token)
 
     assert (idle, busy, foreground.spare_threads(4)) == (4, [1, 2, 3], 4)
+
+
+def test_workers_that_pause_together_have_the_share_of_one(clock: Clock) -> None:
+    recalls, outlasted = Foreground(clock), 0
+
+    for _ in range(100):
+        recalls.until = clock.now + 0.04
+        for seconds, _ in zip(recalls.sleeps(), recalls.sleeps(), strict=False):
+            clock.now += seconds
+        outlasted += clock.now >= recalls.until
+        clock.now += 0.05
+
+    assert outlasted == 100

@@ -196,18 +196,8 @@ def hide_scope(ctx: ErasureContext, erasure_id: str, scope: Scope) -> None:
 
     Call it in a worker thread.
     """
-    graph = ctx.tiers.graph
-    if graph is not None:
-        by_agent = scope.kind is ScopeKind.AGENT
-        hide_ids(
-            ctx,
-            erasure_id,
-            [
-                one.id
-                for one in graph.residents()
-                if (one.agent_id if by_agent else one.project_id) == scope.id
-            ],
-        )
+    if ctx.tiers.graph is not None:
+        hide_ids(ctx, erasure_id, ctx.tiers.graph.ids_of_scope(scope.id))
 
 
 def hide_ids(ctx: ErasureContext, erasure_id: str, ids: Sequence[MemoryId]) -> None:

@@ -35,7 +35,7 @@ from erasure.tier_registry import (
     tier_named,
 )
 from storage.errors import InvalidInput
-from storage.foreground import pause
+from storage.foreground import pause, slices
 from storage.hot.graph import HotGraph
 from storage.model import MemoryId, ScopeKind
 from storage.postgres.pool import Tx
@@ -48,6 +48,8 @@ from storage.words.terms import all_of
 CANARY_BYTES = 48  # shorter texts could also occur in unrelated rows
 PAGE_BYTES = 256 * LEAF_BYTES
 """Bytes of the leaves that are hashed at once."""
+RESIDENTS = 4_096
+"""Records of the hot graph that are compared at once."""
 NEIGHBOURS = 10
 """Hits of each vector search that must not contain an erased memory."""
 _INTEREST = "legitimate-interest"
@@ -172,7 +174,10 @@ def _count_residents(graph: HotGraph, target: Target) -> int:
     ids = frozenset(target.ids)
     scope = target.scope.id if target.scope is not None and target.whole_scope else b""
     return sum(
-        one.id in ids or scope in (one.agent_id, one.project_id) for one in graph.residents()
+        1
+        for part in slices(graph.residents(), RESIDENTS)
+        for one in part
+        if one.id in ids or one.agent_id == scope or one.project_id == scope
     )
 
 

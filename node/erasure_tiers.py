@@ -243,8 +243,7 @@ def _words(words: WordIndex) -> MemoryTier:
         words.erase(target.ids)
 
     def count(target: Target) -> int:
-        ids = frozenset(target.ids)
-        return sum(memory_id in ids for memory_id in words.ids())
+        return sum(map(frozenset(target.ids).__contains__, words.ids()))
 
     return MemoryTier("mem.words", held, remove, count)
 

@@ -32,6 +32,8 @@ from storage.model import Resident
 MAX_DIM: Final = 8_192
 CHECK_ROWS: Final = 32
 """Rows checked in one hold of the lock, 0.2 ms."""
+LISTED_ROWS: Final = 2_048
+"""Records listed in one hold of the lock, less than 1 ms."""
 
 
 class HotGraph:
@@ -100,6 +102,20 @@ class HotGraph:
         """All resident records, in no order."""
         with self._state.lock:
             return list(self._state.residents)
+
+    def ids_of_scope(self, scope_id: bytes) -> list[bytes]:
+        """The ids of the residents of an agent or project. For a worker thread."""
+        state = self._state
+        with state.lock:
+            labels = state.residents.labels_of(
+                lambda each: scope_id in (each.agent_id, each.project_id)
+            )
+        found: list[bytes] = []
+        for start in range(0, len(labels), LISTED_ROWS):
+            pause()
+            with state.lock:
+                found += state.residents.ids(labels[start : start + LISTED_ROWS])
+        return found
 
     def stats(self) -> HotStats:
         """Current counts and sizes, without the lock: they may be one slice of a write apart."""

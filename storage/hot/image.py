@@ -8,8 +8,10 @@ The hot graph is the in-memory HNSW index; a resident is a memory in it.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
+from itertools import chain
+from operator import attrgetter
 from typing import Any, Final, TypeVar
 
 import msgspec
@@ -44,6 +46,8 @@ GATHER_ROWS: Final = 2_048
 """Vectors that are copied out of the index at once."""
 CHUNK_RESIDENTS: Final = 8_192
 """Residents that are encoded or decoded at once, with the GIL held for 10 ms."""
+FEW_IDS: Final = 8
+"""Up to so many ids are searched for in the bytes of a chunk, which is faster than decoding it."""
 
 
 class Owned(msgspec.Struct, frozen=True, gc=False, array_like=True):
@@ -200,29 +204,29 @@ def residents_of(columns: Mapping[str, Column]) -> Iterator[Resident]:
     Raises BadImage.
     """
     known: dict[object, object] = {}
-    for resident in _decoded(columns, _DECODER):
-        _share(resident, known)
-        yield resident
-
-
-def owned_of(columns: Mapping[str, Column]) -> Iterator[Owned]:
-    """Ids and owners of the residents in these arrays. Raises BadImage."""
-    return _decoded(columns, _OWNED_DECODER)
-
-
-def _decoded(
-    columns: Mapping[str, Column], decoder: msgspec.msgpack.Decoder[list[T]]
-) -> Iterator[T]:
     data, at = columns["chunks"].data, 0
     for size in columns["chunk_sizes"].tolist():
-        try:
-            chunk = decoder.decode(data[at : at + size])
-        except msgspec.MsgspecError as error:
-            raise BadImage("the records of the residents are inconsistent") from error
+        for resident in _decoded(data[at : at + size], _DECODER):
+            _share(resident, known)
+            yield resident
         at += size
-        yield from chunk
     if at != len(data):
         raise BadImage("the records of the residents are cut")
+
+
+def has_any(chunk: bytes, ids: Set[bytes]) -> bool:
+    """Whether a chunk has a resident whose id, agent or project is among `ids`. Raises BadImage."""
+    if len(ids) <= FEW_IDS and not any(each in chunk for each in ids):
+        return False
+    owners = map(attrgetter("id", "agent_id", "project_id"), _decoded(chunk, _OWNED_DECODER))
+    return not ids.isdisjoint(chain.from_iterable(owners))
+
+
+def _decoded(chunk: bytes | memoryview, decoder: msgspec.msgpack.Decoder[list[T]]) -> list[T]:
+    try:
+        return decoder.decode(chunk)
+    except msgspec.MsgspecError as error:
+        raise BadImage("the records of the residents are inconsistent") from error
 
 
 def _share(resident: Resident, known: dict[object, object]) -> None:

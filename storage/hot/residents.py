@@ -11,7 +11,7 @@ from __future__ import annotations
 import itertools
 from array import array
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 import msgspec
@@ -196,7 +196,7 @@ class Residents:
         return memory_id in self._rows_by_id
 
     def __iter__(self) -> Iterator[Resident]:
-        return (record for record in self._records if record is not None)
+        return filter(None, self._records)
 
     def row_of(self, memory_id: bytes) -> int | None:
         """The row of a resident memory, else None."""
@@ -367,10 +367,10 @@ class Residents:
             for row, is_live in zip(rows.tolist(), (current == labels).tolist(), strict=True)
         ]
 
-    def expiring(self) -> NDArray[np.int64]:
-        """The labels of the residents that have an expiry."""
+    def labels_of(self, is_wanted: Callable[[AccessClass], bool]) -> NDArray[np.int64]:
+        """The labels of the residents of the wanted access classes."""
         classes = enumerate(self.classes.by_number)
-        numbers = [number for number, each in classes if each is not None and each.expires]
+        numbers = [number for number, each in classes if each is not None and is_wanted(each)]
         table = self.rows.table[: self.rows.used if numbers else 0]
         wanted = np.isin(table["class"], numbers) & (table["label"] != FREE)
         labels: NDArray[np.int64] = table["label"][wanted]

@@ -22,8 +22,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Set
 from contextlib import contextmanager
 from dataclasses import dataclass
-from itertools import chain
-from operator import attrgetter
+from itertools import accumulate
 from pathlib import Path
 from typing import Any, BinaryIO, Final
 
@@ -32,6 +31,7 @@ from numpy.typing import NDArray
 
 from storage.durable_files import sync_folder
 from storage.errors import InvalidInput, MnemeshError
+from storage.foreground import pause
 from storage.hot.graph import HotGraph
 from storage.hot.image import (
     INDEX_COLUMNS,
@@ -39,8 +39,8 @@ from storage.hot.image import (
     BadImage,
     Image,
     columns_of,
+    has_any,
     index_scalars,
-    owned_of,
     residents_of,
     whole_index,
 )
@@ -391,19 +391,23 @@ def _holds(path: Path, ids: Set[bytes]) -> bool:
     """Whether a file has such a memory, by its records; true for an unreadable file."""
     try:
         with _opened(path) as file:
-            if file is None:
-                return False
-            header, head, _ = _read_header(file)
-            at, columns = len(head), {}
-            for name, size in header["columns"]:
-                if name in RESIDENT_COLUMNS:
-                    cells = os.pread(file.fileno(), size, at)
-                    columns[name] = np.frombuffer(cells, RESIDENT_COLUMNS[name])
-                at += size
-        owners = map(attrgetter("id", "agent_id", "project_id"), owned_of(columns))
-        return not ids.isdisjoint(chain.from_iterable(owners))
+            return file is not None and any(has_any(each, ids) for each in _record_chunks(file))
     except (SnapshotRefused, BadImage, KeyError, ValueError):
         return True
+
+
+def _record_chunks(file: BinaryIO) -> Iterator[bytes]:
+    """The encoded residents of a file, one chunk in memory at a time. Raises SnapshotRefused."""
+    header, head, _ = _read_header(file)
+    lengths = dict(header["columns"])
+    starts = dict(zip(lengths, accumulate(lengths.values(), initial=len(head)), strict=False))
+    cells = os.pread(file.fileno(), lengths["chunk_sizes"], starts["chunk_sizes"])
+    sizes = np.frombuffer(cells, RESIDENT_COLUMNS["chunk_sizes"]).tolist()
+    if sum(sizes) != lengths["chunks"]:
+        raise SnapshotRefused("inconsistent: the records of the residents are cut")
+    for size, start in zip(sizes, accumulate(sizes, initial=starts["chunks"]), strict=False):
+        pause()
+        yield os.pread(file.fileno(), size, start)
 
 
 def _write_all(file: BinaryIO, part: Any, digest: Any) -> None:

@@ -181,7 +181,7 @@ class Writer:
         """`hide` the residents that have expired by then; their number. For a worker thread."""
         state, hidden = self._state, 0
         with state.lock:
-            labels = state.residents.expiring()
+            labels = state.residents.labels_of(lambda each: each.expires)
         for start in range(0, len(labels), REMOVE_ROWS):
             pause()
             with state.lock:

@@ -15,6 +15,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
+from itertools import chain
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -327,8 +328,7 @@ class WordIndex:
         """The memory id of each document, independently of `holds`."""
         with self._lock:
             parts = (*self._parts, self._buffer)
-        for part in parts:
-            yield from part.memory_ids()
+        return chain.from_iterable(part.memory_ids() for part in parts)
 
     def merge(self) -> bool:
         """Do one merge that is due; False when none is. For a worker thread."""

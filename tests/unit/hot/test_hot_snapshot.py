@@ -19,7 +19,7 @@ from storage.hot import snapshot
 from storage.hot.columns import ROW_BITS, ROW_MASK
 from storage.hot.forked_child import ChildFailed
 from storage.hot.graph import HotGraph
-from storage.hot.image import BadImage
+from storage.hot.image import FEW_IDS, BadImage
 from storage.hot.settings import HotSettings
 from storage.hot.snapshot import (
     SnapshotFailed,
@@ -384,6 +384,16 @@ def test_a_write_deletes_older_files_and_reports_one_that_stays(folder, full, mo
     monkeypatch.undo()
     folder.write(full, STAMP)
     assert folder.holders_of({wanted}) == []
+
+
+@pytest.mark.parametrize("others", [0, FEW_IDS])
+def test_a_file_holds_the_residents_of_each_chunk(folder, full, monkeypatch, others):
+    monkeypatch.setattr("storage.hot.image.CHUNK_RESIDENTS", 7)
+    folder.write(full, STAMP)
+    absent = {bytes([255 - n]) * 16 for n in range(others)}
+
+    assert all(folder.holders_of({*absent, each.id}) for each in full.residents())
+    assert folder.holders_of({*absent, b"no such memory.."}) == []
 
 
 def test_an_unreadable_file_counts_as_a_holder(folder):

@@ -16,6 +16,7 @@ import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from numpy.typing import NDArray
 
+from erasure import tombstone
 from node.agent_directory import DEFAULT_AGENT, MAX_NAME, AgentDirectory
 from node.embed.embedder import Embedder
 from storage import agent_cards
@@ -38,6 +39,7 @@ from storage.model import (
 )
 from storage.postgres.pool import Database, Tx
 from storage.rows import history, memories, registry, scopes
+from storage.rows.privacy import holds
 from storage.rows.registry import LiveAccess
 
 MAX_DESCRIPTION = 4096
@@ -223,9 +225,7 @@ class AgentRegistry:
             await self._issue_card(tx, agent.id, agent.project_id)
         if vector is None:
             return
-        old = await memories.description_memory(tx, agent.id)
-        if old is not None:
-            await memories.purge(tx, [old.id])
+        await self._delete_description(tx, agent.id)
         content = normalize(agent.description)
         new = Memory(
             id=self._node.new_id(),
@@ -293,11 +293,18 @@ class AgentRegistry:
 
     async def _remove(self, tx: Tx, agent: AgentProfile) -> MemoryId | None:
         await self._node.scopes.lock(tx, Scope(ScopeKind.AGENT, agent.id))
-        old = await memories.description_memory(tx, agent.id)
-        if old is not None:
-            await memories.purge(tx, [old.id])
+        deleted = await self._delete_description(tx, agent.id)
         await registry.remove_agent(tx, agent.id)
-        return None if old is None else old.id
+        return deleted
+
+    async def _delete_description(self, tx: Tx, agent_id: AgentId) -> MemoryId | None:
+        """Purge the interest memory, or hide it under a legal hold; its id."""
+        old = await memories.description_memory(tx, agent_id)
+        if old is None:
+            return None
+        await holds.block_holds(tx)
+        await tombstone.purge(tx, [old], now=self._node.wall(), actor="node", reason=None)
+        return old.id
 
 
 def _check_group(agent: AgentProfile) -> None:

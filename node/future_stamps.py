@@ -18,6 +18,7 @@ from storage.identity import clock
 from storage.model import Hlc
 from storage.postgres.pool import Tx
 from storage.rows import memories, node_state, tombstones, withdrawals
+from storage.rows.knowledge import derived_memories
 from storage.rows.maintenance import restamp
 from storage.rows.node_state import CLOCK_AHEAD
 
@@ -79,7 +80,8 @@ async def _move_page(tx: Tx, context: MemoryContext, latest: Hlc, ahead: timedel
 
 async def _drop_copies(tx: Tx, context: MemoryContext, latest: Hlc) -> int:
     ids = await restamp.memories_after(tx, latest, PAGE)
-    return len(await tombstones.purge(tx, ids, context.now()))
+    async with derived_memories.purging(tx, ids):
+        return len(await tombstones.purge(tx, ids, context.now()))
 
 
 async def _drop_rest(tx: Tx, context: MemoryContext, latest: Hlc) -> None:

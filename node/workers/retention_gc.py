@@ -457,7 +457,11 @@ class Retention:
 
     async def _drop_deleted(self, at: Cutoffs) -> int:
         gone: list[MemoryId] = await self._db.transact(
-            retention.drop_deleted, self._due_ids, at.soft_deleted, at.now
+            retention.drop_deleted,
+            self._due_ids,
+            at.soft_deleted,
+            at.now,
+            self._node.keys.has_agent,
         )
         return len(gone)
 

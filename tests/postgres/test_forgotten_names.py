@@ -5,8 +5,10 @@ from __future__ import annotations
 import pytest
 
 from erasure import legal_holds
+from erasure.tombstone import purge_with_derived
 from node.knowledge.make_changes import ChangeRequest, apply_all
 from node.memory.forget import forget, soft_delete
+from storage.identity import clock
 from storage.model import AgentProfile, Memory, id_text, parse_id
 from storage.postgres.pool import Tx
 from storage.rows import scopes, tombstones
@@ -17,7 +19,7 @@ from tests.postgres.erasure.test_selected_names import CELLS, erase, tables_with
 from tests.postgres.test_memory_forget import apply, signed_by, tombstone
 from tests.postgres.test_ontology_changes import change
 from tests.postgres.test_remember_facts import FACTS, HOME, LINK, TEXT, remember
-from tests.support.memory import Opened, World, statement
+from tests.support.memory import Opened, World, lit, statement
 from tests.support.services import Edge, edge
 
 __all__ = ["edge"]
@@ -126,6 +128,42 @@ async def test_what_was_made_of_a_text_goes_with_it(world: World, way: str) -> N
         await world.retention().sweep()
     assert await tables_with(world, "alice|bergen|harbour|she moved|orbit|ferry") == []
     assert await world.value("SELECT count(*) FROM tombstones") == len(cells)
+
+
+async def test_a_held_copy_without_a_tombstone_takes_its_links_after_the_release(
+    world: World,
+) -> None:
+    ann = await world.agent("ann")
+    text = await world.store(ann, TEXT)
+    await derive_facts(world, ann, text)
+    world.node.keys.remove_agent(ann.id)  # as after a move
+    facts = HoldFacts(ground="gdpr-17-3-e", placed_by="file 1", review_at=None)
+    hold = await legal_holds.place(world.services.erasure, [text.id], facts)
+    await world.db.transact(purge_with_derived, world.node, [text], actor="revoke")
+    assert "entity_dependencies" in await tables_with(world, "she moved")
+
+    await legal_holds.release(world.services.erasure, hold.hold_id, bytes(32))
+    world.pass_time(days=31)
+    await world.retention().sweep()
+
+    assert await tables_with(world, "alice|harbour|she moved") == []
+
+
+async def test_a_copy_that_the_repair_of_a_clock_deletes_takes_its_links(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ann = await world.agent("ann")
+    world.pass_time(days=3)
+    text = await world.store(ann, TEXT)
+    await derive_facts(world, ann, text)
+    await world.change(f"UPDATE memories SET origin_node = id WHERE id = {lit(text.id)}")
+    world.pass_time(days=-3)
+    monkeypatch.setattr(clock, "largest_error_ms", lambda: 5)
+
+    await world.restart()
+
+    assert text.id not in await world.value(CELLS)
+    assert await tables_with(world, "she moved") == []
 
 
 async def test_a_tombstone_of_a_peer_leaves_restricted_claims(world: World) -> None:

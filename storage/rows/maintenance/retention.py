@@ -9,11 +9,11 @@ a copy.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 
 from storage.identity import clock
-from storage.model import Memory, MemoryId, NodeId
+from storage.model import AgentId, Memory, MemoryId, NodeId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows import memories, tombstones, withdrawals
@@ -78,18 +78,26 @@ async def drop_vectors(tx: Tx, ids: Sequence[MemoryId], before: datetime) -> int
 
 
 async def drop_deleted(
-    tx: Tx, ids: Sequence[MemoryId], before: datetime, now: datetime
+    tx: Tx,
+    ids: Sequence[MemoryId],
+    before: datetime,
+    now: datetime,
+    is_home: Callable[[AgentId], bool],
 ) -> list[MemoryId]:
     """Delete those of `ids` that are still soft-deleted, with their diffs and history texts.
 
     Returns their ids. For a memory without a tombstone, which expired, the delivery and holder rows
-    are deleted, too. One with a tombstone, which a legal hold kept, takes its part of the graph.
+    are deleted, too. What a legal hold kept takes its part of the graph: a memory with a
+    tombstone, and one of an agent whose home is another node.
     """
-    forgotten = await tombstones.existing(tx, ids)
-    await derived_memories.lock_graphs(tx, sorted(forgotten))
+    rows = await tx.fetch(SQL.agents_of, ids=list(ids))
+    away = {agent_id for agent_id in {row["agent_id"] for row in rows} if not is_home(agent_id)}
+    ended = await tombstones.existing(tx, ids)
+    ended |= {row["id"] for row in rows if row["agent_id"] in away}
+    await derived_memories.lock_graphs(tx, sorted(ended))
     await holds.block_holds(tx)
     due = await _still_deleted(tx, ids, before)
-    async with derived_memories.purging(tx, [one for one in due if one in forgotten]):
+    async with derived_memories.purging(tx, [one for one in due if one in ended]):
         gone = await tombstones.purge(tx, due, now)
     if gone:
         await tx.execute(SQL.delete_holders_without_tombstone, ids=gone)

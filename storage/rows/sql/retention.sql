@@ -20,6 +20,10 @@ ORDER BY m.deleted_at, m.id
 LIMIT :limit
 FOR UPDATE OF m SKIP LOCKED;
 
+-- name: agents_of
+-- The agent of each of some memories.
+SELECT id, agent_id FROM memories WHERE id = ANY (:ids::bytea[]);
+
 -- name: count_deferred
 -- The number of rows that are due but exempt, at most `limit`.
 WITH exempt AS MATERIALIZED (SELECT memory_id, kind, ext_id FROM retention_exemptions)

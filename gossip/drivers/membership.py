@@ -46,6 +46,7 @@ from storage.rows import (
     scopes,
     tombstones,
 )
+from storage.rows.knowledge import graphs
 
 log = logging.getLogger(__name__)
 
@@ -309,6 +310,9 @@ async def _purge_agents_without_home(mesh: GossipContext) -> None:
     keys = mesh.node.keys
     own = [(agent_id, project) for project, agent_id in without_home if keys.has_agent(agent_id)]
     await issue_missing_cards(mesh, own)
+    # Waits for transactions that are storing a copy; later ones see that it has no home. They lock
+    # its row first, so this lock is released before a page locks rows.
+    await mesh.db.transact(tombstones.lock)
     for project_id in {project for project, _ in without_home}:
         while gone := await mesh.db.transact(_purge_page, mesh, project_id):
             await mesh.hooks.forgotten(gone)
@@ -324,13 +328,13 @@ async def _purge_page(tx: Tx, mesh: GossipContext, project_id: ProjectId) -> lis
     Those of an agent that was moving from here to the removed node stay for another move. Those
     under a legal hold are hidden.
     """
-    await tombstones.lock(tx)  # waits for transactions that are storing a copy
     keys, project = mesh.node.keys, mesh.access.current.projects[project_id]
     agents = [
         agent_id
         for agent_id in _agents_without_home(project)
         if not keys.has_agent(agent_id) and keys.left_agent(agent_id) is None
     ]
+    await graphs.lock_all(tx, *agents)  # before the rows, as every writer of a graph
     ids = await memories.ids_of_agents(tx, project_id, agents, PURGE_PAGE)
     await purge_with_derived(tx, mesh.node, await memories.by_ids(tx, ids), actor="revoke")
     return ids

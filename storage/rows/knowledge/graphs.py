@@ -65,9 +65,9 @@ async def lock(tx: Tx, reader: Reader, epochs: Epochs) -> OpenGraphs:
     return OpenGraphs(tuple({own, *await readable(tx, reader)}), own)
 
 
-async def lock_all(tx: Tx, agent_id: AgentId) -> None:
-    """Lock the graphs of an agent until the commit, so that their writers wait."""
-    await tx.execute(SQL.lock_all, agent_id=agent_id)
+async def lock_all(tx: Tx, *agents: AgentId) -> None:
+    """Lock the graphs of agents until the commit, so that their writers wait."""
+    await tx.execute(SQL.lock_all, agents=list(agents))
 
 
 async def count_rows(tx: Tx, agent_id: AgentId) -> dict[str, int]:

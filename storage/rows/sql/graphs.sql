@@ -19,8 +19,8 @@ SELECT graph_id, project_id IS NOT DISTINCT FROM :project_id::bytea AND agent_ep
 FROM graphs WHERE agent_id = :agent_id ORDER BY graph_id FOR UPDATE;
 
 -- name: lock_all
--- Lock the graphs of an agent until the commit, in order.
-SELECT FROM graphs WHERE agent_id = :agent_id ORDER BY graph_id FOR UPDATE;
+-- Lock the graphs of some agents until the commit, in order.
+SELECT FROM graphs WHERE agent_id = ANY (:agents::bytea[]) ORDER BY graph_id FOR UPDATE;
 
 -- name: count_rows
 -- Numbers of rows about an agent by table.

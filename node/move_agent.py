@@ -16,6 +16,7 @@ import numpy as np
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from numpy.typing import NDArray
 
+from erasure import tombstone
 from node.agent_directory import DEFAULT_AGENT
 from node.memory.memory_context import MemoryContext
 from storage.content import check_text
@@ -49,7 +50,7 @@ from storage.rows import (
     tombstones,
     withdrawals,
 )
-from storage.rows.knowledge import derived_memories
+from storage.rows.knowledge import derived_memories, graphs
 from storage.rows.memories import StoredMemory
 from storage.rows.new_memories import SourceState
 from storage.rows.privacy import restrictions
@@ -57,6 +58,8 @@ from storage.rows.privacy import restrictions
 PAGE = 200
 """Memories that are read or changed in one transaction."""
 ACTOR = "move"
+FIXED = ("agent_id", "project_id", "idempotency_key", "created_at", "first_hlc", "superseded_by")
+"""Fields of a memory that `memories.change` leaves as they are."""
 
 
 class MovedMemory(
@@ -183,14 +186,11 @@ async def _store(
         memory = replace(each.memory, origin_node=own)
         old = known.get(memory.id)
         newest = await withdrawals.known_version(tx, memory.id, agent_id) or 0
-        is_stored = old is not None and old.origin_node == own
+        is_hidden = old is not None and old.deleted_at is not None and memory.deleted_at is None
+        is_stored = old is not None and old.origin_node == own and not is_hidden
         if memory.id in ended or newest > memory.hlc or (is_stored and newest == memory.hlc):
             continue
-        if old is not None:  # a replica lacks the fields that are not announced
-            if old.content != memory.content and await tombstones.under_hold(tx, [old.id]):
-                raise Conflict(f"another text of memory {id_text(old.id)} is under a hold here")
-            await memories.purge(tx, [old.id])
-        if not await memories.insert(tx, memory):
+        if not await (memories.insert(tx, memory) if old is None else _replace(tx, old, memory)):
             continue
         if memory.searched_text:
             await memories.insert_vector(tx, memory, context.embedder.model_id, vector)
@@ -205,6 +205,23 @@ async def _store(
                 )
         stored.append(StoredMemory(memory, vector))
     return stored
+
+
+async def _replace(tx: Tx, old: Memory, new: Memory) -> bool:
+    """Replace a row and delete its vectors; False if another live row equals `new`.
+
+    A row that was written here is updated, since the knowledge graph refers to it. A replica lacks
+    the fields that are not announced, and is inserted again.
+    """
+    if old.content != new.content and await tombstones.under_hold(tx, [old.id]):
+        raise Conflict(f"another text of memory {id_text(old.id)} is under a hold here")
+    is_original = all(getattr(old, name) == getattr(new, name) for name in FIXED)
+    if is_original and (new.deleted_at or not await memories.find_duplicate(tx, new)):
+        await memories.change(tx, new)
+        await memories.purge_vectors(tx, [new.id])
+        return True
+    await memories.purge(tx, [old.id])
+    return await memories.insert(tx, new)
 
 
 async def _ended(
@@ -280,6 +297,12 @@ async def follow_cards(context: MemoryContext) -> None:
 
 
 async def _delete_unshared(tx: Tx, context: MemoryContext, agent_id: AgentId) -> list[MemoryId]:
+    """Purge a page of unshared memories; their ids. Those under a legal hold are hidden."""
+    await graphs.lock_all(tx, agent_id)  # before the rows, as every writer of a graph
     ids = await memories.unshared_of(tx, agent_id, PAGE)
+    held = await tombstones.under_hold(tx, ids)
     async with derived_memories.purging(tx, ids):
-        return await tombstones.purge(tx, ids, context.now())
+        await tombstones.purge(tx, [one for one in ids if one not in held], context.now())
+        rows = await memories.by_ids(tx, sorted(held))
+        await tombstone.purge(tx, rows, now=context.now(), actor=ACTOR, reason=None)
+    return ids

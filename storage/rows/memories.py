@@ -396,7 +396,7 @@ async def take_over(tx: Tx, agent_id: AgentId, node_id: NodeId, limit: int) -> i
 
 
 async def unshared_of(tx: Tx, agent_id: AgentId, limit: int) -> list[MemoryId]:
-    """Memories of an agent that no peer may have, locked; without those under a legal hold."""
+    """Memories of an agent that no peer may have, locked; without deleted ones under a hold."""
     rows = await tx.fetch(SQL.unshared_of, agent_id=agent_id, limit=limit)
     return [row["id"] for row in rows]
 

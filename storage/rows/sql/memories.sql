@@ -166,10 +166,10 @@ UPDATE memories SET origin_node = :node_id WHERE id IN (
     ORDER BY id LIMIT :limit FOR UPDATE);
 
 -- name: unshared_of
--- Memories of an agent that no peer may have, without those under a legal hold.
+-- Memories of an agent that no peer may have, without deleted ones that a legal hold keeps.
 SELECT id FROM memories WHERE agent_id = :agent_id
 AND NOT (announced_at IS NOT NULL AND visibility = 'global' AND deleted_at IS NULL)
-AND NOT is_held(id, agent_id, project_id)
+AND (deleted_at IS NULL OR NOT is_held(id, agent_id, project_id))
 ORDER BY id LIMIT :limit FOR UPDATE;
 
 -- name: usage_of_agent

@@ -11,9 +11,12 @@ from erasure import legal_holds
 from node.memory.modify import Changes, modify
 from storage.errors import Conflict
 from storage.identity import clock
-from storage.model import AgentProfile, Memory, ReadPolicy
+from storage.model import AgentProfile, Memory, ReadPolicy, Visibility
 from storage.rows.privacy.holds import HoldFacts
+from tests.postgres.erasure.test_selected_names import tables_with
 from tests.postgres.gossip.test_moved_agents import ROSES, WORDS, adopted, has_all, has_none, moved
+from tests.postgres.test_forgotten_names import derive_facts
+from tests.postgres.test_remember_facts import TEXT
 from tests.support.mesh import MeshNode, Town, until
 
 FACTS = HoldFacts(ground="gdpr-17-3-e", placed_by="file 1", review_at=None)
@@ -60,3 +63,42 @@ async def test_a_held_copy_outlives_the_repair_of_a_clock(
     assert await a.value(TEXTS) == [held.content]
     for table in ("memories", "diffs"):
         assert await a.value(f"SELECT count(*) FROM {table} WHERE hlc >= {held.hlc}") == 0
+
+
+async def arrived(agent: AgentProfile, old: MeshNode, new: MeshNode) -> None:
+    """Move an agent, and wait until its old home has deleted the key."""
+
+    async def has_no_key() -> bool:
+        return old.local.keys.left_agent(agent.id) is None
+
+    await adopted(new, await moved(old, agent, new))
+    await until(has_no_key, "the old home follows the card")
+
+
+@pytest.mark.parametrize("then", ["stays away", "returns"])
+async def test_a_held_private_memory_of_a_moved_agent_is_hidden_at_the_old_home(
+    town: Town, then: str
+) -> None:
+    a, b = [await town.node(name) for name in "ab"]
+    ann = await a.agent("ann", ROSES, await town.join("p", a, b))
+    await a.linked(b)
+    held = await a.remember(ann, TEXT, visibility=Visibility.PRIVATE)
+    await derive_facts(a, ann, held)
+    hold = await legal_holds.place(a.services.erasure, [held.id], FACTS)
+
+    await arrived(ann, a, b)
+
+    assert TEXT in await a.value(TEXTS)
+    assert held.id not in await a.live()
+    assert held.id not in a.context.residency.graph
+    await legal_holds.release(a.services.erasure, hold.hold_id, bytes(32))
+    if then == "returns":
+        await arrived(ann, b, a)
+        assert held.id in await a.live()
+        assert held.id in a.context.residency.graph
+        await a.forget(ann, held.id)
+    else:
+        await a.change("UPDATE memories SET deleted_at = deleted_at - interval '31 days'")
+        await a.services.retention.sweep()
+    assert not await a.has(held.id)
+    assert await tables_with(a, "she moved") == []

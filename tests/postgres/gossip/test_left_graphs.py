@@ -22,10 +22,14 @@ from tests.support.mesh import MeshNode, Town, until
 
 NAMES = "alice|harbour|she moved|orbit"
 WAITS = "SELECT EXISTS (SELECT FROM pg_locks WHERE pg_backend_pid() = ANY (pg_blocking_pids(pid)))"
+BLOCKS_TOMBSTONES = """
+SELECT EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory' AND objid = 776115 AND granted
+               AND pg_backend_pid() = ANY (pg_blocking_pids(pid)))
+"""
 
 
-async def withdraw_behind_a_lock(node: MeshNode, withdraw: Callable[[], Awaitable[object]]) -> None:
-    """A withdrawal that waits for the graph has no lock that a tombstone takes after the graph."""
+async def delete_behind_a_lock(node: MeshNode, delete: Callable[[], Awaitable[object]]) -> None:
+    """A deletion that waits for the graph has no lock that a tombstone takes after the graph."""
     locked = threading.Event()
 
     async def as_a_tombstone(tx: Tx) -> None:
@@ -35,11 +39,12 @@ async def withdraw_behind_a_lock(node: MeshNode, withdraw: Callable[[], Awaitabl
             while not await tx.fetchval(statement(WAITS)):  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
         await tx.execute(statement("SELECT FROM memories FOR UPDATE NOWAIT"))
+        assert not await tx.fetchval(statement(BLOCKS_TOMBSTONES))
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(node.db.transact, as_a_tombstone)
         await trio.to_thread.run_sync(locked.wait, 60)
-        await withdraw()
+        await delete()
 
 
 @pytest.mark.parametrize("end", ["forget", "delete", "private", "revoke"])
@@ -52,7 +57,8 @@ async def test_a_text_that_leaves_the_old_home_takes_its_part_of_the_graph(
     visibility = Visibility.PRIVATE if end == "private" else Visibility.GLOBAL
     text = await a.remember(writer, TEXT, visibility=visibility)
     await derive_facts(a, writer, text)
-    await adopted(b, await moved(a, writer, b))
+    adopt = partial(adopted, b, await moved(a, writer, b))
+    await (delete_behind_a_lock(a, adopt) if end == "private" else adopt())
 
     async def has_moved() -> bool:
         return a.local.keys.left_agent(writer.id) is None
@@ -61,9 +67,9 @@ async def test_a_text_that_leaves_the_old_home_takes_its_part_of_the_graph(
     if end == "forget":
         await b.forget(writer, text.id)
     elif end == "delete":
-        await withdraw_behind_a_lock(a, partial(soft_delete, b.context, writer, [text.id]))
+        await delete_behind_a_lock(a, partial(soft_delete, b.context, writer, [text.id]))
     elif end == "revoke":
-        await a.projects.revoke("p", b.id.hex())
+        await delete_behind_a_lock(a, partial(a.projects.revoke, "p", b.id.hex()))
     await until(partial(has_none, a, text), "a deletes the text")
     assert await tables_with(a, NAMES) == []
     # The claim is a memory of the new home, which decides on it.

@@ -39,8 +39,8 @@ class Eviction:
         self._db = db
         self._wall = wall
         self._metrics = metrics
-        self._expired_ms = 0
-        """The wall clock when expired memories were last removed."""
+        self._last_ms = wall_ms(wall)
+        """The wall clock at the last pass, or at the start, which loads no expired memories."""
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Call `tick` every minute, and within 5 s of a lower ceiling, until cancelled."""
@@ -73,10 +73,10 @@ class Eviction:
         while self._residency.graph.evict_excess():
             check()
         now_ms = wall_ms(self._wall)
-        if now_ms < self._expired_ms:  # the clock was set back, so they may be live again
-            self._residency.has_cold, self._expired_ms = True, 0
-        if self._residency.graph.hide_expired(now_ms):
-            self._expired_ms = now_ms
+        if now_ms < self._last_ms:  # the clock was set back, so expired memories may be live again
+            self._residency.has_cold = True
+        self._last_ms = now_ms
+        self._residency.graph.hide_expired(now_ms)
         return self._residency.evict(self._residency.graph.plan_eviction(now_ms))
 
     async def _write_accesses(self) -> None:

@@ -193,3 +193,18 @@ async def test_a_memory_that_expired_by_a_wrong_clock_is_found_again(small: Worl
     await worker.tick()
 
     assert await small.found(agent, "brief zeta") == {row.id}
+
+
+async def test_a_memory_that_a_wrong_clock_left_out_at_the_start_is_found_again(
+    small: World,
+) -> None:
+    agent = await small.agent("a1")
+    row = await small.store(agent, "brief eta", ttl=timedelta(minutes=1))
+    small.pass_time(hours=1)
+    await small.restart()
+    worker = eviction(small)
+    small.pass_time(hours=-1)
+
+    await worker.tick()
+
+    assert await small.found(agent, "brief eta") == {row.id}

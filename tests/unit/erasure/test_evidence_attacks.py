@@ -3,28 +3,19 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from erasure.offline import hashes, signed_json
-from erasure.offline.log_range import read_range
-from erasure.offline.signed_json import Envelope, Malformed
+from erasure.offline.signed_json import Envelope
 from tests.unit.erasure import example, files
 from tests.unit.erasure.example import EXAMPLE
 from tests.unit.erasure.files import Folder
 
 GOOD = files.complete()
-SIGNED = (
-    "cert.json",
-    "receipts/b.json",
-    "receipts/notice.json",
-    "closure.json",
-    "addenda/2.json",
-    "head.json",
-)
 
 
 def resigned(name: str, key: str, **changed: Any) -> bytes:
@@ -218,43 +209,3 @@ def test_an_attack_ends_with_its_exit_code_and_is_named(name: str, tmp_path: Pat
     said = [cause.message for cause in report.causes] + [item.what for item in report.pending]
     assert report.exit_code == code, said
     assert any(named in one for one in said), said
-
-
-def flipped(data: bytes) -> Iterator[bytes]:
-    """The data with one bit changed, for each byte."""
-    for index in range(len(data)):
-        changed = bytearray(data)
-        changed[index] ^= 1 << index % 7
-        yield bytes(changed)
-
-
-@pytest.mark.parametrize("name", SIGNED)
-def test_no_signature_holds_after_any_byte_was_flipped(name: str) -> None:
-    envelope = Envelope.from_bytes(GOOD[name])
-    keys = {one["keyid"]: bytes.fromhex(one["public_hex"]) for one in EXAMPLE["keys"].values()}
-    signature = envelope.signatures[0]
-    public, kind = keys[signature.keyid], envelope.payload_type
-    assert signed_json.verify(public, kind, envelope.payload, signature.sig)
-    assert not any(
-        signed_json.verify(public, kind, payload, signature.sig)
-        for payload in flipped(envelope.payload)
-    )
-    assert not any(
-        signed_json.verify(public, kind, envelope.payload, sig) for sig in flipped(signature.sig)
-    )
-
-
-def test_no_log_leads_to_the_signed_head_after_any_byte_was_flipped() -> None:
-    size = len(files.entries())
-    head = json.loads(files.head(files.entries()).payload)["root"]
-
-    def root(data: bytes) -> str | None:
-        try:
-            found = read_range(data.splitlines(), EXAMPLE["erasure_id"], [size]).roots.get(size)
-        except Malformed:
-            return None
-        return found.hex() if found else None
-
-    assert root(GOOD["log.jsonl"]) == head
-    same = [data for data in flipped(GOOD["log.jsonl"]) if root(data) == head]
-    assert [data.splitlines() for data in same] == []

@@ -6,8 +6,8 @@ import numpy as np
 from hypothesis import given
 from hypothesis import strategies as st
 
+from node.memory.cold_search import MANY_CLUSTERS, ClusterRoutes
 from storage.model import ProjectId
-from storage.rows.cluster_routes import MANY_CLUSTERS, ClusterRoutes
 from storage.rows.cluster_rows import Cluster
 
 DIM = 8

@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from node.cli.command_group import CommandGroup, Failure, json_option
 from node.cli.holdings import report_lines
 from node.cli.node_api import LONG_TIMEOUT_S, Node, print_json, with_node
-from node.cli.output_file import force_option, new_file
+from node.cli.output_file import force_option, new_file, output_option
 from node.cli.terminal import facts, safe, table
 
 MAX_FIRST: Final = 1 << 16
@@ -157,14 +157,7 @@ def agent_report(node: Node, name: str, as_json: bool) -> None:
     metavar="NODE",
     help="Id of the new home in hex (`mnemesh members`), a member of the agent's project.",
 )
-@click.option(
-    "-o",
-    "--output",
-    required=True,
-    type=click.Path(path_type=Path),
-    metavar="FILE",
-    help="Write the agent to FILE, which only you can read.",
-)
+@output_option("Write the agent to FILE, which only you can read.")
 @force_option
 @with_node
 def agent_move(node: Node, name: str, to: str, output: Path, force: bool) -> None:

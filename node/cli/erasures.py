@@ -18,7 +18,7 @@ import httpx
 from erasure.offline.glossary import PENDING_ITEMS, count_lines, tier_lines
 from node.cli.command_group import ERASURE_USAGE, ERROR, CommandGroup, Failure, json_option
 from node.cli.node_api import Node, error_text, print_json, read_json, with_node
-from node.cli.output_file import force_option, new_file, output_folder
+from node.cli.output_file import force_option, new_file, output_folder, output_option
 from node.cli.terminal import facts, next_page, safe, table
 from storage.model import name_key
 
@@ -218,14 +218,7 @@ def erasure_list(
 @erasure.command("opening")
 @click.argument("erasure_id", metavar="ID_OR_NAME")
 @click.argument("memory_id", metavar="MEMORY")
-@click.option(
-    "-o",
-    "--output",
-    required=True,
-    type=click.Path(path_type=Path),
-    metavar="FILE",
-    help="The file for `mnemesh verify --opening`.",
-)
+@output_option("The file for `mnemesh verify --opening`.")
 @force_option
 @with_node
 def erasure_opening(node: Node, erasure_id: str, memory_id: str, output: Path, force: bool) -> None:
@@ -266,14 +259,7 @@ def erasure_reopen(node: Node, kind: str, scope: str) -> None:
 
 @click.command()
 @click.argument("erasure_id", metavar="ID_OR_NAME")
-@click.option(
-    "-o",
-    "--output",
-    required=True,
-    type=click.Path(path_type=Path),
-    metavar="PLACE",
-    help="A folder for all files, or a .json file for the certificate alone.",
-)
+@output_option("A folder for all files, or a .json file for the certificate alone.", "PLACE")
 @click.option(
     "--html",
     is_flag=True,

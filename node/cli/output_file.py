@@ -23,14 +23,21 @@ def output_options(command: F) -> F:
 
     Without `--force`, an existing FILE is rejected before any request is sent.
     """
+    text = "Write to FILE, which only you can read, instead of standard output."
+    return output_option(text, required=False)(force_option(command))
+
+
+def output_option(text: str, metavar: str = "FILE", *, required: bool = True) -> Callable[[F], F]:
+    """The option `-o` with this help text; the command needs `force_option`, too."""
     return click.option(
         "-o",
         "--output",
+        required=required,
         type=click.Path(path_type=Path),
-        callback=_checked,
-        metavar="FILE",
-        help="Write to FILE, which only you can read, instead of standard output.",
-    )(force_option(command))
+        callback=None if required else _checked,
+        metavar=metavar,
+        help=text,
+    )
 
 
 def force_option(command: F) -> F:

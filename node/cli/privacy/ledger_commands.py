@@ -12,7 +12,7 @@ import click
 from node.cli.command_group import CommandGroup, json_option
 from node.cli.erasures import INCONSISTENT, checked
 from node.cli.node_api import Node, print_json, read_json, with_node
-from node.cli.output_file import force_option, new_file
+from node.cli.output_file import force_option, new_file, output_option
 from node.cli.terminal import facts, safe
 
 PAGE: Final = 1_000
@@ -49,14 +49,7 @@ def ledger_head(node: Node, as_json: bool) -> None:
 
 
 @ledger.command("export")
-@click.option(
-    "-o",
-    "--output",
-    required=True,
-    type=click.Path(path_type=Path),
-    metavar="FILE",
-    help="A new file, one entry a line.",
-)
+@output_option("A new file, one entry a line.")
 @force_option
 @with_node
 def ledger_export(node: Node, output: Path, force: bool) -> None:

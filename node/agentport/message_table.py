@@ -16,7 +16,7 @@ from node.agentport import views
 from node.agentport.fast_recall import read_vector
 from node.client.wire import messages, values
 from node.operations.deletion import DELETE, FORGET, RECOVER, DeletionInput
-from node.operations.inputs import Nothing, parse, parse_json, read_cursor
+from node.operations.inputs import Nothing, parse, parse_json
 from node.operations.items import (
     DELETE_ITEMS,
     GET_ITEMS,
@@ -50,6 +50,7 @@ from node.operations.memory_reads import (
     GetManyInput,
     HistoryInput,
     ListInput,
+    read_cursor,
 )
 from node.operations.operation import Operation
 from node.operations.search import RECALL, HitFilters, RecallInput

@@ -19,9 +19,8 @@ from node.memory.ranking import RecallHit
 from node.memory.recall import RecallResult
 from node.memory.remember import Conversation
 from node.operations.deletion import Deletion, DeletionResult
-from node.operations.inputs import write_cursor
 from node.operations.memory import Outcome, Stored
-from node.operations.memory_reads import FoundMemories, HistoryPage, MemoryPage
+from node.operations.memory_reads import FoundMemories, HistoryPage, MemoryPage, write_cursor
 from node.operations.operation import project_label
 from storage.errors import MnemeshError
 from storage.item_values import namespace_labels

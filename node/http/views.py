@@ -28,7 +28,6 @@ from node.operations.deletion import (
     DeletionInput,
     DeletionResult,
 )
-from node.operations.inputs import write_cursor, write_event_cursor
 from node.operations.memory import BatchInput, ModifyInput, Outcome, RememberInput, Stored
 from node.operations.memory_reads import (
     FoundMemories,
@@ -37,6 +36,8 @@ from node.operations.memory_reads import (
     HistoryPage,
     ListInput,
     MemoryPage,
+    write_cursor,
+    write_event_cursor,
 )
 from node.operations.operation import project_label
 from node.operations.search import RecallInput

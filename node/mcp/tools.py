@@ -24,9 +24,9 @@ from node.memory.memory_writer import RememberResult
 from node.memory.recall import RecallResult
 from node.operations.agents import AGENT_IDENTITY
 from node.operations.deletion import FORGET, DeletionResult
-from node.operations.inputs import printable_name, whole, write_cursor
+from node.operations.inputs import printable_name, whole
 from node.operations.memory import MODIFY, REMEMBER, REMEMBER_BATCH, Outcome
-from node.operations.memory_reads import GET, HISTORY, LIST, HistoryPage, MemoryPage
+from node.operations.memory_reads import GET, HISTORY, LIST, HistoryPage, MemoryPage, write_cursor
 from node.operations.search import RECALL
 from node.operations.status import READY, STATUS, NodeStatus
 from storage.errors import InvalidInput

@@ -6,10 +6,8 @@ inputs directly. Error texts name the field and never contain its value.
 
 from __future__ import annotations
 
-import base64
 import json
 import re
-import struct
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -35,8 +33,7 @@ from storage.content import UNPRINTABLE
 from storage.errors import InvalidInput
 from storage.identity.records import MAX_TAGS
 from storage.metadata import COMPARISONS, conditions_text, metadata_text
-from storage.model import ID_FORM, LAST_POSITION, Hlc, MemoryId, NodeId, Place, Visibility, parse_id
-from storage.rows.history import EventPlace
+from storage.model import ID_FORM, LAST_POSITION, Hlc, MemoryId, NodeId, Visibility, parse_id
 
 MAX_NAME: Final = 256  # characters
 MAX_SHOWN: Final = 64
@@ -49,10 +46,6 @@ EARLIEST: Final = datetime(1970, 1, 1, tzinfo=UTC)
 LATEST: Final = datetime(9000, 1, 1, tzinfo=UTC)
 MAX_TTL_S: Final = 100 * 365 * 86_400
 MAX_MICROS: Final = (LATEST - EARLIEST) // timedelta(microseconds=1)
-_CURSOR: Final = re.compile("[A-Za-z0-9_-]{43}")
-"""32 bytes in base64."""
-_EVENT_CURSOR: Final = re.compile("([0-9]{1,17})-([0-9]{1,9})")
-_PLACE: Final = struct.Struct(">qq16s")
 _VISIBILITIES: Final = {each.value: each for each in Visibility}
 _DATE: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
 _WHOLE: Final = re.compile(r"[+-]?[0-9]{1,20}")
@@ -264,39 +257,11 @@ def _read_object(value: object) -> object:
         raise field_error("is not valid JSON") from None
 
 
-def write_cursor(place: Place) -> str:
-    """The cursor after a memory, opaque to clients."""
-    micros = (place.created_at - EARLIEST) // timedelta(microseconds=1)
-    raw = _PLACE.pack(micros, place.first_hlc, place.id)
-    return base64.urlsafe_b64encode(raw).rstrip(b"=").decode("ascii")
-
-
-def read_cursor(text: str) -> Place:
-    """The sort key in a cursor from `write_cursor`. Raises PydanticCustomError."""
-    if _CURSOR.fullmatch(text) is None:
-        raise field_error("is invalid")
-    micros, stamp, memory_id = _PLACE.unpack(base64.urlsafe_b64decode(f"{text}="))
-    return Place(cursor_time(micros), stamp, memory_id)
-
-
 def cursor_time(micros: int) -> datetime:
     """The time that a cursor contains as microseconds since 1970. Raises PydanticCustomError."""
     if not 0 <= micros < MAX_MICROS:
         raise field_error("is invalid")
     return EARLIEST + timedelta(microseconds=micros)
-
-
-def write_event_cursor(place: EventPlace) -> str:
-    """The cursor after an event of a memory."""
-    moment, number = place
-    return f"{(moment - EARLIEST) // timedelta(microseconds=1)}-{number}"
-
-
-def _read_event_cursor(text: str) -> EventPlace:
-    match = _EVENT_CURSOR.fullmatch(text)
-    if match is None:
-        raise field_error("is invalid")
-    return cursor_time(int(match[1])), int(match[2])
 
 
 _Moment: TypeAlias = Annotated[datetime, described(pattern=r"^(19[7-9]|[2-8]\d\d)\d-")]
@@ -409,20 +374,6 @@ Vector: TypeAlias = Annotated[
         lambda numbers: np.asarray(numbers, np.float32),
     ),
 ]
-_CursorText: TypeAlias = Annotated[str, Field(max_length=256)]
-MemoryCursor: TypeAlias = Annotated[
-    Place,
-    converted(Annotated[_CursorText, described(pattern="^AA[A-Za-z0-9_-]{41}$")], read_cursor),
-]
-"""A page cursor: the sort key of the previous page's last memory. It begins with zeros until the
-year 2112."""
-EventCursor: TypeAlias = Annotated[
-    EventPlace,
-    converted(
-        Annotated[_CursorText, described(pattern=f"^{_EVENT_CURSOR.pattern}$")], _read_event_cursor
-    ),
-]
-"""A page cursor: the sort key of the previous page's last event."""
 
 
 def parse_json(raw: bytes) -> dict[str, Any]:

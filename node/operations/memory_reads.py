@@ -2,20 +2,28 @@
 
 from __future__ import annotations
 
+import base64
+import re
+import struct
 from dataclasses import dataclass, replace
-from typing import Annotated, Final
+from datetime import timedelta
+from typing import Annotated, Final, TypeAlias
+
+from pydantic import Field
 
 from node.access.tokens import Permission
 from node.memory import reads
 from node.operations.inputs import (
+    EARLIEST,
     MAX_OFFSET,
-    EventCursor,
     Id,
     Input,
-    MemoryCursor,
     Name,
     clamped,
+    converted,
+    cursor_time,
     described,
+    field_error,
 )
 from node.operations.operation import Call, Operation
 from node.operations.search import HitFilters, resolve_filters
@@ -24,9 +32,57 @@ from storage.model import Holder, Memory, MemoryId, Place
 from storage.postgres.pool import Tx
 from storage.rows import deliveries
 from storage.rows.deliveries import RecordedDelivery
-from storage.rows.history import Event
+from storage.rows.history import Event, EventPlace
 
 MAX_DELIVERIES: Final = 200
+_CURSOR: Final = re.compile("[A-Za-z0-9_-]{43}")
+"""32 bytes in base64."""
+_EVENT_CURSOR: Final = re.compile("([0-9]{1,17})-([0-9]{1,9})")
+_PLACE: Final = struct.Struct(">qq16s")
+
+
+def write_cursor(place: Place) -> str:
+    """The cursor after a memory, opaque to clients."""
+    micros = (place.created_at - EARLIEST) // timedelta(microseconds=1)
+    raw = _PLACE.pack(micros, place.first_hlc, place.id)
+    return base64.urlsafe_b64encode(raw).rstrip(b"=").decode("ascii")
+
+
+def read_cursor(text: str) -> Place:
+    """The sort key in a cursor from `write_cursor`. Raises PydanticCustomError."""
+    if _CURSOR.fullmatch(text) is None:
+        raise field_error("is invalid")
+    micros, stamp, memory_id = _PLACE.unpack(base64.urlsafe_b64decode(f"{text}="))
+    return Place(cursor_time(micros), stamp, memory_id)
+
+
+def write_event_cursor(place: EventPlace) -> str:
+    """The cursor after an event of a memory."""
+    moment, number = place
+    return f"{(moment - EARLIEST) // timedelta(microseconds=1)}-{number}"
+
+
+def _read_event_cursor(text: str) -> EventPlace:
+    match = _EVENT_CURSOR.fullmatch(text)
+    if match is None:
+        raise field_error("is invalid")
+    return cursor_time(int(match[1])), int(match[2])
+
+
+_CursorText: TypeAlias = Annotated[str, Field(max_length=256)]
+MemoryCursor: TypeAlias = Annotated[
+    Place,
+    converted(Annotated[_CursorText, described(pattern="^AA[A-Za-z0-9_-]{41}$")], read_cursor),
+]
+"""A page cursor: the sort key of the previous page's last memory. It begins with zeros until the
+year 2112."""
+EventCursor: TypeAlias = Annotated[
+    EventPlace,
+    converted(
+        Annotated[_CursorText, described(pattern=f"^{_EVENT_CURSOR.pattern}$")], _read_event_cursor
+    ),
+]
+"""A page cursor: the sort key of the previous page's last event."""
 
 
 @dataclass(slots=True, kw_only=True)

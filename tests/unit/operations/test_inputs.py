@@ -13,8 +13,9 @@ from pydantic_core import PydanticCustomError
 
 from node.http.endpoint import parse_query
 from node.http.routes import SearchQuery
-from node.operations.inputs import parse, parse_json, read_cursor, write_cursor
+from node.operations.inputs import parse, parse_json
 from node.operations.memory import MemoryInput
+from node.operations.memory_reads import read_cursor, write_cursor
 from storage.errors import InvalidInput
 from storage.model import Place
 

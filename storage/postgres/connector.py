@@ -21,6 +21,7 @@ import asyncpg
 
 from storage.errors import StartRefused
 from storage.postgres.database_errors import STATEMENT_LOST, DatabaseUnavailable
+from storage.postgres.vector_types import register_vectors
 from storage.settings import DatabaseSettings
 
 Target = str | Mapping[str, Any]
@@ -184,6 +185,29 @@ def _fault(error: Exception, place: str, settings: DatabaseSettings) -> NotConne
         case _:
             reason = _UNUSABLE
     return NotConnected(reason, is_transient=is_transient)
+
+
+async def prepare_session(
+    connection: asyncpg.Connection, settings: DatabaseSettings, vector_schema: str
+) -> None:
+    """Set the timeouts of a new connection and register the types of pgvector."""
+    # Not as parameters of the connection: poolers refuse them.
+    values = _session_settings(settings).items()
+    await connection.execute("; ".join(f"SET {name} = '{value}'" for name, value in values))
+    await register_vectors(connection, schema=vector_schema)
+
+
+def _session_settings(settings: DatabaseSettings) -> dict[str, str]:
+    """Timeouts that the server enforces for each session, in ms."""
+    return {
+        "application_name": "mnemesh",
+        "statement_timeout": str(int(settings.statement_timeout * 1000)),
+        "lock_timeout": str(int(settings.lock_timeout * 1000)),
+        "idle_in_transaction_session_timeout": str(
+            int(settings.idle_in_transaction_timeout * 1000)
+        ),
+        "client_connection_check_interval": "1000",
+    }
 
 
 async def connect(target: Target, settings: DatabaseSettings) -> asyncpg.Connection:

@@ -5,9 +5,21 @@ Messages of the server quote row contents, so only SQLSTATE, constraint and tabl
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+from datetime import datetime
+
 import asyncpg
 
 from storage.errors import Conflict, MnemeshError, Unavailable
+
+DRIVER_ERRORS = (
+    asyncpg.PostgresError,
+    asyncpg.InterfaceError,
+    asyncpg.InternalClientError,
+    OSError,
+    TimeoutError,
+)
+"""What calls of asyncpg raise; see `translate`."""
 
 
 class DatabaseError(MnemeshError):
@@ -78,6 +90,18 @@ SERVER_STOPPED = frozenset({READ_ONLY, "57P01", "57P02", "57P03", "57P04", "57P0
 """Read-only transaction, shutdown, crash, start-up, dropped database, idle session ended."""
 STATEMENT_LOST = frozenset({"26000", "42P05"})
 """A prepared statement is missing or exists already, as behind a pooler in transaction mode."""
+
+
+@dataclass(frozen=True, slots=True)
+class DatabaseFault:
+    """Why the database currently accepts no writes."""
+
+    code: str
+    """`unavailable` or `no_space`, as in the errors that callers get."""
+    text: str
+    """For the operator; names servers and folders."""
+    since: datetime
+    """Wall clock, UTC."""
 
 
 def translate(error: BaseException) -> DatabaseError:

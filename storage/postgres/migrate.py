@@ -29,9 +29,8 @@ import trio
 from storage.errors import StartRefused
 from storage.postgres.asyncio_thread import AsyncioThread, open_asyncio_thread
 from storage.postgres.connector import Target, connect
-from storage.postgres.database_errors import translate
+from storage.postgres.database_errors import DRIVER_ERRORS, translate
 from storage.postgres.embedded import EmbeddedServer, open_embedded
-from storage.postgres.pool import DRIVER_ERRORS
 from storage.postgres.server_check import check_server, missing_rights, read_server
 from storage.settings import DatabaseSettings, EmbeddedSettings
 

@@ -25,7 +25,7 @@ from collections.abc import (
 )
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
 from contextvars import ContextVar
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar
@@ -37,11 +37,13 @@ import trio
 from storage.errors import StartRefused
 from storage.foreground import PAUSES_FOR
 from storage.postgres.asyncio_thread import AsyncioThread, AsyncioThreadClosed
-from storage.postgres.connector import NotConnected, Target, connect, dial
+from storage.postgres.connector import NotConnected, Target, connect, dial, prepare_session
 from storage.postgres.database_errors import (
+    DRIVER_ERRORS,
     READ_ONLY,
     CommitUnknown,
     DatabaseError,
+    DatabaseFault,
     DatabaseUnavailable,
     NoSpace,
     ServerStopped,
@@ -50,7 +52,6 @@ from storage.postgres.database_errors import (
 )
 from storage.postgres.queries import Query
 from storage.postgres.server_check import check_server, read_server
-from storage.postgres.vector_types import register_vectors
 from storage.settings import DatabaseSettings
 
 log = logging.getLogger(__name__)
@@ -58,13 +59,6 @@ log = logging.getLogger(__name__)
 P = ParamSpec("P")
 T = TypeVar("T")
 
-DRIVER_ERRORS = (
-    asyncpg.PostgresError,
-    asyncpg.InterfaceError,
-    asyncpg.InternalClientError,
-    OSError,
-    TimeoutError,
-)
 BEGIN = "BEGIN"
 BEGIN_READ = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY"
 COMMIT = "COMMIT"
@@ -189,18 +183,6 @@ class Tx:
         except Exception:
             await _translated(self._connection.execute, "ROLLBACK TO SAVEPOINT body")
             raise
-
-
-@dataclass(frozen=True, slots=True)
-class DatabaseFault:
-    """Why the database currently accepts no writes."""
-
-    code: str
-    """`unavailable` or `no_space`, as in the errors that callers get."""
-    text: str
-    """For the operator; names servers and folders."""
-    since: datetime
-    """Wall clock, UTC."""
 
 
 class Database:
@@ -454,19 +436,6 @@ async def _keep_session(_connection: asyncpg.Connection) -> None:
     """
 
 
-def session_settings(settings: DatabaseSettings) -> dict[str, str]:
-    """Timeouts that the server enforces for each session, in ms."""
-    return {
-        "application_name": "mnemesh",
-        "statement_timeout": str(int(settings.statement_timeout * 1000)),
-        "lock_timeout": str(int(settings.lock_timeout * 1000)),
-        "idle_in_transaction_session_timeout": str(
-            int(settings.idle_in_transaction_timeout * 1000)
-        ),
-        "client_connection_check_interval": "1000",
-    }
-
-
 async def open_pool(target: Target, settings: DatabaseSettings) -> asyncpg.Pool:
     """The pool of a `Database`. Runs in the asyncio thread; raises StartRefused."""
     probe = await connect(target, settings)
@@ -481,12 +450,6 @@ async def open_pool(target: Target, settings: DatabaseSettings) -> asyncpg.Pool:
     async def new_connection(_dsn: None, **arguments: Any) -> asyncpg.Connection:
         return await dial(target, settings, **arguments)
 
-    async def prepare(connection: asyncpg.Connection) -> None:
-        # Not as parameters of the connection: poolers refuse them.
-        values = session_settings(settings).items()
-        await connection.execute("; ".join(f"SET {name} = '{value}'" for name, value in values))
-        await register_vectors(connection, schema=server.vector_schema or "public")
-
     return await _translated(
         _make_pool,
         connect=new_connection,
@@ -495,7 +458,7 @@ async def open_pool(target: Target, settings: DatabaseSettings) -> asyncpg.Pool:
         command_timeout=settings.statement_timeout + settings.connect_timeout,
         statement_cache_size=PREPARED,
         max_cached_statement_lifetime=0,
-        init=prepare,
+        init=partial(prepare_session, settings=settings, vector_schema=server.vector_schema),
         reset=_keep_session,
     )
 

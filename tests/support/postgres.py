@@ -17,9 +17,10 @@ import pytest
 import trio
 
 from storage.postgres.asyncio_thread import AsyncioThread
+from storage.postgres.database_errors import DRIVER_ERRORS
 from storage.postgres.embedded import EmbeddedServer, run_embedded
 from storage.postgres.migrate import migrate
-from storage.postgres.pool import DRIVER_ERRORS, Database, close_pool, open_database, open_pool
+from storage.postgres.pool import Database, close_pool, open_database, open_pool
 from storage.settings import DatabaseSettings, EmbeddedSettings
 
 TEMPLATE = "migrated_template"

@@ -24,9 +24,9 @@ from node.agent_registry import AgentRegistry
 from storage.content import check_name, check_text
 from storage.errors import Conflict, Forbidden, InvalidInput, NotFound
 from storage.identity import records
-from storage.identity.access_list import Project, ProjectAccess, open_acl
+from storage.identity.access_list import AclBody, AclNode, Project, ProjectAccess, open_acl
 from storage.identity.keyring import KeyStore, public_bytes
-from storage.identity.records import MAX_ADMITTED, MAX_MEMBERS, AclBody, AclNode
+from storage.identity.records import MAX_ADMITTED, MAX_MEMBERS
 from storage.local_node import LocalNode
 from storage.model import NodeId, name_key
 from storage.postgres.pool import Database, Tx

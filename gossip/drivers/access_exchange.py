@@ -22,8 +22,8 @@ from gossip.gossip_context import GossipContext
 from gossip.wire.messages import MAX_FRAME, Acl, AclMember, AclPage, AclPull
 from storage.errors import InvalidInput
 from storage.identity import access_list, keyring, records
-from storage.identity.access_list import ProjectAccess, open_acl
-from storage.identity.records import MAX_MEMBERS, AclBody, AclNode, SignedRecord
+from storage.identity.access_list import AclBody, AclNode, ProjectAccess, open_acl
+from storage.identity.records import MAX_MEMBERS, SignedRecord
 from storage.model import ProjectId
 from storage.rows import registry
 

@@ -12,16 +12,41 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property, lru_cache
-from typing import Any
+from typing import Annotated, Any, Literal
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from msgspec import UNSET, structs
+from msgspec import UNSET, Meta, Struct, UnsetType, structs
 
 from storage.errors import Conflict
 from storage.identity import records
 from storage.identity.keyring import certificate_key, fingerprint_of, node_id_of
-from storage.identity.records import AclBody, AclNode, InvalidRecord
+from storage.identity.records import MAX_ADMITTED, MAX_MEMBERS, Digest32, Epoch, Id16, InvalidRecord
 from storage.model import AgentId, Handle, Hlc, NodeId, ProjectId, find_id, name_key
+
+
+class AclNode(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A member node: its pinned certificate (DER), its address and its operator."""
+
+    certificate: Annotated[bytes, Meta(min_length=64, max_length=4096)]
+    addr: Annotated[str, Meta(max_length=255)] = ""
+    domain: Annotated[str, Meta(max_length=255)] = ""
+
+
+class AclBody(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The access list of a project, signed by the project key; the highest version is valid."""
+
+    v: Literal[1] = 1
+    kind: Literal["acl"] = "acl"
+    mesh: Annotated[str, Meta(min_length=1, max_length=64)]
+    project: Id16
+    name: Annotated[str, Meta(min_length=1, max_length=64)]
+    version: Annotated[int, Meta(ge=1, le=2**31 - 1)]
+    nodes: Annotated[tuple[AclNode, ...], Meta(max_length=MAX_MEMBERS)]
+    operators: Annotated[tuple[Digest32, ...], Meta(max_length=64)] = ()
+    # ids of removed nodes; with the members at most 2,000
+    retired: Annotated[tuple[Id16, ...], Meta(max_length=MAX_ADMITTED)] = ()
+    # the project's epoch since it was reopened after an erasure
+    epoch: Epoch | UnsetType = UNSET
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,10 +1,10 @@
-"""Signed records that peers exchange: diffs, tombstones, fences, cards and access lists.
+"""Signed records that peers exchange: diffs, tombstones, fences and cards.
 
 A record is one map in canonical msgpack: keys are sorted bytewise, integers and lengths have their
 shortest form, floats and extension types are refused, so every value has exactly one encoding. Its
 id is a BLAKE2b hash of its bytes under a domain label, and the signature is over that id. The
 original bytes are stored and forwarded. Which key may sign a record is decided by the caller.
-Frames between peers are encoded in `gossip/wire/codec.py`.
+Access lists are in `access_list.py`; frames between peers are encoded in `gossip/wire/codec.py`.
 
 A walk forwards a memory from peer to peer, within a budget called energy. An agent's home is the
 node that hosts it.
@@ -268,31 +268,6 @@ class NodeCard(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     erasure: Digest32
     ledger: Digest32
     hlc: Stamp8  # its wall clock, which peers compare with theirs
-
-
-class AclNode(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A member node: its pinned certificate (DER), its address and its operator."""
-
-    certificate: Annotated[bytes, Meta(min_length=64, max_length=4096)]
-    addr: Annotated[str, Meta(max_length=255)] = ""
-    domain: Annotated[str, Meta(max_length=255)] = ""
-
-
-class AclBody(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The access list of a project, signed by the project key; the highest version is valid."""
-
-    v: Literal[1] = 1
-    kind: Literal["acl"] = "acl"
-    mesh: Annotated[str, Meta(min_length=1, max_length=64)]
-    project: Id16
-    name: Annotated[str, Meta(min_length=1, max_length=64)]
-    version: Annotated[int, Meta(ge=1, le=2**31 - 1)]
-    nodes: Annotated[tuple[AclNode, ...], Meta(max_length=MAX_MEMBERS)]
-    operators: Annotated[tuple[Digest32, ...], Meta(max_length=64)] = ()
-    # ids of removed nodes; with the members at most 2,000
-    retired: Annotated[tuple[Id16, ...], Meta(max_length=MAX_ADMITTED)] = ()
-    # the project's epoch since it was reopened after an erasure
-    epoch: Epoch | UnsetType = UNSET
 
 
 class SignedRecord(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

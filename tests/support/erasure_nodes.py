@@ -23,7 +23,7 @@ from storage.content import normalize
 from storage.hot.graph import HotGraph
 from storage.hot.settings import HotSettings
 from storage.identity import records
-from storage.identity.access_list import AccessList, Project
+from storage.identity.access_list import AccessList, AclBody, AclNode, Project
 from storage.identity.clock import HybridClock
 from storage.identity.keyring import KeyStore, public_bytes
 from storage.local_node import LocalNode
@@ -150,13 +150,13 @@ async def join(nodes: Sequence[ErasureNode], name: str = "p1") -> bytes:
     acl = records.sign_record(
         key,
         records.DOMAIN_ACL,
-        records.AclBody(
+        AclBody(
             mesh=MESH,
             project=project_id,
             name=name,
             version=1,
             nodes=tuple(
-                records.AclNode(certificate=one.ctx.node.identity.certificate_der) for one in nodes
+                AclNode(certificate=one.ctx.node.identity.certificate_der) for one in nodes
             ),
         ),
     )

@@ -38,7 +38,7 @@ from node.workspace import Workspace
 from storage.hot.graph import HotGraph
 from storage.hot.settings import HotSettings
 from storage.identity import records
-from storage.identity.access_list import Project
+from storage.identity.access_list import AclBody, AclNode, Project
 from storage.identity.keyring import KeyStore, public_bytes
 from storage.local_node import LocalNode
 from storage.model import AgentProfile, Memory, MemoryId, ProjectId, ReadPolicy
@@ -174,12 +174,12 @@ class World(Opened):
         acl = records.sign_record(
             key,
             records.DOMAIN_ACL,
-            records.AclBody(
+            AclBody(
                 mesh=self.node.mesh_id,
                 project=project_id,
                 name=name,
                 version=1,
-                nodes=tuple(records.AclNode(certificate=der) for der in certificates),
+                nodes=tuple(AclNode(certificate=der) for der in certificates),
             ),
         )
         project = Project(project_id, name, public_bytes(key), acl, 1)

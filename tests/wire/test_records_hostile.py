@@ -12,9 +12,8 @@ from hypothesis import strategies as st
 from gossip.cores import profile
 from gossip.cores.profile import ProfileBody, ProfileEntryBody
 from storage.identity import clock, records
+from storage.identity.access_list import AclBody, AclNode
 from storage.identity.records import (
-    AclBody,
-    AclNode,
     AgentCard,
     DiffBody,
     DiffMeta,

@@ -37,6 +37,7 @@ from gossip.wire.messages import (
     WantContent,
 )
 from storage.identity import clock, records
+from storage.identity.access_list import AclBody
 from storage.identity.keyring import public_bytes
 from storage.model import AgentProfile, MemoryId, MemoryKind, NodeId, ProjectId, Scope, ScopeKind
 from tests.support.memory import lit
@@ -354,7 +355,7 @@ async def test_an_old_access_list_under_a_new_version_is_refused_by_name(
     a, channel = link.a, link.channel
     held, key = a.access.current.projects[link.project], a.local.keys.project(link.project)
     assert key is not None
-    old = records.AclBody(
+    old = AclBody(
         mesh=held.acl.mesh, project=link.project, name="p", version=1, nodes=held.acl.nodes[:1]
     )
     signed = records.parse_signed(records.sign_record(key, records.DOMAIN_ACL, old))

@@ -14,8 +14,8 @@ from gossip.wire.messages import AclPage, AclPull
 from node.http.endpoint import MAX_BODY
 from storage.errors import Conflict, InvalidInput
 from storage.identity import access_list, records
-from storage.identity.access_list import Project
-from storage.identity.records import MAX_MEMBERS, AclNode
+from storage.identity.access_list import AclBody, AclNode, Project
+from storage.identity.records import MAX_MEMBERS
 from storage.model import ProjectId
 from storage.rows import registry
 from tests.support.mesh import MeshNode, Town, until
@@ -124,7 +124,7 @@ async def test_another_list_of_the_same_version_is_refused_by_name_and_heals_wit
     await b.stop()
     key, held = a.local.keys.project(project), a.access.current.projects[project]
     assert key is not None
-    forked = records.AclBody(
+    forked = AclBody(
         mesh=held.acl.mesh,
         project=project,
         name="p",

@@ -13,6 +13,8 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from storage.identity import records
 from storage.identity.access_list import (
     AccessList,
+    AclBody,
+    AclNode,
     Card,
     Project,
     build_access_list,
@@ -22,8 +24,6 @@ from storage.identity.access_list import (
 from storage.identity.keyring import KeyStore, NodeIdentity, agent_id_of, public_bytes
 from storage.identity.record_verification import Unverifiable, open_card, verify_record
 from storage.identity.records import (
-    AclBody,
-    AclNode,
     AgentCard,
     BadSignature,
     DiffBody,
@@ -335,7 +335,7 @@ def test_an_address_cannot_write_lines_of_its_own_into_the_status(tmp_path: Path
     keys.prepare()
     certificate = keys.node().certificate_der
     entries = [
-        node_entry(records.AclNode(certificate=certificate, addr=text, domain=text))
+        node_entry(AclNode(certificate=certificate, addr=text, domain=text))
         for text in ("host:1", "host:1\nhealthy, no problems")
     ]
     assert [(each.addr, each.domain) for each in entries] == [("host:1", "host:1"), ("", "")]

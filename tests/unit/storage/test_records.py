@@ -13,10 +13,9 @@ from hypothesis import strategies as st
 from msgspec import UNSET
 
 from storage.identity import clock, records
+from storage.identity.access_list import AclBody, AclNode
 from storage.identity.keyring import public_bytes
 from storage.identity.records import (
-    AclBody,
-    AclNode,
     AgentCard,
     BadSignature,
     ContentRef,

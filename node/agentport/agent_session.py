@@ -28,12 +28,7 @@ from node.agentport.settings import PortSettings
 from node.agentport.subscription import DeliveryWindow, deliver
 from node.client.exceptions import ProtocolError
 from node.client.wire import messages
-from node.client.wire.codec import (
-    FrameBuffer,
-    FrameTooLarge,
-    encode,
-    read_request,
-)
+from node.client.wire.codec import FrameBuffer, FrameTooLarge, encode, read_request
 from node.memory.delivery_feed import Feed
 from node.memory.recall_query import (
     PreparedQuery,

@@ -410,8 +410,7 @@ async def count_others(
     tx: Tx, table: str, column: str, raw_id: bytes, memory_column: str, held: Sequence[MemoryId]
 ) -> int:
     """As `count_by_id`, without the rows of the memories `held`."""
-    if not _NAME.match(memory_column):
-        raise ValueError("not a plain name of a column")
+    _check_names(memory_column)
     query = _count(table, column, f'= :id AND "{memory_column}" <> ALL (:held::bytea[])')
     return int(await tx.fetchval(query, id=raw_id, held=list(held)))
 

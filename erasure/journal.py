@@ -37,7 +37,7 @@ from storage.rows.ledger import EntryRow
 
 log = logging.getLogger(__name__)
 PAGE = 500
-"""Ledger entries that are read at once."""
+"""Ledger entries that are read per batch."""
 FILE = "ledger.jsonl"
 MAX_REFUSALS = 4_096
 """Most refusals that one process writes to the ledger."""

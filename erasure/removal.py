@@ -302,7 +302,7 @@ async def _remove_batch(tx: Tx, node: LocalNode, run: ErasureRun, tier: TableTie
 
 
 async def _remove_from_graphs(tx: Tx, node: LocalNode, run: ErasureRun) -> Counter[str]:
-    """Delete what knowledge graphs have of selected memories; the number of rows by tier.
+    """Delete what knowledge graphs have of selected memories; returns the number of rows by tier.
 
     Entities of which nothing else is known go too, as after a forget. That needs one transaction:
     after a crash no row would lead to them.

@@ -185,7 +185,7 @@ async def _remove_batch(
 async def _keep_leaves(
     tx: Tx, erasure_id: str, leaf_key: bytes, found: Mapping[str, Collection[str]]
 ) -> dict[str, tuple[int, bytes]]:
-    """Keep the leaves of removed records; their number and root by tier."""
+    """Keep the leaves of removed records; returns their number and root by tier."""
     removed = {}
     for name, rids in found.items():
         keyed = {hashes.leaf(leaf_key, name, rid) for rid in rids}

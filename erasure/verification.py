@@ -47,9 +47,9 @@ from storage.words.terms import all_of
 
 CANARY_BYTES = 48  # shorter texts could also occur in unrelated rows
 PAGE_BYTES = 256 * LEAF_BYTES
-"""Bytes of the leaves that are hashed at once."""
+"""Bytes of the leaves that are hashed per batch."""
 RESIDENTS = 4_096
-"""Records of the hot graph that are compared at once."""
+"""Records of the hot graph that are compared per batch."""
 NEIGHBOURS = 10
 """Hits of each vector search that must not contain an erased memory."""
 _INTEREST = "legitimate-interest"

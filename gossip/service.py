@@ -43,7 +43,7 @@ RENEWAL = timedelta(seconds=3 * PROFILE_S)
 """How long a profile stays after a deletion at its home, which sends another one within 5 s."""
 SWEEP_S = 1.0
 SWEEP_PAGE = 1_000
-"""Tombstones that are read at once."""
+"""Tombstones that are read per batch."""
 WALK_POLL_S = 1.0
 
 

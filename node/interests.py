@@ -1,4 +1,8 @@
-"""Interest vectors of local agents, for local delivery and the profile that is sent to peers."""
+"""Interest vectors of local agents, for local delivery and the profile that is sent to peers.
+
+A new memory is delivered to agents and nodes whose interest vectors are similar to it. A summary is
+the centroid of a cluster of memories.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +56,7 @@ class AgentInterests:
         """The vectors for delivery, each with the profile of its agent at that time."""
 
     async def for_profile(self, project_id: ProjectId) -> LocalInterests | None:
-        """What peers in a project may know: interest vectors of its agents, and settled summaries.
+        """What a project's peers may know: its agents' vectors, and summaries past SUMMARY_AGE.
 
         None for an erased project.
         """
@@ -114,9 +118,9 @@ class AgentInterests:
     async def _agent_vectors(
         self, tx: Tx, agents: Iterable[AgentProfile], project_id: ProjectId | None
     ) -> dict[AgentId, tuple[MemoryId, NDArray[np.float32]]]:
-        """The interest vector of each agent, with the id of its interest memory or of the agent.
+        """The interest vector of each agent, with the id of its description or of the agent.
 
-        With a project, of the memories that its members may know; else of all.
+        With `project_id`, only memories shared in that project count.
         """
         found: dict[AgentId, tuple[MemoryId, NDArray[np.float32]]] = {}
         origin = self._node.node_id

@@ -1,7 +1,7 @@
 """Restriction of processing: a memory stays in the database, and no agent or peer reads it.
 
 It is soft-deleted, which every reader respects, and marked, so that its agent can neither recover
-nor delete it and retention leaves it alone. Erasures remove it, and officers find it.
+nor delete it and retention leaves it alone. Erasures remove it, and data subject searches find it.
 """
 
 from __future__ import annotations
@@ -38,8 +38,8 @@ async def restrict(context: MemoryContext, ids: Sequence[MemoryId], *, actor: st
     """
 
     async def work(tx: Tx) -> tuple[Restricted, list[MemoryId]]:
-        made = await derived_memories.made_of(tx, ids)
-        rows = await memories.by_ids(tx, sorted({*ids, *made}), lock=True)
+        derived = await derived_memories.made_of(tx, ids)
+        rows = await memories.by_ids(tx, sorted({*ids, *derived}), lock=True)
         found = {row.id for row in rows}
         for memory_id in ids:
             if memory_id not in found:
@@ -61,21 +61,21 @@ async def restrict(context: MemoryContext, ids: Sequence[MemoryId], *, actor: st
 async def lift(context: MemoryContext, ids: Sequence[MemoryId], *, actor: str) -> list[MemoryId]:
     """Lift restrictions; returns the memories that are readable and shared again.
 
-    One that was deleted before, or has expired, or whose text was stored again meanwhile, stays
-    deleted. Idempotent.
+    A memory stays deleted if it was deleted before the restriction, has expired, or its text was
+    stored again meanwhile. Idempotent.
     """
-    made = await context.db.read(derived_memories.made_of, ids)
-    back = []
-    for memory_id in sorted({*ids, *made}):
+    derived = await context.db.read(derived_memories.made_of, ids)
+    restored = []
+    for memory_id in sorted({*ids, *derived}):
         recipients = await context.db.transact(_lift, context, memory_id, actor)
         if recipients is not None:
-            back.append(memory_id)
+            restored.append(memory_id)
             await context.residency.readmit(
                 context.db, memory_id, context.settings.recall_deadline_s
             )
             context.deliveries.notify(recipients)
     context.notify_mesh()
-    return back
+    return restored
 
 
 async def _lift(
@@ -86,8 +86,8 @@ async def _lift(
         return None
     (row,) = await memories.by_ids(tx, [memory_id], lock=True)
     now = context.now()
-    has_ended = row.expires_at is not None and row.expires_at <= now
-    if has_ended or context.agents.get(row.agent_id) is None:
+    has_expired = row.expires_at is not None and row.expires_at <= now
+    if has_expired or context.agents.get(row.agent_id) is None:
         return None
     if await memories.find_duplicate(tx, row) is not None:
         return None

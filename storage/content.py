@@ -19,7 +19,7 @@ from storage.model import find_id
 HASH_VERSION: Final = 1
 MAX_BYTES: Final = 1 << 20
 SLICE: Final = 1 << 15
-"""Characters that are collapsed at once, in 0.3 ms."""
+"""Characters that are collapsed per batch, in 0.3 ms."""
 
 SPACE: Final = (
     "\t\n\x0b\x0c\r\x1c\x1d\x1e\x1f \x85\xa0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007"
@@ -48,7 +48,7 @@ _JOINER = re.compile(r"(?<=[^\x00-\x7f])[\u200c\u200d](?=[^\x00-\x7f])")
 class NormalContent:
     """A text as given and its stored forms.
 
-    Readers get `given`; words and vectors are computed from `storage`. `normalized` is compared for
+    Readers get `given`; search terms and vectors are computed from `storage`. `normalized` detects
     duplicates; it is never empty. `content_hash` is the SHA-256 of `normalized` in UTF-8, lower
     hex. `folded_empty` means that the text consists of punctuation alone, so that `normalized` is
     the lowercased text.
@@ -111,7 +111,7 @@ def check_text(value: str, field: str) -> str:
 
 
 def collapse_space(text: str) -> str:
-    """`text` without outer space, each inner run of space as one blank.
+    """`text` trimmed, with each inner run of whitespace replaced by one space.
 
     Works in slices, between which other threads can run.
     """
@@ -130,7 +130,7 @@ def collapse_space(text: str) -> str:
 
 
 def normal_label(value: str, field: str) -> str:
-    """A label, key or query as it is stored and compared: composed (NFC), without outer blanks.
+    """A label, key or query as it is stored and compared: NFC, trimmed.
 
     Raises InvalidInput as `check_text`.
     """
@@ -138,7 +138,7 @@ def normal_label(value: str, field: str) -> str:
 
 
 def check_name(value: str, field: str, max_length: int, *, is_tag: bool = False) -> str:
-    """The stored form of a name: NFC, without blanks at its ends, in the given case.
+    """The stored form of a name: NFC, trimmed, case preserved.
 
     Raises InvalidInput naming `field` for a name that is empty, longer than `max_length`
     characters, or contains `..`, `/` or a character that is not printable, and for one in the form

@@ -1,7 +1,7 @@
 """The keys with which peers sign erasure documents and tree heads (ADR 90).
 
-A key is stored after a proof of possession, and belongs to one node and one role for good. Replaced
-keys sign nothing new here, but stay in the evidence for what they signed.
+A key is stored after a proof of possession, and belongs to one node and one role permanently.
+Replaced keys are not accepted for new documents, but are kept to verify earlier ones.
 """
 
 from __future__ import annotations
@@ -36,22 +36,22 @@ class KeyProof(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
 
 
 def prove(node_id: NodeId, keys: KeyStore) -> KeyProof:
-    """The proof that a node has the private halves of its keys."""
+    """The proof that a node has its private keys."""
     erasure, ledger = keys.erasure_key(), keys.ledger_key()
-    stated = node_id + public_bytes(erasure) + public_bytes(ledger)
+    message = node_id + public_bytes(erasure) + public_bytes(ledger)
     return KeyProof(
         erasure=public_bytes(erasure),
         ledger=public_bytes(ledger),
-        by_erasure=records.sign(erasure, DOMAIN_KEYS, stated),
-        by_ledger=records.sign(ledger, DOMAIN_KEYS, stated),
+        by_erasure=records.sign(erasure, DOMAIN_KEYS, message),
+        by_ledger=records.sign(ledger, DOMAIN_KEYS, message),
     )
 
 
 async def accept(tx: Tx, peer_id: NodeId, proof: KeyProof) -> None:
-    """Make these the present keys of a peer. Idempotent. Raises BadSignature, InvalidRecord."""
-    stated = peer_id + proof.erasure + proof.ledger
+    """Make these the current keys of a peer. Idempotent. Raises BadSignature, InvalidRecord."""
+    message = peer_id + proof.erasure + proof.ledger
     for public, signature in ((proof.erasure, proof.by_erasure), (proof.ledger, proof.by_ledger)):
-        if not records.verified(public, DOMAIN_KEYS, stated, signature):
+        if not records.verified(public, DOMAIN_KEYS, message, signature):
             raise BadSignature()
     if peers.Peer(peer_id, proof.erasure, proof.ledger) in await peers.all_peers(tx):
         return
@@ -68,7 +68,7 @@ async def accept(tx: Tx, peer_id: NodeId, proof: KeyProof) -> None:
 
 
 async def known(tx: Tx) -> list[tuple[NodeId, str, bytes]]:
-    """The former and present public keys of all peers, each after its node and role."""
+    """(node, role, public key) for the former and current keys of all peers."""
     return [
         (peer.peer_id, role, public)
         for peer in (*await peers.former_keys(tx), *await peers.all_peers(tx))

@@ -5,7 +5,7 @@ file. Signatures and references between documents are checked elsewhere.
 
 A tier is a table, cache or file that can contain copies. A receipt is a peer's signed confirmation
 of an erasure. The closure is the signed final status of all peers. The hot graph is the in-memory
-HNSW index.
+HNSW index. Levels, from L0 (hidden) to L3 (key destroyed), are defined in `glossary.LEVELS`.
 """
 
 from __future__ import annotations
@@ -36,8 +36,8 @@ from erasure.offline.schema import (
 )
 from erasure.offline.signed_json import Json
 
-_GRAPHS = {("rebuilt", "rebuild"), ("overwritten", "overwrite")}
-"""How the hot graph was treated, and how its slots are stated to be cleaned."""
+_GRAPH_TREATMENTS = {("rebuilt", "rebuild"), ("overwritten", "overwrite")}
+"""The valid pairs of the field `graph` and the `how` of the tier `hnsw.slot`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +92,8 @@ def receipts_root_of(recipients: list[dict[str, Any]]) -> bytes:
     )
 
 
-def _run_rules(run: dict[str, Any], subject: str) -> Iterator[str]:
+def _removal_rules(run: dict[str, Any], subject: str) -> Iterator[str]:
+    """Rules for certificates and receipts, which both describe one node's removal."""
     retained = 0
     if not run["tiers"]:
         yield "tiers is empty"
@@ -133,8 +134,8 @@ def _claim_rules(run: dict[str, Any]) -> Iterator[str]:
     if missing := sorted(LEAST_TIERS - set(tiers)):
         yield f"tiers lacks {', '.join(missing)}"
     for name, entry in tiers.items():
-        places, level = TREATMENTS[entry["how"]]
-        if not name.startswith(places):
+        prefixes, level = TREATMENTS[entry["how"]]
+        if not name.startswith(prefixes):
             yield f"tiers.{name}: cannot be cleaned by {entry['how']}"
         if entry["level"] > level:
             yield f"tiers.{name}: {entry['how']} does not reach {entry['level']}"
@@ -143,7 +144,7 @@ def _claim_rules(run: dict[str, Any]) -> Iterator[str]:
     if deleted_rows(tiers) and not set(LEFT_BYTES) <= set(left):
         yield "pending.physical does not name all files with the bytes of deleted rows"
     slots = tiers.get("hnsw.slot")
-    if slots and slots["n"] and (run["graph"], slots["how"]) not in _GRAPHS:
+    if slots and slots["n"] and (run["graph"], slots["how"]) not in _GRAPH_TREATMENTS:
         yield f"graph {run['graph']} is not what tiers.hnsw.slot states"
     if any(entry["n"] for entry in tiers.values()) and not run["verification"]["probes"]:
         yield "verification has searched for nothing"
@@ -166,7 +167,7 @@ def deleted_rows(tiers: dict[str, Any]) -> list[str]:
 
 
 def _certificate_rules(predicate: dict[str, Any], subject: str) -> Iterator[str]:
-    yield from _run_rules(predicate, subject)
+    yield from _removal_rules(predicate, subject)
     verification, request = predicate["verification"], predicate["request"]
     if verification["hits"] or verification["residue"]:
         yield "verification found hits or residue"
@@ -189,7 +190,7 @@ def _certificate_rules(predicate: dict[str, Any], subject: str) -> Iterator[str]
 
 
 def _receipt_rules(predicate: dict[str, Any], subject: str) -> Iterator[str]:
-    yield from _run_rules(predicate, subject)
+    yield from _removal_rules(predicate, subject)
     status, verification = predicate["status"], predicate["verification"]
     if (status == ReceiptStatus.PARTIAL) != bool(predicate["unsupported"]):
         yield "status partial and a list of unsupported tiers belong together"

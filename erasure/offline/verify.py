@@ -4,6 +4,8 @@ The report confirms what the nodes signed; it cannot show copies that they do no
 
 The ledger is a node's append-only audit log. A notice asks a peer to erase its copies. A receipt is
 a peer's signed confirmation of an erasure. The closure is the signed final status of all peers.
+An addendum is a later signed addition to a certificate. A tier is a table, cache or file that held
+records; an opening is the Merkle inclusion proof of one erased record in its tier.
 """
 
 from __future__ import annotations
@@ -110,7 +112,7 @@ class _Verification:
             self.report.add_error(Verdict.WRONG, "closure", "is required and was not given")
         if certificate is None:
             return self.report
-        self._state_facts(certificate)
+        self._add_summary(certificate)
         documents = Crosscheck(certificate, self.report)
         for folder, label, wanted in (
             (receipts, "receipts", (Doc.RECEIPT, Doc.NOTICE)),
@@ -125,7 +127,7 @@ class _Verification:
             if signed is not None:
                 documents.add(signed)
         documents.check()
-        self._anchor(documents, proof, head, log)
+        self._check_ledger(documents, proof, head, log)
         if opening is not None:
             self._check_opening(certificate, opening)
         return self.report
@@ -206,7 +208,7 @@ class _Verification:
             self.report.add_error(Verdict.MALFORMED, label, str(error))
             return None
 
-    def _plain(self, path: Path, label: str) -> Json:
+    def _read_json(self, path: Path, label: str) -> Json:
         data = self._read(path, label)
         if data is None:
             return None
@@ -250,7 +252,7 @@ class _Verification:
             return
         yield from found
 
-    def _anchor(
+    def _check_ledger(
         self, documents: Crosscheck, proof: Path | None, head: Path | None, log: Path | None
     ) -> None:
         certificate, closure = documents.certificate, documents.closure
@@ -271,14 +273,14 @@ class _Verification:
         if closure is not None:
             for witness in closure.predicate["witnesses"]:
                 anchor.add_witness(witness)
-        anchor.check(None if proof is None else self._plain(proof, "proof"))
+        anchor.check(None if proof is None else self._read_json(proof, "proof"))
         entries = None if log is None else self._read(log, "log", MAX_LOG_BYTES)
         if log is None or entries is not None:
             lines = None if entries is None else entries.splitlines()
             anchor.check_log(lines, documents.documents)
 
     def _check_opening(self, certificate: SignedDocument, path: Path) -> None:
-        value: Any = self._plain(path, "opening")
+        value: Any = self._read_json(path, "opening")
         if value is None:
             return
         found = checks.Findings()
@@ -291,14 +293,14 @@ class _Verification:
         if entry is None:
             self.report.add_error(Verdict.WRONG, "opening", "the certificate has no such tier")
             return
-        holds = value["size"] == entry["n"] and hashes.verify_inclusion(
+        is_included = value["size"] == entry["n"] and hashes.verify_inclusion(
             hashes.leaf_hash(bytes.fromhex(value["leaf"])),
             value["index"],
             value["size"],
             [bytes.fromhex(one) for one in value["path"]],
             bytes.fromhex(entry["root"]),
         )
-        if holds:
+        if is_included:
             self.report.notes.append(
                 f"opening: the leaf for record {value['record_id']} is under {value['tier']}; "
                 "only the node can confirm that it belongs to this record"
@@ -308,7 +310,7 @@ class _Verification:
                 Verdict.WRONG, "opening", "the leaf is not under the root of its tier"
             )
 
-    def _state_facts(self, certificate: SignedDocument) -> None:
+    def _add_summary(self, certificate: SignedDocument) -> None:
         stated = certificate.predicate
         tiers, request, software = stated["tiers"].values(), stated["request"], stated["software"]
         self.report.facts = {

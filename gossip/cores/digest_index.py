@@ -1,6 +1,7 @@
 """An index over the digests of a project, to score their groups of memories for a query. No IO.
 
-A digest is a compact summary of a member's memories.
+A digest is a compact summary of a member's memories. It divides them into groups, each with the
+sign bits of its mean vector and 16-bit hashes of its word stems.
 """
 
 from __future__ import annotations
@@ -101,25 +102,25 @@ class DigestIndex:
             return np.zeros(self._total, np.float32)
         steps = np.rint(np.abs(vector) * ((1 << PLANES) - 1) / largest).astype(np.uint8)
         signs = _packed(np.packbits(vector > 0)[None])[:, 0]
-        others = self._codes ^ signs[:, None]  # components whose signs differ
-        wrong = np.zeros(self._total, np.uint16)  # their summed magnitudes, <= 7 * 4,096
-        both, counts = np.empty_like(others[0]), np.empty(self._total, np.uint8)
+        differing = self._codes ^ signs[:, None]  # components whose signs differ
+        mismatch = np.zeros(self._total, np.uint16)  # their summed magnitudes, <= 7 * 4,096
+        both, counts = np.empty_like(differing[0]), np.empty(self._total, np.uint8)
         for bit in reversed(range(PLANES)):
             plane = _packed(np.packbits(steps >> bit & 1)[None])[:, 0]
-            wrong <<= 1
-            for word, mask in zip(others, plane, strict=True):
+            mismatch <<= 1
+            for word, mask in zip(differing, plane, strict=True):
                 np.bitwise_and(word, mask, out=both)
-                wrong += np.bitwise_count(both, out=counts)
+                mismatch += np.bitwise_count(both, out=counts)
         scale = SIGN_SCALE * largest / ((1 << PLANES) - 1) / np.sqrt(vector.size)
-        agreed = np.float32(steps.sum(dtype=np.int64)) - 2 * wrong.astype(np.float32)
+        agreed = np.float32(steps.sum(dtype=np.int64)) - 2 * mismatch.astype(np.float32)
         cosines: Scores = np.clip(agreed * np.float32(scale), 0.0, 1.0)
         return cosines
 
     def _coverage(self, question: Question) -> tuple[Scores, dict[str, float]]:
         """The share of the question's words that each group has, by weight, and the weights."""
         terms = [term for word in question.words for term in word]
-        marks = fingerprints(question.key, terms).astype(np.uint32)
-        wanted = marks[:, None] | np.arange(len(self.members), dtype=np.uint32) << 16
+        hashes = fingerprints(question.key, terms).astype(np.uint32)
+        wanted = hashes[:, None] | np.arange(len(self.members), dtype=np.uint32) << 16
         starts = np.searchsorted(self._stems, wanted)
         lengths = np.searchsorted(self._stems, wanted, side="right") - starts
         counts = lengths.sum(axis=1)

@@ -5,7 +5,7 @@ members are asked at once: those that together store the best groups, as origina
 member whose hits score far below its bound is trusted less, and soon no longer asked; there is no
 other feedback.
 
-One `KnownDigests` a node:
+Usage, with one `KnownDigests` per node:
 
     known.accept(digest)                             # after decode_signed
     known.forget(peer), known.forget(peer, project)  # removed from the access list
@@ -14,7 +14,7 @@ One `KnownDigests` a node:
     choice = known.choose(question, members, alpha, most, profiles)  # live members without self
     known.learn(member, bound, best, now)            # after the answer, for each asked member
 
-A digest is a compact summary of a member's memories.
+A digest is a compact summary of a member's memories. A memory's home is the node of its agent.
 """
 
 from __future__ import annotations
@@ -35,22 +35,22 @@ from gossip.cores.wanted_copies import WantedCopies
 from storage.model import Hlc, NodeId, ProjectId
 
 ASKED: Final = 3
-"""Members that a question goes to at once, at most."""
+"""Most members that are asked in parallel."""
 LEAST_SHARE: Final = 0.4
 """A member is asked if its bound is at least this share of the best one."""
 SUFFICIENT_SHARE: Final = 0.9
 """No member is asked if the third-best local hit reaches this share of the best bound."""
-GOOD: Final = 0.5
+GOOD_BOUND: Final = 0.5
 """Bound of a member that probably has an answer."""
-NEAREST: Final = 16
+TOP_GROUPS: Final = 16
 """Number of top groups that the chosen members should cover."""
-LISTED: Final = 8
+RUNNERS_UP: Final = 8
 """Runners-up that are listed, as replacements and to explain the choice."""
-COPIED: Final = 0.8
+REPLICA_PROBABILITY: Final = 0.8
 """Probability that a member has a replica of a memory that matches its interests."""
 SHARPNESS: Final = 8
 """Exponent applied to scores, so that the best memories count most."""
-KEPT_SHARE: Final = 0.5
+NEAR_SHARE: Final = 0.5
 """An answer is near its bound if its best hit reaches this share of it."""
 HALF_LIFE_MS: Final = 3_600_000
 """Half-life of earlier answers' weight, so that a distrusted member is eventually asked again."""
@@ -77,28 +77,28 @@ class MemberChoice:
     @property
     def is_weak(self) -> bool:
         """Whether the digests predict that no member has a good answer."""
-        return max((each.bound for each in self.order), default=0.0) < GOOD
+        return max((each.bound for each in self.order), default=0.0) < GOOD_BOUND
 
-    def spares(self, third: float) -> bool:
+    def is_needless(self, third: float) -> bool:
         """Whether a third-best local hit with this score makes asking needless (reach `auto`)."""
         return not self.order or third >= SUFFICIENT_SHARE * self.order[0].bound > 0
 
 
-class _Record(NamedTuple):
+class _AnswerCounts(NamedTuple):
     """Time-decayed counts of a member's answers: all, and those that came near their bound."""
 
-    kept: float = 0.0
+    near: float = 0.0
     asked: float = 0.0
     at_ms: int = 0  # monotonic
 
-    def aged(self, now_ms: int) -> _Record:
+    def aged(self, now_ms: int) -> _AnswerCounts:
         share = 0.5 ** (max(0, now_ms - self.at_ms) / HALF_LIFE_MS)
-        return _Record(self.kept * share, self.asked * share, now_ms)
+        return _AnswerCounts(self.near * share, self.asked * share, now_ms)
 
     @property
     def trust(self) -> float:
         """1 if at least half of the answers came near their bound; tends to 0 if none did."""
-        return min(1.0, (2 * (self.kept + 2) / (self.asked + 2)) ** 2)
+        return min(1.0, (2 * (self.near + 2) / (self.asked + 2)) ** 2)
 
 
 class KnownDigests:
@@ -110,7 +110,7 @@ class KnownDigests:
         """Digests of a home from before its last known removal are refused."""
         self._indexes: dict[ProjectId, DigestIndex] = {}
         self._wanted: WantedCopies | None = None
-        self._records: dict[NodeId, _Record] = {}
+        self._answers: dict[NodeId, _AnswerCounts] = {}
 
     def version(self, member: NodeId, project: ProjectId) -> Hlc | None:
         """The version of the known digest; None without one."""
@@ -139,7 +139,7 @@ class KnownDigests:
                 self._indexes.pop(each, None)
 
     def forget_older(self, home: NodeId, stamp: Hlc) -> bool:
-        """Remove and refuse digests of `home` from before a removal; whether there was one."""
+        """Remove and refuse digests of `home` older than `stamp`; returns whether any existed."""
         self._oldest[home] = max(stamp, self._oldest.get(home, 0))
         old = [
             project
@@ -160,7 +160,7 @@ class KnownDigests:
     ) -> MemberChoice:
         """The choice among live members of the project. `alpha` is the weight of the cosine.
 
-        `profiles` are those of members that store copies of what they want.
+        `profiles` are those of members that replicate memories that match their interests.
         """
         index = self._indexes.get(question.project)
         vectors = question.model, question.vector.size
@@ -173,18 +173,18 @@ class KnownDigests:
         homes = np.array([place.get(member, -1) for member in index.members], np.int64)
         scores, weights = index.score(question, alpha)
         scores = scores * np.append(trust, np.float32(0))[homes][index.homes]
-        best = _largest(scores, NEAREST)
+        best = _largest(scores, TOP_GROUPS)
         has = trust[:, None] * self._copies(question, [*map(profiles.get, live)], index, best)
         has[homes[index.homes[best]], np.arange(len(best))] = 1
         picks = _cover(scores[best], has, most)
-        bounds = np.zeros(len(live) + 1, np.float32)  # the last one is that of all others
+        bounds = np.zeros(len(live) + 1, np.float32)  # the last slot takes offline members
         bounds[homes] = index.best(scores)
         for pick in picks:
             bounds[pick] = max(bounds[pick], (scores[best] * has[pick]).max())
         known = self._digests.get(question.project, {})
         unknown = [at for at, member in enumerate(live) if member not in known and at not in picks]
         taken = {*picks, *unknown}
-        others = [at for at in _largest(bounds[:-1], LISTED).tolist() if at not in taken]
+        others = [at for at in _largest(bounds[:-1], RUNNERS_UP).tolist() if at not in taken]
         order = (*picks, *unknown, *others)
         return MemberChoice(
             tuple(MemberBound(live[at], min(1.0, float(bounds[at]))) for at in order),
@@ -209,11 +209,13 @@ class KnownDigests:
         if self._wanted is None or not self._wanted.is_built_from(profiles, dimension):
             self._wanted = WantedCopies(profiles, dimension)
         wanting = self._wanted.probabilities(index.signs(groups))
-        return wanting * index.is_single[groups].astype(np.float32) * np.float32(COPIED)
+        return (
+            wanting * index.is_single[groups].astype(np.float32) * np.float32(REPLICA_PROBABILITY)
+        )
 
     def _trust(self, members: Sequence[NodeId]) -> Scores:
         """The trust in each member, 0 to 1."""
-        found = [self._records.get(member) for member in members]
+        found = [self._answers.get(member) for member in members]
         return np.array([1.0 if each is None else each.trust for each in found], np.float32)
 
     def learn(self, member: NodeId, bound: float, best: float, now: Moment) -> None:
@@ -221,9 +223,11 @@ class KnownDigests:
 
         `best` is the score of the best hit that it gave in the merged answer, 0 without one.
         """
-        says = bound / float(self._trust([member])[0])
-        kept, asked, at_ms = self._records.get(member, _Record()).aged(now.mono_ms)
-        self._records[member] = _Record(kept + (best >= KEPT_SHARE * says), asked + 1, at_ms)
+        undiscounted = bound / float(self._trust([member])[0])
+        near, asked, at_ms = self._answers.get(member, _AnswerCounts()).aged(now.mono_ms)
+        self._answers[member] = _AnswerCounts(
+            near + (best >= NEAR_SHARE * undiscounted), asked + 1, at_ms
+        )
 
 
 def _cover(scores: Scores, has: Scores, most: int) -> list[int]:

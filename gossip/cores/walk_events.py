@@ -1,8 +1,11 @@
 """The events of a walk, and the effects that follow from them.
 
 A walk forwards a diff, one signed version of a memory, from peer to peer until its energy is used
-up. Drivers make an `InEvent` of each frame and timer; `gossip/cores/walk.py` answers with a list of
+up. Drivers make an `InEvent` of each frame and timer; `gossip/cores/walk.py` returns a list of
 `OutEvent`, which the drivers run. Both names are those of iroh-gossip.
+
+Energy is the budget that limits the copies of a walk. Affinity is the similarity of a memory to a
+node's profile, the vectors of its interests.
 """
 
 from __future__ import annotations
@@ -33,7 +36,7 @@ class StopReason(StrEnum):
     PATIENCE = "patience"  # `patience` consecutive hops without a gain in affinity
     INVALID = "invalid"  # the copy failed a check
     ACL = "acl"  # sender or origin is no member of the project
-    RATE = "rate"  # the sender is beyond its rate
+    RATE = "rate"  # the sender exceeded its rate limit
     QUARANTINED = "quarantined"  # this node may not send content
 
 
@@ -58,9 +61,9 @@ class Refusal(StrEnum):
     HOP_MAX = "hop_max"  # more hops than signed
     EXPIRED_AGE = "expired_age"  # longer in transit than signed
     EXPIRED_CLOCK = "expired_clock"  # past its signed expiry
-    DRIFT = "drift"  # stamped too far in the future
-    RATE = "rate"  # the sender is beyond its rate or of low score
-    QUARANTINED = "quarantined"  # the sender was dead, and its tombstones are not here yet
+    DRIFT = "drift"  # timestamp too far in the future
+    RATE = "rate"  # the sender exceeded its rate limit or has a low score
+    QUARANTINED = "quarantined"  # the sender was offline; its tombstones have not arrived
     JOINING = "joining"  # this node has no tombstones of the project yet
 
 
@@ -136,7 +139,7 @@ class Facts:
     """The state that the driver read for one event."""
 
     seen: SeenWalk | None  # None for a diff that is new here
-    own: Profile | None  # this node's profile; None when it wants nothing
+    own: Profile | None  # this node's profile; None when it has no interests
     view: View  # the peers that may be chosen
     members: int  # live members of the project, this node included
     stamp: Hlc  # now, as HLC

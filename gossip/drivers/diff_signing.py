@@ -31,7 +31,7 @@ from storage.rows.diffs import DiffRow, SeenRow
 from storage.rows.memories import StoredMemory
 
 PAGE = 250
-"""Memories that are read at once."""
+"""Memories that are read per batch."""
 HOUR_MS = 3_600_000
 WIRE_DTYPE = "<f2"
 REVIVED = "revived"

@@ -6,6 +6,7 @@ a memory the one with the highest timestamp stays, in whatever order they arrive
 
 A diff is one signed version of a memory; a walk forwards it from peer to peer. A withdrawal revokes
 the sharing of a memory. An agent's home is the node that hosts it. A holder is a peer with a copy.
+A fence is a signed record that blocks writes to an erased agent or project.
 """
 
 from __future__ import annotations
@@ -159,7 +160,7 @@ def verify_diff(mesh: GossipContext, inbound: Inbound, *, signed: bool = True) -
 async def persist_copy(
     tx: Tx, mesh: GossipContext, inbound: Inbound, persist: Persist, content: str | None
 ) -> StoredMemory | None:
-    """Run a walk's `Persist` for a copy, unless it was forgotten or erased.
+    """Store a copy as the walk's `Persist` effect specifies, unless it was forgotten or erased.
 
     Returns the new memory, None when it is not kept or known. Raises ScopeErased, Tombstoned and
     Outdated; nothing has changed then.
@@ -176,8 +177,8 @@ async def persist_copy(
 async def lock_and_check(tx: Tx, mesh: GossipContext, inbound: Inbound) -> None:
     """Lock the memory's row and check for deletions before a peer's diff is stored.
 
-    Tombstones wait until the commit; otherwise one that commits at the same time would miss the new
-    row and its holders. Those that other agents sent for the memory are invalid and are deleted.
+    Writers of tombstones are blocked until the commit; otherwise a concurrent one would miss the
+    new row and its holders. Tombstones of other agents for this memory are invalid and are deleted.
     Raises ScopeErased, also when the memory's home left the project meanwhile, Tombstoned and
     Outdated.
     """
@@ -247,11 +248,11 @@ async def store_diff(
 ) -> StoredMemory | None:
     """Insert a peer's diff and its memory, or replace an older version; None when it is known.
 
-    Holders of an older version get the new one from here, too, except `sender`. Call
+    The new version is queued for holders of an older one, except `sender`. Call
     `lock_and_check` first, in the same transaction. Raises Outdated, and Conflict under a hold.
     """
     record = inbound.record
-    # An agent of this node may have announced it from an earlier home.
+    # An agent of this node may have sent the diff before it moved here.
     is_home = mesh.node.keys.has_agent(record.agent)
     now = mesh.node.wall()
     if not await diffs.insert(tx, _diff_row(mesh, inbound, now)):
@@ -372,7 +373,7 @@ async def _replace(tx: Tx, old: Memory, new: Memory, inbound: Inbound, *, is_hom
 async def apply_withdrawal(
     tx: Tx, mesh: GossipContext, record: WithdrawalBody, wire: bytes, peer: NodeId
 ) -> list[MemoryId]:
-    """Delete older versions of a withdrawn memory, and refuse them from now on; the deleted ids.
+    """Delete older versions of a withdrawn memory and refuse them from now on; returns the ids.
 
     Stored even if this node never had the memory. Idempotent. Raises ScopeErased and Tombstoned.
     """
@@ -408,7 +409,7 @@ async def apply_withdrawal(
 
 
 async def record_intents(tx: Tx, mesh: GossipContext, inbound: Inbound, persist: Persist) -> None:
-    """Insert delivery intents and possible holders before any frame leaves."""
+    """Insert delivery intents and possible holders before any frame is sent."""
     for intent in persist.intents:
         await deliveries.record(
             tx,

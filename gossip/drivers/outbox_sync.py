@@ -58,7 +58,7 @@ from storage.rows import outbox, tombstones, withdrawals
 from storage.rows.outbox import OutboxTopic
 
 BATCH = 256
-"""Outbox rows that are read at once."""
+"""Outbox rows that are read per batch."""
 POLL_S = 1.0
 MAX_DOCUMENTS = 16
 """Documents of one link that are received at the same time."""

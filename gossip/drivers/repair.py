@@ -53,9 +53,9 @@ from storage.rows.diffs import SignedDiff
 from storage.rows.memories import StoredMemory
 
 TOMB_PAGE = 256
-"""Tombstones that are read at once."""
+"""Tombstones that are read per batch."""
 SCAN_PAGE = 1_000
-"""Diffs that are compared with the profile of a peer at once."""
+"""Diffs that are compared with the profile of a peer per batch."""
 PAGE_IDS = 512
 """Ids in one answer to a pull."""
 MAX_PAGES = 1_024

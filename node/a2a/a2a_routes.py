@@ -48,20 +48,20 @@ def a2a_routes(
     services: Services, authority: Authority, in_flight: InFlightRequests
 ) -> list[Route]:
     """The routes of the card and of all requests."""
-    present: Any = None
+    loaded: Any = None
 
     async def bindings() -> Any:
-        nonlocal present
-        if present is None:
+        nonlocal loaded
+        if loaded is None:
             if find_spec("a2a") is None:
                 raise NotFound(NOT_INSTALLED)
             module = await asyncio.to_thread(import_module, "node.a2a.bindings")
-            present = present or module.Bindings(services, authority)
-        return present
+            loaded = loaded or module.Bindings(services, authority)
+        return loaded
 
     async def card(request: Request) -> Response:
         try:
-            answer: Response = await (await bindings()).card(request, _base(services, request))
+            answer: Response = await (await bindings()).card(request, _base_url(services, request))
             return answer
         except Exception as error:  # noqa: BLE001 - becomes the answer, logged when unexpected
             return refusal(error, request.state.request_id)
@@ -96,15 +96,15 @@ async def _body(request: Request) -> bytes:
     """The request body, possibly empty. Raises as `read_body`, also for too many JSON values."""
     if not has_body(request):
         return b""
-    is_own = request.headers.get("content-type", "").startswith(A2A_JSON)
-    raw = await read_body(request, A2A_JSON if is_own else JSON, MAX_BODY)
-    between_texts = raw.replace(rb"\\", b"").replace(rb"\"", b"").split(b'"')[::2]
-    if sum(part.count(b",") for part in between_texts) >= MAX_VALUES:
+    is_a2a = request.headers.get("content-type", "").startswith(A2A_JSON)
+    raw = await read_body(request, A2A_JSON if is_a2a else JSON, MAX_BODY)
+    outside_strings = raw.replace(rb"\\", b"").replace(rb"\"", b"").split(b'"')[::2]
+    if sum(part.count(b",") for part in outside_strings) >= MAX_VALUES:
         raise BodyTooLarge(f"the body has more than {MAX_VALUES} values")
     return raw
 
 
-def _base(services: Services, request: Request) -> str:
+def _base_url(services: Services, request: Request) -> str:
     """The address by which the client reached this node; the Host header was checked.
 
     Behind a TLS-terminating proxy, the scheme comes from a configured origin.

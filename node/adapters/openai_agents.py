@@ -17,7 +17,7 @@ ROOT: Final = "openai-sessions"
 LONGEST: Final = 128
 """Session ids with more characters are replaced by their digest in the namespace."""
 CLEARED: Final = 500
-"""Items that are deleted at once."""
+"""Items that are deleted per batch."""
 
 
 class MnemeshSession:

@@ -1,7 +1,7 @@
 """`mnemesh erasure`, `certificate` and `verify`: erasures and their documents.
 
 Exit codes: 0 complete, 2 pending, 3 refused, 4 wrong arguments, 6 not found, 7 node not reachable.
-`verify` uses those of `erasure/offline/`, 0 to 5. What is pending is found by the same code.
+`verify` uses those of `erasure/offline/`, 0 to 5. All commands use its check of pending steps.
 """
 
 from __future__ import annotations
@@ -26,10 +26,10 @@ PENDING: Final = 2
 REFUSED: Final = 3
 INCONSISTENT: Final = 5
 NOT_FOUND: Final = 6
-READS: Final = 10  # of the documents of an erasure, until they fit one head
+MAX_READS: Final = 10  # attempts to read all documents under one tree head of the ledger
 NO_DOCUMENT: Final = 404
 CERTIFIED: Final = frozenset({"certified", "closed"})
-ANSWERED: Final = frozenset({"absent", "planned"})
+NO_ERASURE: Final = frozenset({"absent", "planned"})
 """States without an erasure to wait for: no data here, and a dry run."""
 EXTRAS: Final = ("receipts", "closure", "addenda", "proof", "head", "log", "trust")
 RECORDS: Final = "records found, by tier, each with the level of its deletion:"
@@ -59,7 +59,7 @@ def state_of(answer: dict[str, Any]) -> str:
 
 def find_pending(node: Node, answer: dict[str, Any]) -> list[str]:
     """The pending steps of an erasure according to its documents; empty when it is complete."""
-    if answer["state"] in ANSWERED:
+    if answer["state"] in NO_ERASURE:
         return []
     if answer["state"] not in CERTIFIED:
         return [f"the erasure: its state is {state_of(answer)}"]
@@ -310,7 +310,7 @@ def certificate(
     documents = {"certificate.json": envelope}
     if html or folder:
         chosen = EXTRAS if extras is None else wanted
-        documents |= _of_one_head(node, base, chosen)
+        documents |= _consistent_documents(node, base, chosen)
     if folder:
         files = {folder / name: data for name, data in documents.items()}
     else:
@@ -332,9 +332,9 @@ def _page(documents: dict[str, bytes]) -> bytes:
     return verified_page(documents)
 
 
-def _of_one_head(node: Node, base: str, kinds: Sequence[str]) -> dict[str, bytes]:
-    """The files by name; read again if a new head came meanwhile, which the proof may not fit."""
-    for _ in range(READS):
+def _consistent_documents(node: Node, base: str, kinds: Sequence[str]) -> dict[str, bytes]:
+    """The files by name; read again if the tree head changed, as the proof must match it."""
+    for _ in range(MAX_READS):
         head = node.request("GET", f"{base}/head").content
         files = {name: data for kind in kinds for name, data in _documents(node, base, kind)}
         if "head.json" not in files or node.request("GET", f"{base}/head").content == head:

@@ -51,7 +51,7 @@ GROUPS: Final[dict[str, dict[str, tuple[str, ...]]]] = {
 
 
 class Program(CommandGroup):
-    """The commands by group, in the order in which they are needed."""
+    """The commands by group, in the order of `GROUPS`."""
 
     def list_commands(self, context: click.Context) -> list[str]:
         """Names of all commands."""

@@ -275,7 +275,7 @@ def open_node(
     published = _address_of(workspace, 0 if address else timeout_s)
     is_named = path or os.environ.get("MNEMESH_WORKSPACE") or workspace.root.exists()
     if not address and published is None and is_named:
-        raise Failure(_absence(workspace), unreachable)
+        raise Failure(_not_running_text(workspace), unreachable)
     address = address or published or DEFAULT_URL
     if not address.startswith(("http://", "https://")):
         address = f"http://{address}"
@@ -284,9 +284,9 @@ def open_node(
         return Node(address, token, unreachable=unreachable)
     return Node(
         address,
-        token or _published(workspace, workspace.credential),
+        token or _read_daemon_file(workspace, workspace.credential),
         unreachable=unreachable,
-        certificate=_published(workspace, workspace.url_certificate),
+        certificate=_read_daemon_file(workspace, workspace.url_certificate),
     )
 
 
@@ -305,7 +305,7 @@ def print_json(value: Any) -> None:
     click.echo(json_text(json.dumps(value, ensure_ascii=False, separators=(",", ":"))))
 
 
-def _published(workspace: Workspace, file: Path) -> str | None:
+def _read_daemon_file(workspace: Workspace, file: Path) -> str | None:
     """The text of a file that the running node wrote; None without it.
 
     Raises StartRefused for a workspace that another user owns or can change.
@@ -325,7 +325,7 @@ def _address_of(workspace: Workspace, timeout_s: float) -> str | None:
     """
     deadline = time.monotonic() + timeout_s
     while True:
-        published = _published(workspace, workspace.url_file)
+        published = _read_daemon_file(workspace, workspace.url_file)
         if not _is_running(workspace):
             return None
         if published is not None or time.monotonic() >= deadline:
@@ -340,7 +340,7 @@ def _is_running(workspace: Workspace) -> bool:
         return False
 
 
-def _absence(workspace: Workspace) -> str:
+def _not_running_text(workspace: Workspace) -> str:
     """Why the workspace names no running node."""
     try:
         workspace.running_pid()

@@ -49,7 +49,7 @@ ADVICE: Final = {
 @click.option(
     "--reach",
     type=click.Choice(["local", "auto", "mesh"]),
-    help="mesh: ask members of the agent's project, too; auto: only if the own hits are weak. "
+    help="mesh: ask members of the agent's project, too; auto: only if the local hits are weak. "
     "Default: search.reach of the configuration.",
 )
 @click.option("--explain", is_flag=True, help="Show the parts of each score, and the stages.")

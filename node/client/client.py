@@ -112,7 +112,7 @@ class Client(ItemCalls):
 
     @property
     def node(self) -> messages.Welcome | None:
-        """Model, dimension and agent of the connection; None before the first call."""
+        """The node's embedding model and dimension, and the agent; None before the first call."""
         return self._connection.welcome
 
     async def remember(
@@ -145,8 +145,8 @@ class Client(ItemCalls):
         `metadata` an object of JSON values.
 
         `facts`: what the text says, for the knowledge graph: lists `"entities"`, `"claims"` and
-        `"links"` with payloads of `create_entity`, `add_claim_value` and `create_link`. They wait
-        as proposals, unless `"apply"` is true.
+        `"links"` with payloads of `create_entity`, `add_claim_value` and `create_link`. They are
+        stored as proposals for review, unless `"apply"` is true.
         """
         draft = MemoryDraft(
             content=content,
@@ -196,13 +196,13 @@ class Client(ItemCalls):
         metadata: Mapping[str, Any] | None = None,
         ttl_s: float | None = None,
     ) -> StoredConversation:
-        """Store a conversation: each message is a memory with its speaker, time and place.
+        """Store a conversation: each message is a memory with its speaker, time and position.
 
         `messages`: up to 500, as chat models get them: `{"role", "content", "name"}`, also with a
         `created_at`. Those without text, such as calls of tools, are left out.
-        `sequence`: its name, and `position` the place of the first message, for a conversation that
-        is stored piece by piece: pass those of the last result. A message at a place that is taken
-        replaces the one there.
+        `sequence`: its name, and `position` the index of the first message, for a conversation that
+        is stored piece by piece: pass those of the last result. A message at an occupied
+        position replaces the stored one.
         """
         given = tuple(map(chat_message, messages))
         draft = MemoryDraft(
@@ -238,11 +238,11 @@ class Client(ItemCalls):
     ) -> Answer:
         """Search memories by text or vector, best match first.
 
-        `limit`: 1 to 50 hits. `fast`: only the vector search in the graph in memory. `superseded`:
+        `limit`: 1 to 50 hits. `fast`: search only the in-memory vector index. `superseded`:
         include memories that newer ones replace. `filters`: from `filters(...)` of this module.
         `deadline_ms`: 1 to 60000, then the hits found so far; `Answer.degraded` names the searches
         that are missing. `reach`: `local`; `mesh` asks members of the project, too; `auto` does so
-        when the own hits are weak; None is what the node has configured. `Answer.mesh` names them.
+        when the local hits are weak; None uses the node's setting. `Answer.mesh` names them.
         `around`: 0 to 3 positions before and after each hit in its sequence, for `Answer.around`.
         """
         raw = vector_bytes(vector)
@@ -279,8 +279,8 @@ class Client(ItemCalls):
     ) -> ListedPage:
         """Memories that the agent may read, newest first; those of a `sequence` in its order.
 
-        `filters`: from `filters(...)` of this module. `limit`: 1 to 200. `cursor`: of the page
-        before.
+        `filters`: from `filters(...)` of this module. `limit`: 1 to 200. `cursor`: from the
+        previous page.
         """
         reply = await self._connection.request(
             lambda number: messages.List(number, filters, limit, cursor), messages.Listed

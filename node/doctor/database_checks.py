@@ -43,7 +43,7 @@ async def check_database(
     *,
     running: bool,
 ) -> list[CheckResult]:
-    """Server, model and, with an identity, peers.
+    """Check the server, the embedding model of stored vectors and, given `identity`, the peers.
 
     Without a running node the embedded server runs for the checks.
     """
@@ -57,10 +57,10 @@ async def check_database(
             if identity is not None:
                 results += await _check_peers(db, identity)
     except* (MnemeshError, OSError) as group:
-        todo = f"see {workspace.logs / 'postgresql.log'}"
+        remedy = f"see {workspace.logs / 'postgresql.log'}"
         if config.database.dsn is not None:
-            todo = "check database.dsn in agent.yaml, and the server that it names"
-        results.append(CheckResult("database", "fault", reason(group), todo))
+            remedy = "check database.dsn in agent.yaml, and the server that it names"
+        results.append(CheckResult("database", "fault", reason(group), remedy))
     return results
 
 
@@ -95,9 +95,9 @@ async def _check_server(db: Database, *, embedded: bool) -> list[CheckResult]:
     if not server.fsync:
         text = f"{kind} runs with fsync off, and loses memories when the machine stops"
         results.append(CheckResult("fsync", "fault", text, "set fsync = on in postgresql.conf"))
-    apart_s = abs(server.ahead_s)
-    if apart_s > MAX_CLOCK_DIFFERENCE_S:
-        text = f"the clocks of this machine and of the database are {apart_s:.0f} s apart"
+    skew_s = abs(server.ahead_s)
+    if skew_s > MAX_CLOCK_DIFFERENCE_S:
+        text = f"the clocks of this machine and of the database are {skew_s:.0f} s apart"
         results.append(CheckResult("clock", "warning", text, "set both by NTP; see `timedatectl`"))
     else:
         results.append(CheckResult("clock", "ok", "this machine and the database agree"))
@@ -109,8 +109,8 @@ async def _check_vectors(db: Database, model: str | None) -> CheckResult:
     if stored is None or model is None or stored == model:
         return CheckResult("vectors", "ok", "they fit the configured model")
     text = f"the memories were embedded with {stored}, agent.yaml names {model}"
-    todo = "name the old model in the section `embedding` again, or run `mnemesh reembed`"
-    return CheckResult("vectors", "fault", text, todo)
+    remedy = "name the old model in the section `embedding` again, or run `mnemesh reembed`"
+    return CheckResult("vectors", "fault", text, remedy)
 
 
 async def _check_peers(db: Database, identity: NodeIdentity) -> list[CheckResult]:
@@ -121,8 +121,8 @@ async def _check_peers(db: Database, identity: NodeIdentity) -> list[CheckResult
     results: list[CheckResult] = []
     if own is not None and own.certificate != identity.certificate_der:
         text = "peers know this node by another certificate than keys/node.crt, and refuse it"
-        todo = "stop the node, move keys/node.crt away, and `mnemesh up`: it restores the old one"
-        results.append(CheckResult("keys", "fault", text, todo))
+        remedy = "stop the node, move keys/node.crt away, and `mnemesh up`: it restores the old one"
+        results.append(CheckResult("keys", "fault", text, remedy))
 
     async def check(peer: NodeEntry) -> None:
         results.append(await _check_peer(identity, peer))
@@ -134,7 +134,7 @@ async def _check_peers(db: Database, identity: NodeIdentity) -> list[CheckResult
 
 
 async def _check_peer(identity: NodeIdentity, peer: NodeEntry) -> CheckResult:
-    place = f"node {peer.node_id.hex()} at {peer.addr}"
+    label = f"node {peer.node_id.hex()} at {peer.addr}"
     try:
         with trio.fail_after(CONNECT_S):
             tcp = await trio.open_tcp_stream(*parse_address(peer.addr))
@@ -145,6 +145,6 @@ async def _check_peer(identity: NodeIdentity, peer: NodeEntry) -> CheckResult:
         cause = system_reason(error) or "no answer"
         if isinstance(error.__cause__, ssl.SSLCertVerificationError):
             cause = "another program or node answers"
-        todo = "start it; if its address changed, see `mnemesh project address --help`"
-        return CheckResult("peer", "warning", f"{place}: {cause}", todo)
-    return CheckResult("peer", "ok", f"{place} answers over TLS")
+        remedy = "start it; if its address changed, see `mnemesh project address --help`"
+        return CheckResult("peer", "warning", f"{label}: {cause}", remedy)
+    return CheckResult("peer", "ok", f"{label} answers over TLS")

@@ -28,13 +28,13 @@ from storage.rows.resident_rows import ResidentState
 log = logging.getLogger(__name__)
 
 PAGE: Final = 500
-"""Rows that are compared at once."""
+"""Rows that are compared per batch."""
 MAX_ORPHANS: Final = 100_000
-"""Orphaned or misfiled vectors that one audit finds."""
+"""Most vectors without a row, or with the wrong owner, that one audit finds."""
 EXAMPLES: Final = 5
 """Ids that a report names for each kind of difference."""
 RECHECK_DELAY_S: Final = 0.3
-"""Seconds until the second comparison; a commit reaches the graph earlier."""
+"""Seconds until the second comparison, longer than a commit takes to reach the graph."""
 HALF_ERROR: Final = 2e-3
 """Largest rounding error of a unit vector's component in half precision."""
 
@@ -90,7 +90,7 @@ class AuditReport:
         return sum(self.drift.values()) - sum(self.repaired.values())
 
     def as_dict(self) -> dict[str, object]:
-        """The answer over HTTP."""
+        """The body of the HTTP response."""
         return {
             "residents": self.residents,
             "rows": self.rows,
@@ -111,6 +111,7 @@ class _Findings:
     orphaned_labels: int = 0
     evicted: int = 0
     wrong_flag: bool = False
+    """Whether `Residency.has_cold` disagrees with `cold`."""
 
     def keep_common(self, earlier: _Findings) -> None:
         """Drop the differences that an earlier comparison did not find."""
@@ -199,7 +200,7 @@ async def _compare_rows(context: MemoryContext, found: _Findings) -> set[MemoryI
 
 async def _compare_again(context: MemoryContext, ids: Sequence[MemoryId], found: _Findings) -> None:
     model = context.residency.model
-    for part in _parts(ids):
+    for part in _batches(ids):
         rows = await context.db.read(memories.with_vectors, part, model)
         cold = found.cold
         await trio.to_thread.run_sync(_compare, context, rows, found)
@@ -246,9 +247,9 @@ def _as_stored(resident: Resident) -> Resident:
     return msgspec.structs.replace(resident, importance=float(np.float32(resident.importance)))
 
 
-def _differ(held: NDArray[np.float32], kept: NDArray[np.float32]) -> bool:
-    norm = float(np.linalg.norm(kept))
-    return norm == 0 or float(np.abs(held - kept / norm).max()) > HALF_ERROR
+def _differ(indexed: NDArray[np.float32], stored: NDArray[np.float32]) -> bool:
+    norm = float(np.linalg.norm(stored))
+    return norm == 0 or float(np.abs(indexed - stored / norm).max()) > HALF_ERROR
 
 
 async def _check_tables(context: MemoryContext, found: _Findings) -> None:
@@ -267,18 +268,16 @@ async def _repair(context: MemoryContext, found: _Findings) -> None:
     by_kind, residency = found.by_kind, context.residency
     if found.wrong_flag:
         residency.has_cold = found.cold > 0
-    for part in _parts(sorted(by_kind[ORPHAN])):
+    for part in _batches(sorted(by_kind[ORPHAN])):
         await context.db.transact(resident_rows.drop_orphans, part)
-    for part in _parts(sorted(by_kind[MISFILED])):
+    for part in _batches(sorted(by_kind[MISFILED])):
         await context.db.transact(resident_rows.correct_owner, part)
-    for part in _parts(sorted(by_kind[UNEMBEDDED])):
+    for part in _batches(sorted(by_kind[UNEMBEDDED])):
         await _embed(context, part)
     if found.orphaned_labels:
         await _orphaned_labels(context, drop=True)
-    about_residents = set().union(
-        *(by_kind[kind] for kind in KINDS if kind not in (ORPHAN, MISFILED))
-    )
-    for part in _parts(sorted(about_residents)):
+    to_reload = set().union(*(by_kind[kind] for kind in KINDS if kind not in (ORPHAN, MISFILED)))
+    for part in _batches(sorted(to_reload)):
         await residency.refresh(context.db, part)
     if residency.graph.stats().evicted_total != found.evicted:
         residency.has_cold = True
@@ -311,5 +310,5 @@ async def _add_vectors(
             await memories.insert_vector(tx, row, model, vector)
 
 
-def _parts(ids: Sequence[MemoryId]) -> Iterable[Sequence[MemoryId]]:
+def _batches(ids: Sequence[MemoryId]) -> Iterable[Sequence[MemoryId]]:
     return (ids[start : start + PAGE] for start in range(0, len(ids), PAGE))

@@ -5,7 +5,8 @@ the rest of a body after an early response, 20 s for the client to read a respon
 connection replaces one that waits for its client.
 
 Web pages in a local browser can reach a loopback port: the checks of Origin and Sec-Fetch-Site
-refuse foreign pages, the Host check DNS rebinding. Every request gets an id and is counted.
+refuse foreign pages, the Host check prevents DNS rebinding. Every request gets an id and is
+counted.
 """
 
 from __future__ import annotations
@@ -53,7 +54,7 @@ if TYPE_CHECKING:
 HEAD_S: Final = 10.0
 """Seconds in which a request's head must have arrived."""
 REST_S: Final = 5.0
-"""Seconds for the rest of a body that was answered before its end."""
+"""Seconds for the rest of a request body after an early response."""
 RESPONSE_READ_S: Final = 20.0
 """Seconds in which the client must have read what is written."""
 MAX_HEAD: Final = 64 * 1024
@@ -70,7 +71,7 @@ BODY_GRACE_S: Final = 5.0
 """Seconds in which a body may arrive before its connection can be replaced."""
 
 METHODS: Final = frozenset({"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"})
-ONCE: Final = frozenset(
+SINGLE_HEADERS: Final = frozenset(
     {
         b"host",
         b"origin",
@@ -83,7 +84,7 @@ ONCE: Final = frozenset(
 )
 """Headers that must not repeat, since clients, proxies and the node might each use a different
 occurrence."""
-ASKED_HEADERS: Final = (
+CORS_HEADERS: Final = (
     *("Authorization", "Content-Type"),
     "A2A-Version",
     *("Mcp-Protocol-Version", "Mcp-Session-Id", "Mcp-Method", "Mcp-Name"),
@@ -125,16 +126,16 @@ class WaitingConnections:
     """
 
     def __init__(self) -> None:
-        self._in: tuple[dict[LimitedProtocol, float], ...] = tuple({} for _ in Phase)
+        self._by_phase: tuple[dict[LimitedProtocol, float], ...] = tuple({} for _ in Phase)
 
-    def note(self, connection: LimitedProtocol, phase: Phase | None, now: float) -> None:
+    def set_phase(self, connection: LimitedProtocol, phase: Phase | None, now: float) -> None:
         """Record a connection's new phase; None while its request is being processed."""
-        for group in self._in:
+        for group in self._by_phase:
             group.pop(connection, None)
         if phase is not None:
-            self._in[phase][connection] = now
+            self._by_phase[phase][connection] = now
 
-    def replaced(self, new: LimitedProtocol, now: float) -> LimitedProtocol:
+    def victim(self, new: LimitedProtocol, now: float) -> LimitedProtocol:
         """The connection that is closed in favour of `new`; `new` itself when there is no other."""
         for phase, grace_s in (
             (Phase.CLOSING, 0.0),
@@ -144,7 +145,9 @@ class WaitingConnections:
             (Phase.IDLE, 0.0),
             (Phase.SENDING, BODY_GRACE_S),
         ):
-            oldest = next((each for each in self._in[phase].items() if each[0] is not new), None)
+            oldest = next(
+                (each for each in self._by_phase[phase].items() if each[0] is not new), None
+            )
             if oldest is not None and now - oldest[1] >= grace_s:
                 return oldest[0]
         return new
@@ -172,14 +175,14 @@ class LimitedProtocol(HttpToolsProtocol):
         super().connection_made(transport)
         self.is_made = True
         self._limit_receive(HEAD_S)
-        now = self._note(Phase.NEW)
+        now = self._set_phase(Phase.NEW)
         if len(self.connections) > most_connections():
-            replaced = self._waiting.replaced(self, now)
-            replaced._note(None)
-            replaced.transport.abort()
+            victim = self._waiting.victim(self, now)
+            victim._set_phase(None)
+            victim.transport.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._note(None)
+        self._set_phase(None)
         self._limit_receive(None)
         if self._read_timer is not None:
             self._read_timer.cancel()
@@ -206,7 +209,7 @@ class LimitedProtocol(HttpToolsProtocol):
 
     def on_headers_complete(self) -> None:
         self._in_head = False
-        self._note(Phase.SENDING)
+        self._set_phase(Phase.SENDING)
         self._limit_receive(None)
         super().on_headers_complete()
 
@@ -214,17 +217,17 @@ class LimitedProtocol(HttpToolsProtocol):
         self._in_head = True
         self._received_bytes = 0
         super().on_message_complete()
-        self._note(Phase.IDLE if self._answered else None)
+        self._set_phase(Phase.IDLE if self._answered else None)
 
     def on_response_complete(self) -> None:
         super().on_response_complete()
         if self.transport.is_closing():
-            self._note(Phase.CLOSING)
+            self._set_phase(Phase.CLOSING)
             self._start_read_timer()
         elif not self._in_head:
             self._limit_receive(REST_S)
         elif self._answered:
-            self._note(Phase.IDLE)
+            self._set_phase(Phase.IDLE)
 
     def timeout_keep_alive_handler(self) -> None:
         super().timeout_keep_alive_handler()
@@ -240,10 +243,10 @@ class LimitedProtocol(HttpToolsProtocol):
             self._read_timer.cancel()
             self._read_timer = None
 
-    def _note(self, phase: Phase | None) -> float:
+    def _set_phase(self, phase: Phase | None) -> float:
         """Record the connection's new phase; returns the time."""
         now = self.loop.time()
-        self._waiting.note(self, phase, now)
+        self._waiting.set_phase(self, phase, now)
         return now
 
     @property
@@ -277,7 +280,7 @@ class Application:
         self.stopping = False
         self._services = services
         self._port = port
-        self._plain: dict[tuple[str, str], tuple[Route[Any, Any], Endpoint]] = {}
+        self._static: dict[tuple[str, str], tuple[Route[Any, Any], Endpoint]] = {}
         """Routes without parameters by method and path, which need no router."""
         fast = FastRecalls(services).answer
         self._in_flight = InFlightRequests(most_connections)
@@ -285,10 +288,12 @@ class Application:
         for route in DESCRIBED:
             immediate = fast if route.operation is RECALL and route.has_body else None
             answer = endpoint(route, services, authority, self._in_flight, immediate)
-            routes.append(_routed(route.method, route.path, answer))
-            if (route.method, route.path) in PLAIN:
-                self._plain[route.method, route.path] = route, answer
-        routes.append(_routed("POST", PATH, mcp_endpoint(services, authority, self._in_flight)))
+            routes.append(_single_method_route(route.method, route.path, answer))
+            if (route.method, route.path) in STATIC_ROUTES:
+                self._static[route.method, route.path] = route, answer
+        routes.append(
+            _single_method_route("POST", PATH, mcp_endpoint(services, authority, self._in_flight))
+        )
         routes += a2a_routes(services, authority, self._in_flight)
         routes += [routing.Route(path, serve_page) for path in ("/ui", f"{PREFIX}{{name:path}}")]
         self._router = Starlette(routes=routes, exception_handlers={HTTPException: _routing_error})
@@ -336,7 +341,7 @@ class Application:
             )
 
     async def _route(self, scope: Scope, receive: Receive, send: Send) -> None:
-        found = self._plain.get((scope["method"], scope["path"]))
+        found = self._static.get((scope["method"], scope["path"]))
         if found is None:
             await self._router(scope, receive, send)
             return
@@ -347,11 +352,11 @@ class Application:
     def _check_request(
         self, scope: Scope, headers: Headers, *, is_allowed: bool
     ) -> Response | None:
-        """The response to a refused request or a preflight; `is_allowed` is about its origin."""
+        """The response to a refused request or a preflight; `is_allowed` refers to Origin."""
         request_id: str = scope["state"]["request_id"]
         if self.stopping:
             return refusal(Unavailable("stopping"), request_id)
-        names = [name for name, _ in scope["headers"] if name in ONCE]
+        names = [name for name, _ in scope["headers"] if name in SINGLE_HEADERS]
         if names.count(b"host") != 1:
             return refusal(HttpProblem("one Host header is required"), request_id)
         if len(names) != len(set(names)):
@@ -369,7 +374,7 @@ class Application:
                 status_code=204,
                 headers={
                     "Access-Control-Allow-Methods": "GET, POST, DELETE",
-                    "Access-Control-Allow-Headers": ", ".join(ASKED_HEADERS),
+                    "Access-Control-Allow-Headers": ", ".join(CORS_HEADERS),
                     "Access-Control-Max-Age": "600",
                 },
             )
@@ -387,7 +392,7 @@ class Application:
         if is_loopback(host) or host == network.host.lower():
             return True
         if any(host == _host_of(origin) for origin in network.origins):
-            return True  # of a page that a reverse proxy serves beside the API
+            return True  # the host of a page that a reverse proxy serves beside the API
         if network.effective_mode == "localhost":
             return False
         return _is_address(host) or host.endswith(".ts.net") or host == socket.gethostname().lower()
@@ -409,7 +414,7 @@ class Application:
 def _host_of(text: str) -> str | None:
     try:
         parts = urlsplit(text)
-        parts.port  # noqa: B018 - raises for a port that is none
+        parts.port  # noqa: B018 - raises for an invalid port
     except ValueError:
         return None
     plain = not (parts.path or parts.query or parts.fragment or parts.username is not None)
@@ -424,14 +429,14 @@ def _is_address(host: str) -> bool:
     return True
 
 
-def _routed(method: str, path: str, answer: Endpoint) -> routing.Route:
+def _single_method_route(method: str, path: str, answer: Endpoint) -> routing.Route:
     """A route of one method; a HEAD would start subscriptions and exports."""
     route = routing.Route(path, answer, methods=[method])
     route.methods = {method}
     return route
 
 
-def _plain(routes: Sequence[Route[Any, Any]]) -> Iterator[tuple[str, str]]:
+def _static_routes(routes: Sequence[Route[Any, Any]]) -> Iterator[tuple[str, str]]:
     """Method and path of the parameterless routes that no earlier route shadows."""
     for number, route in enumerate(routes):
         earlier = (each for each in routes[:number] if each.method == route.method)
@@ -441,7 +446,7 @@ def _plain(routes: Sequence[Route[Any, Any]]) -> Iterator[tuple[str, str]]:
             yield route.method, route.path
 
 
-PLAIN: Final = frozenset(_plain(DESCRIBED))
+STATIC_ROUTES: Final = frozenset(_static_routes(DESCRIBED))
 
 
 async def _routing_error(request: Request, error: Exception) -> Response:

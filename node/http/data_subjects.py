@@ -43,7 +43,7 @@ def subject_page_view(
         }
         for row in found.rows
     ]
-    page = {"memories": memories} | _place(answer)
+    page = {"memories": memories} | _coverage(answer)
     return page if found.next is None else page | {"nextCursor": id_text(found.next)}
 
 
@@ -62,10 +62,10 @@ def subject_view(
         "matched": held.reasons,
         **held_view(exchange.services, held.found, held.readers, name_of),
         "retention": held.retention,
-    } | _place(answer)
+    } | _coverage(answer)
 
 
-def _place(answer: SubjectAnswer[Any]) -> dict[str, Any]:
+def _coverage(answer: SubjectAnswer[Any]) -> dict[str, Any]:
     """The node that was searched, and what the answer does not cover."""
     return {
         "node_id": answer.node_id.hex(),

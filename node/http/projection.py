@@ -19,10 +19,10 @@ def map_reply(exchange: Exchange[MapInput], page: MapPage | None) -> Reply:
         body = {"status": "computing", "dimensions": given.dimensions}
         return Reply(body, status=202, headers={"Retry-After": "1"})
     made = page.made
-    places = made.places[list(page.numbers)].astype(float).round(3).tolist()
+    coordinates = made.coordinates[list(page.numbers)].astype(float).round(3).tolist()
     nodes: list[dict[str, Any]] = []
     shown: dict[int, int] = {}
-    for number, place in zip(page.numbers, places, strict=True):
+    for number, place in zip(page.numbers, coordinates, strict=True):
         label = page.labels.get(made.ids[number])
         if label is None:  # deleted or expired since
             continue

@@ -1,4 +1,4 @@
-"""Updates the values of existing items.
+"""Updates the values of existing items: JSON objects stored as memories under a key.
 
 Items never sent to peers are updated by one autocommit statement, as new memories are in
 `memory_writer`. `modify.change_items` handles the rest.
@@ -24,9 +24,9 @@ from storage.rows.scopes import OpenEpochs
 async def replace_items(
     context: MemoryContext, found: Sequence[tuple[Memory, PreparedDraft]]
 ) -> None:
-    """Store drafts in place of the items of an agent that have their keys.
+    """Replace each stored item of one agent by the draft that has its key.
 
-    One that is deleted meanwhile stays so. Raises as `modify`; some may be replaced then.
+    Items deleted meanwhile stay deleted. Raises as `modify`, possibly after replacing some.
     """
     context.db.check_space()
     done = await _replace_private(context, found)

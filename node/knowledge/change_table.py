@@ -45,7 +45,7 @@ from node.knowledge.task_changes import finish_task, set_task
 from storage.errors import InvalidInput
 
 ChangeFunction: TypeAlias = Callable[[OntologyChange, Any], Awaitable[dict[str, Any]]]
-"""Checks and makes a change inside the transaction; its result is part of the log."""
+"""Validates and applies a change inside the transaction; its result is logged."""
 
 CHANGES: Final[Mapping[str, ChangeFunction]] = MappingProxyType(
     {

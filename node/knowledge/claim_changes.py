@@ -299,7 +299,7 @@ async def _store(
     given: AddClaimValue | SupersedeClaimValue,
     previous: Claim | None,
 ) -> MemoryId:
-    """Store the new value of a slot; its id."""
+    """Store the new value of a slot; returns its id."""
     confidence = change.confidence if given.confidence is None else given.confidence
     importance = confidence if given.importance is None else given.importance
     new = await change.store_statement(type=CLAIM, tags=(CLAIM, "attribute"), importance=importance)

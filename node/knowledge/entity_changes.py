@@ -20,7 +20,7 @@ MAX_DESCRIPTION = 2_000  # characters
 
 
 class CreateEntity(Payload, kw_only=True):
-    """An entity; one with the name and type is kept."""
+    """An entity to create; an existing one with this name and type is returned instead."""
 
     name: str
     entity_type: EntityType = UNKNOWN
@@ -62,18 +62,18 @@ class ArchiveAlias(Payload, kw_only=True):
 
 async def create_entity(change: OntologyChange, given: CreateEntity) -> dict[str, Any]:
     """Create an entity, unless it exists."""
-    kind, about = given.entity_type, given.description
-    return _named(await change.entity_or_new(given.name, kind, about, field="name"))
+    kind, description = given.entity_type, given.description
+    return _entity_result(await change.entity_or_new(given.name, kind, description, field="name"))
 
 
 async def create_action_type(change: OntologyChange, given: CreateNamed) -> dict[str, Any]:
     """Create an entity of type `action`."""
-    return _named(await change.entity_or_new(given.name, "action", field="name"))
+    return _entity_result(await change.entity_or_new(given.name, "action", field="name"))
 
 
 async def create_interface(change: OntologyChange, given: CreateNamed) -> dict[str, Any]:
     """Create an entity of type `interface`."""
-    return _named(await change.entity_or_new(given.name, "interface", field="name"))
+    return _entity_result(await change.entity_or_new(given.name, "interface", field="name"))
 
 
 async def rename_entity(change: OntologyChange, given: RenameEntity) -> dict[str, Any]:
@@ -152,5 +152,5 @@ async def archive_entity_alias(change: OntologyChange, given: ArchiveAlias) -> d
     return {"entityId": id_text(entity.id), "aliasId": id_text(alias_id), "archived": True}
 
 
-def _named(entity: Entity) -> dict[str, Any]:
+def _entity_result(entity: Entity) -> dict[str, Any]:
     return {"entityId": id_text(entity.id), "entity": entity.name}

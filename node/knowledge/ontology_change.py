@@ -241,7 +241,7 @@ class OntologyChange:
         return replace(row, archived_at=self.now, archived_by=self.actor, archive_reason=reason)
 
     async def store_statement(self, **fields: Any) -> MemoryId:
-        """Store the text of the payload as a memory, with these fields of `Draft`; its id."""
+        """Store the payload's text as a memory with these fields of `Draft`; returns its id."""
         assert self.statement is not None
         operation = id_text(self.proposal_id)
         draft = replace(self.statement.draft, source_type="ontology", source_id=operation, **fields)

@@ -107,7 +107,7 @@ class ClusterRoutes:
         return len(self._ids)
 
     def _sort_by_pivot(self, part: slice) -> tuple[NDArray[np.float32], NDArray[np.intp]]:
-        """Sort the clusters of a group by pivot; the pivots, and the bounds of their clusters."""
+        """Sort a group's clusters by pivot; returns the pivots and their clusters' bounds."""
         own = self._units[part]
         pivots = own[:: len(own) // math.isqrt(len(own))]
         for _ in range(PIVOT_ROUNDS):
@@ -232,7 +232,7 @@ class ColdTier:
             return list(self._known.values())
 
     async def _read_clusters(self, db: Database, model: str) -> list[int]:
-        """Update the known clusters; the ids of those that are to be computed again."""
+        """Update the known clusters; returns the ids of those that are to be computed again."""
         known = self._known
         clean, dirty = await db.read(cluster_rows.routing, model, known)
         for each in clean:

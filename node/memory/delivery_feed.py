@@ -19,7 +19,7 @@ from storage.model import AgentProfile, Memory
 from storage.rows import deliveries
 
 PAGE: Final = 16
-"""Deliveries that are read at once."""
+"""Deliveries that are read per batch."""
 PAGE_BYTES: Final = 1 << 20
 """Bytes of contents after which a page ends."""
 POLL_S: Final = 5.0

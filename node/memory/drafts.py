@@ -200,7 +200,7 @@ async def prepare(
 async def pop_suppressed(
     context: MemoryContext, contents: dict[int, NormalContent]
 ) -> dict[int, InvalidInput]:
-    """Remove erased texts that are still refused from `contents`; their errors by position."""
+    """Remove erased texts that are still refused from `contents`; returns errors by position."""
     if not context.settings.suppresses:
         return {}
     refused = await context.db.read(

@@ -96,7 +96,7 @@ async def soft_delete_matching(
     reason: str | None = None,
     check: Callable[[], object] = lambda: None,
 ) -> int:
-    """`soft_delete` for all memories of the agent that match; the count.
+    """`soft_delete` for all memories of the agent that match; returns the count.
 
     Expired, archived and superseded ones match too. Commits up to 500 at a time until none
     matches. Raises InvalidInput without a filter.
@@ -117,7 +117,7 @@ async def forget_matching(
     reason: str | None = None,
     check: Callable[[], object] = lambda: None,
 ) -> int:
-    """`forget` for all memories of the agent that match, deleted ones too; the count.
+    """`forget` for all memories of the agent that match, deleted ones too; returns the count.
 
     See `soft_delete_matching`. Memories under a legal hold are not counted, since their rows stay.
     """
@@ -159,7 +159,7 @@ async def _for_matching(
     *,
     deleted: bool,
 ) -> int:
-    """Call `delete` for all that match, until it deletes none of them; the sum of its results."""
+    """Call `delete` for all that match, until it deletes none of them; returns the total."""
     filters = checked_filters(agent, filters)
     total, before = 0, -1
     while total > before:

@@ -127,7 +127,7 @@ async def write_batch(
 
 
 async def publish(context: MemoryContext, written: CommittedBatch) -> list[Outcome]:
-    """Update the hot graph, the mesh and subscribers after a commit; its outcomes."""
+    """Update the hot graph, the mesh and subscribers after a commit; returns its outcomes."""
     if written.expired:
         await context.residency.hide(written.expired)
     await context.residency.add(written.inserted)
@@ -415,7 +415,7 @@ def _with_announcements(
 async def revise(
     tx: Tx, context: MemoryContext, old: Memory, new: Memory, vector: NDArray[np.float32] | None
 ) -> tuple[Memory, set[AgentId]]:
-    """Store a new version of a locked row under its id; the row and the local recipients.
+    """Store a new version of a locked row under its id; returns the row and the local recipients.
 
     Peers get the new version, or its withdrawal when it is not shared any more. `vector` is that of
     the new text, None for a memory without one. Call it last in a transaction, since the recipients

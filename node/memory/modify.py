@@ -1,7 +1,7 @@
 """Modify: text, type, tags, importance, pin, visibility and metadata of an agent's own memories.
 
 A memory keeps its id. Peers with a copy get each new version, or delete the copy when the memory is
-shared no more.
+no longer shared.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ T = TypeVar("T")
 
 NEVER: Final = datetime.max.replace(tzinfo=UTC)
 DEFAULT_TYPE: Final = "fact"
-CHANGED_AT_ONCE = 200
+BATCH_ROWS = 200
 """Memories per transaction."""
 RECORDED: Final = (
     "content",
@@ -123,7 +123,7 @@ async def modify(
     if_version: Hlc | None = None,
     actor: str = "api",
 ) -> Memory:
-    """Change a memory of the agent, also an archived one; its new row.
+    """Change a memory of the agent, also an archived one; returns its new row.
 
     Raises InvalidInput and ContentTooLarge as `remember` does, NotFound, NotHome, VersionConflict
     unless the memory has `if_version`, StateConflict `duplicate` when the new text is stored
@@ -157,7 +157,7 @@ async def merge(
 ) -> RememberResult:
     """Update a stored memory with the other fields of a draft that has an equal text.
 
-    The later expiry, the higher importance and a pin are kept, tags and metadata are united, and a
+    The later expiry, the higher importance and a pin are kept, tags and metadata are merged, and a
     type replaces the default one. The text and all other fields stay. A draft with the same source
     also replaces text, metadata, sequence and position, but only those that changed in the source
     since its last draft, whose digest is `last_digest`. Raises as `modify`.
@@ -171,14 +171,17 @@ async def merge(
         last = None
         if digest is not None:
             last = (await new_memories.source_digests(tx, [found.id])).get(found.id)
-        changes = additions(context, rows[0], draft, last)
+        changes = changes_from(context, rows[0], draft, last)
         new_text = None if changes.content is None else text
         changed = await _change(tx, context, rows[0], changes, new_text, draft.draft.actor)
         if draft.stored_digest is not None:
             await new_memories.set_source_digest(tx, found.id, draft.stored_digest)
         return rows[0], changed
 
-    if digest in (None, last_digest) and additions(context, found, draft, last_digest) == Changes():
+    if (
+        digest in (None, last_digest)
+        and changes_from(context, found, draft, last_digest) == Changes()
+    ):
         return RememberResult(found, deduped=True)
     async with context.modifications.take(found.agent_id):
         done = await context.residency.change(context.db, [found.id], work)
@@ -195,28 +198,30 @@ async def change_items(
 ) -> None:
     """Give stored items of an agent new values, 200 in a transaction.
 
-    One that is deleted meanwhile stays so. Raises as `modify`.
+    Items deleted meanwhile stay deleted. Raises as `modify`.
     """
-    drafts = {old.id: draft for old, draft in found if additions(context, old, draft) != Changes()}
+    drafts = {
+        old.id: draft for old, draft in found if changes_from(context, old, draft) != Changes()
+    }
 
     async def work(tx: Tx) -> list[Changed]:
         changed = []
         for old in await memories.by_ids(tx, ids, lock=True):
             if old.deleted_at is None:
                 draft = drafts[old.id]
-                changes = additions(context, old, draft)
+                changes = changes_from(context, old, draft)
                 text = None if changes.content is None else _Text(draft.content, draft.vector)
                 changed.append(await _change(tx, context, old, changes, text, draft.draft.actor))
         return changed
 
-    for first in range(0, len(drafts), CHANGED_AT_ONCE):
-        ids = [*drafts][first : first + CHANGED_AT_ONCE]
+    for first in range(0, len(drafts), BATCH_ROWS):
+        ids = [*drafts][first : first + BATCH_ROWS]
         async with context.modifications.take(found[0][0].agent_id):
             done = await context.residency.change(context.db, ids, work)
             await publish_changes(context, done)
 
 
-def additions(
+def changes_from(
     context: MemoryContext, old: Memory, draft: PreparedDraft, last_digest: bytes | None = None
 ) -> Changes:
     """What `merge` changes in a memory that equals a draft."""
@@ -226,11 +231,11 @@ def additions(
         return _replacement(old, draft, expires_at)
     is_longer = old.expires_at is not None and (expires_at is None or expires_at > old.expires_at)
     tags = tuple(dict.fromkeys((*old.tags, *given.tags)))
-    is_source = digest is not None
+    has_source = digest is not None
     is_other_text = (
-        text.given != old.content if is_source else text.content_hash != old.content_hash
+        text.given != old.content if has_source else text.content_hash != old.content_hash
     )
-    metadata = given.metadata if is_source else merged_metadata(old.metadata, given.metadata)
+    metadata = given.metadata if has_source else merged_metadata(old.metadata, given.metadata)
     changes = Changes(
         content=text.given if is_other_text else None,
         type=given.type if old.type == DEFAULT_TYPE != given.type else None,
@@ -239,8 +244,8 @@ def additions(
         pinned=True if given.pinned and not old.pinned else None,
         expires_at=(expires_at or NEVER) if is_longer else None,
         metadata=metadata if metadata != old.metadata else None,
-        sequence=_newer(old.sequence, given.sequence, is_source),
-        position=_newer(old.position, given.position, is_source),
+        sequence=_newer(old.sequence, given.sequence, has_source),
+        position=_newer(old.position, given.position, has_source),
     )
     if digest is None:
         return changes
@@ -262,9 +267,9 @@ def _replacement(old: Memory, draft: PreparedDraft, expires_at: datetime | None)
     )
 
 
-def _newer(old: T | None, given: T | None, is_source: bool) -> T | None:
+def _newer(old: T | None, given: T | None, has_source: bool) -> T | None:
     """The given value if it replaces the old one."""
-    return given if old is None or (is_source and given != old) else None
+    return given if old is None or (has_source and given != old) else None
 
 
 async def modify_matching(
@@ -276,10 +281,10 @@ async def modify_matching(
     actor: str = "api",
     check: Callable[[], object] = lambda: None,
 ) -> int:
-    """`modify` for all memories of the agent that match, 200 in a transaction; the count.
+    """`modify` for all memories of the agent that match, 200 in a transaction; returns the count.
 
-    Those that it refuses to change are left out. `check` raises when the caller lost its access.
-    Raises InvalidInput without a filter, and for another text.
+    Memories that `modify` would refuse are skipped. `check` raises when the caller lost its access.
+    Raises InvalidInput without a filter, and for a change of the text.
     """
     filters = checked_filters(agent, filters)
     if changes.content is not None:
@@ -296,7 +301,7 @@ async def modify_matching(
         return changed
 
     while ids := await context.db.read(
-        memory_lists.matching, agent.id, filters, CHANGED_AT_ONCE, after=after, deleted=False
+        memory_lists.matching, agent.id, filters, BATCH_ROWS, after=after, deleted=False
     ):
         check()
         async with context.modifications.take(agent.id):
@@ -307,7 +312,7 @@ async def modify_matching(
 
 
 async def archive_all(context: MemoryContext, agent: AgentProfile, *, actor: str) -> int:
-    """Archive all memories of the agent, 200 in a transaction; the count."""
+    """Archive all memories of the agent, 200 in a transaction; returns the count."""
     total = 0
     archived = Changes(visibility=Visibility.ARCHIVED)
 
@@ -321,7 +326,7 @@ async def archive_all(context: MemoryContext, agent: AgentProfile, *, actor: str
 
     async with context.modifications.take(agent.id):
         while ids := await context.db.read(
-            memory_lists.ids_of_agent, agent.id, CHANGED_AT_ONCE, readable=True
+            memory_lists.ids_of_agent, agent.id, BATCH_ROWS, readable=True
         ):
             done = await context.residency.change(context.db, ids, work)
             await publish_changes(context, done)
@@ -395,12 +400,12 @@ async def _change(
     if new == old:
         return Changed(old, vector)
     expired = []
-    if new.source_type != ITEM:  # nothing but itself equals an item
-        expired = await _expire_equal(tx, context, new, now, actor)
+    if new.source_type != ITEM:  # items are never deduplicated
+        expired = await _expire_duplicate(tx, context, new, now, actor)
     if text is not None and await tombstones.under_hold(tx, [old.id]):
         raise StateConflict("held", "the memory is under a hold")
     await context.usages.change(tx, context.settings.quotas, old, new)
-    await _record(tx, old, new, now, actor)
+    await _record_history(tx, old, new, now, actor)
     new, recipients = await revise(tx, context, old, replace(new, updated_by=actor), vector)
     return Changed(new, vector, expired, recipients)
 
@@ -434,11 +439,13 @@ def _apply(old: Memory, changes: Changes, text: _Text | None) -> Memory:
     )
 
 
-async def _expire_equal(
+async def _expire_duplicate(
     tx: Tx, context: MemoryContext, new: Memory, now: datetime, actor: str
 ) -> list[MemoryId]:
-    """Soft-delete an expired memory with the new text; its id. Raises StateConflict for a live
-    one."""
+    """Soft-delete an expired memory with the new text; returns its id.
+
+    Raises StateConflict for a live one.
+    """
     equal = await memories.find_duplicate(tx, new)
     if equal is None:
         return []
@@ -447,7 +454,7 @@ async def _expire_equal(
     return await expire_rows(tx, context.node, [equal], actor=actor)
 
 
-async def _record(tx: Tx, old: Memory, new: Memory, now: datetime, actor: str) -> None:
+async def _record_history(tx: Tx, old: Memory, new: Memory, now: datetime, actor: str) -> None:
     has_new_text = old.content != new.content and new.source_type != ITEM
     changed = [name for name in RECORDED if getattr(old, name) != getattr(new, name)]
     await history.record(

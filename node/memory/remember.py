@@ -38,7 +38,7 @@ from node.memory.memory_writer import (
     write_batch,
     write_group,
 )
-from node.memory.modify import DEFAULT_TYPE, RECORDED, additions, merge
+from node.memory.modify import DEFAULT_TYPE, RECORDED, changes_from, merge
 from node.memory.quotas import Usages
 from storage.content import normal_label
 from storage.errors import InvalidInput, MnemeshError
@@ -170,7 +170,9 @@ async def check_drafts(
         outcomes |= zip(prepared, found, strict=True)
         equal, source_digests = await _to_merge(context, prepared, outcomes)
         for position, memory in equal.items():
-            changes = additions(context, memory, prepared[position], source_digests.get(memory.id))
+            changes = changes_from(
+                context, memory, prepared[position], source_digests.get(memory.id)
+            )
             merged = tuple(name for name in RECORDED if getattr(changes, name) is not None)
             outcomes[position] = RememberResult(memory, deduped=True, merged=merged)
     return [outcomes[position] for position in range(len(drafts))]

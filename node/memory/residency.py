@@ -38,13 +38,13 @@ log = logging.getLogger(__name__)
 T = TypeVar("T")
 
 LOAD_PAGE = 2_000
-"""Rows that are read at once."""
+"""Rows that are read per batch."""
 INLINE_ROWS = 4
 """Most rows that are inserted in the event loop, into new slots, while no thread writes."""
 INLINE_CHARACTERS = 1 << 14
 """Most characters of these rows, since their words are indexed, too."""
 WORD_ROWS = 512
-"""Residents of a snapshot whose words are indexed at once."""
+"""Residents of a snapshot whose words are indexed per batch."""
 MAX_WANTED = 1_000
 """Cold memories that wait to become resident."""
 LOADED_AT_ONCE = 32

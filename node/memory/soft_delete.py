@@ -23,7 +23,7 @@ async def soft_delete_rows(
     actor: str,
     reason: str | None = None,
 ) -> list[MemoryId]:
-    """Soft-delete live rows of this node that this transaction has locked; their ids.
+    """Soft-delete live rows of this node that this transaction has locked; returns their ids.
 
     Raises NotHome when this node has no key to withdraw an announced one with.
     """

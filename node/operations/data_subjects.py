@@ -2,6 +2,8 @@
 
 They cover the agents that the caller may erase. A compliance officer queries each node through this
 one, then erases a reviewed list everywhere. A memory's home is the node of its agent.
+A selection is the list of ids to erase; a home signs its consent before another node erases them.
+A logged question is the stored query of a recall.
 """
 
 from __future__ import annotations
@@ -55,7 +57,7 @@ class SubjectInput(Input):
 
     `words` are names, each found where all its words are, in any form, in labels as they are
     written, and in logged questions. `near` are texts with a similar meaning, `entity` names in the
-    knowledge graph. `node_id` is a member to ask in place of this node.
+    knowledge graph. `node_id` is a member to ask in paging of this node.
     """
 
     RULES: ClassVar[Mapping[str, Any]] = {
@@ -80,7 +82,7 @@ class SubjectInput(Input):
 class SubjectSearchInput(SubjectInput):
     """A page of memories that may be about a person, after the id in `cursor`.
 
-    With `whole` texts, for a copy to the person, a page has at most 50.
+    `whole` returns full texts, as for an access request; a page then has at most 50.
     """
 
     whole: Flag = False
@@ -130,25 +132,25 @@ class SubjectAnswer(Generic[F]):
 
 async def search_subject(call: Call, given: SubjectSearchInput) -> SubjectAnswer[SubjectPage]:
     """Find the memories and logged questions that may be about a person, at one node."""
-    place: dict[str, Any] = {
+    paging: dict[str, Any] = {
         "after": given.cursor,
         "limit": given.limit,
         "whole": given.whole,
     }
-    if (member := _member(call, given)) is not None:
+    if (member := _remote_node(call, given)) is not None:
         return SubjectAnswer(
-            member, await _officer(call).search(member, _conditions(given), **place), []
+            member, await _officer(call).search(member, _conditions(given), **paging), []
         )
-    found = await call.services.subjects.search(_conditions(given), _reached(call), **place)
-    return SubjectAnswer(call.services.local.node_id, found, _others(call))
+    found = await call.services.subjects.search(_conditions(given), _searched_part(call), **paging)
+    return SubjectAnswer(call.services.local.node_id, found, _other_members(call))
 
 
 async def report_subject(call: Call, given: SubjectInput) -> SubjectAnswer[SubjectHoldings]:
     """What one node has about a person: how much, where, since when, and who may read it."""
-    if (member := _member(call, given)) is not None:
+    if (member := _remote_node(call, given)) is not None:
         return SubjectAnswer(member, await _officer(call).report(member, _conditions(given)), [])
-    found = await call.services.subjects.report(_conditions(given), _reached(call))
-    return SubjectAnswer(call.services.local.node_id, found, _others(call))
+    found = await call.services.subjects.report(_conditions(given), _searched_part(call))
+    return SubjectAnswer(call.services.local.node_id, found, _other_members(call))
 
 
 async def erase_selection(call: Call, given: EraseSelectionInput) -> ErasureStatus:
@@ -172,16 +174,18 @@ async def erase_selection(call: Call, given: EraseSelectionInput) -> ErasureStat
 
 
 async def _with_derived(tx: Tx, call: Call, ids: Sequence[MemoryId]) -> tuple[MemoryId, ...]:
-    """The memories, and the claims made of them that the caller may erase. Raises InvalidInput."""
+    """The memories, and their derived claims that the caller may erase. Raises InvalidInput."""
     bound = call.credential.bound
     rows = await memories.by_ids(tx, await derived_memories.made_of(tx, ids))
-    made = [row.id for row in rows if bound is None or bound.id in (row.agent_id, row.project_id)]
-    if len(ids) + len(made) > MAX_SELECTED:
+    derived = [
+        row.id for row in rows if bound is None or bound.id in (row.agent_id, row.project_id)
+    ]
+    if len(ids) + len(derived) > MAX_SELECTED:
         raise InvalidInput(
-            f"with the {len(made)} claims made of them these are more than {MAX_SELECTED} "
+            f"with the {len(derived)} claims made of them these are more than {MAX_SELECTED} "
             "memories: erase them in several lists, the claims first"
         )
-    return tuple(sorted({*ids, *made}))
+    return tuple(sorted({*ids, *derived}))
 
 
 async def _count_unknown(tx: Tx, ids: Sequence[MemoryId]) -> int:
@@ -196,10 +200,10 @@ async def _ask_homes(
 ) -> tuple[Consent, ...]:
     """The consent of the nodes whose agents have some of the memories.
 
-    All nodes first only count, so that none consents while another is unreachable. Raises as
-    `_consents`, and NotFound for a node that is not a member.
+    A first round only asks for counts, so that no node consents while another is unreachable.
+    Raises as `_consents`, and NotFound for a node that is not a member.
     """
-    own, members = call.services.local.node_id, {each.node_id for each in _others(call)}
+    own, members = call.services.local.node_id, {each.node_id for each in _other_members(call)}
     here = await call.services.db.read(data_subjects.homes, ids)
     here |= dict.fromkeys(await call.services.db.read(logged_recalls.owners, ids), own)
     homes: defaultdict[NodeId, set[MemoryId]] = defaultdict(set)
@@ -265,17 +269,17 @@ async def _check_selected(
     handle = call.services.local.handle(bound)
     if known is not None and known.config.get("within") == handle.hex():
         return True  # a repeated list; erased queries leave no record
-    reached = dict.fromkeys(elsewhere if bound.project_id and known is None else (), True)
-    reached |= {
+    in_scope = dict.fromkeys(elsewhere if bound.project_id and known is None else (), True)
+    in_scope |= {
         memory_id: handle == agent if bound.agent_id else bound.id == project
         for memory_id, agent, project in await tombstones.of_memories(tx, ids)
     }
     for row in await memories.by_ids(tx, ids):
-        reached[row.id] = bound.id in (row.agent_id, row.project_id)
+        in_scope[row.id] = bound.id in (row.agent_id, row.project_id)
     for question, owner in (await logged_recalls.owners(tx, ids)).items():
-        reached[question] = bound.id in owner
+        in_scope[question] = bound.id in owner
     for memory_id in ids:
-        if not reached.get(memory_id, False):
+        if not in_scope.get(memory_id, False):
             raise NotFound(f"memory {id_text(memory_id)} not found")
     return known is not None
 
@@ -290,7 +294,7 @@ def _conditions(given: SubjectInput) -> Conditions:
     )
 
 
-def _reached(call: Call) -> SearchedPart:
+def _searched_part(call: Call) -> SearchedPart:
     bound = call.credential.bound
     return SearchedPart(bound.agent_id, bound.project_id) if bound else SearchedPart()
 
@@ -301,17 +305,17 @@ def _officer(call: Call) -> Officer:
     return Officer(services.mesh, requester, bound.project_id if bound else None)
 
 
-def _member(call: Call, given: SubjectInput) -> NodeId | None:
+def _remote_node(call: Call, given: SubjectInput) -> NodeId | None:
     """The other node to ask; None for this one. Raises NotFound."""
     if given.node_id in (None, call.services.local.node_id):
         return None
-    if given.node_id not in {each.node_id for each in _others(call)}:
+    if given.node_id not in {each.node_id for each in _other_members(call)}:
         raise NotFound("node not found")
     return given.node_id
 
 
-def _others(call: Call) -> list[MemberView]:
-    """The members that may have more: of the caller's project, or of all.
+def _other_members(call: Call) -> list[MemberView]:
+    """The other nodes that may have data: members of the credential's project, else of any.
 
     Empty for a single agent's credential: its home node has all its memories.
     """

@@ -1,4 +1,4 @@
-"""Delete, forget and recover memories: by id, or all of the agent that match filters."""
+"""Delete, forget and recover memories: by id, or all of an agent's that match filters."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ MAX_CANDIDATES: Final = 10
 
 @dataclass(slots=True, kw_only=True)
 class DeletionInput(Input):
-    """The memories to delete: `id`, `ids`, or all of the agent that match `filters`.
+    """The memories to delete: `id`, `ids`, or all of the agent's that match `filters`.
 
     A `query` deletes nothing and returns similar memories. `dry_run` only counts the matches of
     `filters`.
@@ -61,7 +61,7 @@ class DeletionInput(Input):
 
 @dataclass(frozen=True, slots=True)
 class DeletionResult:
-    """Memories deleted by this call, those deleted before, and those of both under a legal hold."""
+    """Ids deleted by this call (`done`) or earlier (`already`); a legal hold keeps `held`."""
 
     done: tuple[MemoryId, ...]
     already: tuple[MemoryId, ...]
@@ -70,7 +70,7 @@ class DeletionResult:
 
 @dataclass(frozen=True, slots=True)
 class MatchCount:
-    """The number of deleted memories; in a dry run of matches, up to MAX_COUNT."""
+    """The number of deleted memories, or in a dry run that of the matches, up to MAX_COUNT."""
 
     count: int
     dry_run: bool
@@ -83,25 +83,27 @@ async def delete_memories(call: Call, given: DeletionInput) -> Deletion:
     """Delete memories, which can be recovered for a time; peers delete their copies at once."""
     agent = call.agent(given.agent_id)
     if given.query is not None or given.filters is not None:
-        return await _delete_matching(call, agent, given, soft_delete_matching, deleted=False)
+        return await _delete_matching(call, agent, given, soft_delete_matching, with_deleted=False)
     ids = _ids(call, given)
-    hidden = await soft_delete(
+    deleted_now = await soft_delete(
         call.services.memory, agent, ids, actor=call.credential.actor, reason=given.reason
     )
-    return DeletionResult(tuple(hidden), tuple(each for each in ids if each not in set(hidden)))
+    return DeletionResult(
+        tuple(deleted_now), tuple(each for each in ids if each not in set(deleted_now))
+    )
 
 
 async def forget_memories(call: Call, given: DeletionInput) -> Deletion:
     """Remove memories permanently, here and at every peer."""
     agent = call.agent(given.agent_id)
     if given.query is not None or given.filters is not None:
-        return await _delete_matching(call, agent, given, forget_matching, deleted=True)
+        return await _delete_matching(call, agent, given, forget_matching, with_deleted=True)
     ids = _ids(call, given)
     result = await forget(
         call.services.memory, agent, ids, actor=call.credential.actor, reason=given.reason
     )
     already = frozenset(result.already)
-    # Includes memories derived from them.
+    # `gone` includes memories derived from the requested ones.
     done = tuple(each for each in dict.fromkeys((*ids, *result.gone)) if each not in already)
     return DeletionResult(done, result.already, result.kept)
 
@@ -118,11 +120,11 @@ async def _delete_matching(
     given: DeletionInput,
     delete: Callable[..., Awaitable[int]],
     *,
-    deleted: bool,
+    with_deleted: bool,
 ) -> MatchCount | RecallResult:
     """Apply `delete` to the memories that match the filters, or search for the `query`.
 
-    `deleted` says whether it applies to deleted ones too.
+    `with_deleted`: `delete` also applies to soft-deleted memories, so a dry run counts them.
     """
     if given.query is not None:
         _check_exclusive(given, "query")
@@ -132,7 +134,7 @@ async def _delete_matching(
     context = call.services.memory
     if given.dry_run:
         call.spend("recall")
-        count = await count_matching(context, agent, wanted, MAX_COUNT, deleted=deleted)
+        count = await count_matching(context, agent, wanted, MAX_COUNT, deleted=with_deleted)
         return MatchCount(count, dry_run=True)
     call.spend("batchForget")
     count = await delete(

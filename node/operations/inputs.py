@@ -94,7 +94,7 @@ T = TypeVar("T")
 I = TypeVar("I", bound=Input)  # noqa: E741 - the input of an operation
 
 
-def together(*names: str) -> dict[str, Any]:
+def mutually_exclusive(*names: str) -> dict[str, Any]:
     """The JSON Schema keyword for mutually exclusive fields."""
     return {"not": {"required": [*names]}}
 

@@ -48,7 +48,7 @@ from node.operations.inputs import (
     Version,
     VisibilityField,
     described,
-    together,
+    mutually_exclusive,
     validation_message,
 )
 from node.operations.operation import Call, Operation, count_calls
@@ -66,7 +66,7 @@ MAX_FACTS: Final = 100
 class MemoryInput(Input):
     """One memory to store."""
 
-    RULES = together("ttl_seconds", "expires_at")
+    RULES = mutually_exclusive("ttl_seconds", "expires_at")
 
     content: NonBlank
     agent_id: Name | None = None
@@ -92,8 +92,15 @@ class MemoryInput(Input):
     vector: Vector | None = None
 
 
-OF_ONE_MESSAGE: Final = ("vector", "who", "source_type", "source_id", "idempotency_key", "facts")
-"""Fields that are set per message."""
+PER_MESSAGE_FIELDS: Final = (
+    "vector",
+    "who",
+    "source_type",
+    "source_id",
+    "idempotency_key",
+    "facts",
+)
+"""Fields that cannot be given for a whole conversation."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -144,7 +151,8 @@ class RememberInput(MemoryInput):
             },
             {
                 "required": ["messages"],
-                "properties": dict.fromkeys(OF_ONE_MESSAGE, False) | {"sequence": {"minLength": 1}},
+                "properties": dict.fromkeys(PER_MESSAGE_FIELDS, False)
+                | {"sequence": {"minLength": 1}},
                 "dependentRequired": {"sequence": ["position"], "position": ["sequence"]},
             },
         ]
@@ -187,7 +195,7 @@ class BatchInput(Input):
 
 @dataclass(slots=True, kw_only=True)
 class ModifyInput(Input):
-    """Changes of a memory, or of all of the agent that match `filters`.
+    """Changes of a memory, or of all of the agent's that match `filters`.
 
     Fields that are None keep their value. With `if_version`, only if that is still the memory's
     version.
@@ -208,7 +216,10 @@ class ModifyInput(Input):
                 "metadata",
             )
         ],
-        "allOf": [together("tags", "add_tags"), together("tags", "remove_tags")],
+        "allOf": [
+            mutually_exclusive("tags", "add_tags"),
+            mutually_exclusive("tags", "remove_tags"),
+        ],
         "oneOf": [
             {"required": ["id"]},
             {"required": ["filters"], "properties": {"content": False, "if_version": False}},
@@ -238,7 +249,7 @@ Stored: TypeAlias = RememberResult | WithFacts | Chunked | Conversation
 
 
 async def remember_one(call: Call, given: RememberInput) -> Stored:
-    """Store a memory, or count an equal one; also a text in `chunks`, or `messages`."""
+    """Store a memory, a text in `chunks`, or `messages`; a duplicate raises its `seen_count`."""
     if given.messages is not None:
         return await _remember_messages(call, given, given.messages)
     if given.chunks is None and given.facts is not None:
@@ -274,7 +285,7 @@ async def _remember_messages(
 ) -> Conversation:
     if given.content or given.chunks is not None:
         raise InvalidInput("content, chunks and messages exclude each other")
-    for name in OF_ONE_MESSAGE:
+    for name in PER_MESSAGE_FIELDS:
         if getattr(given, name) is not None:
             raise InvalidInput(f"{name} and messages exclude each other")
     turns = [
@@ -333,12 +344,12 @@ async def store_items(
     call: Call, items: Sequence[T | MnemeshError], make: Callable[[T], Draft]
 ) -> list[Outcome]:
     """Store the drafts that `make` returns in one commit; one outcome for each item, in order."""
-    outcomes = await each_outcome(items, make, partial(remember_batch, call.services.memory))
+    outcomes = await outcomes_of(items, make, partial(remember_batch, call.services.memory))
     count_deduped(call, outcomes)
     return outcomes
 
 
-async def each_outcome(
+async def outcomes_of(
     items: Sequence[T | MnemeshError],
     make: Callable[[T], Draft],
     store: Callable[[list[Draft]], Awaitable[Sequence[Outcome]]],
@@ -370,7 +381,7 @@ def count_deduped(call: Call, results: Sequence[object]) -> None:
 
 
 def make_draft(call: Call, given: MemoryInput) -> Draft:
-    """The draft of an input. Raises InvalidInput, AccessDenied, NotFound, ScopeErased."""
+    """The unsaved memory for an input. Raises InvalidInput, AccessDenied, NotFound, ScopeErased."""
     context = call.services.memory
     agent = call.agent(given.agent_id)
     if len(given.content) > context.settings.max_bytes:  # characters: fewer than bytes

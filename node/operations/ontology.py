@@ -38,7 +38,7 @@ from node.operations.inputs import (
     Quotation,
     clamped,
     described,
-    together,
+    mutually_exclusive,
 )
 from node.operations.knowledge import GraphInput, Limit, Offset, read_graph, read_operation
 from node.operations.operation import Call, I, Operation, R
@@ -73,7 +73,7 @@ class ChangeItem(SourceInput):
     risk: Literal["low", "medium", "high", "review_required", "blocked"] | None = None
 
 
-MODES: Final = together("dry_run", "propose")
+MODES: Final = mutually_exclusive("dry_run", "propose")
 
 
 @dataclass(slots=True, kw_only=True)

@@ -78,7 +78,7 @@ class RecallInput(Input):
 
     A `session_key` of the form `agent:NAME:REST` selects the agent when there is no `agent_id`.
     `about`, `project` and `scope` are short for `agent`, `project` and `scope` in `filters`. The
-    `reach` mesh asks members of the agent's project, too; auto does so if the own hits are weak.
+    `reach` mesh asks members of the agent's project, too; auto does so if the local hits are weak.
     `entities` are ids in the knowledge graph, and `folder` is where the agent works: what is known
     about them is searched instead of what the query names. With `around` each hit has the memories
     up to so many positions before and after it in its sequence.

@@ -32,8 +32,8 @@ from node.operations.memory import (
     MemoryInput,
     Outcome,
     count_deduped,
-    each_outcome,
     make_draft,
+    outcomes_of,
 )
 from node.operations.operation import Call, Operation
 from storage.errors import (
@@ -91,7 +91,7 @@ class ImportLine(MemoryInput):
     """A memory to store, or a line of an export, which has an `id`.
 
     It belongs to `agent_id` and `project`, unless `to_agent` and `to_project` name others. An
-    exported memory of another agent than `to_agent` is refused without `adopt`; an adopted one
+    exported memory whose agent is not `to_agent` is refused without `adopt`; an adopted one
     belongs to the project of its new agent.
     """
 
@@ -105,7 +105,7 @@ class ImportLine(MemoryInput):
     adopt: bool = False
 
 
-def _importable(value: object) -> object:
+def _without_read_only(value: object) -> object:
     if not isinstance(value, dict):
         return value
     return {name: each for name, each in value.items() if name not in READ_ONLY}
@@ -122,7 +122,7 @@ class ExportInput(Input):
 class ImportInput(Input):
     """Memories by line number; an invalid line does not stop the others."""
 
-    lines: dict[int, Annotated[BatchItem[ImportLine], BeforeValidator(_importable)]]
+    lines: dict[int, Annotated[BatchItem[ImportLine], BeforeValidator(_without_read_only)]]
 
 
 @dataclass(slots=True, kw_only=True)
@@ -140,7 +140,7 @@ class CheckImportInput(Input):
     """Lines of a dry-run import; `usage` comes from the response for the preceding lines."""
 
     lines: Annotated[
-        list[Annotated[BatchItem[ImportLine], BeforeValidator(_importable)]],
+        list[Annotated[BatchItem[ImportLine], BeforeValidator(_without_read_only)]],
         described(minItems=1, maxItems=MAX_LINES),
     ]
     usage: Annotated[list[UsageInput], described(maxItems=MAX_SCOPES)] = field(default_factory=list)
@@ -168,7 +168,7 @@ async def export(call: Call, given: ExportInput) -> AsyncIterator[ExportedPage]:
 
 
 async def _export_pages(call: Call, agent: AgentProfile) -> AsyncIterator[ExportedPage]:
-    call.set_database_caller()  # an answer is sent by another task
+    call.set_database_caller()  # another task streams the response
     async for rows in reads.export(call.services.memory, agent):
         call.current(agent.id)  # raises when the credential was revoked meanwhile
         ids = [row.id for row in rows if row.source_id is not None]
@@ -183,13 +183,13 @@ async def import_lines(call: Call, given: ImportInput) -> Mapping[int, Outcome]:
     count_deduped(call, list(outcomes.values()))
     refused = sum(map(is_refused, outcomes.values()))
     metrics = call.services.metrics.gossip
-    metrics.resurrection_blocked_total.labels(guard="G9").inc(refused)
+    metrics.resurrection_blocked_total.labels(guard="G9").inc(refused)  # G9: imports
     return outcomes
 
 
 @dataclass(frozen=True, slots=True)
 class CheckedImport:
-    """The outcomes that an import would have, and the amounts after it where there are quotas."""
+    """The outcomes that an import would have, and the resulting (memories, bytes) under quotas."""
 
     outcomes: list[Outcome]
     usage: dict[Scope, tuple[int, int]]
@@ -229,7 +229,7 @@ async def _in_batches(
         if copies and call.credential.bound is None:
             found = await services.db.read(find_copies, services.local, copies)
             batch |= {at: each for at, each in found.items() if isinstance(each, MnemeshError)}
-        done = await each_outcome(list(batch.values()), partial(_draft, call), store)
+        done = await outcomes_of(list(batch.values()), partial(_draft, call), store)
         outcomes |= zip(batch, done, strict=True)
     return outcomes
 
@@ -240,7 +240,7 @@ def is_refused(outcome: Outcome) -> bool:
 
 
 def _exported(line: ImportLine) -> ExportedMemory:
-    """The memory of an exported line. Exports before format 1 have names, which prove nothing."""
+    """The memory of an exported line. Names in exports before format 1 are ignored."""
     assert line.id is not None
     epochs = line.epochs or (1, 1)
     scopes = []

@@ -64,8 +64,8 @@ class MapMaker:
         """
         key = MapKey(self._context.agents.reader(agent), dimensions, others)
         found = self._cache.get(key)
-        if found is not None and not (first_page and found.is_old and found.is_read):
-            found.is_read = True
+        if found is not None and not (first_page and found.is_stale and found.was_served):
+            found.was_served = True
             return found
         if trio.current_time() - self._failed.get(key, -RETRY_S) < RETRY_S:
             raise MapFailed("the map could not be made; try again in 30 s")
@@ -124,12 +124,12 @@ class MapMaker:
             for place, at in enumerate(chosen, start):
                 if (vector := found.get(ids[at])) is not None:
                     vectors[place] = vector
-        places, edges, method = await self._run_program(vectors, dimensions)
+        coordinates, edges, method = await self._run_program(vectors, dimensions)
         numbers = np.array(order, np.int32)
-        sorted_places = np.empty_like(places)
-        sorted_places[numbers] = places
+        sorted_coordinates = np.empty_like(coordinates)
+        sorted_coordinates[numbers] = coordinates
         return MemoryMap(
-            tuple(ids), sorted_places, np.sort(numbers[edges], axis=1), method, total, now
+            tuple(ids), sorted_coordinates, np.sort(numbers[edges], axis=1), method, total, now
         )
 
     async def _run_program(
@@ -147,9 +147,9 @@ class MapMaker:
         line, _, numbers = done.stdout.partition(b"\n")
         answer = json.loads(line)
         size = len(vectors) * dimensions * 4
-        places = np.frombuffer(numbers[:size], np.float32).reshape(-1, dimensions)
+        coordinates = np.frombuffer(numbers[:size], np.float32).reshape(-1, dimensions)
         edges = np.frombuffer(numbers[size:], np.int32).reshape(-1, 2)
-        return places, edges, answer["method"]
+        return coordinates, edges, answer["method"]
 
 
 async def labels_of(

@@ -26,7 +26,7 @@ class MapKey(NamedTuple):
     reader: Reader
     dimensions: int
     others: bool = False
-    """Whether it also has what the agent may read of other agents."""
+    """Whether it includes other agents' memories that the agent may read."""
 
     def shows(self, memory: Memory) -> bool:
         """Whether a memory belongs on this map, unless it has expired."""
@@ -40,7 +40,7 @@ class MemoryMap:
     """The coordinates of memories, newest first."""
 
     ids: tuple[MemoryId, ...]
-    places: NDArray[np.float32]
+    coordinates: NDArray[np.float32]
     """Of shape (ids, dimensions), -210 to 210 on each axis."""
     edges: NDArray[np.int32]
     """Index pairs of neighbouring memories."""
@@ -48,9 +48,9 @@ class MemoryMap:
     total: int
     """Total number of memories; only the newest 20,000 have coordinates."""
     read_at: datetime
-    is_old: bool = False
+    is_stale: bool = False
     """Whether memories were stored or changed since."""
-    is_read: bool = False
+    was_served: bool = False
     """Whether it was served. Each map is served at least once, even under constant writes."""
     known: frozenset[MemoryId] = field(init=False)
 
@@ -92,11 +92,12 @@ class MapCache:
     def stored(self, memories: Iterable[Memory]) -> None:
         """Memories were stored, changed or loaded.
 
-        Only maps that have or lack them become old: others would tell of writes to their readers.
+        Only maps that contain or should contain them become stale. Recomputing any other map would
+        reveal to its reader that unreadable memories were written.
         """
         changed = list(memories)
         for key, each in [*self._maps.items()]:
-            each.is_old = each.is_old or any(
+            each.is_stale = each.is_stale or any(
                 one.updated_at >= each.read_at and (one.id in each.known or key.shows(one))
                 for one in changed
             )

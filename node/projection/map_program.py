@@ -35,10 +35,10 @@ def main() -> None:
     os.nice(10)
     head = json.loads(sys.stdin.buffer.readline())
     vectors = np.frombuffer(sys.stdin.buffer.read(), np.float32).reshape(-1, head["width"])
-    places, method = lay_out(vectors, head["dimensions"])
-    edges = edges_of(places)
+    coordinates, method = lay_out(vectors, head["dimensions"])
+    edges = edges_of(coordinates)
     answer = json.dumps({"method": method, "edges": len(edges)}).encode() + b"\n"
-    sys.stdout.buffer.write(answer + scaled(places).tobytes() + edges.tobytes())
+    sys.stdout.buffer.write(answer + scaled(coordinates).tobytes() + edges.tobytes())
 
 
 def lay_out(vectors: Points, dimensions: int) -> tuple[Points, str]:
@@ -50,11 +50,11 @@ def lay_out(vectors: Points, dimensions: int) -> tuple[Points, str]:
         umap = import_module("umap")  # an extra
     except ImportError:
         return principal_components(vectors, fitted, dimensions), "pca"
-    places = fit(umap, fitted, dimensions)
+    coordinates = fit(umap, fitted, dimensions)
     if len(others):
         near, _ = nearest(others, fitted, 3)
-        places = np.concatenate([places, places[near].mean(axis=1)])
-    return places, "umap"
+        coordinates = np.concatenate([coordinates, coordinates[near].mean(axis=1)])
+    return coordinates, "umap"
 
 
 def fit(umap: Any, vectors: Points, dimensions: int) -> Points:
@@ -72,8 +72,8 @@ def fit(umap: Any, vectors: Points, dimensions: int) -> Points:
         precomputed_knn=(near, distances, None),
         force_approximation_algorithm=True,  # else it computes them again
     )
-    places: Points = reducer.fit_transform(vectors).astype(np.float32)
-    return places
+    coordinates: Points = reducer.fit_transform(vectors).astype(np.float32)
+    return coordinates
 
 
 def neighbours(count: int) -> int:
@@ -88,9 +88,9 @@ def principal_components(vectors: Points, fitted: Points, dimensions: int) -> Po
     chosen = axes[:dimensions]
     largest = np.abs(chosen).argmax(axis=1)
     chosen = chosen * np.sign(chosen[range(len(chosen)), largest])[:, None]
-    places = np.zeros((len(vectors), dimensions), np.float32)
-    places[:, : len(chosen)] = (vectors - middle) @ chosen.T
-    return places
+    coordinates = np.zeros((len(vectors), dimensions), np.float32)
+    coordinates[:, : len(chosen)] = (vectors - middle) @ chosen.T
+    return coordinates
 
 
 def nearest(points: Points, others: Points, count: int) -> tuple[NDArray[np.int32], Points]:
@@ -115,28 +115,28 @@ def nearest(points: Points, others: Points, count: int) -> tuple[NDArray[np.int3
     return found, distances
 
 
-def edges_of(places: Points) -> NDArray[np.int32]:
+def edges_of(coordinates: Points) -> NDArray[np.int32]:
     """Pairs of each point and its four nearest, the lower number first, each once."""
-    count = min(EDGES + 1, len(places))
+    count = min(EDGES + 1, len(coordinates))
     if count < 2:
         return np.empty((0, 2), np.int32)
-    near, _ = nearest(places, places, count)
-    sources = np.repeat(np.arange(len(places), dtype=np.int32), count - 1)
+    near, _ = nearest(coordinates, coordinates, count)
+    sources = np.repeat(np.arange(len(coordinates), dtype=np.int32), count - 1)
     pairs = np.sort(np.stack([sources, near[:, 1:].ravel()], axis=1), axis=1)
     _, first = np.unique(pairs, axis=0, return_index=True)
     return np.ascontiguousarray(pairs[np.sort(first)], np.int32)
 
 
-def scaled(places: Points) -> Points:
+def scaled(coordinates: Points) -> Points:
     """Coordinates with each axis scaled to -210..210, or half of that for only two points."""
-    made: Points = np.zeros_like(places)
-    if len(places) == 2:
+    made: Points = np.zeros_like(coordinates)
+    if len(coordinates) == 2:
         made[:, 0] = -HALF / 2, HALF / 2
-    if len(places) > 2:
-        low = places.min(axis=0)
-        size = places.max(axis=0) - low
+    if len(coordinates) > 2:
+        low = coordinates.min(axis=0)
+        size = coordinates.max(axis=0) - low
         size[size == 0] = 1
-        made[:] = ((places - low) / size - 0.5) * 2 * HALF
+        made[:] = ((coordinates - low) / size - 0.5) * 2 * HALF
     return made
 
 

@@ -167,7 +167,7 @@ async def _ask(
     good enough."""
 
     def is_needed(choice: MemberChoice) -> bool:
-        return third is None or not choice.spares(third)
+        return third is None or not choice.is_needless(third)
 
     now = trio.current_time()
     left_s = max(ends - now, LEEWAY_S)

@@ -22,7 +22,7 @@ STATES: Final = {
     Verdict.COMPLETE: "Complete: nothing is pending. What was kept or not reached is below.",
     Verdict.PENDING: "Valid. What is still pending is listed below.",
 }
-"""The other results mean that the documents contradict each other."""
+"""Headline by verdict; any other verdict means that the documents contradict each other."""
 SCOPES: Final = {
     "agent": "everything of an agent",
     "project": "everything of a project",
@@ -51,8 +51,8 @@ td.n, th.n { text-align: right } code { font-size: .9em }
 
 def verified_page(files: Mapping[str, bytes]) -> bytes:
     """The page for the files of an evidence folder, with the verifier's result. Blocks."""
-    with TemporaryDirectory() as place:
-        folder = Path(place)
+    with TemporaryDirectory() as path:
+        folder = Path(path)
         for name, data in files.items():
             (folder / name).parent.mkdir(exist_ok=True)
             (folder / name).write_bytes(data)
@@ -71,28 +71,28 @@ def certificate_page(
     answers = {one["node_id"]: ANSWERS[one["status"]] for one in closed}
     for one in map(_statement, receipts):  # also notices, and receipts after the closure
         if one["predicateType"] == Doc.RECEIPT.predicate_type:
-            answers[one["predicate"]["node_id"]] = _answer(one["predicate"])
+            answers[one["predicate"]["node_id"]] = _receipt_text(one["predicate"])
     kinds = dict.fromkeys(item.kind.value for item in report.pending)
     sections = (
-        ("What was asked", _facts(_request(stated))),
+        ("What was asked", _facts(_request_facts(stated))),
         ("What was found and deleted", _tiers(stated["tiers"])),
         ("The other nodes", _nodes(answers, stated["recipients"]["n"])),
         ("Still pending", _list(item.text for item in report.pending)),
         ("", _facts((kind, PENDING_ITEMS[kind]) for kind in kinds)),
         ("Contradictions", _list(f"{one.document}: {one.message}" for one in report.causes)),
-        ("Kept on purpose", _list(map(_kept, stated["retained"]))),
+        ("Kept on purpose", _list(map(_retained_text, stated["retained"]))),
         ("What no node can search", _list(stated["not_covered"])),
-        ("How to check it", _check(stated, report)),
+        ("How to check it", _verification_help(stated, report)),
     )
     state = STATES.get(report.verdict, "The documents contradict each other: do not rely on them.")
     body = "".join(
-        (f"<h2>{_text(head)}</h2>" if head else "") + part for head, part in sections if part
+        (f"<h2>{_html(head)}</h2>" if head else "") + part for head, part in sections if part
     )
     return (
         '<!doctype html><html lang="en"><head><meta charset="utf-8">'
         '<meta name="viewport" content="width=device-width">'
         f"<title>Certificate of erasure</title><style>{STYLE}</style></head><body>"
-        f"<h1>Certificate of erasure</h1><p><strong>{_text(state)}</strong></p>{body}"
+        f"<h1>Certificate of erasure</h1><p><strong>{_html(state)}</strong></p>{body}"
         "</body></html>\n"
     )
 
@@ -106,17 +106,17 @@ def _predicate(envelope: bytes) -> dict[str, Any]:
     return found
 
 
-def _answer(receipt: Mapping[str, Any]) -> str:
+def _receipt_text(receipt: Mapping[str, Any]) -> str:
     held = sum(tier["retained"] for tier in receipt["tiers"].values())
     note = f"; a legal hold kept {held} records at that time" if held else ""
     return ANSWERS[receipt["status"]] + note
 
 
-def _text(value: object) -> str:
+def _html(value: object) -> str:
     return escape(printable(str(value)))
 
 
-def _request(stated: Mapping[str, Any]) -> Iterable[tuple[str, object]]:
+def _request_facts(stated: Mapping[str, Any]) -> Iterable[tuple[str, object]]:
     request, scope = stated["request"], stated["scope"]
     yield "To erase", SCOPES[scope["kind"]]
     yield "Requested", f"{request['requested_at'][:10]}, due by {request['due_by'][:10]}"
@@ -130,7 +130,7 @@ def _request(stated: Mapping[str, Any]) -> Iterable[tuple[str, object]]:
 
 def _facts(pairs: Iterable[tuple[str, object]]) -> str:
     rows = "".join(
-        f"<tr><th>{_text(name)}</th><td>{_text(value)}</td></tr>" for name, value in pairs
+        f"<tr><th>{_html(name)}</th><td>{_html(value)}</td></tr>" for name, value in pairs
     )
     return f"<table class=facts>{rows}</table>" if rows else ""
 
@@ -149,7 +149,7 @@ def _tiers(tiers: Mapping[str, Mapping[str, Any]]) -> str:
         )
     )
     rows = "".join(
-        f"<tr><td>{_text(TIERS.get(name, name))}</td>"
+        f"<tr><td>{_html(TIERS.get(name, name))}</td>"
         + "".join(
             f"<td class=n>{n}</td>"
             for n in (
@@ -159,7 +159,7 @@ def _tiers(tiers: Mapping[str, Mapping[str, Any]]) -> str:
                 tier["retained"],
             )
         )
-        + f"<td>{_text(tier['level'])}</td></tr>"
+        + f"<td>{_html(tier['level'])}</td></tr>"
         for name, tier in found.items()
     )
     levels = sorted({tier["level"] for tier in found.values()})
@@ -177,17 +177,17 @@ def _nodes(answers: Mapping[str, str], expected: int) -> str:
     return _facts(rows) or "<p>No other node had to be told.</p>"
 
 
-def _kept(one: Mapping[str, Any]) -> str:
+def _retained_text(one: Mapping[str, Any]) -> str:
     term = "permanently" if one["until"] == "permanent" else f"until {one['until']}"
     return f"{one['n']} {one['what']}: {one['why']} ({one['ground']}; {term})"
 
 
 def _list(lines: Iterable[str]) -> str:
-    items = "".join(f"<li>{_text(line)}</li>" for line in lines)
+    items = "".join(f"<li>{_html(line)}</li>" for line in lines)
     return f"<ul>{items}</ul>" if items else ""
 
 
-def _check(stated: Mapping[str, Any], report: Report) -> str:
+def _verification_help(stated: Mapping[str, Any], report: Report) -> str:
     commands: Sequence[str] = (
         f"mnemesh certificate {stated['erasure_id']} -o evidence",
         "mnemesh verify evidence --trust trust.json",
@@ -197,7 +197,7 @@ def _check(stated: Mapping[str, Any], report: Report) -> str:
         "them with the first command. The second one checks them on any machine, without a node or "
         "network. Get <code>trust.json</code>, the public keys of the nodes, from another source "
         "than the operator.</p>"
-        + "".join(f"<p><code>{_text(command)}</code></p>" for command in commands)
-        + f"<p>SHA-256 of the certificate: <code>{_text(report.facts['certificate sha256'])}</code>"
+        + "".join(f"<p><code>{_html(command)}</code></p>" for command in commands)
+        + f"<p>SHA-256 of the certificate: <code>{_html(report.facts['certificate sha256'])}</code>"
         "</p>"
     )

@@ -23,7 +23,7 @@ MAX_CLUSTER_SIZE: Final = 2 * CLUSTER_SIZE
 ROUNDS: Final = 6
 """Iterations of k-means."""
 BLOCK: Final = 4_096
-"""Vectors that are compared with all centroids at once."""
+"""Vectors that are compared with all centroids per batch."""
 PER_PARENT: Final = 8
 """Clusters under one of the level above."""
 

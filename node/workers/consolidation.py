@@ -228,7 +228,7 @@ class Consolidation:
         return split, moved
 
     async def _split_one(self, cluster: Cluster) -> list[int]:
-        """Split a cluster; the ids of all parts, none when it was not split."""
+        """Split a cluster; returns the ids of all parts, none when it was not split."""
         rows = await self._db.read(cluster_rows.members, [cluster.id])
         if len(rows) <= cluster_plan.MAX_CLUSTER_SIZE:
             return []
@@ -248,7 +248,7 @@ class Consolidation:
         return [cluster.id, *made] if made else []
 
     async def _reassign(self, near: Sequence[Cluster]) -> int:
-        """Move the rows of these clusters to the nearest of them; the count."""
+        """Move the rows of these clusters to the nearest of them; returns the count."""
         rows = await self._db.read(cluster_rows.members, [each.id for each in near])
         if not rows:
             return 0
@@ -265,7 +265,7 @@ class Consolidation:
         )
 
     async def _refine(self) -> int:
-        """Move members of clusters with a new centroid to their nearest cluster; the count."""
+        """Move members of clusters with a new centroid to the nearest one; returns the count."""
         fresh = await self._db.read(
             cluster_rows.computed_since, self._model, self._refined, REFINE_CLUSTERS
         )
@@ -390,7 +390,7 @@ async def _insert_clusters(
 async def _insert_parts(
     tx: Tx, model: str, cluster: Cluster, new_parts: Sequence[Sequence[MemoryId]]
 ) -> list[int]:
-    """Move these members into new clusters; their ids, none when the cluster changed meanwhile."""
+    """Move these members into new clusters; returns their ids, none if the cluster changed."""
     if not await cluster_rows.lock(tx, [cluster.id]):
         return []
     made = []
@@ -405,7 +405,7 @@ async def _insert_parts(
 async def _move_members(
     tx: Tx, model: str, moves: Sequence[tuple[MemoryId, int, int]], *, recentre: bool
 ) -> int:
-    """Move rows between clean clusters; the count. Those that they leave become dirty.
+    """Move rows between clean clusters; returns the count. Those that they leave become dirty.
 
     Without `recentre` the others keep their centroid until DRIFT, as after new memories. A new one
     has their members refined again, which spreads over all clusters.

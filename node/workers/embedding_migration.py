@@ -115,7 +115,7 @@ async def reembed(
     batch: int = BATCH,
     after_commit: Callable[[], Awaitable[None]] | None = None,
 ) -> int:
-    """Store all new vectors, then replace the old ones; the number of memories embedded now.
+    """Store all new vectors, then replace the old ones; returns how many were embedded now.
 
     `report` is called after each commit and must not block. Raises DiskTooSmall before the first
     write, and what the embedder raises; committed vectors stay. `after_commit` is for tests.

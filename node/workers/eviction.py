@@ -51,7 +51,7 @@ class Eviction:
         return 1.0 if stats.resident > stats.ceiling else INTERVAL_S
 
     async def tick(self) -> int:
-        """Evict down to the ceiling and one batch of idle memories; the number of these.
+        """Evict down to the ceiling and one batch of idle memories; returns the number of these.
 
         Then writes accesses, and rebuilds the index if needed.
         """

@@ -22,7 +22,7 @@ class HeapTrim:
         self._grew = False
 
     async def tick(self) -> bool:
-        """Trim the heap in a thread if that is due, in some ms; whether it was.
+        """Trim the heap in a thread if that is due, in some ms; returns whether it was.
 
         It is due after growth, and once more: a burst frees most when it ends.
         """

@@ -56,7 +56,7 @@ RELOAD_S: Final = 2.0
 """Seconds after which a start from a snapshot leaves the other changed rows to `run`."""
 RETRY_S: Final = 5.0
 PAGE: Final = 2_000
-"""Changed rows that the start reads at once."""
+"""Changed rows that the start reads per batch."""
 
 
 @dataclass(frozen=True, slots=True)

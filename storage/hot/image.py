@@ -43,9 +43,9 @@ _DELETED: Final = 1
 _FLAG_BYTE: Final = 2
 
 GATHER_ROWS: Final = 2_048
-"""Vectors that are copied out of the index at once."""
+"""Vectors that are copied out of the index per batch."""
 CHUNK_RESIDENTS: Final = 8_192
-"""Residents that are encoded or decoded at once, with the GIL held for 10 ms."""
+"""Residents that are encoded or decoded per batch, with the GIL held for 10 ms."""
 FEW_IDS: Final = 8
 """Up to so many ids are searched for in the bytes of a chunk, which is faster than decoding it."""
 

@@ -158,7 +158,7 @@ class LabelIndex:
         return found
 
     def erase_dead_slots(self, memory_ids: Iterable[bytes], threads: int = 1) -> int:
-        """Overwrite the dead slots of these memories; the number of memories that had any.
+        """Overwrite the dead slots of these memories; returns the number of memories that had any.
 
         Raises IndexFault, after which some slots may keep their bytes; idempotent.
         """

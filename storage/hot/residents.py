@@ -115,7 +115,7 @@ class AccessClasses:
         return len(self._numbers)
 
     def add(self, resident: Resident) -> int:
-        """Count a resident in its class; the number of the class."""
+        """Count a resident in its class; returns the number of the class."""
         number = self._numbers.get(_key(resident))
         if number is None:
             number = self._assign(AccessClass(*_key(resident)))
@@ -409,7 +409,7 @@ class Residents:
         self._rows_by_id[record.id] = row
 
     def _link(self, resident: Resident, row: int) -> Resident:
-        """Enter a record under its agent and class; the record, with the agent's id objects."""
+        """Index a record by agent and class; returns it with the agent's id objects."""
         exempt = resident.kind in EXEMPT_KINDS
         self.exempt += exempt
         if len(resident.content) > LONG_TEXT:

@@ -58,7 +58,7 @@ REFUSED: Final = "graph.snapshot.refused"
 DIGEST_BYTES: Final = 32
 MAX_HEADER: Final = 1 << 16  # bytes
 CHUNK: Final = 4 << 20
-"""Bytes that are read or written at once."""
+"""Bytes that are read or written per batch."""
 SYNCED: Final = 16 * CHUNK
 """Bytes after which a file is flushed, so that a commit on the same disk waits for no more."""
 TIMEOUT_S: Final = 300.0
@@ -196,7 +196,7 @@ class SnapshotFolder:
             return [n for n in self.generations() if _holds(self._folder / n, ids)]
 
     def remove(self, names: Iterator[str] | list[str]) -> int:
-        """Delete files of the folder; the number that existed. Raises OSError."""
+        """Delete files of the folder; returns the number that existed. Raises OSError."""
         removed = 0
         with self._one:
             for name in names:

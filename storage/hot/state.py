@@ -110,7 +110,7 @@ class GraphState:
         heats: Sequence[float],
         now_ms: int,
     ) -> list[int]:
-        """Add memories that are not resident; their labels. Raises IndexFault, with none added."""
+        """Add non-residents; returns their labels. Raises IndexFault, with none added."""
         rows = self.rows.next_free(len(residents))
         labels = [label_of(self.next_serial + n, row) for n, row in enumerate(rows)]
         self.next_serial += len(labels)
@@ -135,7 +135,7 @@ class GraphState:
         return True
 
     def evict_coldest(self, count: int) -> list[bytes]:
-        """Remove up to `count` evictable residents; their ids, coldest first."""
+        """Remove up to `count` evictable residents; returns their ids, coldest first."""
         ids = self.residents.coldest(count)
         for memory_id in ids:
             self.remove(memory_id)
@@ -143,7 +143,7 @@ class GraphState:
         return ids
 
     def evict_long_texts(self) -> list[bytes]:
-        """Remove the coldest residents with a long text until the others fit; their ids."""
+        """Remove the coldest residents with a long text until the others fit; returns their ids."""
         evicted: list[bytes] = []
         while self.residents.long_characters > MAX_LONG_CHARACTERS:
             evicted.append(self.residents.coldest_long())

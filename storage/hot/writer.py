@@ -178,7 +178,7 @@ class Writer:
         return hidden
 
     def hide_expired(self, now_ms: int) -> int:
-        """`hide` the residents that have expired by then; their number. For a worker thread."""
+        """`hide` the residents expired by then; returns their number. For a worker thread."""
         state, hidden = self._state, 0
         with state.lock:
             labels = state.residents.labels_of(lambda each: each.expires)
@@ -238,7 +238,7 @@ class Writer:
         return LimitsReport(frozenset(applied), frozenset(refused), self.evict_excess(new.batch))
 
     def evict_excess(self, most: int = 4 * REMOVE_ROWS) -> tuple[bytes, ...]:
-        """Evict up to `most` of the residents above a ceiling that was lowered; their ids."""
+        """Evict up to `most` of the residents above a lowered ceiling; returns their ids."""
         state = self._state
         with state.lock:
             excess = len(state.residents) - state.settings.ceiling

@@ -397,7 +397,7 @@ def verified(public: bytes, domain: bytes, body: bytes, signature: bytes) -> boo
 
 
 def sign_record(key: Ed25519PrivateKey, domain: bytes, record: msgspec.Struct) -> bytes:
-    """Encode and sign a record; the bytes of a `SignedRecord`."""
+    """Encode and sign a record; returns the bytes of a `SignedRecord`."""
     return sign_bytes(key, domain, encode(record))
 
 

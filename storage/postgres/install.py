@@ -87,7 +87,7 @@ def choose_account(run_as: str | None) -> Account:
 
 
 def add_system_user() -> bool:
-    """Add SYSTEM_USER if this process is root and the user is missing; whether it was added.
+    """Add SYSTEM_USER if this process is root and the user is missing; returns whether it did.
 
     Raises StartRefused with the command when that fails.
     """

@@ -230,7 +230,7 @@ async def parentless(tx: Tx, model: str, limit: int) -> list[Cluster]:
 
 
 async def promote_stable(tx: Tx, before: datetime, now: datetime, limit: int) -> list[int]:
-    """Turn summaries of level 2 that are unchanged since `before` into beacons; their clusters."""
+    """Turn level 2 summaries unchanged since `before` into beacons; returns their clusters."""
     ids = [row["cluster_id"] for row in await tx.fetch(SQL.lock_stable, before=before, limit=limit)]
     if ids:
         await tx.execute(SQL.promote_to_beacon, ids=ids, now=now)
@@ -238,7 +238,7 @@ async def promote_stable(tx: Tx, before: datetime, now: datetime, limit: int) ->
 
 
 async def mark_diffs(tx: Tx, ids: Sequence[int], mark: str) -> int:
-    """Mark the diffs of all members as `promoted` or `consolidated`; the number of new marks.
+    """Mark the diffs of all members as `promoted` or `consolidated`; returns how many are new.
 
     Retention deletes the deliveries of a diff only when it has a mark.
     """

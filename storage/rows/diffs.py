@@ -151,7 +151,7 @@ async def purge_of_memories(tx: Tx, ids: Sequence[MemoryId]) -> int:
 
 
 async def purge_unstored(tx: Tx, keys: Sequence[tuple[MemoryId, Handle]]) -> int:
-    """Delete the diffs of memories without a row that the given agent sent; their number."""
+    """Delete the given agent's diffs of memories without a row; returns their number."""
     ids, handles = [key[0] for key in keys], [key[1] for key in keys]
     return await tx.execute(SQL.purge_unstored, ids=ids, handles=handles)
 

@@ -289,7 +289,7 @@ async def set_notice(tx: Tx, erasure_id: str, sha256: bytes) -> None:
 
 
 async def claim_request(tx: Tx, request_hmac: bytes, erasure_id: str) -> str:
-    """Bind a request id to an erasure; the erasure that it is bound to, maybe an earlier one."""
+    """Bind a request id to an erasure unless it is bound already; returns its erasure."""
     await tx.execute(SQL.insert_request, request_hmac=request_hmac, erasure_id=erasure_id)
     return str(await tx.fetchval(SQL.request, request_hmac=request_hmac))
 

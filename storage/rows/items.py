@@ -132,7 +132,7 @@ class NewValue:
 async def replace_autocommit(
     db: Database, model: str, values: Sequence[NewValue], expected: Collection[ExpectedEpoch]
 ) -> set[MemoryId]:
-    """Store new values of private items in a transaction of their own; the ids of those stored.
+    """Store new values of private items in a transaction of their own; returns the stored ids.
 
     Leaves out items that have another version by now, that were ever shared, or that are under a
     hold. Stores nothing when a scope is not in its expected epoch. Raises as `Database.autocommit`.

@@ -2,10 +2,10 @@
 
 A scope is an agent or a project. Its raw id is the agent's or project's id; its handle, a keyed
 hash of the id, stays after an erasure. Its epoch is a number that each erasure raises; every row
-has the one under which it was written.
+stores the epoch in which it was written.
 
 Every writer of content checks the row of `scopes` inside its transaction and reads it FOR SHARE. An
-erasure that closes the epoch takes the row FOR UPDATE, so it waits for writers under way, and later
+erasure that closes the epoch takes the row FOR UPDATE, so it waits for running writers, and later
 ones see it closed.
 
 An erasure uses the queries `plan_*` and `remove_*`. The verification finds the tables in the system
@@ -235,7 +235,7 @@ class Scopes:
     async def follow_reopenings(self, tx: Tx, access: AccessList) -> None:
         """Open the projects that their access list says were reopened after an erasure.
 
-        One whose erasure has not arrived stays as it is, unless nothing was written there.
+        A project whose erasure has not reached this node is skipped, unless it has no rows here.
         """
         for project in access.projects.values():
             if project.epoch > 1:

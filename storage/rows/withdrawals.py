@@ -58,5 +58,5 @@ async def drop(tx: Tx, ids: Sequence[MemoryId]) -> None:
 
 
 async def collect(tx: Tx, node_id: NodeId, before: Hlc, limit: int) -> int:
-    """Delete old withdrawals that all members have and whose memory has no row; their number."""
+    """Delete old withdrawals that all members have and whose memory is gone; returns the count."""
     return await tx.execute(SQL.collect_withdrawals, node_id=node_id, before=before, limit=limit)

@@ -57,7 +57,7 @@ class IndexPart(Protocol):
         """The postings of these terms; longer lists are sampled evenly to about `most`."""
 
     def erase(self, ids: Collection[bytes]) -> int:
-        """Erase all postings of these memories; the number of documents."""
+        """Erase all postings of these memories; returns the number of documents."""
 
     def holds(self, ids: Collection[bytes]) -> set[bytes]:
         """Those of these memories that are documents here."""
@@ -137,7 +137,7 @@ class Segment:
         return _joined(self.ids)
 
     def erase(self, ids: Collection[bytes]) -> int:
-        """Erase all postings of these memories, and terms of no other; the number of documents."""
+        """Erase these memories' postings and unshared terms; returns the number of documents."""
         numbers = self._numbers(ids)
         self.erase_documents(numbers)
         return len(numbers)

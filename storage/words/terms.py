@@ -57,9 +57,9 @@ KNOWN_LENGTH: Final = 2_048
 INLINE_CHARACTERS: Final = 1 << 15
 """Characters of texts whose terms are made in an event loop; a thread makes those of others."""
 SLICE: Final = 1 << 12
-"""Characters that are read at once, in 1 ms; other threads run between slices."""
+"""Characters that are read per batch, in 1 ms; other threads run between slices."""
 SLICE_KEYS: Final = 512
-"""Keys that are computed at once, in 1 ms."""
+"""Keys that are computed per batch, in 1 ms."""
 SLICE_PAUSE_S: Final = 0.003
 """Seconds between two slices of a text that is not urgent."""
 ENGLISH: Final = "english"

@@ -122,7 +122,7 @@ class Buffer:
         return Postings(counts, *self._read(np.frombuffer(b"".join(found), np.int64)))
 
     def erase(self, ids: Collection[bytes]) -> int:
-        """Erase all postings of these memories; the number of documents."""
+        """Erase all postings of these memories; returns the number of documents."""
         erased = {
             document for memory_id in self.holds(ids) for document in self._documents.pop(memory_id)
         }
@@ -294,7 +294,7 @@ class WordIndex:
             self.erase(gone)
 
     def erase(self, ids: Collection[bytes]) -> int:
-        """Erase every posting of these memories, resident or not; the number of documents.
+        """Erase every posting of these memories, resident or not; returns the number of documents.
 
         Searches wait for one part at a time. A merge that ends meanwhile adds another one.
         """

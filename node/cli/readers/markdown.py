@@ -16,7 +16,7 @@ from node.cli.readers.piece import Fault, Found, SourceFile
 from node.cli.readers.splitter import Block, Heading, Kind, block_of, has_text, split
 
 _PARSER: Final = MarkdownIt("commonmark").enable("table").disable("inline")
-"""Reads blocks only, in half the time; see `_plain` for titles."""
+"""Reads blocks only, in half the time; see `_strip_markup` for titles."""
 _ANCHOR: Final = re.compile(r"\s*\{[#.:][^}]*\}$")
 _TAGS: Final = re.compile(r"<!--.*?-->|<[^>]*>", re.DOTALL)
 _ITEMS: Final = ("list_item_open", "tr_open")
@@ -33,11 +33,11 @@ _KINDS: Final = {
 def read(file: SourceFile) -> Iterator[Found]:
     """The sections of a file; title, tags and date of its front matter belong to each.
 
-    A chat of Signal is read as messages.
+    A Signal chat export is read as messages.
     """
     text, faults = file.read_text()
     yield from faults
-    if whatsapp.fits(text):
+    if whatsapp.fits(text):  # Signal's exports have the same line format
         yield from signal.read(text)
         return
     try:
@@ -57,25 +57,25 @@ def parts_of(text: str, skipped: int = 0) -> Iterator[Heading | Block]:
     lines = text.split("\n")
     env: dict[str, Any] = {}
     tokens = _PARSER.parse(text, env)
-    tops = [at for at, token in enumerate(tokens) if token.level == 0 and token.map]
+    top_level = [at for at, token in enumerate(tokens) if token.level == 0 and token.map]
     done = 0
-    for at, after in zip(tops, [*tops, len(tokens)][1:], strict=True):
+    for at, after in zip(top_level, [*top_level, len(tokens)][1:], strict=True):
         token = tokens[at]
         start, end = token.map or (0, 0)
         following = line_of(tokens[after]) if after < len(tokens) else len(lines)
         if done < start:
-            yield from _definitions(lines, done, start, skipped)
+            yield from _link_definitions(lines, done, start, skipped)
         done = next((at for at in range(end, following) if lines[at].strip()), following)
         if token.type == "heading_open":
-            title = _ANCHOR.sub("", _plain(tokens[at + 1].content, env)).strip()
+            title = _ANCHOR.sub("", _strip_markup(tokens[at + 1].content, env)).strip()
             source = "\n".join(lines[start:end])
             yield Heading(skipped + start + 1, int(token.tag[1]), title, source)
         elif not _is_invisible(token) and has_text(lines[start:done]):
             yield _block(skipped + start + 1, lines[start:done], tokens[at:after])
-    yield from _definitions(lines, done, len(lines), skipped)
+    yield from _link_definitions(lines, done, len(lines), skipped)
 
 
-def _definitions(lines: Sequence[str], start: int, end: int, skipped: int) -> Iterator[Block]:
+def _link_definitions(lines: Sequence[str], start: int, end: int, skipped: int) -> Iterator[Block]:
     """Definitions of links, for which the parser has no tokens."""
     if has_text(lines[start:end]):
         yield block_of(skipped + start + 1, lines[start:end])
@@ -98,18 +98,17 @@ def _block(line: int, lines: list[str], tokens: Sequence[Token]) -> Block:
 
 
 def line_of(token: Token) -> int:
-    """The index of its first line."""
+    """The index of a token's first line."""
     return token.map[0] if token.map else 0
 
 
 def _is_invisible(token: Token) -> bool:
-    """Whether it is a horizontal rule, or HTML without text such as a comment."""
+    """Whether a token is a horizontal rule, or HTML without text such as a comment."""
     is_html = token.type == "html_block"
     return token.type == "hr" or (is_html and not _TAGS.sub("", token.content).strip())
 
 
-def _plain(title: str, env: dict[str, Any]) -> str:
-    """A title without its markup."""
+def _strip_markup(title: str, env: dict[str, Any]) -> str:
     parts: list[Token] = []
     _PARSER.inline.parse(title, _PARSER, env, parts)
     shown = (part for part in parts if part.type != "html_inline")

@@ -17,7 +17,7 @@ _TABLE: Final = re.compile(r"(?:\+[-=]|\||={2,}\s+=)")
 
 
 def read(file: SourceFile) -> Iterator[Found]:
-    """The paragraphs of a file, short ones together; the messages of a chat from WhatsApp."""
+    """The paragraphs of a file, with short ones merged, or the messages of a WhatsApp export."""
     text, faults = file.read_text()
     yield from faults
     if whatsapp.fits(text):

@@ -97,7 +97,7 @@ class Recall(Message, tag=4, frozen=True):
     superseded: bool = False  # also memories that newer ones replace
     filters: RecallFilters | None = None
     deadline_ms: Annotated[int, Meta(ge=1, le=60_000)] | None = None  # then the hits found so far
-    # `local`; `mesh`: ask members of the project, too; `auto`: only if the own hits are weak. The
+    # `local`; `mesh`: ask members of the project, too; `auto`: only if the local hits are weak. The
     # reply is `MeshAnswer` then. None: as the node is configured
     reach: Literal["local", "auto", "mesh"] | None = None
     # neighbours to return on each side of a hit in its sequence; if > 0, see `AroundAnswer`

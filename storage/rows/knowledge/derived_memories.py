@@ -109,7 +109,7 @@ async def _candidates(tx: Tx, ids: Sequence[MemoryId]) -> OrphanCandidates:
 
 
 async def erase(tx: Tx, left: OrphanCandidates) -> dict[str, set[str]]:
-    """Delete the aspects and entities that have no data left; the ids of deleted records by tier.
+    """Delete the aspects and entities that have no data left; returns the deleted ids by tier.
 
     The entities that were merged into them are deleted too, and the logs about all these and about
     the deleted links.

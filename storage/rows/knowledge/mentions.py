@@ -1,6 +1,6 @@
 """Rows of `memory_entity_mentions`: which memories mention which entities of the knowledge graph.
 
-Memory and entity are of the same agent, project and epoch.
+A memory and its entities have the same agent, project and epoch.
 
 An epoch is a generation of an agent or project, ended by an erasure.
 """
@@ -21,20 +21,20 @@ MAX_SAME_NAME: Final = 20  # entities with one name
 MAX_TEXTS: Final = 200
 """Memories that a new name is linked to; which ones is undefined if there are more."""
 SEARCHED: Final = 2_048
-"""Characters of a text in which names are found, from its start."""
+"""Leading characters of a text that are searched for names."""
 
 
-async def link_names(tx: Tx, like: Memory, found: Mapping[MemoryId, Collection[str]]) -> None:
+async def link_names(tx: Tx, sample: Memory, found: Mapping[MemoryId, Collection[str]]) -> None:
     """Link new memories to the entities with the canonical names that their texts contain.
 
-    All are of the agent, project and epochs of `like`.
+    `sample` is one of them; all have its agent, project and epochs.
     """
     rows = await tx.fetch(
         SQL.named_entities,
-        agent_id=like.agent_id,
-        project_id=like.project_id,
-        agent_epoch=like.agent_epoch,
-        project_epoch=like.project_epoch,
+        agent_id=sample.agent_id,
+        project_id=sample.project_id,
+        agent_epoch=sample.agent_epoch,
+        project_epoch=sample.project_epoch,
         names=list({name for names in found.values() for name in names}),
         most=MAX_SAME_NAME,
     )
@@ -53,7 +53,7 @@ async def link_names(tx: Tx, like: Memory, found: Mapping[MemoryId, Collection[s
 
 
 async def link_texts(tx: Tx, graph: int, named: Sequence[tuple[bytes, str]]) -> None:
-    """Link entities with new canonical names to memories that contain these."""
+    """Link each (entity id, new canonical name) to the memories that contain the name."""
     await tx.execute(
         SQL.link_texts,
         graph=graph,

@@ -43,7 +43,7 @@ async def files(tx: Tx) -> dict[str, int]:
 
 
 async def clear_statistics(tx: Tx) -> int:
-    """Delete the planner's statistics of all columns; their number. From PostgreSQL 18 on."""
+    """Delete the planner's statistics of all columns; returns their number. PostgreSQL 18+."""
     return int(await tx.fetchval(SQL.clear_statistics))
 
 

@@ -17,7 +17,7 @@ class SubjectRequest:
     """A request. `decided_at` is None until it is answered."""
 
     number: int
-    reference: str  # of the case file, which has the person's name
+    reference: str  # of the external case file; the person's name is only there
     basis: str  # legal basis, such as gdpr-15
     received_at: datetime
     due_at: datetime
@@ -27,7 +27,7 @@ class SubjectRequest:
     refusal_ground: str | None
     decided_at: datetime | None
     erasures: Sequence[str]  # ids
-    last_at: datetime  # the latest due day after an extension
+    last_at: datetime  # the latest date to which `due_at` can be extended
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +48,7 @@ async def insert(
     received_at: datetime,
     identity_checked_at: datetime | None,
 ) -> int:
-    """Enter a request that is due in a month; returns its number."""
+    """Insert a request that is due in a month; returns its number."""
     return int(
         await tx.fetchval(
             SQL.insert,

@@ -57,7 +57,7 @@ async def of_erasure(tx: Tx, erasure: ErasureRow) -> tuple[int, datetime] | None
 
 
 async def drop_expired(tx: Tx, before: datetime, limit: int) -> int:
-    """Delete up to `limit` expired hashes; their number."""
+    """Delete up to `limit` expired hashes; returns their number."""
     return await tx.execute(SQL.drop_expired, before=before, limit=limit)
 
 

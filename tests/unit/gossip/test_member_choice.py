@@ -178,7 +178,12 @@ def test_old_answers_lose_their_weight() -> None:
 
 def test_a_node_whose_own_hits_are_as_good_need_not_ask() -> None:
     choice = MemberChoice((MemberBound(node(1), 0.8),), 1, {})
-    assert [choice.spares(third) for third in (0.9, 0.73, 0.7, 0.0)] == [True, True, False, False]
+    assert [choice.is_needless(third) for third in (0.9, 0.73, 0.7, 0.0)] == [
+        True,
+        True,
+        False,
+        False,
+    ]
     unknown = MemberChoice((MemberBound(node(1), 0.0),), 1, {})
-    assert not unknown.spares(0.9)
-    assert MemberChoice((), 0, {}).spares(0.0)
+    assert not unknown.is_needless(0.9)
+    assert MemberChoice((), 0, {}).is_needless(0.0)

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import hashlib
 import hmac
-import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
@@ -35,7 +34,6 @@ from erasure.issue import nodes_to_notify
 from erasure.log_entries import LedgerKind
 from erasure.offline import hashes
 from erasure.offline.schema import BASES
-from erasure.offline.signed_json import Envelope
 from erasure.selection import Consent
 from erasure.tier_registry import MEMORY_TIERS, has_rows
 from erasure.tombstone import NoSigningKey, fence_key
@@ -51,8 +49,6 @@ from storage.model import (
     NodeId,
     Scope,
     ScopeKind,
-    id_text,
-    iso_time,
     parse_id,
 )
 from storage.postgres.pool import Tx
@@ -112,30 +108,6 @@ class ErasureStatus:
     absence: bytes | None = None
     held: tuple[HeldMemory, ...] = ()  # left under a legal hold
     plan: Mapping[str, Any] = field(default_factory=dict)  # of a dry run, see `survey.dry_run`
-
-    def as_json(self) -> dict[str, Any]:
-        """The body of the HTTP answer; node ids in lower hex."""
-        return {
-            "erasure_id": self.erasure_id,
-            "name": self.name,
-            "certificate": _envelope(self.certificate),
-            "removed_now": self.removed_now,
-            "state": self.state,
-            "receipts": {"have": self.receipts_have, "of": self.receipts_of},
-            "closure": _envelope(self.closure),
-            "addenda": [_envelope(one) for one in self.addenda],
-            "recipients": [
-                {"node_id": node_id.hex(), "status": status} for node_id, status in self.recipients
-            ],
-            "due_by": iso_time(self.due_by),
-            "waits_for": self.waits_for,
-            "absence": _envelope(self.absence),
-            "held": [
-                {"id": id_text(one.id), "hold": one.hold_id, "ground": one.ground}
-                for one in self.held
-            ],
-            "plan": dict(self.plan) or None,
-        }
 
 
 class InvalidScope(InvalidInput):
@@ -524,7 +496,3 @@ async def _load_status(
         held=tuple(held),
     )
     return found, row.sealed_name
-
-
-def _envelope(data: bytes | None) -> Any:
-    return None if data is None else json.loads(Envelope.from_bytes(data).to_bytes())

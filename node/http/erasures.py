@@ -37,14 +37,43 @@ PAGE_POLICY: Final = "default-src 'none'; style-src 'unsafe-inline'; frame-ances
 """The page of a certificate has texts of other nodes; it runs and loads nothing."""
 
 
+def status_json(erasure: ErasureStatus) -> dict[str, Any]:
+    """An erasure as JSON; node ids in lower hex."""
+    return {
+        "erasure_id": erasure.erasure_id,
+        "name": erasure.name,
+        "certificate": _envelope(erasure.certificate),
+        "removed_now": erasure.removed_now,
+        "state": erasure.state,
+        "receipts": {"have": erasure.receipts_have, "of": erasure.receipts_of},
+        "closure": _envelope(erasure.closure),
+        "addenda": [_envelope(one) for one in erasure.addenda],
+        "recipients": [
+            {"node_id": node_id.hex(), "status": status} for node_id, status in erasure.recipients
+        ],
+        "due_by": iso_time(erasure.due_by),
+        "waits_for": erasure.waits_for,
+        "absence": _envelope(erasure.absence),
+        "held": [
+            {"id": id_text(one.id), "hold": one.hold_id, "ground": one.ground}
+            for one in erasure.held
+        ],
+        "plan": dict(erasure.plan) or None,
+    }
+
+
+def _envelope(data: bytes | None) -> Any:
+    return None if data is None else json.loads(Envelope.from_bytes(data).to_bytes())
+
+
 def erasure_view(exchange: Exchange[ErasureId], erasure: ErasureStatus) -> dict[str, Any]:
     """The state of an erasure, with its certificate once it exists."""
-    return erasure.as_json()
+    return status_json(erasure)
 
 
 def begun_erasure(exchange: Exchange[Any], erasure: ErasureStatus) -> Reply:
     """A requested erasure: 202 until its certificate exists."""
-    body = erasure.as_json()
+    body = status_json(erasure)
     if erasure.erasure_id is None:
         return Reply(body)
     done = reached(erasure.state, State.CERTIFIED)

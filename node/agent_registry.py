@@ -6,7 +6,7 @@ description and its vector. An agent's home is the node that accepts its writes.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
@@ -54,7 +54,7 @@ class NameBeingErased(Unavailable):
 
 class AgentRegistry:
     """The only writer of `agents`. `changed` is awaited after each commit, before the call returns;
-    it may run when nothing changed."""
+    it may run when nothing changed. `forget` removes deleted descriptions from the hot graph."""
 
     def __init__(
         self,
@@ -64,6 +64,7 @@ class AgentRegistry:
         embedder: Embedder,
         agents: AgentDirectory,
         changed: Callable[[], Awaitable[None]],
+        forget: Callable[[Sequence[MemoryId]], Awaitable[None]],
     ) -> None:
         self._node = node
         self._db = db
@@ -71,6 +72,7 @@ class AgentRegistry:
         self._embedder = embedder
         self._agents = agents
         self._changed = changed
+        self._forget = forget
         self._putting = trio.Lock()
         """Held from name lookup to row insert, so that each name gets one agent."""
 
@@ -152,21 +154,19 @@ class AgentRegistry:
         if old is None:
             # The id is made from the key, which is stored before the commit.
             agent = replace(agent, id=self._node.keys.create_agent())
-        await self._db.transact(self._put, agent, vector, self._node.wall())
+        deleted = await self._db.transact(self._put, agent, vector, self._node.wall())
         self._agents.put(agent)
-        await self._publish()
+        await self._publish(deleted)
         return agent
 
-    async def remove(self, agent: AgentProfile) -> MemoryId | None:
-        """Remove row, name and interest memory of an agent; the id of that memory.
+    async def remove(self, agent: AgentProfile) -> None:
+        """Remove row, name and interest memory of an agent.
 
         Key and cards stay, since they prove who wrote its memories. Writes for the agent that were
         under way are committed when this returns.
         """
         self._agents.remove(agent.id)
-        description_memory = await self._db.transact(self._remove, agent)
-        await self._publish()
-        return description_memory
+        await self._publish(await self._db.transact(self._remove, agent))
 
     async def leave(self, agent_id: AgentId, home: NodeId, taken: Hlc | None = None) -> Hlc:
         """Refuse writes of an agent from now on, since its home becomes `home`.
@@ -198,9 +198,9 @@ class AgentRegistry:
             if agent.description:
                 vector = (await self._embedder.embed([agent.description]))[0]
             self._node.keys.keep_agent(key)
-            await self._db.transact(self._take, agent, vector, self._node.wall())
+            deleted = await self._db.transact(self._take, agent, vector, self._node.wall())
             self._agents.put(agent)
-        await self._publish()
+        await self._publish(deleted)
         return agent
 
     async def issue_cards(self, project_id: ProjectId) -> int:
@@ -211,21 +211,24 @@ class AgentRegistry:
         await self._publish()
         return issued
 
-    async def _publish(self) -> None:
+    async def _publish(self, deleted: MemoryId | None = None) -> None:
+        if deleted is not None:
+            await self._forget([deleted])
         await self._access.reload(self._db)
         await self._changed()
 
     async def _put(
         self, tx: Tx, agent: AgentProfile, vector: NDArray[np.float32] | None, now: datetime
-    ) -> None:
+    ) -> MemoryId | None:
+        """Store an agent, with `vector` for a new description; returns the id of a deleted one."""
         epochs = await self._node.scopes.epochs_for_write(tx, agent.id, agent.project_id)
         await self._node.scopes.save_name(tx, Scope(ScopeKind.AGENT, agent.id), agent.name)
         await registry.put_agent(tx, agent)
         if agent.project_id is not None:
             await self._issue_card(tx, agent.id, agent.project_id)
         if vector is None:
-            return
-        await self._delete_description(tx, agent.id)
+            return None if agent.description else await self._delete_description(tx, agent.id)
+        deleted = await self._delete_description(tx, agent.id)
         content = normalize(agent.description)
         new = Memory(
             id=self._node.new_id(),
@@ -247,6 +250,7 @@ class AgentRegistry:
         await memories.insert(tx, new)
         await memories.insert_vector(tx, new, self._embedder.model_id, vector)
         await history.record(tx, new, "created", now=now, changed_by="node")
+        return deleted
 
     def _left(self, agent_id: AgentId) -> None:
         self._node.keys.leave_agent(agent_id)
@@ -269,13 +273,14 @@ class AgentRegistry:
 
     async def _take(
         self, tx: Tx, agent: AgentProfile, vector: NDArray[np.float32] | None, now: datetime
-    ) -> None:
+    ) -> MemoryId | None:
         row = await self._node.scopes.lock(tx, Scope(ScopeKind.AGENT, agent.id))
         await scopes.set_move(tx, row.scope_id, None, None)
-        await self._put(tx, agent, vector, now)
+        deleted = await self._put(tx, agent, vector, now)
         for card in self._access.current.cards_of(agent.id):
             if not await agent_cards.issue(tx, self._node, agent.id, card.project_id):
                 raise Conflict(f"a project takes at most {registry.MAX_CARDS:,} agents of one node")
+        return deleted
 
     async def _keep_names(self, tx: Tx) -> None:
         """Store missing name hashes, which are used later to look up an erasure by name."""
@@ -298,7 +303,7 @@ class AgentRegistry:
         return deleted
 
     async def _delete_description(self, tx: Tx, agent_id: AgentId) -> MemoryId | None:
-        """Purge the interest memory, or hide it under a legal hold; its id."""
+        """Purge the interest memory, or hide it under a legal hold; returns its id."""
         old = await memories.description_memory(tx, agent_id)
         if old is None:
             return None

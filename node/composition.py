@@ -265,7 +265,13 @@ class _Parts:
     @cached_property
     def registry(self) -> AgentRegistry:
         return AgentRegistry(
-            self.node, self.db, self.access, self.embedder, self.agents, self._agents_changed
+            self.node,
+            self.db,
+            self.access,
+            self.embedder,
+            self.agents,
+            self._agents_changed,
+            self.residency.forget,
         )
 
     @cached_property

@@ -37,9 +37,7 @@ async def remove_agent(
         raise Conflict(f"{DEFAULT_AGENT} cannot be removed")
     archive_or_forget = forget_all if purge else archive_all
     count = await archive_or_forget(context, agent, actor=actor)
-    description_memory = await context.registry.remove(agent)
-    if description_memory is not None:
-        await context.residency.forget([description_memory])
+    await context.registry.remove(agent)
     count += await archive_or_forget(context, agent, actor=actor)
     drop_epochs(context.epochs, agent.id)
     if purge:

@@ -32,3 +32,17 @@ async def test_a_held_description_stays_hidden_until_the_release(world: World, e
     world.pass_time(days=31)
     await world.retention().sweep()
     assert await world.rows(TEXTS) == current
+
+
+@pytest.mark.parametrize("new", ["roses", ""])
+async def test_a_description_without_a_hold_leaves_rows_and_hot_graph(
+    world: World, new: str
+) -> None:
+    await world.agent("ann", description="harbours")
+    await world.restart()
+    assert [each.content for each in world.graph.residents()] == ["harbours"]
+
+    await world.agent("ann", description=new)
+
+    assert await world.rows(TEXTS) == ([(new, False)] if new else [])
+    assert "harbours" not in [each.content for each in world.graph.residents()]

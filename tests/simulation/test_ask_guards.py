@@ -137,7 +137,7 @@ GUARDS = [
     ),
     Guard(
         KnownDigests.learn,
-        "(best >= KEPT_SHARE * says)",
+        "(best >= NEAR_SHARE * undiscounted)",
         "1",
         choices.test_a_member_that_never_gives_what_its_digest_says_is_not_asked_any_more,
     ),

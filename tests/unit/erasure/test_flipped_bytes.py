@@ -75,7 +75,9 @@ def test_any_flipped_byte_of_the_proofs_is_refused_or_named(name: str, tmp_path:
             verifier._check_opening(certificate, paths["opening"])
         else:
             log = paths["log"] if name == "log.jsonl" else None
-            verifier._anchor(Crosscheck(certificate, report), paths["proof"], paths["head"], log)
+            verifier._check_ledger(
+                Crosscheck(certificate, report), paths["proof"], paths["head"], log
+            )
         return report
 
     good = verify(GOOD[name])

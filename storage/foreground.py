@@ -44,7 +44,7 @@ class Foreground:
     def __init__(self, clock: Callable[[], float] = time.perf_counter) -> None:
         self.until = -math.inf
         """Time up to which background work pauses. A recall sets it to RECALL_S after its start,
-        and to ANSWER_S after its end."""
+        and at its end to then, or ANSWER_S later if its answer is not sent yet."""
         self._clock = clock
         self._paid = -math.inf
         """When the pauses so far are within their share again."""

@@ -229,6 +229,8 @@ def count_call(services: Services, operation: str) -> Iterator[None]:
         raise
     finally:
         count_calls(services, operation, [error], time.perf_counter() - started)
+        if operation == PRIORITY:
+            services.local.foreground.until += ANSWER_S
 
 
 def count_calls(
@@ -236,7 +238,7 @@ def count_calls(
 ) -> None:
     """Count a batch of calls that took `seconds`; `errors` has one entry each, None for success."""
     if operation == PRIORITY:
-        services.local.foreground.until = time.perf_counter() + ANSWER_S
+        services.local.foreground.until = time.perf_counter()
     metrics = services.metrics.memory
     services.call_durations[operation].append(seconds)
     timing = metrics.seconds.labels(operation=operation)

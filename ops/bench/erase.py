@@ -2,8 +2,9 @@
 
 The plain DELETE removes the same rows on the same three nodes at once, from copies of the tables
 with the same indexes, without triggers and foreign keys, 500 memories in each durable transaction.
-`--size` is the number of memories of the erased agent; at the end one memory is erased beside ten
-times as many.
+`--size` is the number of memories of the erased agent. A second agent of that size has no copies,
+so that its node erases while the others leave it the cores. At the end single memories are erased
+beside ten times as many.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from statistics import median
 from typing import Final
 
 import asyncpg
@@ -55,6 +57,10 @@ SETTLED: Final = 10
 RESIDENTS: Final = 10
 """Memories beside a single erased one, as a multiple of the size."""
 ONE_S: Final = 1.0
+SINGLES: Final = 5  # erasures of one memory, of which the median counts
+QUIET_S: Final = 10.0  # of recalls without an erasure
+POLL_S: Final = (0.05, 0.5)
+"""Least and most seconds between requests for the state, which is a tenth of the time so far."""
 REMOVAL: Final = ("sealed", "tombstoned")
 """States of the erasure in which it writes tombstones and deletes rows."""
 PAUSE_S: Final = 0.05  # between recalls
@@ -65,7 +71,7 @@ TIMEOUT_S: Final = 180.0
 IDLE_TIMEOUT_S: Final = 1_800.0
 """For what nodes do after 100,000 new memories, which is not measured here."""
 RECALL: Final = "/api/memory/recall"
-STAYING, LEAVING, CROWD = "staying", "leaving", "crowd"
+STAYING, LEAVING, ALONE, CROWD = "staying", "leaving", "alone", "crowd"
 SPIN: Final = "import os\nwhile os.getppid() == {parent}: sum(range(100_000))"
 WALKED: Final = """
 INSERT INTO seen (diff_id, first_hlc, drop_after, energy_in, energy_out, fanout, outcome)
@@ -100,7 +106,9 @@ def run(console: Console, size: int = SIZE) -> int:
     root.chmod(0o755)
     try:
         with running(root, size) as nodes:
-            _measure(size, nodes, result, console)
+            texts = _measure_mesh(size, nodes, result, console)
+            _measure_alone(size, nodes, texts, result, console)
+            _measure_small(size, nodes, result, console)
     except (NodeFailed, HttpFailed, ApiError, Unreachable, EvidenceFault, NotInTime) as error:
         console.print(f"the benchmark failed: {error}; logs in {root}", style="bold red")
         return 1
@@ -133,7 +141,8 @@ def running(root: Path, size: int) -> Iterator[list[Node]]:
             node.kill()
 
 
-def _measure(size: int, nodes: Sequence[Node], result: Result, console: Console) -> None:
+def _measure_mesh(size: int, nodes: Sequence[Node], result: Result, console: Console) -> list[str]:
+    """Erase an agent on all nodes; returns the texts, those that stay last."""
     home = nodes[0]
     texts, vectors = notes(2 * size), synthetic.corpus(2 * size, DIMENSION)
     console.print(f"{size:,} memories of an agent, and their copies on two other nodes ...")
@@ -149,9 +158,9 @@ def _measure(size: int, nodes: Sequence[Node], result: Result, console: Console)
     await_idle(nodes)
     plain, plain_cpu = asyncio.run(delete_plainly(nodes))
     console.print(f"plain DELETE: {plain:.2f} s")
-    quiet = recalls_during(home, texts, lambda: time.sleep(10))
+    quiet = recalls_during(home, texts, lambda: time.sleep(QUIET_S))
     with busy_processes(len(nodes)):
-        control = recalls_during(home, texts, lambda: time.sleep(10))
+        control = recalls_during(home, texts, lambda: time.sleep(QUIET_S))
     begun, before = time.monotonic(), sum(map(cpu_s, nodes))
     meanwhile = recalls_during(home, texts, lambda: erase(home, LEAVING, IDLE_TIMEOUT_S))
     closed, closed_cpu = time.monotonic() - begun, sum(map(cpu_s, nodes)) - before
@@ -179,6 +188,29 @@ def _measure(size: int, nodes: Sequence[Node], result: Result, console: Console)
     result.check("closed", "all three nodes until the closure, by it", closed / plain, "<=", 25)
     slower = meanwhile.percentile(99) / quiet.percentile(99)
     result.check("recall", "p99 of a recall meanwhile, by one before", slower, "<=", 1.5)
+    return texts
+
+
+def _measure_alone(
+    size: int, nodes: Sequence[Node], texts: Sequence[str], result: Result, console: Console
+) -> None:
+    home = nodes[0]
+    console.print(f"{size:,} memories without copies ...")
+    home.api.post("/api/agents", {"name": ALONE})
+    store(home, ALONE, texts[:size], synthetic.corpus(size, DIMENSION), project=None)
+    await_idle(nodes)
+    quiet = recalls_during(home, texts, lambda: time.sleep(2 * QUIET_S))
+    meanwhile = recalls_during(home, texts, lambda: erase(home, ALONE, IDLE_TIMEOUT_S))
+    result.figures |= {
+        "recall_alone_quiet_p99_ms": round(quiet.percentile(99), 2),
+        "recall_alone_meanwhile_p99_ms": round(meanwhile.percentile(99), 2),
+    }
+    slower = meanwhile.percentile(99) / quiet.percentile(99)
+    result.check("recall_alone", "the same while only its own node erases", slower, "<=", 1.5)
+
+
+def _measure_small(size: int, nodes: Sequence[Node], result: Result, console: Console) -> None:
+    home = nodes[0]
     memory = [erase_small(home, number) for number in range(ROUNDS)]
     result.check(
         "memory",
@@ -193,11 +225,9 @@ def _measure(size: int, nodes: Sequence[Node], result: Result, console: Console)
     more = synthetic.corpus(residents - size, DIMENSION)
     store(home, CROWD, notes(len(more)), more, project=None)
     await_idle(nodes)
-    home.api.post("/api/agents", {"name": "one"})
-    home.api.remember_batch("one", None, ["the only note"])
-    seconds = erase(home, "one")
-    result.figures["residents"] = residents
-    result.check("one", f"s for one memory beside {residents:,}", seconds, "<=", ONE_S)
+    singles = [erase_single(home, number) for number in range(SINGLES)]
+    result.figures |= {"residents": residents, "one_s": [round(each, 2) for each in singles]}
+    result.check("one", f"s for one memory beside {residents:,}", median(singles), "<=", ONE_S)
 
 
 @contextmanager
@@ -221,12 +251,24 @@ def erase_small(node: Node, number: int) -> float:
     return resident_mib(node)
 
 
+def erase_single(node: Node, number: int) -> float:
+    """Erase a new agent with one memory; returns the seconds."""
+    name = f"one {number}"
+    node.api.post("/api/agents", {"name": name})
+    node.api.remember_batch(name, None, ["the only note"])
+    return erase(node, name)
+
+
 def erase(node: Node, agent: str, timeout_s: float = TIMEOUT_S) -> float:
     """Erase an agent and wait until all nodes signed; the seconds."""
     begun = time.monotonic()
     started = node.api.post("/api/erasures", {"scope": {"kind": "agent", "id": agent}})
     path = f"/api/erasures/{started['erasure_id']}"
-    wait_until(lambda: node.api.get(path)["state"] == "closed", timeout_s, f"closure of {agent}")
+    while node.api.get(path)["state"] != "closed":
+        waited = time.monotonic() - begun
+        if waited > timeout_s:
+            raise NotInTime(f"not within {timeout_s:.0f} s: closure of {agent}")
+        time.sleep(median((waited / 10, *POLL_S)))
     return time.monotonic() - begun
 
 

@@ -17,6 +17,8 @@ ROOT = str(Path(__file__).resolve().parent.parent)
 if ROOT not in sys.path:
     sys.path.insert(0, ROOT)
 
+gc.set_threshold(20_000, 20)  # mypy, hypothesis and imports allocate much that stays
+
 settings.register_profile("mnemesh", deadline=None)
 settings.load_profile("mnemesh")
 

@@ -25,7 +25,7 @@ async def a2a_client(
 ) -> AsyncIterator[Client]:
     """The SDK's client on the running server; for the asyncio loop."""
     headers = edge.admitted if token is None else {"Authorization": f"Bearer {token}"}
-    async with httpx.AsyncClient(headers=headers, timeout=60) as http:
+    async with httpx.AsyncClient(verify=False, headers=headers, timeout=60) as http:
         config = ClientConfig(
             httpx_client=http, supported_protocol_bindings=[binding], streaming=streaming
         )

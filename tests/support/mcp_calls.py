@@ -40,7 +40,7 @@ async def tool(
 async def over_http(edge: Edge, mode: str) -> AsyncIterator[Client]:
     """The SDK's client on the running server."""
     async with (
-        httpx2.AsyncClient(headers=edge.admitted, timeout=60) as http,
+        httpx2.AsyncClient(verify=False, headers=edge.admitted, timeout=60) as http,
         Client(
             streamable_http_client(f"{edge.url}/mcp", http_client=http),
             mode=mode,  # type: ignore[arg-type]

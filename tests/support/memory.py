@@ -105,7 +105,7 @@ class Opened:
         async def look(tx: Tx) -> list[Any]:
             return await tx.fetch(statement(sql))
 
-        return await self.db.read(look)
+        return await self.db.read_committed(look)
 
     async def value(self, sql: str) -> Any:
         """One value of the tables."""

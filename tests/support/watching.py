@@ -43,7 +43,9 @@ async def lines(served: Edge, count: int, headers: dict[str, str], **params: Any
 
     async def follow() -> None:
         async with (
-            httpx.AsyncClient(base_url=served.url, timeout=60, headers=served.admitted) as client,
+            httpx.AsyncClient(
+                verify=False, base_url=served.url, timeout=60, headers=served.admitted
+            ) as client,
             client.stream("GET", "/api/memory/watch", params=params, headers=headers) as answer,
         ):
             assert answer.status_code == 200

@@ -5,7 +5,7 @@ Deletions leave bytes behind and lower recall and speed, which only a rebuild re
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractContextManager
 from typing import Final, TypeAlias
 
@@ -16,9 +16,9 @@ from storage.foreground import pause, spare_threads
 from storage.hot.columns import ROW_MASK
 from storage.hot.index import LabelIndex
 
-THREAD_ROWS: Final = 32
-"""Rows for each thread of one insertion into the new index, about 10 ms."""
-READ_ROWS: Final = 32
+BUILD_ROWS: Final = 128
+"""Rows of one insertion into the new index."""
+READ_ROWS: Final = 64
 """Vectors read from the serving index in one hold of the lock, less than 1 ms."""
 SMALL_JOURNAL: Final = 16
 """Writes that `catch_up` may replay while writers wait."""
@@ -68,13 +68,13 @@ class ShadowIndex:
     ) -> None:
         """Insert labels in this order, then replay the journal until it is small.
 
-        `check` is called before each insertion. Removals are replayed then, since an erasure waits
+        `check` is called every BUILD_ROWS rows. Removals are replayed then, since an erasure waits
         for them.
         """
-        for part in self._parts(labels):
+        for start in range(0, len(labels), BUILD_ROWS):
             check()
             pause()
-            self._copy(part, read, lock)
+            self._copy(labels[start : start + BUILD_ROWS], read, lock)
             if self._removed:
                 self.catch_up(read, lock)
         for _ in range(ROUNDS):
@@ -94,17 +94,12 @@ class ShadowIndex:
                     del self._removed_ids[memory_id]
         self._copy(np.array(added, np.int64), read, lock)
 
-    def _parts(self, labels: NDArray[np.int64]) -> Iterator[NDArray[np.int64]]:
-        while len(labels):
-            size = THREAD_ROWS * spare_threads(self._threads)
-            yield labels[:size]
-            labels = labels[size:]
-
     def _copy(
         self, labels: NDArray[np.int64], read: ReadVectors, lock: AbstractContextManager[None]
     ) -> None:
         """Insert labels; one that is removed after it was read is in the journal."""
-        for part in self._parts(labels):
+        for start in range(0, len(labels), BUILD_ROWS):
+            part = labels[start : start + BUILD_ROWS]
             live: list[int] = []
             vectors: list[NDArray[np.float32]] = []
             for at in range(0, len(part), READ_ROWS):

@@ -128,11 +128,7 @@ async def followed_over_http(asked: Asked, **headers: str) -> str:
         query = {"agent_id": asked.reader, "after": "0"}
         async with (
             httpx.AsyncClient(
-                verify=False,
-                base_url=asked.served.url,
-                timeout=60,
-                verify=False,
-                headers=asked.served.admitted,
+                base_url=asked.served.url, timeout=60, verify=False, headers=asked.served.admitted
             ) as client,
             client.stream("GET", "/api/memory/watch", params=query, headers=headers) as answer,
         ):

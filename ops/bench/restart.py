@@ -121,7 +121,10 @@ def cpu_s(node: Node) -> float:
     assert node.process is not None
     ticks = 0
     for pid in (node.process.pid, *processes_below(node.workspace)):
-        fields = Path(f"/proc/{pid}/stat").read_text("utf-8").rpartition(")")[2].split()
+        try:
+            fields = Path(f"/proc/{pid}/stat").read_text("utf-8").rpartition(")")[2].split()
+        except (FileNotFoundError, ProcessLookupError):  # it has ended, and counts for its parent
+            continue
         ticks += sum(map(int, fields[11:15]))  # user and system time, own and of ended children
     return ticks / os.sysconf("SC_CLK_TCK")
 

@@ -50,6 +50,7 @@ SIZE: Final = 10_000
 DIMENSION: Final = 256
 BATCH: Final = 250  # memories of a request
 DELETED: Final = 500  # memories of a transaction of the plain DELETE
+DELETES: Final = 3  # runs of it, of which the median counts
 ROUNDS: Final = 40  # erasures of small agents
 ROUND_SIZE: Final = 25  # memories of a small agent
 SETTLED: Final = 10
@@ -156,8 +157,9 @@ def _measure_mesh(size: int, nodes: Sequence[Node], result: Result, console: Con
     asyncio.run(note_copies(home, nodes[1:]))
     await_links(nodes)
     await_idle(nodes)
-    plain, plain_cpu = asyncio.run(delete_plainly(nodes))
-    console.print(f"plain DELETE: {plain:.2f} s")
+    deletes = sorted(asyncio.run(delete_plainly(nodes)) for _ in range(DELETES))
+    plain, plain_cpu = deletes[DELETES // 2]
+    console.print(f"plain DELETE: {', '.join(f'{seconds:.2f}' for seconds, _ in deletes)} s")
     quiet = recalls_during(home, texts, lambda: time.sleep(QUIET_S))
     with busy_processes(len(nodes)):
         control = recalls_during(home, texts, lambda: time.sleep(QUIET_S))

@@ -63,6 +63,8 @@ T = TypeVar("T")
 _ENCODER: Final = msgspec.msgpack.Encoder()
 _DECODER: Final = msgspec.msgpack.Decoder(list[Resident])
 _OWNED_DECODER: Final = msgspec.msgpack.Decoder(list[Owned])
+_FRAMING: Final = msgspec.msgpack.Decoder(msgspec.Raw)
+"""Checks that bytes are one MessagePack value, without making its objects."""
 
 Column = NDArray[Any]
 
@@ -217,12 +219,14 @@ def residents_of(columns: Mapping[str, Column]) -> Iterator[Resident]:
 def has_any(chunk: bytes, ids: Set[bytes]) -> bool:
     """Whether a chunk has a resident whose id, agent or project is among `ids`. Raises BadImage."""
     if len(ids) <= FEW_IDS and not any(each in chunk for each in ids):
+        _decoded(chunk, _FRAMING)  # damage may have covered an id and left its text
         return False
-    owners = map(attrgetter("id", "agent_id", "project_id"), _decoded(chunk, _OWNED_DECODER))
+    residents = _decoded(chunk, _OWNED_DECODER)
+    owners = map(attrgetter("id", "agent_id", "project_id"), residents)
     return not ids.isdisjoint(chain.from_iterable(owners))
 
 
-def _decoded(chunk: bytes | memoryview, decoder: msgspec.msgpack.Decoder[list[T]]) -> list[T]:
+def _decoded(chunk: bytes | memoryview, decoder: msgspec.msgpack.Decoder[T]) -> T:
     try:
         return decoder.decode(chunk)
     except msgspec.MsgspecError as error:

@@ -396,6 +396,16 @@ def test_a_file_holds_the_residents_of_each_chunk(folder, full, monkeypatch, oth
     assert folder.holders_of({*absent, b"no such memory.."}) == []
 
 
+def test_a_file_counts_as_a_holder_when_damage_covers_the_id(folder, full):
+    folder.write(full, STAMP)
+    wanted = full.residents()[5].id
+    data = folder.path.read_bytes()
+    at = data.index(wanted) - 8
+    folder.path.write_bytes(data[:at] + bytes(32) + data[at + 32 :])
+
+    assert folder.holders_of({wanted}) == [snapshot.NAME]
+
+
 def test_an_unreadable_file_counts_as_a_holder(folder):
     (folder.path.parent / "anything").write_bytes(b"\0" * 40)
     assert folder.holders_of(set()) == ["anything"]

@@ -212,10 +212,10 @@ class AgentRegistry:
         return issued
 
     async def _publish(self, deleted: MemoryId | None = None) -> None:
-        if deleted is not None:
-            await self._forget([deleted])
         await self._access.reload(self._db)
         await self._changed()
+        if deleted is not None:  # last, since it may wait for a rebuild
+            await self._forget([deleted])
 
     async def _put(
         self, tx: Tx, agent: AgentProfile, vector: NDArray[np.float32] | None, now: datetime

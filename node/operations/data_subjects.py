@@ -57,7 +57,7 @@ class SubjectInput(Input):
 
     `words` are names, each found where all its words are, in any form, in labels as they are
     written, and in logged questions. `near` are texts with a similar meaning, `entity` names in the
-    knowledge graph. `node_id` is a member to ask in paging of this node.
+    knowledge graph. `node_id` is a member to ask in place of this node.
     """
 
     RULES: ClassVar[Mapping[str, Any]] = {

@@ -1,7 +1,7 @@
 """Signs addenda: numbered documents on changes after a node's erasure certificate or receipt.
 
 A tier is a table, cache or file that can contain copies. A receipt is a peer's signed confirmation
-of an erasure.
+of an erasure. The origin is the node that started the erasure.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from storage.rows.erasures import DocumentRow, ErasureRow
 
 @dataclass(frozen=True, slots=True)
 class LateChange:
-    """What an addendum states."""
+    """The content of an addendum."""
 
     kind: AddendumKind
     cause: str
@@ -41,9 +41,9 @@ async def add(
 ) -> int:
     """Sign and send this node's next addendum; returns the number of documents signed.
 
-    A peer with receipts for several origins signs one for each. One of the kind `physical` is
-    signed only if it resolves something that was pending. `row` must be locked. Raises LookupError
-    before this node's certificate or receipt exists.
+    A peer with receipts for several origins signs one addendum per receipt. An addendum of kind
+    `physical` is signed only if it resolves a pending item. `row` must be locked. Raises
+    LookupError before this node's certificate or receipt exists.
     """
     node, now = ctx.node, ctx.node.wall()
     documents = await erasures.documents(tx, row.erasure_id)
@@ -85,7 +85,7 @@ async def add(
                 pending=pending,
                 ledger=await journal.next_entry(tx, node, now),
                 removed=change.removed,
-                levels=_raised(chain) if before.physical and not pending.physical else {},
+                levels=_raised_levels(chain) if before.physical and not pending.physical else {},
                 evidence=change.evidence,
                 recipients=change.recipients,
                 not_covered=change.not_covered,
@@ -148,8 +148,8 @@ def _removed_at(chain: list[ReceivedDocument]) -> datetime:
     return datetime.fromisoformat(max(times).replace("Z", "+00:00"))
 
 
-def _raised(chain: list[ReceivedDocument]) -> dict[str, LevelChange]:
-    """The tiers in the database that are not rewritten yet, and the level that they reach now."""
+def _raised_levels(chain: list[ReceivedDocument]) -> dict[str, LevelChange]:
+    """The level change to L2 (overwritten) for each database tier that is still below it."""
     first, *addenda = (one.predicate for one in chain)
     levels: dict[str, Any] = {name: tier["level"] for name, tier in first["tiers"].items()}
     for one in addenda:

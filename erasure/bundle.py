@@ -1,6 +1,7 @@
 """Reads the documents and proofs of an erasure for the offline verifier.
 
-The ledger is a node's append-only audit log.
+The ledger is a node's append-only audit log. The origin is the node that started the erasure and
+signs its certificate; each peer answers the origin's notice with a signed receipt.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from storage.rows import erasure_items, erasures, ledger
 from storage.rows.erasures import DocumentRow
 
 MEMORIES: Final = "pg.memories"
-"""The tier whose records have openings."""
+"""The only table for whose erased records inclusion proofs (openings) are served."""
 
 
 async def collect(ctx: ErasureContext, erasure_id: str) -> dict[str, Any]:
@@ -62,7 +63,7 @@ async def read_files(ctx: ErasureContext, erasure_id: str) -> dict[str, bytes]:
 async def read_log(ctx: ErasureContext, erasure_id: str) -> list[bytes] | None:
     """The ledger from the first receipt or the certificate on, as lines for the verifier.
 
-    A peer can be faster than the origin. None without a certificate of this node.
+    A receipt can arrive before the certificate is signed. None if this node signed no certificate.
     """
     documents = await ctx.db.read(erasures.documents, erasure_id)
     receipts = [one.ledger_seq for one in documents if one.doc == "receipt" and one.ledger_seq]
@@ -73,9 +74,9 @@ async def read_log(ctx: ErasureContext, erasure_id: str) -> list[bytes] | None:
 
 
 async def read_part(tx: Tx, first: int, limit: int | None) -> list[bytes]:
-    """Entries of the ledger from number `first` on, after the line with the tree before them.
+    """Ledger entries from number `first` on, after a header line with the preceding subtree roots.
 
-    Raises NotFound for a ledger that ends before.
+    Raises NotFound if the ledger has fewer than `first - 1` entries.
     """
     before = await ledger.leaves(tx, first - 1)
     if len(before) < first - 1:
@@ -87,11 +88,11 @@ async def read_part(tx: Tx, first: int, limit: int | None) -> list[bytes]:
 async def open_memory(
     ctx: ErasureContext, erasure_id: str, memory_id: MemoryId, requester: bytes
 ) -> hashes.Opening:
-    """The proof that this node's certificate counts a memory; it shows no other id.
+    """The inclusion proof of a memory in this node's certificate; it reveals no other id.
 
     The ledger gets an entry with the keyed hash of the id and `requester`, the pseudonym of the
-    credential. Raises NotFound for an unknown erasure and any other memory, and Conflict at a peer,
-    before the certificate and after `erasure.audit_until`.
+    credential. Raises NotFound for an unknown erasure or a memory that it did not count. Raises
+    Conflict at a peer, before the certificate is signed, and after `erasure.audit_until`.
     """
     row = await ctx.db.read(erasures.get, erasure_id)
     if row is None:
@@ -128,7 +129,8 @@ async def _collect(
     if row is None:
         raise NotFound("erasure not found")
     documents = await erasures.documents(tx, erasure_id)
-    # Any member can send a certificate: an origin shows its own, a peer that of the first notice.
+    # Any member can send a certificate. An origin exports its own; a peer exports the certificate
+    # of the node whose notice arrived first.
     certificates = [one for one in documents if one.doc == "certificate"]
     first = {one.node_id for one in documents if one.sha256 == row.notice_sha256}
     certificates.sort(key=lambda one: one.node_id not in first)
@@ -188,10 +190,10 @@ async def _read_proof(tx: Tx, seq: int, log: bytes) -> tuple[bytes | None, bytes
 async def _trust(
     tx: Tx, node_id: NodeId, own: dict[KeyRole, bytes], documents: list[DocumentRow]
 ) -> dict[str, Any]:
-    """The known keys by id, also those that peers have replaced.
+    """The known public keys by key id, including those that peers have replaced.
 
-    Earlier versions stored keys without proof of possession, so own keys and those that signed a
-    document of their node win over other claims.
+    Earlier versions stored keys without proof of possession, so several nodes can claim one key.
+    This node's own keys take precedence, then keys that signed a document of the claiming node.
     """
     signers = {
         (one.node_id, KeyRole.ERASURE, signature.keyid)

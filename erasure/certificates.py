@@ -4,7 +4,8 @@
 document whose counts and roots contradict each other. No clock, key store or database.
 
 A scope is the agent, project or set of memories to erase. An epoch is a generation of an agent or
-project, ended by an erasure. A tier is a table, cache or file that can contain copies.
+project, ended by an erasure. A tier is a table, cache or file that can contain copies. The origin
+is the node that started the erasure; its recipients are the peers that it notifies.
 """
 
 from __future__ import annotations
@@ -65,7 +66,7 @@ class Certificate:
     recipients: tuple[bytes, ...]  # node ids
     clock_source: str  # "ntp" or "unsynced"
     clock_uncertainty_ms: int | None  # None if the clock is not synchronised
-    previous: bytes | None = None  # payload SHA-256 of the certificate of the epoch before
+    previous: bytes | None = None  # payload SHA-256 of the previous epoch's certificate
 
     def statement(self) -> dict[str, Json]:
         """The in-toto statement. Raises InvalidDocument."""
@@ -121,7 +122,7 @@ class Notice:
     mesh_id: str
     node_id: bytes
     scope: ScopeRef
-    hlc_floor: int  # older records of the scope are refused
+    hlc_floor: int  # hybrid logical clock; older records of the scope are refused
     ids_n: int  # tombstoned memories of the origin
     ids_root: bytes  # `hashes.id_set_root` over their ids
     certificate_sha256: bytes | None  # None in the first notice
@@ -154,7 +155,7 @@ class Closure:
     closed_at: datetime
     recipients: tuple[Recipient, ...]
     ledger: LedgerRef
-    added_after_certificate: tuple[bytes, ...] = ()  # ids of recipients it does not count
+    added_after_certificate: tuple[bytes, ...] = ()  # recipients that the certificate omits
     witnesses: tuple[Witness, ...] = ()
 
     def statement(self) -> dict[str, Json]:
@@ -187,9 +188,9 @@ class Addendum:
     """A change after a node's certificate or receipt."""
 
     erasure_id: str
-    about_sha256: bytes  # payload of the node's own certificate or receipt
+    about_sha256: bytes  # payload SHA-256 of the node's own certificate or receipt
     certificate_sha256: bytes | None  # None at a peer that has no certificate yet
-    previous: bytes | None  # payload SHA-256 of the node's addendum before
+    previous: bytes | None  # payload SHA-256 of the node's previous addendum
     n: int  # from 1 per node
     kind: AddendumKind
     cause: str
@@ -312,7 +313,7 @@ class ReceivedDocument:
     def signed_by(self, public: bytes | None) -> bool:
         """Whether all signatures are valid ones by this 32-byte public key.
 
-        A false one in the name of another node would make the verifier refuse all evidence.
+        One forged signature under another key id would make the verifier reject all evidence.
         """
         if public is None or not self.envelope.signatures:
             return False

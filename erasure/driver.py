@@ -29,9 +29,9 @@ from storage.rows.scopes import Bounds
 
 log = logging.getLogger(__name__)
 POLL_SECONDS = 1.0
-"""Pause before the next search for erasures that are due; longer while there are none."""
+"""Interval between polls for due erasures."""
 IDLE_POLL_SECONDS = 5.0
-"""While no erasure is open: for holds that were released since."""
+"""Poll interval while no erasure is due; these polls find released legal holds."""
 FIRST_RETRY_SECONDS, LAST_RETRY_SECONDS = 1.0, 60.0
 
 
@@ -67,7 +67,7 @@ async def drive(ctx: ErasureContext, erasure_id: str) -> ErasureRow:
 async def hide(ctx: ErasureContext, erasure_id: str) -> None:
     """Remove the memories of a new erasure from searches, also while it waits for other erasures.
 
-    Does nothing once `drive` has begun, whose first step this is.
+    Does nothing once `drive` has started, because its first step does the same.
     """
     lock = ctx.run_lock(erasure_id)
     if lock.locked():
@@ -118,7 +118,7 @@ async def run(
 ) -> None:
     """Service loop: drives and closes open erasures each second, and at once after a request.
 
-    It also removes what an erasure left under a legal hold that was released since. Failed
+    It also removes records that an erasure retained under a legal hold, once released. Failed
     erasures are retried after 1 s, then 2, 4, up to 60 s.
     """
     retries: dict[str, tuple[float, float]] = {}
@@ -223,7 +223,7 @@ async def _seal_plan(tx: Tx, ctx: ErasureContext, run: ErasureRun) -> None:
 
 
 async def _add_recipients(tx: Tx, ctx: ErasureContext, run: ErasureRun) -> None:
-    """At a peer these are the nodes that it forwarded copies to, for its receipt."""
+    """Record the nodes to notify; at a peer, the nodes it forwarded copies to, for its receipt."""
     if run.row.role == Role.PEER:
         holders = await erasures.recipient_nodes(tx, [], run.bounds)
         holders.pop(ctx.node.node_id, None)
@@ -268,7 +268,7 @@ async def _remove_again(ctx: ErasureContext, run: ErasureRun) -> Graph:
 
 
 async def _remove_unused_keys(ctx: ErasureContext) -> None:
-    """Remove leaf keys whose request ended before its intent was committed."""
+    """Remove per-erasure HMAC keys whose request ended before the erasure was committed."""
     ids = await trio.to_thread.run_sync(ctx.node.keys.leaf_key_ids)
     known = await ctx.db.read(erasures.known_ids, ids)
     for erasure_id in sorted(set(ids) - known):

@@ -1,11 +1,11 @@
-"""What all erasures of a node share, and the state of one erasure.
+"""The services shared by all erasures of a node, and the state of a single erasure.
 
 The states are totally ordered. Each is committed before the work of the next one starts, so a run
 continues after a crash from the last committed state; a database trigger rejects steps back.
 
 A scope is the agent, project or set of memories to erase. An epoch is a generation of an agent or
 project, ended by an erasure. The ledger is a node's append-only audit log. A notice asks a peer to
-erase its copies.
+erase its copies. The hot graph is the in-memory HNSW index.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from storage.rows.scopes import Bounds
 
 
 class State(StrEnum):
-    """States of an erasure, in order, each with what is done by then."""
+    """States of an erasure, in order; each comment says what is complete in that state."""
 
     REQUESTED = "requested"  # allowed by the schema, but unused
     INTENDED = "intended"  # the erasure is committed and will run to completion
@@ -175,8 +175,8 @@ class ErasureContext:
     Awaited after the commit; may run twice.
     `clusters_changed` reloads cluster centroids into memory. Awaited after the commit that
     recomputed them; may run twice.
-    `checkpoint` gets the name of each committed state, and `batch:` with the place after each
-    batch; tests stop a run there.
+    `checkpoint` is called with the name of each committed state, and with `batch:<step or tier>`
+    after each batch; tests use it to interrupt a run.
     """
 
     node: LocalNode
@@ -193,10 +193,10 @@ class ErasureContext:
     checkpoint: Callable[[str], None] = _no_checkpoint
     outbox_due: Notifier = field(default_factory=Notifier)  # outbox rows were committed
     run_due: Notifier = field(default_factory=Notifier)  # an intent was committed
-    failures: dict[str, str] = field(default_factory=dict)  # by erasure id: why it waits
+    failures: dict[str, str] = field(default_factory=dict)  # last error by erasure id
     hidden: dict[str, frozenset[MemoryId]] = field(default_factory=dict)  # by erasure id
     refusals: dict[bytes, RefusedRecord] = field(default_factory=dict)  # in the ledger, by digest
-    ledger_lock: trio.Lock = field(default_factory=trio.Lock)  # writers of the file copy
+    ledger_lock: trio.Lock = field(default_factory=trio.Lock)  # guards the ledger file
     _runs: WeakValueDictionary[str, trio.Lock] = field(default_factory=WeakValueDictionary)
 
     def run_lock(self, erasure_id: str) -> trio.Lock:
@@ -223,7 +223,7 @@ class ErasureContext:
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """One planned memory, kept in process memory for the searches of the verification."""
+    """A memory to erase, kept in RAM so that the verification can search for it afterwards."""
 
     memory_id: MemoryId
     text: str
@@ -232,12 +232,12 @@ class Sample:
 
 @dataclass(slots=True)
 class ErasureRun:
-    """One pass of an erasure through its states."""
+    """The in-memory state of one running erasure."""
 
     row: ErasureRow
     whole_scope: bool  # False when records of a newer epoch exist: those are left alone
     leaf_key: bytes = field(repr=False)  # 32-byte HMAC key of the certificate's leaves
-    scope: Scope | None  # None when only the handle is known, so no copies are here
+    scope: Scope | None  # None when only its pseudonym (handle) is known, so no copies are here
     bounds: Bounds
     samples: tuple[Sample, ...] = ()
     target: Target | None = None  # the currently planned memories; None: not read yet

@@ -3,10 +3,11 @@
 A document, its ledger entry and its outbox rows commit together. The origin signs a certificate,
 each peer a receipt; both state the verified counts and never change. The closure states the final
 status of every recipient. Later removals, late receipts and expelled recipients go into numbered
-addenda, each with the digest of the one before.
+addenda, each with the digest of the previous one.
 
 A fence is a signed record that blocks writes of erased data. The ledger is a node's append-only
-audit log. A notice asks a peer to erase its copies.
+audit log. A notice asks a peer to erase its copies. The origin is the node that started the
+erasure; its recipients are the peers that it notifies.
 """
 
 from __future__ import annotations
@@ -73,7 +74,7 @@ SERVER_LOG, SERVER_COPIES = "database server log", "replicas of the database ser
 ONE_ROLE = "changes of the ledger by the node's database role, which owns the tables"
 """Listed in `not_covered` by a node whose role can switch off the triggers of the ledger."""
 LATE = timedelta(days=1)
-"""Time for the receipts of an erasure that was begun after its due date."""
+"""Minimum wait for receipts, from the start of an erasure, even if its due date has passed."""
 
 
 async def issue_certificate(
@@ -138,7 +139,7 @@ async def issue_receipt(
 async def close_if_due(ctx: ErasureContext, erasure_id: str) -> bool:
     """Sign the closure of a certified erasure that started here; False when it is not due.
 
-    Due when every recipient has a final status, or at `due_by`, a day after the start at least.
+    Due when every recipient has a final status, or at `due_by` but at least a day after the start.
     """
     key = await trio.to_thread.run_sync(ctx.node.keys.erasure_key)
     if not await ctx.db.transact(_close, ctx, erasure_id, key):
@@ -160,7 +161,7 @@ def notice_of(documents: list[DocumentRow], receipt: ReceivedDocument) -> Docume
 async def answer_notices(
     tx: Tx, ctx: ErasureContext, row: ErasureRow, key: Ed25519PrivateKey
 ) -> None:
-    """Send every origin with a notice this node's receipt for it; signs it at the first call.
+    """Send this node's receipt to every origin that sent a notice; signs missing receipts first.
 
     The run must be verified and `row` locked.
     """
@@ -248,7 +249,7 @@ async def issue_notice(
 async def nodes_to_notify(
     tx: Tx, node: LocalNode, bounds: Bounds, projects: Collection[ProjectId] = ()
 ) -> dict[NodeId, str]:
-    """The members of `projects` and of the rows' projects, and peers with copies; with reasons."""
+    """The reason by node: members of `projects` or of the rows' projects, and peers with copies."""
     concerned = sorted({*projects, *await erasures.projects_of(tx, bounds)})
     found = await erasures.recipient_nodes(tx, concerned, bounds)
     return {node_id: source for node_id, source in found.items() if node_id != node.node_id}

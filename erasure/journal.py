@@ -40,7 +40,7 @@ PAGE = 500
 """Ledger entries that are read per batch."""
 FILE = "ledger.jsonl"
 MAX_REFUSALS = 4_096
-"""Most refusals that one process writes to the ledger."""
+"""Maximum number of refusals that one process writes to the ledger."""
 ACCEPTED, DUPLICATE = "accepted", "duplicate"
 DAMAGED = "the file copy of the ledger is damaged"
 _REASON = re.compile(r"[a-z_]{1,64}\Z")
@@ -206,7 +206,7 @@ def last_copied(folder: Path) -> tuple[int, bytes]:
 
 
 def line_of(row: EntryRow) -> bytes:
-    """An entry in the file: its payload as text, and the signed head after it."""
+    """The line of an entry in the file: its payload as text, then the signed tree head."""
     return b'{"entry":%b,"head":%b}\n' % (signed_json.encode(row.payload.decode()), row.head)
 
 

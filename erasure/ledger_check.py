@@ -1,4 +1,4 @@
-"""Checks the whole ledger against its file copy, and completes a restored one from there.
+"""Checks the whole ledger against its file copy, and recovers lost entries from that file.
 
 The ledger is a node's append-only audit log.
 """
@@ -48,7 +48,7 @@ async def check(ctx: ErasureContext) -> LogState:
 async def recover(db: Database, folder: Path) -> bool:
     """Append the entries that a restored database lacks, from the file in `folder`.
 
-    False, and nothing is changed, without a file that continues the database.
+    Returns False and changes nothing unless the database's ledger is a prefix of a valid file.
     """
     rows = await trio.to_thread.run_sync(_read_file, folder)
     return bool(rows) and await db.transact(_append_missing, rows)

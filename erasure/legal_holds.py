@@ -24,13 +24,13 @@ from storage.rows.privacy import holds
 from storage.rows.privacy.holds import Hold, HoldFacts
 
 GROUNDS: Final = frozenset({*(f"gdpr-17-3-{letter}" for letter in "abcde"), "law", "other"})
-"""GDPR article 17 (3) a to e, another law, and others. Certificates state them."""
+"""Legal grounds of a hold, as stated in certificates: GDPR article 17 (3) a to e, and others."""
 
 
 async def place(ctx: ErasureContext, held: Scope | Sequence[MemoryId], facts: HoldFacts) -> Hold:
     """Place a hold on an agent, a project or some memories of this node.
 
-    Raises NotFound, with no hold placed, for one that this node does not have, and Conflict for an
+    Raises NotFound, and places no hold, if this node lacks any of them. Raises Conflict for an
     erased agent or project.
     """
     found = await ctx.db.transact(_place, ctx.node, held, facts)

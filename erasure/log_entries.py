@@ -1,7 +1,8 @@
 """Entries, tree heads and proofs of the ledger, a Merkle log as in RFC 9162, as bytes.
 
-Each node has one ledger. Its entries are canonical JSON and contain the leaf hash of the entry
-before; the tree head with size and root is signed after each entry. No IO: `journal` stores them.
+Each node has one ledger. Its entries are canonical JSON and contain the leaf hash of the previous
+entry; the tree head (size and root) is signed after each entry. No IO: `journal` stores them.
+A witness is another node that cosigns tree heads.
 """
 
 from __future__ import annotations
@@ -63,7 +64,7 @@ class LedgerBroken(StartRefused):
 
 @dataclass(frozen=True, slots=True)
 class LogState:
-    """The end of a log: what an append and a tree head need."""
+    """The end of a log: the state needed to append an entry or sign a tree head."""
 
     prev: bytes = hashes.NO_LEAF  # leaf hash of the newest entry; 32 zero bytes without one
     frontier: hashes.Frontier = field(default_factory=hashes.Frontier)
@@ -85,7 +86,7 @@ class LogEntry:
     kind: LedgerKind
     payload: bytes  # canonical JSON
     leaf: bytes  # its leaf hash
-    prev: bytes  # leaf hash of the entry before
+    prev: bytes  # leaf hash of the previous entry
 
 
 def append(

@@ -6,7 +6,8 @@ that was restored from a backup gets the fences again, but no notices, since it 
 
 A scope is the agent, project or set of memories to erase. An epoch is a generation of an agent or
 project, ended by an erasure. The ledger is a node's append-only audit log. A receipt is a peer's
-signed confirmation of an erasure.
+signed confirmation of an erasure. An agent's home is the node that hosts it, and its card is the
+signed record of its public key. A selection is an explicit list of memories to erase.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ from storage.rows.tombstones import Fence
 
 APPLIED, ALREADY = "applied", "already"
 MAX_FENCES = 10_000
-"""Fences of one home for agents without data on this node, and of one node for selections."""
+"""Limit per sending node on fences for selections and for agents without data on this node."""
 
 
 class TooManyFences(InvalidInput):
@@ -101,7 +102,7 @@ async def accept_notice(ctx: ErasureContext, data: bytes, peer: NodeId) -> str:
 async def replay_fences(ctx: ErasureContext) -> int:
     """Start an erasure for each stored fence that has none; returns their number.
 
-    For a node restored from a backup. They run in the role of a peer, without a certificate.
+    For a node restored from a backup. The erasures run in the peer role, without a certificate.
     """
     unknown = await ctx.db.read(erasures.unknown_fences)
     for erasure_id, scope_id, epoch, handle in unknown:
@@ -116,8 +117,8 @@ async def replay_fences(ctx: ErasureContext) -> int:
 async def repeat_lost(ctx: ErasureContext) -> int:
     """Restart erasures that are in the ledger but not in a restored database; returns how many.
 
-    The next `driver.resume` runs them, also without a certificate. The ledger has no ids, so
-    selected memories are erased again only by the deletions of other nodes.
+    The next `driver.resume` runs them, also without a certificate. The ledger has no memory ids,
+    so selected memories are erased again only through the deletions of other nodes.
     """
     lost = await ctx.db.read(erasures.lost)
     for erasure_id, scope_id, epoch, handle in lost:
@@ -169,7 +170,7 @@ async def _store_selection(
 async def _check_fence(
     ctx: ErasureContext, body: FenceBody, signed: SignedRecord, wire: bytes
 ) -> FenceBody | None:
-    """The verified fence, or None for one that is stored. Raises InvalidInput."""
+    """The verified fence, or None if it is already stored. Raises InvalidInput."""
     stored = await ctx.db.read(
         tombstones.fence_at, body.scope_kind, body.scope_handle, body.epoch_floor
     )
@@ -185,9 +186,10 @@ async def _check_fence(
 async def _store_fence(
     tx: Tx, ctx: ErasureContext, body: FenceBody, wire: bytes, local: Scope | None
 ) -> tuple[bool, Scope | None, list[MemoryId] | None]:
-    """(fence is new, scope whose epoch it closed, ids to hide or None for the whole scope).
+    """Store a fence and close its epoch.
 
-    Raises Unverifiable and TooManyFences for an agent that had nothing here.
+    Returns (fence is new, scope whose epoch it closed, ids to hide or None for the whole scope).
+    Can raise Unverifiable and TooManyFences for an agent without data on this node.
     """
     node = ctx.node
     row = await node.scopes.lock_by_handle(
@@ -242,7 +244,7 @@ async def _store_notice(
     locked = await ctx.node.scopes.lock_by_handle(tx, scope["kind"], handle, None)
     row = await erasures.lock(tx, notice.erasure_id)
     is_first = row is None or (row.role == Role.PEER and row.notice_sha256 is None)
-    if is_first and _eraser(ctx, fence) not in (None, notice.node_id):
+    if is_first and _fence_issuer(ctx, fence) not in (None, notice.node_id):
         raise DocumentRefused("unknown_fence")  # the receipt answers the first notice
     verdict = ALREADY
     if row is None:
@@ -270,7 +272,7 @@ def _was_member(access: AccessList, body: FenceBody) -> bool:
     return any(body.origin in project.acl.retired for project in projects)
 
 
-def _eraser(ctx: ErasureContext, fence: Fence) -> NodeId | None:
+def _fence_issuer(ctx: ErasureContext, fence: Fence) -> NodeId | None:
     """The member that issued a fence; None if it has left, so others can repeat the erasure."""
     body, *_ = records.open_fence(fence.wire)
     return body.origin if body.origin in ctx.access.current.nodes() else None

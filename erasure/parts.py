@@ -4,7 +4,8 @@
 sorted. No clock, key store or database.
 
 A tier is a table, cache or file that can contain copies. The ledger is a node's append-only audit
-log.
+log. A scope is the agent, project or set of memories to erase; an epoch is one generation of it.
+The origin is the node that started the erasure. Roots and leaves are those of Merkle trees.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ class InvalidDocument(InvalidInput):
 
 @dataclass(frozen=True, slots=True)
 class Software:
-    """The program that erased."""
+    """The software build that ran the erasure."""
 
     version: str
     commit: str | None  # 40 hex digits; None when the build does not know it
@@ -47,7 +48,7 @@ class ScopeRef:
     """The erased scope and epoch."""
 
     kind: ScopeKind
-    handle: bytes  # 32 bytes
+    handle: bytes  # 32-byte pseudonym of the scope
     epoch: int  # from 1
 
     def __post_init__(self) -> None:
@@ -67,9 +68,9 @@ class Tier:
     recomputed: int  # summaries computed again from other inputs
     dropped: int  # summaries with too few other inputs
     retained: int  # under a legal hold
-    after: int  # left at the verification
+    after: int  # records remaining at the verification
     level: str  # how thoroughly they were removed, `L0` to `L3` of `schema.LEVELS`
-    how: str  # removal method, one of `schema.HOW`
+    how: str  # removal method, one of `schema.TREATMENTS`
     root: bytes  # over the leaves of removed, recomputed and dropped records
     plan_root: bytes  # over the leaves of all found records
 
@@ -97,8 +98,8 @@ class Tier:
     ) -> Tier:
         """Counts and roots of these leaves, in any order.
 
-        Loads all leaves into memory; `issue` counts large tiers in pages. Raises InvalidDocument
-        for a repeated leaf.
+        Loads all leaves into memory; erasures use `verification.TierRecords` instead. Raises
+        InvalidDocument for a repeated leaf.
         """
         groups = [list(group) for group in (removed, recomputed, dropped, retained)]
         unreachable = [one for group in groups[:3] for one in group]
@@ -153,7 +154,7 @@ class Retained:
 class Pending:
     """Bytes that no query returns but that still exist."""
 
-    physical: tuple[str, ...] = ()  # kinds of database files, of `schema.PHYSICAL`
+    physical: tuple[str, ...] = ()  # kinds of database files, `schema.LEFT_BYTES` or `pg.log`
     stance: str = "none"  # backup policy, one of `schema.STANCES`
     clear_after: date | None = None  # the last backup with a copy is deleted by then
 
@@ -166,13 +167,13 @@ class Pending:
 
 @dataclass(frozen=True, slots=True)
 class Verification:
-    """Searches made after the removal, as numbers."""
+    """Counts of the searches made after the removal."""
 
-    paths: int  # read paths and places searched
+    paths: int  # read paths and storage locations searched
     probes: int  # single searches
     hits: int  # records returned by read paths
-    residue: int  # records counted in places
-    scanned: tuple[str, ...]  # places searched for the bytes of sample texts
+    residue: int  # records found in storage locations
+    scanned: tuple[str, ...]  # storage locations searched for the bytes of sample texts
 
     def as_json(self) -> dict[str, Json]:
         return {
@@ -240,7 +241,7 @@ class RunSummary:
     verification: Verification
     ledger: LedgerRef
     not_covered: tuple[str, ...] = NOT_COVERED
-    mode: str = "clear"  # the database has the texts in clear, not encrypted
+    mode: str = "clear"  # the database stores texts unencrypted
 
     @property
     def erasure_id(self) -> str:
@@ -286,7 +287,7 @@ class RunSummary:
 
 @dataclass(frozen=True, slots=True)
 class Recipient:
-    """The status of one recipient at the closure."""
+    """The status of one notified peer in the closure, the final document of an erasure."""
 
     node_id: bytes
     status: RecipientStatus

@@ -1,7 +1,8 @@
 """Physical erasure: removes deleted bytes from database files, and records expired backups.
 
 A certificate says that deleted rows are unreachable. Their bytes stay in tables, indexes, the
-planner's statistics and the write-ahead log until these are written again.
+planner's statistics and the write-ahead log until these are rewritten. Each rewrite is recorded in
+an addendum, a signed addition to the certificate or to a peer's receipt.
 """
 
 from __future__ import annotations
@@ -29,11 +30,11 @@ from storage.rows.maintenance.rewrite import WalRetention
 log = logging.getLogger(__name__)
 
 PATIENCE_S: Final = 30
-"""How long to wait for older transactions that can still see deleted rows."""
+"""Seconds to wait for older transactions that can still see deleted rows."""
 MAX_AT_ONCE: Final = 200
-"""Most erasures that one rewrite completes."""
+"""Number of newest erasures that one rewrite covers, besides the requested one."""
 MAX_SEGMENTS: Final = 256
-"""Segments of the write-ahead log that are written to replace old ones; 16 MiB each."""
+"""Maximum number of WAL segments written to replace old ones; 16 MiB each."""
 DENIED: Final = "42501"  # SQLSTATE of a missing privilege
 STATISTICS: Final = "planner statistics of empty tables"
 SERVER_WAL: Final = "write-ahead log of the database server"
@@ -47,15 +48,15 @@ class FilesKept(Conflict):
 
 
 async def clean(ctx: ErasureContext, erasure_id: str) -> int:
-    """Rewrite the files of the database, and sign what is not pending any more.
+    """Rewrite the database files, and sign addenda for the pending items that this resolves.
 
-    One rewrite serves all certified erasures that wait for it, and each gets its addenda. Returns
-    the number of addenda of the given erasure, 0 when nothing has changed. Tables are locked while
-    they are rewritten. What cannot be reached on an external server is named in `not_covered`.
-    Raises NotFound, StillRunning, FilesKept.
+    The rewrite also covers the certified erasures among the newest 200; each gets its addenda.
+    Returns the number of addenda of the given erasure, 0 when nothing has changed. Tables are
+    locked while they are rewritten. Inaccessible files of an external server are listed in
+    `not_covered`. Raises NotFound, StillRunning, FilesKept.
     """
     left = await ctx.db.read(_left, ctx, erasure_id)
-    others = await ctx.db.read(_others, ctx, erasure_id) if left else []
+    others = await ctx.db.read(_others_with_old_bytes, ctx, erasure_id) if left else []
     evidence: list[Evidence] = []
     not_covered = set(ctx.not_covered)
     if left:
@@ -89,7 +90,7 @@ async def _left(tx: Tx, ctx: ErasureContext, erasure_id: str) -> bool:
     return any(addenda.pending_after(chain).physical for chain in chains)
 
 
-async def _others(tx: Tx, ctx: ErasureContext, erasure_id: str) -> list[str]:
+async def _others_with_old_bytes(tx: Tx, ctx: ErasureContext, erasure_id: str) -> list[str]:
     """The newest other erasures whose documents name files with old bytes."""
     rows = await erasures.page(tx, handle=None, state=None, before=None, limit=MAX_AT_ONCE)
     ids = [row["erasure_id"] for row in rows if reached(row["state"], State.CERTIFIED)]

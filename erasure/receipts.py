@@ -4,7 +4,8 @@ A document is stored only after its signature was verified with the key of its n
 receipt of a node sets its status; a second one with other bytes is refused.
 
 The ledger is a node's append-only audit log. A receipt is a peer's signed confirmation of an
-erasure. The closure is the signed final status of all peers.
+erasure. The closure is the signed final status of all peers. An addendum is a later addition to a
+certificate or receipt. The origin is the node that started the erasure and notifies the recipients.
 """
 
 from __future__ import annotations
@@ -139,7 +140,7 @@ async def _record(
 
 
 def _fits(own: NodeId, stored: list[DocumentRow], addendum: ReceivedDocument) -> bool:
-    """Whether a verifier accepts a recipient's addendum beside the other documents."""
+    """Whether the offline verifier accepts a recipient's addendum with the stored documents."""
     parts = {own: ("certificate", "notice"), addendum.node_id: ("receipt", "addendum")}
     known = [one for one in stored if one.doc in parts.get(one.node_id, ())]
     if any(one.doc == "certificate" and one.node_id == addendum.node_id for one in stored):
@@ -147,7 +148,7 @@ def _fits(own: NodeId, stored: list[DocumentRow], addendum: ReceivedDocument) ->
     if addendum.predicate["recipients"]:
         return False  # only an origin states what others answered
     if {"certificate", "receipt"} - {one.doc for one in known}:
-        return False  # it is sent again
+        return False  # the peer sends the addendum again later
     known.sort(key=lambda one: one.doc != "certificate")
     certificate, *others = (
         SignedDocument.from_envelope(json.loads(data), "document")

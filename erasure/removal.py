@@ -5,7 +5,7 @@ of a batch and the marks on their items commit together, so the counts of the ce
 was removed. Every function can run again after a crash.
 
 A scope is the agent, project or set of memories to erase. A tier is a table, cache or file that can
-contain copies. The hot graph is the in-memory HNSW index.
+contain copies. The hot graph is the in-memory HNSW index. `rid` is a record's id as text.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ from storage.rows.privacy import suppressed_texts
 from storage.rows.scopes import Bounds
 
 SAMPLES = 20
-"""Memories whose texts and vectors the verification searches for."""
+"""Number of memories whose texts and vectors the verification searches for."""
 FILES, SNAPSHOTS = "file.", "file.snapshot"
 
 
@@ -172,9 +172,10 @@ async def clear_memory(ctx: ErasureContext, run: ErasureRun) -> Graph:
 
 
 async def _former_mode(ctx: ErasureContext, run: ErasureRun) -> Graph:
-    """How a hot graph without the planned slots was cleaned; rebuilds it if the settings ask to.
+    """The cleaning method to report when the planned slots are already gone from the hot graph.
 
-    Slots that were reused, or left out of a snapshot, count as overwritten: their links remain.
+    Rebuilds the graph if the settings require it. Slots that were reused, or left out of a
+    snapshot, count as overwritten: their links remain.
     """
     if run.row.tiers is not None:
         return Graph(run.row.tiers["graph"])
@@ -234,7 +235,7 @@ def remove_from_tier(tier: MemoryTier, target: Target, rids: Collection[str]) ->
 
 
 def _agent_key(keys: KeyStore) -> MemoryTier:
-    """The signing key of an agent, with unfinished files that a crash left of it."""
+    """The tier of an agent's signing key, including temporary files left by a crash."""
     folder = keys.folder / "agents"
 
     def found(target: Target) -> list[str]:
@@ -302,10 +303,10 @@ async def _remove_batch(tx: Tx, node: LocalNode, run: ErasureRun, tier: TableTie
 
 
 async def _remove_from_graphs(tx: Tx, node: LocalNode, run: ErasureRun) -> Counter[str]:
-    """Delete what knowledge graphs have of selected memories; returns the number of rows by tier.
+    """Delete the knowledge graph rows of selected memories; returns the number of rows by tier.
 
-    Entities of which nothing else is known go too, as after a forget. That needs one transaction:
-    after a crash no row would lead to them.
+    Orphaned entities are deleted too, as after a forget. This must be one transaction: after a
+    crash in between, no row would refer to them.
     """
     await erasures.begin_removal(tx)
     held = await tombstones.under_hold(tx, run.bounds.selected)

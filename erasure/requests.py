@@ -3,7 +3,8 @@
 One scope and epoch has one erasure: a repeated request joins its run or returns its certificate.
 
 A scope is the agent, project or set of memories to erase. An epoch is a generation of an agent or
-project, ended by an erasure. A fence is a signed record that blocks writes of erased data.
+project, ended by an erasure. A fence is a signed record that blocks writes of erased data. A
+selection is an explicit list of memories. A memory's home is the node of its agent.
 """
 
 from __future__ import annotations
@@ -61,7 +62,7 @@ from storage.rows.tombstones import Fence
 MAX_REQUEST_ID = 200  # characters
 MAX_PAGE = 200  # erasures
 MAX_FENCE_PROJECTS = 64
-"""Projects that the fence of an agent names; its members get the fence."""
+"""Maximum number of projects listed in an agent's fence; their members receive the fence."""
 _REQUEST_LABEL = b"mnemesh/erasure/request-id/v1\x00"
 _REQUESTER_LABEL = b"mnemesh/erasure/requester/v1\x00"
 RECEIVED = frozenset({"acked", "never_had"})
@@ -75,15 +76,15 @@ class EraseRequest:
     scope: Scope
     basis: str  # legal ground, one of `schema.BASES`
     request_id: str  # 1 to 200 characters; a repeated id joins the first request
-    name: str | None = None  # of the scope, for the list of erasures; in no document
+    name: str | None = None  # of the scope, for the list of erasures; never in documents
     requester: bytes | None = None  # `requester_of` the credential; None: the node itself
     approver: bytes | None = None  # `requester_of` a second credential that agreed
     bound: Scope | None = None  # scope of the credential; request ids are unique within it
     by: str | None = None  # who asked, 1 to 200 characters; copied verbatim into documents
     requested_at: datetime | None = None  # None: now
-    memories: tuple[MemoryId, ...] = ()  # those of a selection, whose scope is `selection_of` them
-    consents: tuple[Consent, ...] = ()  # of the homes of memories that are elsewhere
-    not_searched: tuple[NodeId, ...] = ()  # nodes that can have more about the person
+    memories: tuple[MemoryId, ...] = ()  # for a selection; `scope` is `selection_of(memories)`
+    consents: tuple[Consent, ...] = ()  # from the home nodes of remote memories
+    not_searched: tuple[NodeId, ...] = ()  # nodes that may have more data about the person
     not_found: int = 0  # of `memories`: unknown here, and not listed for another node
     dry_run: bool = False  # only count
     assert_absent: bool = False  # for an unknown scope, sign its absence instead of NotFound
@@ -104,9 +105,9 @@ class ErasureStatus:
     addenda: tuple[bytes, ...] = ()
     recipients: tuple[tuple[NodeId, str], ...] = ()  # (node, status)
     due_by: datetime | None = None  # the closure is signed at this time at the latest
-    waits_for: str | None = None  # why its last step failed; it is tried again
+    waits_for: str | None = None  # error of the last step, which will be retried
     absence: bytes | None = None
-    held: tuple[HeldMemory, ...] = ()  # left under a legal hold
+    held: tuple[HeldMemory, ...] = ()  # retained under a legal hold
     plan: Mapping[str, Any] = field(default_factory=dict)  # of a dry run, see `survey.dry_run`
 
 
@@ -210,7 +211,7 @@ async def listing(
 ) -> list[dict[str, Any]]:
     """A page of at most 200 erasures, newest first; those of one scope if it is given.
 
-    `name` is that of the erased scope, None on peers and after `erasure.keep_names`.
+    `name` is the erased scope's name, None on peers and after `erasure.keep_names`.
     `before` is (requested_at, erasure_id) of the previous page's last row. Raises InvalidInput.
     """
     if not 1 <= limit <= MAX_PAGE:
@@ -231,9 +232,9 @@ async def listing(
 async def reopen(ctx: ErasureContext, scope: Scope) -> int:
     """Open the next epoch of an erased scope for writes, and return its number.
 
-    The node that erased the scope may do it, and every node with a key for its fence. The node with
-    the key of a project informs the members by a new access list, which the caller sends. Raises
-    NotFound, StillRunning, NotEntitled, and Conflict for an open scope.
+    Allowed on the node that erased the scope and on any node with a key that may sign its fence. A
+    node with the project key also signs a new access list, which the caller sends to the members.
+    Raises NotFound, StillRunning, NotEntitled, and Conflict for an open scope.
     """
     check_scope(scope)
     try:
@@ -351,7 +352,7 @@ async def _insert_intent(
             requested_at=request.requested_at or now,
             due_by=(request.requested_at or now) + timedelta(milliseconds=ctx.settings.due_ms),
             started_at=now,
-            config=ctx.run_settings() | _stated(node, request),
+            config=ctx.run_settings() | _request_details(node, request),
             intent_seq=seq,
             request_digest=hashes.request_digest(leaf_key, request.request_id),
             requester=request.requester.hex() if request.requester else None,
@@ -371,7 +372,7 @@ async def _insert_intent(
     return True
 
 
-def _stated(node: LocalNode, request: EraseRequest) -> dict[str, object]:
+def _request_details(node: LocalNode, request: EraseRequest) -> dict[str, object]:
     """Details of the request to store with the erasure.
 
     For a selection: the scope that it was made in, whose officers may read the erasure, and the

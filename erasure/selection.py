@@ -4,8 +4,8 @@ The scope is the list of their ids. It gets no later writes, so its fence consis
 per memory, which blocks copies that arrive late. A member gets the signed tombstones of its
 projects in one record; memories that were never shared need none.
 
-Memories of agents at other nodes are erased with the consent of these nodes: each selects its own
-for the erasure, and signs the tombstones that other members need.
+A memory of an agent at another node, its home, is erased only with that node's consent. The home
+marks its memories for the erasure, and signs the tombstones that other members need.
 
 A fence is a signed record that blocks writes of erased data. A notice asks a peer to erase its
 copies.
@@ -66,8 +66,8 @@ class Consent:
     """Another node's permission to erase memories of its agents."""
 
     node_id: NodeId
-    found: int  # memories and logged questions
-    tombstones: tuple[SignedTombstone, ...]  # of the shared ones
+    found: int  # number of memories and logged queries
+    tombstones: tuple[SignedTombstone, ...]  # of the shared memories
     not_found: int = 0  # requested, but deleted, moved, or not accessible to this node
 
 
@@ -82,7 +82,7 @@ async def give_consent(
 ) -> SelectionConsent:
     """Let a peer erase those of `ids` whose home is here and whose project is one of `within`.
 
-    They stay as they are until the fence and the notice of the peer arrive. Idempotent. Raises
+    The memories are unchanged until the peer's fence and notice arrive. Idempotent. Raises
     NoSigningKey.
     """
     rows = [
@@ -126,9 +126,9 @@ async def insert_fence(
     erasure_id: str,
     consents: Sequence[Consent],
 ) -> None:
-    """Tombstone those of the memories that are here or at the nodes that consent; store the fence.
+    """Write tombstones for the memories on this node or on consenting nodes; store the fence.
 
-    Logged questions among `ids` get no tombstone, since no other node has them. Raises
+    Logged queries among `ids` get no tombstone, since no other node has them. Raises
     NoSigningKey for a shared memory whose tombstone this node may not sign.
     """
     node, stamp, now = ctx.node, ctx.node.clock.now(), ctx.node.wall()
@@ -187,10 +187,10 @@ def verify_fence(
 async def split_erased(
     tx: Tx, ctx: ErasureContext, wires: Sequence[bytes]
 ) -> tuple[list[bytes], list[MemoryId]]:
-    """The tombstones that must be verified, and the rows that the others name.
+    """The tombstones that need verification, and the ids of local rows that a fence covers.
 
-    Memories of an erased agent or project need no further authority. Where a row is left, as under
-    a legal hold, it decides whose the memory is. Raises InvalidRecord.
+    Tombstones for an erased agent or project need no signature check. If the row still exists, as
+    under a legal hold, the owner is taken from the row. Raises InvalidRecord.
     """
     bodies = [records.decode(records.parse_signed(wire).b, TombstoneBody) for wire in wires]
     rows = await memories.by_ids(tx, [body.target for body in bodies])
@@ -205,7 +205,7 @@ async def split_erased(
 
 
 async def _fenced_rows(tx: Tx, ctx: ErasureContext, rows: Sequence[Memory]) -> set[MemoryId]:
-    """Those of the shared memories whose agent or project is erased."""
+    """The ids of the shared memories among `rows` whose agent or project is erased."""
     groups: dict[tuple[AgentId, int, ProjectId, int], list[MemoryId]] = {}
     for row in rows:
         if row.announced_at is not None and row.project_id is not None:
@@ -230,7 +230,7 @@ async def is_fenced(
 ) -> bool:
     """Whether a fence covers the memory of a record that could not be verified.
 
-    The erasure removed the agent's card, and with it the key for the signature.
+    The erasure removed the agent's public key, which is needed to verify the signature.
     """
     return await tombstones.fence_covers(
         tx,
@@ -253,8 +253,8 @@ async def store_fence(
     """Store a verified fence of a peer with its tombstones; False when it is known.
 
     The rows stay hidden until the notice of the peer arrives. Raises Void for a tombstone of a
-    memory that belongs to another agent or project here, and ConsentEnded. `erased` are the rows of
-    `split_erased`, which the receipt counts too.
+    memory that belongs to another agent or project here, and ConsentEnded. `erased` are the ids
+    from `split_erased`, which this node's receipt also counts.
     """
     node, now = ctx.node, ctx.node.wall()
     scope = Scope(ScopeKind.SELECTION, fence.selection)
@@ -267,7 +267,7 @@ async def store_fence(
     if locked.closed_epoch < EPOCH and fence.origin not in ctx.settings.officer_nodes:
         agreed = await tombstones.selected_memories(tx, row.erasure_id)
         if set(agreed) - ids:
-            raise ConsentEnded()  # the whole fence, or the receipt would hide what stays
+            raise ConsentEnded()  # refuse all of it: a receipt would conceal what remains
     stones = [each.row(now, held=each.body.target in rows) for each in valid]
     await tombstones.insert_all(tx, [replace(each, erasure_id=row.erasure_id) for each in stones])
     await tombstones.select_memories(tx, sorted(ids), row.erasure_id)
@@ -304,7 +304,7 @@ async def _shared(
 ) -> list[tuple[Memory, ProjectId]]:
     """The memories that members may have copies of, with their projects.
 
-    Without those of an erased agent or project: its fence deletes the copies, and its key is gone.
+    Omits those of an erased agent or project: its fence deletes the copies, and its key is gone.
     """
     erased = await _fenced_rows(tx, ctx, rows)
     return [

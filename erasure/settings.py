@@ -37,19 +37,19 @@ class ErasureSettings:
     """Settings of a node's erasures. Raises InvalidInput with the key of a wrong value."""
 
     batch_rows: int = 500  # rows per transaction
-    # what removes erased vectors from RAM: zeros written over their slots, or a new hot graph
+    # how erased vectors are removed from RAM: by zeroing their slots or rebuilding the hot graph
     graph: Literal["rebuild", "overwrite"] = "overwrite"
     k_min: int = 5  # a summary of fewer memories is dropped
     backup_window_ms: int | None = None  # age at which backups are deleted; None: not stated
     max_offline_ms: int = 30 * DAY_MS  # an unreachable recipient is expelled after this time
     due_ms: int = 30 * DAY_MS  # from the request to the closure
-    audit_until_ms: int = 6 * YEAR_MS  # from an erasure to the end of its leaves and their key
+    audit_until_ms: int = 6 * YEAR_MS  # how long HMACs of erased ids and their key are kept
     keep_names_ms: int = YEAR_MS  # how long the list of erasures has names; 0: not at all
     content_suppression_ms: int = 0  # how long erased texts are refused; 0: not at all
-    # whose officers may find and erase what this node has about a person
+    # nodes whose officers may search and erase this node's data about a person
     officer_nodes: frozenset[NodeId] = frozenset()
     two_keys: bool = False  # whether the erasure of a project needs an approver
-    mode: Literal["clear"] = "clear"  # PostgreSQL has the texts in clear, not encrypted
+    mode: Literal["clear"] = "clear"  # PostgreSQL stores texts unencrypted
 
     def __post_init__(self) -> None:
         _within("batch_rows", self.batch_rows, 1, 10_000, "1", "10000")

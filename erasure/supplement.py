@@ -1,7 +1,7 @@
 """Removes records of an erased scope after its certificate.
 
-They were under a legal hold, or come from a defect or a restored backup. The certificate stays as
-signed; an addendum states what was removed.
+Such records were under a legal hold, or come from a defect or a restored backup. The certificate
+stays as signed; a signed addendum states what was removed.
 
 A scope is the agent, project or set of memories to erase. An epoch is a generation of an agent or
 project, ended by an erasure. A tier is a table, cache or file that can contain copies. The closure
@@ -54,7 +54,7 @@ async def remove_residue(ctx: ErasureContext, row: ErasureRow, scope: Scope) -> 
     """
     leaf_key = await trio.to_thread.run_sync(ctx.node.keys.create_leaf_key, row.erasure_id)
     key = await trio.to_thread.run_sync(ctx.node.keys.erasure_key)
-    row = replace(row, ext_id=scope.id)  # deleted at the closure
+    row = replace(row, ext_id=scope.id)  # the stored id is deleted at the closure
     whole_scope = await ctx.db.read(erasures.is_newest, row)
     selected = await ctx.db.read(tombstones.selected_memories, row.erasure_id)
     bounds = Bounds.of(scope, row.erasure_id, row.epoch, selected)
@@ -185,7 +185,7 @@ async def _remove_batch(
 async def _keep_leaves(
     tx: Tx, erasure_id: str, leaf_key: bytes, found: Mapping[str, Collection[str]]
 ) -> dict[str, tuple[int, bytes]]:
-    """Keep the leaves of removed records; returns their number and root by tier."""
+    """Store the Merkle leaves of removed records; returns their number and root by tier."""
     removed = {}
     for name, rids in found.items():
         keyed = {hashes.leaf(leaf_key, name, rid) for rid in rids}

@@ -48,10 +48,11 @@ class _RolledBack(MnemeshError):
 async def dry_run(
     ctx: ErasureContext, scope: Scope, selected: Sequence[MemoryId] = ()
 ) -> dict[str, Any]:
-    """The plan of an erasure: records that it would remove from each database tier (`tiers`),
-    records that a legal hold keeps (`held`), and the root over both (`plan_root`, hex).
+    """Count the records that an erasure would remove, without removing any.
 
-    It is written in a transaction that is rolled back, with a random leaf key.
+    Returns the count by database tier (`tiers`), the count under a legal hold (`held`), and the
+    Merkle root over both (`plan_root`, hex). The plan is written with a random HMAC key, in a
+    transaction that is rolled back.
     """
     try:
         await ctx.db.transact(_plan, ctx, scope, selected)
@@ -73,7 +74,7 @@ def _count(plan: dict[str, list[LeafBatch]]) -> dict[str, Any]:
 async def state_absence(ctx: ErasureContext, scope: Scope, requester: bytes | None) -> bytes:
     """The signed statement that no tier contains the scope, as envelope bytes.
 
-    `requester` as in `EraseRequest`. Raises ScopePresent with the name of a tier that does.
+    `requester` as in `EraseRequest`. Raises ScopePresent if records of the scope exist.
     """
     for tier in removal.memory_tiers(ctx):
         if await trio.to_thread.run_sync(tier.count, Target(scope, ())):

@@ -2,9 +2,10 @@
 
 A table with a scope or memory column must be a tier or be listed in `EXEMPT`, and each name in
 `OTHER_TIERS` needs a MemoryTier; otherwise the node refuses to start. The composition root adds
-those of the layers above. Documents list the tiers that were searched, also those without a record.
+the tiers of higher layers. Certificates list all searched tiers, including empty ones.
 
-A scope is the agent, project or set of memories to erase.
+A scope is the agent, project or set of memories to erase; its handle is its pseudonym (an HMAC).
+The hot graph is the in-memory HNSW index. Levels such as L1 are defined in `offline/glossary.py`.
 """
 
 from __future__ import annotations
@@ -154,14 +155,14 @@ EXEMPT: Final[Mapping[str, str]] = MappingProxyType(
 """Tables without content that keep their rows, with the reason."""
 
 _OTHER_MEANING: Final = frozenset({("agents", "project_id"), ("deliveries", "project_id")})
-"""Columns in which the id of a project does not make the row a part of it."""
+"""Columns that contain a project's id although the row does not belong to that project."""
 _EVIDENCE_COLUMNS: Final = frozenset({("deliveries", "memory_id")})
-"""Peers with copies; the rows stay until the tombstones are stable."""
+"""Columns that record which peers have copies; kept until all have acknowledged the tombstones."""
 
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """What tiers outside PostgreSQL must remove."""
+    """The records to remove from the tiers outside PostgreSQL."""
 
     scope: Scope | None  # None when only the scope's handle is known here
     ids: tuple[MemoryId, ...]
@@ -209,7 +210,7 @@ OTHER_TIERS: Final[Mapping[str, tuple[str, str]]] = MappingProxyType(
         "mem.words": ("L2", "overwrite"),
     }
 )
-"""The tiers beside tables and hot graph: the level that their removal reaches, and how."""
+"""(removal level, method) of each tier that is neither a table nor the hot graph."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,8 @@ copies get it through the outbox. The caller removes the memories from the hot g
 commit.
 
 A scope is the agent, project or set of memories to erase. A notice asks a peer to erase its copies.
-The hot graph is the in-memory HNSW index.
+The hot graph is the in-memory HNSW index. A memory's home is the node of its agent; a holder is a
+peer with a copy.
 """
 
 from __future__ import annotations
@@ -60,8 +61,8 @@ class ForgetResult:
     enqueued: int = 0  # new outbox rows
     tombstones: Mapping[MemoryId, bytes] = field(default_factory=dict)  # signed, for peers
     kept: tuple[MemoryId, ...] = ()  # hidden, their rows kept by a legal hold
-    held: tuple[MemoryId, ...] = ()  # rows here that a peer's tombstones name, and derived ones
-    void: tuple[bytes, ...] = ()  # records of a peer about memories of another agent or project
+    held: tuple[MemoryId, ...] = ()  # local rows named by a peer's tombstones, and derived ones
+    void: tuple[bytes, ...] = ()  # a peer's tombstones that name the wrong agent or project
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,10 +176,10 @@ async def apply_tombstones(
 ) -> ForgetResult:
     """Forget the memories that tombstones of a peer name, and forward the new ones.
 
-    `received` were verified. Each is stored even if this node never had the memory, to refuse late
-    copies; one about a memory of another agent or project is left out (`void`). A soft-deleted row
-    stays when its own tombstone returns from a peer, and the row of an erased memory until the
-    notice of the erasure, hidden. Idempotent.
+    `received` must be verified. Each is stored even if this node never had the memory, to refuse
+    late copies; one that names the wrong agent or project is skipped (`void`). A soft-deleted row
+    stays when its own tombstone returns from a peer. The row of an erased memory stays hidden until
+    the erasure's notice arrives. Idempotent.
     """
     now = node.wall()
     await derived_memories.lock_graphs(tx, [each.body.target for each in received])
@@ -230,8 +231,8 @@ async def check_rows(
 async def finish_unpurged(tx: Tx, node: LocalNode, limit: int) -> list[MemoryId]:
     """Purge up to `limit` memories that have a tombstone but were not purged; returns their ids.
 
-    Erased ones are among them when no notice has come for NOTICE_WAIT. The ids of the memories that
-    are forgotten with them follow.
+    Erased memories are included once no notice has arrived for NOTICE_WAIT. The ids of derived
+    memories that were forgotten with them are appended.
     """
     ids = await tombstones.unpurged(tx, node.wall() - NOTICE_WAIT, limit)
     await derived_memories.lock_graphs(tx, ids)
@@ -290,15 +291,15 @@ def _unsigned(node: LocalNode, memory: Memory, stamp: Hlc, now: datetime) -> Tom
 async def purge_with_derived(
     tx: Tx, node: LocalNode, rows: Sequence[Memory], *, actor: str
 ) -> tuple[set[MemoryId], ForgetResult]:
-    """`purge` for deletions of peers, with what knowledge graphs here made of the rows.
+    """`purge` rows that a peer deleted, and the data that local knowledge graphs derived from them.
 
     Returns the ids under a legal hold, and the result of forgetting the derived memories whose home
-    is this node. Restricted ones stay, as after a forget here.
+    is this node. Those restricted from processing stay, as after a local forget.
     """
     derived = ForgetResult()
     async with derived_memories.purging(tx, [memory.id for memory in rows]) as made:
         if made and (own := await _at_home(tx, node, made)):
-            derived = await forget(tx, node, AccessList(), own, actor=actor)  # their agents sign
+            derived = await forget(tx, node, AccessList(), own, actor=actor)  # agent keys sign
         kept = await purge(tx, rows, now=node.wall(), actor=actor, reason=None)
     return kept, derived
 

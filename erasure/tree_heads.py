@@ -78,7 +78,7 @@ class TreeHead:
         return None
 
     def continues(self, kept: WitnessedRow) -> bool:
-        """Whether the proof shows that this log has all entries under the `kept` head."""
+        """Whether the consistency proof shows that this head extends the stored head `kept`."""
         return hashes.verify_consistency(kept.size, self.size, kept.root, self.root, self.path)
 
     def to_bytes(self) -> bytes:
@@ -134,7 +134,7 @@ async def send_head(ctx: ErasureContext, nodes: Sequence[NodeId]) -> None:
     key = await trio.to_thread.run_sync(ctx.node.keys.ledger_key)
     for size in sorted(set(signed_sizes.values())):
         if size != newest.seq:
-            head = await trio.to_thread.run_sync(_proven, newest, leaves, size)
+            head = await trio.to_thread.run_sync(_head_with_proof, newest, leaves, size)
             behind = [node_id for node_id, known in signed_sizes.items() if known == size]
             await ctx.db.transact(_enqueue, ctx, behind, bytes.fromhex(log_id(key)), head)
     ctx.outbox_due.notify()
@@ -150,7 +150,7 @@ async def record_head(ctx: ErasureContext, peer: NodeId, data: bytes) -> str:
     try:
         head = TreeHead.from_bytes(data)
         if head.log == log_id(key):
-            if await ctx.db.transact(_record_own, ctx, head, peer, key):
+            if await ctx.db.transact(_record_cosignature, ctx, head, peer, key):
                 await send_head(ctx, [peer])
             verdict = journal.ACCEPTED
         else:
@@ -174,8 +174,8 @@ async def publish(ctx: ErasureContext, erasure_id: str) -> None:
 async def settle(ctx: ErasureContext, log_of: bytes) -> int:
     """Resolve the open forks of a log at an operator's request; returns their number.
 
-    Its next head is taken as the first one. The heads stay as evidence, and the ledger gets an
-    entry. Raises NotFound for a log without an open fork.
+    The log's next head is accepted without a proof. The conflicting heads stay as evidence, and the
+    ledger gets an entry. Raises NotFound for a log without an open fork.
     """
     key = await trio.to_thread.run_sync(ctx.node.keys.ledger_key)
     settled = await ctx.db.transact(_settle, ctx, log_of, log_of.hex() == log_id(key))
@@ -207,7 +207,7 @@ async def _read_newest(
     return newest, sizes, await ledger.leaves(tx, newest.seq) if proofs else []
 
 
-def _proven(newest: EntryRow, leaves: Sequence[bytes], size: int) -> bytes:
+def _head_with_proof(newest: EntryRow, leaves: Sequence[bytes], size: int) -> bytes:
     """The message with the newest head and a consistency proof from `size`, unless that is 0."""
     head = TreeHead.from_bytes(newest.head)
     if 0 < size < len(leaves):
@@ -232,13 +232,13 @@ async def _key_of(tx: Tx, node_id: NodeId) -> bytes | None:
     return None
 
 
-async def _record_own(
+async def _record_cosignature(
     tx: Tx, ctx: ErasureContext, head: TreeHead, peer: NodeId, key: Ed25519PrivateKey
 ) -> bool:
     """Store a peer's signature over a head of this node's log.
 
-    False for a head that the log contradicts. The peer then gets the contradiction as well: a head
-    that claims to continue its own.
+    Returns False, and records a fork, if the log does not contain that head. The peer is then sent
+    the newest head with an empty consistency proof, so that it detects the fork too.
     """
     own = head.signature_by(public_bytes(key))
     added = head.signature_by(await _key_of(tx, peer))
@@ -251,7 +251,7 @@ async def _record_own(
         if newest is None:
             raise DocumentRefused("not_our_head")
         signed = WitnessedRow(head.size, head.root, head.signed.to_bytes())
-        known = await ledger.restored_at(tx) >= head.at  # a backup lacks the newest entries
+        known = await ledger.restored_at(tx) >= head.at  # a restore explains the lost entries
         await ledger.add_fork(tx, subject, signed, newest.head, ctx.node.wall(), settled=known)
         claim = replace(TreeHead.from_bytes(newest.head), proven_from=head.size)
         await _enqueue(tx, ctx, [peer], subject, claim.to_bytes())

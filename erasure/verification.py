@@ -49,16 +49,16 @@ CANARY_BYTES = 48  # shorter texts could also occur in unrelated rows
 PAGE_BYTES = 256 * LEAF_BYTES
 """Bytes of the leaves that are hashed per batch."""
 RESIDENTS = 4_096
-"""Records of the hot graph that are compared per batch."""
+"""Number of hot graph records that are checked per batch."""
 NEIGHBOURS = 10
-"""Hits of each vector search that must not contain an erased memory."""
+"""Results per vector search; none of them may be an erased memory."""
 _INTEREST = "legitimate-interest"
 _FOREVER, _UNTIL_STABLE, _RELEASE = "permanent", "tombstones stable", "release"
 
 
 @dataclass(slots=True)
 class _Counts:
-    """Searches made, and copies found by read path (`hits`) and by place (`residue`)."""
+    """Searches made, and copies found by read path (`hits`) and by location (`residue`)."""
 
     paths: set[str] = field(default_factory=set)
     probes: int = 0
@@ -81,7 +81,7 @@ class _Counts:
 async def verify(ctx: ErasureContext, run: ErasureRun) -> Verification:
     """Search everywhere for the scope and its planned memories.
 
-    Raises ResidueFound with the names of the places, without content.
+    Raises ResidueFound with the names of the locations, never with content.
     """
     counts = _Counts()
     target = await target_of(ctx, run)
@@ -157,7 +157,7 @@ async def _count_ids(
     kept: _Kept,
     counts: _Counts,
 ) -> None:
-    """`gone` are those of `ids` that are under no hold."""
+    """Count the rows that refer to `ids`; `gone` is the subset that is under no legal hold."""
     columns = memory_counts(tables)
     keeping = [each for each in columns if each[0] in kept.tables]
     others = [each for each in columns if each[0] not in kept.tables]
@@ -249,9 +249,9 @@ class TierRecords:
 
     @classmethod
     def of(cls, batches: Sequence[LeafBatch]) -> Self:
-        """Count the leaves of one tier. Takes 2 µs for each; for a worker thread.
+        """Count the leaves of one tier. Takes 2 µs per leaf; call it in a worker thread.
 
-        A record in several batches counts for the first of their actions in the alphabet.
+        A record in several batches is counted under the alphabetically first planned action.
         """
         ordered = sorted(batches, key=attrgetter("plan"))
         sizes = [len(each.leaves) // LEAF_BYTES for each in ordered]
@@ -291,10 +291,10 @@ def _count_records(planned: dict[str, list[LeafBatch]]) -> defaultdict[str, Tier
 async def fix_counts(
     ctx: ErasureContext, run: ErasureRun, graph: Graph, verification: Verification
 ) -> None:
-    """Store what the document will state, and set the state `verified`.
+    """Store the counts for the certificate or receipt, and set the state `verified`.
 
     Counts and roots come from the plan, of which only the leaves are kept. Raises ResidueFound when
-    a record of it is not removed.
+    a planned record was not removed.
     """
     planned = await ctx.db.read_committed(erasure_items.leaves, run.id)
     found = await trio.to_thread.run_sync(_count_records, planned)
@@ -391,7 +391,7 @@ async def _retained(tx: Tx, run: ErasureRun) -> list[Retained]:
 
 
 async def _held(tx: Tx, run: ErasureRun) -> list[Retained]:
-    """Memories by the hold that keeps them, and the events of their history."""
+    """Counts of retained memories by legal hold, and of their history events."""
     held = await erasure_items.held(tx, run.id, MEMORY_TIERS)
     events = sum((await erasure_items.count_held(tx, run.id)).values()) - len(held)
     by_hold = Counter((one.hold_id, one.ground) for one in held)

@@ -3,7 +3,8 @@
 The modules of `gossip` share this object. One trio run owns it; no method blocks or opens a link.
 
 A diff is one signed version of a memory; a walk forwards it from peer to peer. A profile lists a
-node's interests as vectors.
+node's interests as vectors. A link is a TLS connection to a peer. In quarantine, a node sends no
+content because it may have missed deletions.
 """
 
 from __future__ import annotations
@@ -60,6 +61,7 @@ from storage.rows.memories import StoredMemory
 from storage.rows.registry import LiveAccess
 
 ASK_AGAIN_MS = 5_000
+"""Minimum interval between early repairs that retry unverified records."""
 
 StoredHook: TypeAlias = Callable[[Sequence[StoredMemory]], Awaitable[None]]
 ForgottenHook: TypeAlias = Callable[[Sequence[MemoryId]], Awaitable[None]]
@@ -72,7 +74,7 @@ SubjectSearch: TypeAlias = Callable[[SubjectAsk, Collection[ProjectId | None]], 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class LocalInterests:
-    """The input of this node's profile in a project."""
+    """The vectors from which this node's profile in a project is built."""
 
     agent_vectors: tuple[tuple[MemoryId, NDArray[np.float32]], ...]  # a unit vector per local agent
     summaries: tuple[ProfileCandidate, ...] = ()
@@ -87,7 +89,7 @@ class MeshHooks:
     interests: InterestSource  # every 5 s, for each project; None if erased; reads only
     sample: SampleSource  # vectors of a project, for the threshold of a new profile; reads only
     count: Count  # a metric by name; must not block
-    agents_taken: Callable[[], Awaitable[None]]  # another node became the home of agents
+    agents_taken: Callable[[], Awaitable[None]]  # another node has adopted agents
     # in the transaction that stores a peer's memory, in the asyncio thread; may run again
     deliver: DeliverHook
     # searches the project's shared memories for a peer's question, best first; reads only
@@ -105,7 +107,7 @@ class MemberView:
     status: str  # alive, suspect or dead
     projects: tuple[str, ...]  # names of the shared projects, sorted
     linked: bool
-    connection: str | None  # `to` or `from` the address of the open link
+    connection: str | None  # `to HOST:PORT` if this node dialled, else `from HOST:PORT`
     last_contact: datetime | None  # time of the last frame since this node started
     score: int  # points, at most 50; below -100 the peer is disconnected
     profile_entries: int  # 0 to 16 for each shared project
@@ -133,7 +135,7 @@ class GossipContext:
     settings: GossipSettings
     hooks: MeshHooks
     model: str  # id of the embedding model
-    model_tau: float | None  # lowest cosine of a wanted vector, if the model is calibrated
+    model_tau: float | None  # calibrated cosine threshold for interest; None if uncalibrated
     dim: int  # components of its vectors
     diff_grace_h: int = 24  # hours that an expired diff is kept
     tombstones_kept_d: int = 90  # days after which tombstones may be collected
@@ -145,8 +147,8 @@ class GossipContext:
     ask: AskSettings = field(default_factory=AskSettings)
     own_digests: OwnDigests = field(default_factory=OwnDigests)
     digests: MemberDigests = field(default_factory=MemberDigests)
-    questions: dict[bytes, RunningQuestion] = field(default_factory=dict)  # by number
-    officer_calls: dict[bytes, RunningCall] = field(default_factory=dict)  # by number
+    questions: dict[bytes, RunningQuestion] = field(default_factory=dict)  # by request id
+    officer_calls: dict[bytes, RunningCall] = field(default_factory=dict)  # by request id
 
     links: Links = field(init=False)
     liveness: Liveness = field(init=False)
@@ -160,7 +162,7 @@ class GossipContext:
     diffs_due: Notifier = field(default_factory=Notifier, init=False)  # own diffs were committed
     dial_due: Notifier = field(default_factory=Notifier, init=False)  # members or addresses changed
     repair_due: Notifier = field(default_factory=Notifier, init=False)  # repair is due early
-    peer_synced: Notifier = field(default_factory=Notifier, init=False)  # its tombstones arrived
+    peer_synced: Notifier = field(default_factory=Notifier, init=False)  # a tombstone pull ended
     last_contact: dict[NodeId, datetime] = field(default_factory=dict, init=False)
     clock_ahead_s: dict[NodeId, int] = field(default_factory=dict, init=False)  # see `MemberView`
     unsaved_states: dict[NodeId, PeerState] = field(default_factory=dict, init=False)
@@ -176,10 +178,10 @@ class GossipContext:
     skipped: dict[NodeId, SkippedRecords] = field(default_factory=dict, init=False)
     # deletions of this node that a peer refused; a later acknowledgement removes them
     refused: dict[NodeId, SkippedRecords] = field(default_factory=dict, init=False)
-    quarantined_peers: set[NodeId] = field(default_factory=set, init=False)  # by their last pong
+    quarantined_peers: set[NodeId] = field(default_factory=set, init=False)  # as of the last pong
     ask_trips: RoundTrips = field(default_factory=RoundTrips, init=False)  # of questions
     question_rates: QuestionRates = field(default_factory=QuestionRates, init=False)
-    # why the last dial of an address failed; none after a link to it opened
+    # why the last dial of an address failed; removed when a link to it opens
     dial_faults: dict[str, str] = field(default_factory=dict, init=False)
 
     def __post_init__(self) -> None:
@@ -230,7 +232,7 @@ class GossipContext:
         return time.monotonic_ns() // 1_000_000
 
     def now(self) -> Moment:
-        """Both clocks."""
+        """The wall clock and the monotonic clock, in milliseconds."""
         return Moment(int(self.node.wall().timestamp() * 1000), self.mono_ms())
 
     # This node
@@ -246,12 +248,12 @@ class GossipContext:
         return self.profiles.get(self.node.node_id, project)
 
     def tau_ppm(self) -> int:
-        """The lowest affinity in ppm from which this node wants a vector in one of its projects."""
+        """The lowest interest threshold (tau) of this node's profiles, as a cosine in ppm."""
         threshold = round(tau_range(self.settings, self.model_tau)[0] * PPM)
         return min((each.profile.tau_ppm for each in self.published.values()), default=threshold)
 
     def named_projects(self, peer: NodeId) -> list[ProjectId]:
-        """The projects that hellos to a peer name: those that it is a member of, at most 256."""
+        """The projects listed in the hello to a peer: those shared with it, at most 256."""
         shared = self.access.current.shared_with(peer)
         return sorted(each.project_id for each in shared)[:MAX_PROJECTS]
 
@@ -270,7 +272,7 @@ class GossipContext:
         )
 
     def features_for(self, peer: NodeId) -> tuple[str, ...]:
-        """The features that hellos to a peer name."""
+        """The features advertised in the hello to a peer."""
         answers = peer in self.erasure.settings.officer_nodes
         return (*self.features, ANSWERS_OFFICERS) if answers else self.features
 
@@ -286,9 +288,9 @@ class GossipContext:
         return self.skipped.setdefault(peer, SkippedRecords())
 
     def ask_again(self) -> None:
-        """Pull records again that no key verified; call it when keys or fences changed.
+        """Pull unverified records again; call it when keys or erasure fences have changed.
 
-        At once, but at most every 5 s; otherwise with the next repair.
+        Triggers a repair at most every 5 s; otherwise the next periodic repair pulls them.
         """
         waiting, mono = [each.ask_again() for each in self.skipped.values()], self.mono_ms()
         if any(waiting) and mono - self.asked_again_ms >= ASK_AGAIN_MS:
@@ -309,7 +311,7 @@ class GossipContext:
         self.scores.of(peer, mono).record(event, mono, self.settings.eps_ppm)
 
     def grade(self, peer: NodeId) -> PeerGrade:
-        """What a peer's score allows it now."""
+        """The peer's current grade, which follows from its score and limits what it may send."""
         mono = self.mono_ms()
         return self.scores.of(peer, mono).grade(mono)
 
@@ -337,7 +339,7 @@ class GossipContext:
         return self.profiles.view(project, live, self.model, now.mono_ms, barred)
 
     def walk_energy(self, project: ProjectId, q8: bytes) -> int:
-        """The energy in milli-units that the origin signs into a diff with this vector."""
+        """The forwarding budget (energy) in milli-units for a new diff with this int8 vector."""
         live = self.peers_of(project) & self.liveness.live()
         view = self.profiles.view(project, live, self.model, self.mono_ms())
         interested = energy.estimate_interested(1 + len(live), *view.count_interested(from_q8(q8)))

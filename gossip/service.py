@@ -1,10 +1,11 @@
 """The gossip service of a node: listener, dialer, pings, profiles, walks and their timers.
 
-`run` has started when the listener is bound. A failed pass of a loop is logged and tried again; a
-fault of a peer ends the link to that peer alone.
+`run` reports that it has started once the listener is bound. A failed iteration of a periodic task
+is logged and retried; an error caused by a peer closes only the link to that peer.
 
-A walk forwards a memory from peer to peer. A profile lists a node's interests as vectors. In
-quarantine, a node sends no content because it may have missed deletions.
+A diff is one signed version of a memory; a walk forwards it from peer to peer. A profile lists a
+node's interests as vectors. In quarantine, a node sends no content because it may have missed
+deletions.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ log = logging.getLogger(__name__)
 TICK_S = 0.25
 PROFILE_S = 5.0
 RENEWAL = timedelta(seconds=3 * PROFILE_S)
-"""How long a profile stays after a deletion at its home, which sends another one within 5 s."""
+"""How long a peer's profile is kept after a deletion on that peer, which resends it within 5 s."""
 SWEEP_S = 1.0
 SWEEP_PAGE = 1_000
 """Tombstones that are read per batch."""
@@ -53,7 +54,7 @@ async def run(
     down_ms: int,
     task_status: trio.TaskStatus[tuple[str, ...]] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Gossip until cancelled; started with the bound addresses, none without `gossip.listen`.
+    """Gossip until cancelled; `task_status` receives the bound addresses, if any.
 
     `down_ms` is how long the node was stopped. Raises StartRefused when an address is taken.
     """
@@ -77,7 +78,7 @@ async def run(
 
 
 async def start_quarantines(mesh: GossipContext, down_ms: int) -> None:
-    """Start the quarantine of each project from its saved cause and the length of the stop."""
+    """Start the quarantine of each project from its saved cause and the node's downtime."""
     await _start_quarantines(mesh, mesh.access.current.projects, down_ms)
 
 
@@ -164,7 +165,7 @@ async def _publish(mesh: GossipContext, project: ProjectId) -> bool:
 async def projects_changed(mesh: GossipContext) -> None:
     """Apply the access lists after this node created, joined or changed a project.
 
-    Projects that are new here start as `hold_content` says, before a link to their members opens.
+    A quarantine saved by `hold_content` starts before any link to the new members opens.
     """
     known = await mesh.access.reload(mesh.db)
     new = [each for each in known.projects if each not in mesh.quarantines]
@@ -204,10 +205,10 @@ class Ticks:
 
 @dataclass(slots=True)
 class RelaySweep:
-    """Drops relayed bodies whose memory has a tombstone, in the order of tombstone numbers."""
+    """Evicts deleted memories from the relay cache, reading tombstones by sequence number."""
 
     mesh: GossipContext
-    seq: int  # last tombstone number that was applied
+    seq: int  # sequence number of the last tombstone that was applied
     writes: int = -1  # the database's write counter before the last run
 
     async def run(self) -> None:
@@ -236,7 +237,7 @@ async def _refresh(mesh: GossipContext) -> None:
 
 
 async def _load_profiles(mesh: GossipContext) -> None:
-    """Take saved profiles of peers, so that the first walks after a restart can choose peers."""
+    """Load saved profiles of peers, so that the first walks after a restart can choose peers."""
     await drop_profiles(mesh)
     for body in await mesh.db.read(peers.profiles):
         saved = profile.decode(body)
@@ -255,7 +256,7 @@ async def drop_profiles(mesh: GossipContext) -> None:
 
 
 async def _start_walks(mesh: GossipContext, walks: WalkDriver) -> None:
-    """Start a walk for each committed diff of this node: at a wakeup, and each second."""
+    """Start a walk for each committed diff of this node; polls on wakeup and every second."""
     while True:
         due = mesh.diffs_due.event
         started = 0

@@ -73,7 +73,7 @@ class AckSettings(_Checked):
     """Retries of walk copies."""
 
     SECTION: ClassVar[str] = "gossip.ack"
-    # least seconds before a copy is sent again; more on links with long round trips
+    # minimum seconds before a copy is sent again; more on links with long round trips
     timeout_s: float = _hot(2.0, above=0, high=60)
     retries: int = _hot(2, 0, 10)  # further sends before the delivery counts as `timeout`
 
@@ -96,18 +96,18 @@ class OutboxSettings(_Checked):
 
 @dataclass(frozen=True, slots=True)
 class QuarantineSettings(_Checked):
-    """When a node stops sending content, and when it may again."""
+    """When a node that may have missed deletions stops sending content, and when it resumes."""
 
     SECTION: ClassVar[str] = "gossip.quarantine"
-    down_s: float = _hot(60.0, above=0, high=DAY_S)  # enter after a stop of more seconds
-    sync_s: float = _hot(300.0, above=0, high=DAY_S)  # enter after so many seconds without a sync
-    jump_s: float = _hot(5.0, above=0, high=DAY_S)  # enter when the clock jumps by more seconds
-    peers: int = _hot(3, 1, 64)  # leave after syncs with so many live members, or all if fewer
+    down_s: float = _hot(60.0, above=0, high=DAY_S)  # enter after this many seconds down
+    sync_s: float = _hot(300.0, above=0, high=DAY_S)  # enter after this many seconds unsynced
+    jump_s: float = _hot(5.0, above=0, high=DAY_S)  # enter on a larger clock jump, in seconds
+    peers: int = _hot(3, 1, 64)  # leave after syncs with this many live members, or all if fewer
 
 
 @dataclass(frozen=True, slots=True)
 class LimitSettings(_Checked):
-    """Rates of peers and of local agents."""
+    """Rate limits of peers and of local agents."""
 
     SECTION: ClassVar[str] = "gossip.limits"
     peer_diffs_per_s: int = _hot(50, 1, 100_000)  # walk copies a second that one peer may send
@@ -124,7 +124,7 @@ class LimitSettings(_Checked):
 
 @dataclass(frozen=True, slots=True)
 class HlcSettings(_Checked):
-    """Tolerance for clocks of other nodes."""
+    """Tolerance for the hybrid logical clocks (HLC) of other nodes."""
 
     SECTION: ClassVar[str] = "gossip.hlc"
     drift_s: float = _cold(5.0, above=0, high=60)  # seconds added to the expiry of a diff
@@ -137,8 +137,8 @@ class MembershipSettings(_Checked):
     SECTION: ClassVar[str] = "gossip.membership"
     preset: Literal["lan", "wan"] = _cold("lan")  # names the defaults of the other fields
     ping_s: float = _cold(1.0, above=0, high=60)  # seconds between pings to a linked peer
-    suspect_s: float = _cold(3.0, above=0, high=600)  # silent for more seconds: suspect
-    dead_s: float = _cold(12.0, above=0, high=3_600)  # suspect for more seconds: dead
+    suspect_s: float = _cold(3.0, above=0, high=600)  # seconds of silence until suspect
+    dead_s: float = _cold(12.0, above=0, high=3_600)  # seconds from suspect to dead
 
     def __post_init__(self) -> None:
         _Checked.__post_init__(self)
@@ -152,10 +152,10 @@ class MembershipSettings(_Checked):
 
 @dataclass(frozen=True, slots=True)
 class AskSettings(_Checked):
-    """Questions to members of a project."""
+    """Distributed search: queries to the members of a project."""
 
     SECTION: ClassVar[str] = "ask"
-    serve: bool = _hot(True)  # answer questions, and send digests
+    serve: bool = _hot(True)  # answer queries, and send digests (summaries of shared memories)
     members: int = _hot(3, 1, 8)  # members that are asked at once
     deadline_ms: int = _hot(1_000, 50, 60_000)  # longest wait for their answers
     digest_kib: int = _hot(16, 1, 48)  # largest digest of one project
@@ -177,16 +177,16 @@ class GossipSettings(_Checked):
     SECTION: ClassVar[str] = "gossip"
     kappa: int = _hot(5, 1, 50)  # energy units of a new diff for each member that wants it
     eps: float = _hot(0.12, 0, 0.5)  # share of a copy's energy for exploration
-    fanout: int = _hot(6, 1, 24)  # copies at one node for one received copy
+    fanout: int = _hot(6, 1, 24)  # copies that a node forwards per received copy
     fanout_cap: int = _hot(24, 1, 24)  # copies of one diff that a node ever sends
     patience: int = _hot(2, 0, 16)  # hops in a row without a gain in affinity before a walk stops
     skip: int = _hot(32, 0, 32)  # ids in a hop header of peers that have the diff
     hop_max: int = _hot(12, 1, 64)  # hops of a new diff
     ttl_s: int = _hot(3_600, 1, DAY_S)  # seconds that a new diff may be forwarded
     tau: float | None = _hot(None)  # lowest affinity of a wanted vector, -1 to 1; None: measured
-    tau_floor: float = _hot(0.30, -1, 1)  # lowest measured value
-    relay_cache_s: int = _hot(600, 0, DAY_S)  # seconds that bodies are kept for forwarding
-    relay_cache_mib: int = _hot(64, 0, 65_536)  # MiB of such bodies
+    tau_floor: float = _hot(0.30, -1, 1)  # lower bound of a measured `tau`
+    relay_cache_s: int = _hot(600, 0, DAY_S)  # seconds that diffs are cached for forwarding
+    relay_cache_mib: int = _hot(64, 0, 65_536)  # size of that cache in MiB
     listen: str | None = _cold(None)  # host:port for peers; None: do not listen
     advertise: str | None = _cold(None)  # host:port that peers dial, when `listen` is not reachable
     peers: tuple[str, ...] = _cold(())  # host:port to dial besides the addresses of members

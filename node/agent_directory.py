@@ -31,7 +31,7 @@ from storage.rows.registry import LiveAccess
 DEFAULT_AGENT = "default"
 """The agent that owns memories written by the node itself."""
 MAX_NAME = 128
-"""Characters."""
+"""Maximum length of an agent's name in characters."""
 
 
 class AgentDirectory:
@@ -54,11 +54,11 @@ class AgentDirectory:
         self._workspace = workspace
         self._own_name = own_name
         self._by_name: dict[str, AgentProfile] = {}
-        """By the name and by its `name_key`. Of agents whose names differ in case alone, the first
-        has the key."""
+        """Keyed by name and by `name_key`. If names differ only in case, the `name_key` maps to the
+        agent that was added first."""
         self._by_id: dict[AgentId, AgentProfile] = {}
-        self._erased: set[Handle] = set()  # of ids and names
-        self._moved: set[Handle] = set()  # of ids and names
+        self._erased: set[Handle] = set()  # keyed hashes of ids and names
+        self._moved: set[Handle] = set()  # keyed hashes of ids and names
         self._leaving: dict[AgentId, AgentProfile] = {}
         self._moving = threading.Lock()
         self._unknown_id = node.new_id()
@@ -77,7 +77,7 @@ class AgentDirectory:
         self._by_name[agent.name] = agent
 
     def remove(self, agent_id: AgentId) -> None:
-        """Remove an agent and move its identity files aside. Can be retried after OSError."""
+        """Remove an agent and archive its identity files. Can be retried after OSError."""
         self._move_files(agent_id)
         self._unlist(agent_id)
 
@@ -141,7 +141,7 @@ class AgentDirectory:
         return self.named(self._own_name())
 
     def all(self) -> list[AgentProfile]:
-        """All agents by name."""
+        """All agents, sorted by name."""
         return sorted([*self._by_id.values()], key=lambda agent: agent.name)
 
     def get(self, agent_id: AgentId) -> AgentProfile | None:
@@ -149,7 +149,7 @@ class AgentDirectory:
         return self._by_id.get(agent_id)
 
     def named(self, name: str) -> AgentProfile | None:
-        """The agent with this name; upper and lower case are equal, as are Unicode compositions."""
+        """The agent with this name, ignoring case and Unicode normalization form."""
         return self._by_name.get(name) or self._by_name.get(name_key(name))
 
     def resolve(self, text: str | None) -> AgentProfile:
@@ -186,8 +186,8 @@ class AgentDirectory:
     def reader_named(self, text: str | None) -> AgentProfile:
         """`resolve` for a read. An agent that is not found gets an isolated profile.
 
-        By its UUID it reads its own memories, by an unknown name none. Raises NotHome for the name
-        of an agent that moved to another node.
+        For a UUID that profile reads the memories with this agent id, for a name none. Raises
+        NotHome for the name of an agent that moved to another node.
         """
         try:
             return self.resolve(text)
@@ -214,7 +214,7 @@ class AgentDirectory:
         return agent.name if agent else id_text(agent_id)
 
     def display_name(self, agent_id: AgentId) -> str | None:
-        """The name of an agent, also of another node; two agents can have the same."""
+        """The name of a local or remote agent; not unique across nodes."""
         agent = self._by_id.get(agent_id)
         if agent is not None:
             return agent.name
@@ -222,7 +222,7 @@ class AgentDirectory:
         return next((card.name for card in cards if card is not None and card.name), None)
 
     def reader(self, agent: AgentProfile) -> Reader:
-        """The rights of an agent for a read."""
+        """The read permissions of an agent."""
         group: frozenset[AgentId] = frozenset()
         if agent.read_policy is ReadPolicy.GROUP:
             group = frozenset(

@@ -43,7 +43,7 @@ from storage.rows.privacy import holds
 from storage.rows.registry import LiveAccess
 
 MAX_DESCRIPTION = 4096
-"""Characters."""
+"""Maximum length of an agent's description in characters."""
 
 
 class NameBeingErased(Unavailable):
@@ -53,8 +53,11 @@ class NameBeingErased(Unavailable):
 
 
 class AgentRegistry:
-    """The only writer of `agents`. `changed` is awaited after each commit, before the call returns;
-    it may run when nothing changed. `forget` removes deleted descriptions from the hot graph."""
+    """The only writer of `agents`.
+
+    `changed` is awaited after each commit, before the call returns; it may run when nothing
+    changed. `forget` removes deleted descriptions from the in-memory vector index.
+    """
 
     def __init__(
         self,
@@ -73,7 +76,7 @@ class AgentRegistry:
         self._agents = agents
         self._changed = changed
         self._forget = forget
-        self._putting = trio.Lock()
+        self._write_lock = trio.Lock()
         """Held from name lookup to row insert, so that each name gets one agent."""
 
     async def load(self) -> None:
@@ -83,7 +86,7 @@ class AgentRegistry:
         for move in (await self._db.read(scopes.moves)).values():
             self._left(move.agent_id)  # in case of a crash right after the commit
             self._agents.add_moved({move.handle, move.name_handle or move.handle})
-        await self._db.transact(self._keep_names)
+        await self._db.transact(self._backfill_name_hashes)
         self._agents.add_erased(await self._db.read(scopes.erased_agents))
         await self.keep_default()
 
@@ -107,13 +110,13 @@ class AgentRegistry:
     ) -> AgentProfile:
         """Create an agent, or change the one of that name; None keeps the old value.
 
-        An empty `project_id` takes it out of its project; its memories stay where they are.
+        An empty `project_id` removes the agent from its project; its memories are not moved.
 
-        The description stands for the agent's interests until it has enough memories. Raises
+        The description represents the agent's interests until it has enough memories. Raises
         InvalidInput naming the field, NotFound for the project, NotHome for the name of a moved
         agent, and NameBeingErased.
         """
-        async with self._putting:
+        async with self._write_lock:
             return await self._save(name, description, read_policy, policy_group, project_id)
 
     async def _save(
@@ -162,8 +165,8 @@ class AgentRegistry:
     async def remove(self, agent: AgentProfile) -> None:
         """Remove row, name and interest memory of an agent.
 
-        Key and cards stay, since they prove who wrote its memories. Writes for the agent that were
-        under way are committed when this returns.
+        Key and cards stay, since they prove who wrote its memories. In-flight writes for the agent
+        have committed when this returns.
         """
         self._agents.remove(agent.id)
         await self._publish(await self._db.transact(self._remove, agent))
@@ -174,7 +177,7 @@ class AgentRegistry:
         Returns a timestamp later than its last write here; a retry returns the same one. `taken` is
         the timestamp of the new card if `home` has already adopted the agent.
         """
-        async with self._putting:
+        async with self._write_lock:
             hlc = await self._db.transact(self._leave, agent_id, home, taken)
             self._left(agent_id)
         await self._publish()
@@ -183,10 +186,10 @@ class AgentRegistry:
     async def take(self, agent: AgentProfile, key: Ed25519PrivateKey) -> AgentProfile:
         """Make this node the home of an agent and issue cards that replace those of the old one.
 
-        Can be repeated. Raises Conflict for a name that is taken, ScopeErased.
+        Idempotent. Raises Conflict for a name that is taken, ScopeErased.
         """
         _check_group(agent)
-        async with self._putting:
+        async with self._write_lock:
             named = self._agents.named(check_name(agent.name, "name", MAX_NAME))
             if named is not None and named.id != agent.id:
                 raise Conflict("another agent of this node has this name")
@@ -204,7 +207,7 @@ class AgentRegistry:
         return agent
 
     async def issue_cards(self, project_id: ProjectId) -> int:
-        """Issue the cards of a project's agents on this node; how many."""
+        """Issue the missing cards of a project's local agents; returns their number."""
         own = [each.id for each in self._agents.all() if each.project_id == project_id]
         writers = [(agent_id, project_id) for agent_id in own]
         issued = await self._db.transact(agent_cards.issue_missing, self._node, writers)
@@ -220,7 +223,7 @@ class AgentRegistry:
     async def _put(
         self, tx: Tx, agent: AgentProfile, vector: NDArray[np.float32] | None, now: datetime
     ) -> MemoryId | None:
-        """Store an agent, with `vector` for a new description; returns the id of a deleted one."""
+        """Store an agent, with `vector` for a new description; returns the deleted memory's id."""
         epochs = await self._node.scopes.epochs_for_write(tx, agent.id, agent.project_id)
         await self._node.scopes.save_name(tx, Scope(ScopeKind.AGENT, agent.id), agent.name)
         await registry.put_agent(tx, agent)
@@ -282,7 +285,7 @@ class AgentRegistry:
                 raise Conflict(f"a project takes at most {registry.MAX_CARDS:,} agents of one node")
         return deleted
 
-    async def _keep_names(self, tx: Tx) -> None:
+    async def _backfill_name_hashes(self, tx: Tx) -> None:
         """Store missing name hashes, which are used later to look up an erasure by name."""
         for agent_id in await scopes.unnamed_agents(tx):
             agent = self._agents.get(agent_id)

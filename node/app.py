@@ -59,9 +59,10 @@ wall: Final = partial(datetime.now, UTC)
 async def open_node(
     workspace: Workspace, reloader: Reloader, nursery: trio.Nursery
 ) -> AsyncIterator[Services]:
-    """A loaded node over a locked workspace; closes its parts in reverse order.
+    """Yield a loaded node for a locked workspace; closes its components in reverse order.
 
-    `nursery` watches the embedded database. Raises StartRefused with one line that names the cause.
+    The monitor of the embedded database runs in `nursery`. Raises StartRefused with a one-line
+    cause.
     """
     config = reloader.current
     keys = KeyStore(workspace.keys)
@@ -89,7 +90,7 @@ async def open_node(
         await use_invitation(db, keys, keys.node().certificate_der)
         node, clock_start = await open_local_node(db, workspace, wall)
         await agent_ids.replace_old(db, node, workspace.agents)
-        await _make_old_terms(db)
+        await _backfill_terms(db)
         hot = config.eviction.settings()
         has_model = config.embedding.provider != "precomputed"
         calibration = await stored_calibration(db, embedder) if has_model else Calibration()
@@ -105,7 +106,8 @@ async def open_local_node(
 ) -> tuple[LocalNode, ClockStart]:
     """This node's keys, clock and mesh, and when it last ran.
 
-    The first node of a mesh makes the mesh's id and handle key. Raises DatabaseRestored.
+    The first node of a mesh generates the mesh's id and the key for handles (keyed hashes of ids).
+    Raises DatabaseRestored.
     """
     keys = KeyStore(workspace.keys)
     keys.prepare()
@@ -133,7 +135,7 @@ async def load(services: Services) -> None:
         await services.lower_clock_reserve()
     try:
         await sync_roster(services)
-    except NameBeingErased:  # by an erasure that this start continues
+    except NameBeingErased:  # an interrupted erasure resumes first; retried later
         services.roster_due.set()
     await services.update_recipients()
     try:
@@ -183,7 +185,7 @@ async def _database(
     return server.connect_kwargs
 
 
-async def _make_old_terms(db: Database) -> None:
+async def _backfill_terms(db: Database) -> None:
     """Backfill the search terms of rows from an earlier version; resumes after a crash."""
     done = 0
     while made := await db.transact(full_text.make_old_terms):

@@ -38,10 +38,10 @@ MANIFEST: Final = "manifest.json"
 DUMP: Final = "database.dump"
 FILES: Final = "workspace"
 CHUNK: Final = 1 << 20
-"""Bytes."""
+"""Bytes per read when a file is hashed."""
 STOPPED: Final = "the backup was stopped"
 REMOVALS: Final = 100
-"""Attempts to remove a folder into which a thread still copies."""
+"""Attempts to remove an unfinished backup while a thread may still be copying into it."""
 
 Say = Callable[[str], None]
 """Progress callback; called several times a second."""
@@ -54,7 +54,7 @@ class BackupRefused(InvalidInput):
 
 
 class FileFact(msgspec.Struct, frozen=True):
-    """A file of a backup."""
+    """The size and checksum of a file in a backup."""
 
     bytes: int
     sha256: str
@@ -70,7 +70,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     commit: str | None
     schema: int  # newest migration
     compat: int  # oldest schema version whose code can use the database
-    postgresql: int  # such as 180004
+    postgresql: int  # server version number, such as 180004
     node_id: str
     mesh_id: str
     memories: int
@@ -99,7 +99,7 @@ async def write_backup(
     Raises Conflict when the folder has files, InvalidInput when it is in the workspace, and
     DumpFailed.
     """
-    building = _place_beside(folder, workspace)
+    building = _staging_path(folder, workspace)
     window = config.erasure.backup_window
     try:
         building.mkdir(mode=0o700, parents=True)  # inside `try`: a signal may follow
@@ -126,7 +126,7 @@ async def write_backup(
         building.rename(folder)
         sync_folder(folder.parent)
     except BaseException:
-        for _ in range(REMOVALS):  # the thread that copies ends when its folder is gone
+        for _ in range(REMOVALS):  # the copying thread stops once its folder is gone
             shutil.rmtree(building, ignore_errors=True)
             if not building.exists():
                 break
@@ -151,7 +151,7 @@ def read_backup(folder: Path, say: Say) -> Manifest:
         if PurePosixPath(name).is_absolute() or ".." in PurePosixPath(name).parts:
             raise BackupRefused(f"{file}: {name} is not a path inside the backup")
         try:
-            found = _fact(folder / name, say)
+            found = _checksum(folder / name, say)
         except FileNotFoundError:
             raise BackupRefused(f"{folder / name} is missing") from None
         if found != fact:
@@ -162,7 +162,7 @@ def read_backup(folder: Path, say: Say) -> Manifest:
 def copy_file(source: Path, root: Path, name: Path) -> None:
     """Copy a file durably to `root / name`, with mode 0600, into folders of mode 0700. Blocking.
 
-    Raises FileNotFoundError without the folder `root`.
+    Raises FileNotFoundError if `root` does not exist.
     """
     for parent in reversed(name.parents[:-1]):
         (root / parent).mkdir(mode=0o700, exist_ok=True)
@@ -170,7 +170,7 @@ def copy_file(source: Path, root: Path, name: Path) -> None:
         shutil.copyfileobj(original, copy)
 
 
-def _place_beside(folder: Path, workspace: Workspace) -> Path:
+def _staging_path(folder: Path, workspace: Workspace) -> Path:
     """A hidden sibling path of `folder`. Raises InvalidInput or Conflict if that is unusable."""
     if folder.resolve().is_relative_to(workspace.root.resolve()):
         raise InvalidInput(
@@ -185,7 +185,7 @@ def _place_beside(folder: Path, workspace: Workspace) -> Path:
 async def _dump(
     tx: Tx, workspace: Workspace, target: Target, building: Path, say: Say
 ) -> tuple[DatabaseFacts, HeadRow | None]:
-    """Dump what this transaction sees, and copy the keys of the same moment.
+    """Dump the snapshot of this transaction, and copy the workspace's files while it is open.
 
     Runs in the asyncio thread.
     """
@@ -204,9 +204,10 @@ async def _dump(
 
 
 def _copy_files(workspace: Workspace, folder: Path) -> None:
-    """Copy the files that startup does not recreate, except hidden (unfinished) ones.
+    """Copy the files that startup does not recreate, except hidden ones.
 
-    Raises DumpFailed if the parent of `folder` is deleted meanwhile.
+    Hidden files are unfinished writes, and the key of the secret store. Raises DumpFailed if
+    the parent of `folder` is deleted meanwhile.
     """
     root, servers = workspace.root, workspace.pg.parent.glob("pg*")
     made = {workspace.hot, workspace.ledger, workspace.daemon, *servers}
@@ -228,10 +229,10 @@ def _copy_files(workspace: Workspace, folder: Path) -> None:
 
 def _measure(folder: Path, say: Say) -> dict[str, FileFact]:
     files = sorted(file for file in folder.rglob("*") if file.is_file())
-    return {file.relative_to(folder).as_posix(): _fact(file, say) for file in files}
+    return {file.relative_to(folder).as_posix(): _checksum(file, say) for file in files}
 
 
-def _fact(file: Path, say: Say) -> FileFact:
+def _checksum(file: Path, say: Say) -> FileFact:
     digest, size = hashlib.sha256(), 0
     with file.open("rb") as opened:
         while chunk := opened.read(CHUNK):

@@ -1,4 +1,4 @@
-"""The tiers outside PostgreSQL: caches and files that an erasure must clear of a memory.
+"""The caches and files outside PostgreSQL (tiers) from which an erasure must remove memories.
 
 The scope is the erased agent or project. Its fence is the signed record that blocks further writes.
 An agent's home is the node that owns it; its cards announce it to peers. Profiles and digests
@@ -39,7 +39,7 @@ from storage.rows.scopes import OpenEpochs, ScopeKey, drop_epochs
 from storage.words.word_index import WordIndex
 
 SEARCHED_IDS: Final = 20
-"""Memory ids that are searched for in the bytes of a snapshot, beside the scope's."""
+"""Maximum memory ids to search for in a snapshot's bytes, in addition to the scope's id."""
 CHUNK: Final = 1 << 18
 """Bytes of a snapshot that are searched at a time; other threads wait for 0.1 ms meanwhile."""
 
@@ -55,8 +55,11 @@ def build_tiers(
     snapshots: Snapshots,
     summary: SummaryFile,
 ) -> TierRegistry:
-    """Hot graph and its words, snapshots, relay cache, profiles, digests, running questions and
-    identity files, with the read paths that a verification probes."""
+    """Build the registry of these tiers, with the read paths that verification probes.
+
+    Covers the hot graph, word index, snapshots, relay cache, profiles, digests, running queries,
+    cached projections, identity files and `MEMORY.md`.
+    """
 
     async def by_id(ids: Collection[MemoryId]) -> int:
         return len(await db.read(memories.by_ids, list(ids)))
@@ -92,14 +95,14 @@ async def drop_scope(
     last_walks: dict[AgentId, WalkReport],
     scope: Scope,
 ) -> None:
-    """Drop the caches of a scope whose epoch was closed, and refuse its inserts."""
+    """Drop the cached data of a scope whose erasure has begun, and refuse further inserts."""
     residency.fence(scope)
     if relay.size_bytes:
         relay.drop(relay.ids_of_scope(scope.id))
     if residency.digests.in_use:
         residency.digests.drop()
     drop_epochs(epochs, scope.id)
-    last_walks.clear()  # those of other agents can name entities of the scope
+    last_walks.clear()  # other agents' graph traversals can name entities of the scope
     if scope.kind is ScopeKind.AGENT:
         await agents.erase(scope.id)
 
@@ -125,7 +128,7 @@ def _relayed(relay: RelayCache) -> MemoryTier:
 
 
 def _profiles(profiles: KnownProfiles) -> MemoryTier:
-    """Interest profiles in a project, and those of an erased agent's home in its projects.
+    """Interest profiles: all of an erased project, or those of an erased agent's home.
 
     The home is known from the fence, since the agent's cards are deleted first.
     """
@@ -143,7 +146,7 @@ def _profiles(profiles: KnownProfiles) -> MemoryTier:
             profiles.known.pop((bytes.fromhex(node_id), bytes.fromhex(project_id)), None)
 
     def count(target: Target) -> int:
-        """Profiles that are older than the fence; the home has sent others since."""
+        """Count the project's profiles, or those of the home that predate the fence."""
         whole, fence = _whole(target), target.fence
         return sum(
             project_id in whole
@@ -160,7 +163,7 @@ def _profiles(profiles: KnownProfiles) -> MemoryTier:
 
 
 def _digests(own: OwnDigests, members: MemberDigests) -> MemoryTier:
-    """Digests in a project, and that of an erased agent's home in its projects, as `_profiles`.
+    """Digests: all of an erased project, or those of an erased agent's home, as in `_profiles`.
 
     The fence of an agent or project already invalidates this node's own digests, which are then
     rebuilt. Digests that cover selected memories are dropped here.
@@ -186,7 +189,7 @@ def _digests(own: OwnDigests, members: MemberDigests) -> MemoryTier:
                 members.forget(bytes.fromhex(node_id), bytes.fromhex(project_id))
 
     def count(target: Target) -> int:
-        """Digests that describe the scope, or are older than the fence."""
+        """Count the digests that cover the target, or are the home's and predate the fence."""
         whole, fence = _whole(target), target.fence
         old = sum(
             head.project in whole
@@ -265,7 +268,7 @@ def _maps(maps: MapCache) -> MemoryTier:
 def _snapshot(snapshots: Snapshots) -> MemoryTier:
     """Snapshots of the hot graph; those that contain the target are deleted.
 
-    For a selection also those with forgotten memories, which no search can have listed.
+    Erasing a selection also deletes snapshots with forgotten memories, which no search can list.
     """
     folder = snapshots.folder
 
@@ -278,7 +281,7 @@ def _snapshot(snapshots: Snapshots) -> MemoryTier:
         snapshots.drop(names)
 
     def count(target: Target) -> int:
-        """Files with the bytes of the scope's id or of some memory ids, wherever they are."""
+        """Count files that contain the scope's id or a sampled memory id at any byte offset."""
         needles = [*_whole(target), *target.ids[:SEARCHED_IDS]]
         return (
             sum(_contains(path, needles) for path in folder.path.parent.iterdir()) if needles else 0
@@ -337,7 +340,7 @@ def _summary(summary: SummaryFile) -> MemoryTier:
 
 
 def _whole(target: Target) -> tuple[bytes, ...]:
-    """The id of the agent or project when all of its data is erased, else nothing."""
+    """The scope's id in a tuple if a whole agent or project is erased, else an empty tuple."""
     return (target.scope.id,) if target.scope is not None and target.whole_scope else ()
 
 

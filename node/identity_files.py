@@ -74,7 +74,7 @@ def make_identity_files(workspace: Workspace) -> list[Path]:
 
 
 def identity_folder(workspace: Workspace, agent: AgentProfile, *, is_own: bool) -> Path | None:
-    """The folder with the files of an agent, None without one; `is_own` for the node's own."""
+    """The folder of an agent's identity files, or None; `is_own` marks the node's own agent."""
     if is_own:
         return workspace.root
     for folder in workspace.agents.iterdir() if workspace.agents.is_dir() else ():
@@ -109,12 +109,12 @@ def read_identity(folder: Path) -> dict[str, str]:
     found = {}
     for name in TEMPLATES:
         path = folder / name
-        if not path.is_file():  # reading a pipe would never end
+        if not path.is_file():  # reading a FIFO could block forever
             continue
         try:
             with path.open("rb") as file:
                 text = file.read(MAX_BYTES).decode("utf-8", "replace")
-        except OSError as error:  # the others may be readable
+        except OSError as error:  # the other files may be readable
             log.warning("an identity file was not read: %s", error, extra={"data": {"path": name}})
             continue
         text = _COMMENT.sub("", text).strip()

@@ -25,11 +25,11 @@ from storage.rows import cluster_rows, memories, scopes
 from storage.rows.mesh import interest_vectors
 
 INTEREST_MEMORIES: Final = 500
-"""Newest memories of an agent whose mean is its interest vector."""
+"""Number of an agent's newest memories that are averaged into its interest vector."""
 SUMMARY_AGE: Final = timedelta(hours=1)
 """Minimum age of a summary in the profile, so that it does not change with every new memory."""
 SAMPLE_VECTORS: Final = 512
-"""Vectors from which gossip computes the least cosine of a memory that this node stores."""
+"""Vectors sampled for the similarity threshold, below which gossiped memories are not stored."""
 
 
 class AgentInterests:
@@ -53,10 +53,10 @@ class AgentInterests:
         self._model = model
         self._k_min = k_min
         self._delivered: dict[AgentId, tuple[AgentProfile, NDArray[np.float32] | None]] = {}
-        """The vectors for delivery, each with the profile of its agent at that time."""
+        """Cache of `for_delivery`: each agent's vector, with the profile it was computed for."""
 
     async def for_profile(self, project_id: ProjectId) -> LocalInterests | None:
-        """What a project's peers may know: its agents' vectors, and summaries past SUMMARY_AGE.
+        """The interests sent to a project's peers: agent vectors, summaries past SUMMARY_AGE.
 
         None for an erased project.
         """
@@ -71,9 +71,9 @@ class AgentInterests:
         )
 
     async def for_delivery(self, *, anew: bool = True) -> list[LocalAgent]:
-        """All agents that have an interest vector, with their rights.
+        """All agents that have an interest vector, with their read permissions.
 
-        Unless `anew`, the vectors of agents that did not change are those of the last call.
+        Unless `anew`, agents with an unchanged profile keep the vector of the previous call.
         """
         agents, known = list(self._agents.all()), self._delivered
         asked = [one for one in agents if anew or known.get(one.id, (None,))[0] != one]

@@ -59,7 +59,7 @@ PAGE = 200
 """Memories that are read or changed in one transaction."""
 ACTOR = "move"
 FIXED = ("agent_id", "project_id", "idempotency_key", "created_at", "first_hlc", "superseded_by")
-"""Fields of a memory that `memories.change` leaves as they are."""
+"""Fields of a memory that `memories.change` does not update."""
 
 
 class MovedMemory(
@@ -227,7 +227,7 @@ async def _replace(tx: Tx, old: Memory, new: Memory) -> bool:
 async def _ended(
     tx: Tx, context: MemoryContext, agent_id: AgentId, given: Sequence[MovedMemory]
 ) -> set[MemoryId]:
-    """Memories that were forgotten, or are of an erased epoch. Blocks tombstones until commit."""
+    """The ids of forgotten or erased memories. Blocks new tombstones until the commit."""
     await tombstones.lock_shared(tx)
     rows = [each.memory for each in given]
     agent = Scope(ScopeKind.AGENT, agent_id)
@@ -263,14 +263,14 @@ async def take(
 
 
 def _check_clock(context: MemoryContext, newest: Hlc) -> None:
-    """A stamp of the future would put this node's clock ahead at its next start."""
+    """Raise Conflict for a future timestamp, which would advance the clock at the next start."""
     if context.node.clock.observe(newest) is not Stamp.ACCEPTED:
         ahead = clock.millis(newest) - clock.wall_ms(context.now)
         raise Conflict(f"this node's clock is {ahead / 1000:,.0f} s behind that of the old home")
 
 
 async def follow_cards(context: MemoryContext) -> None:
-    """Give up agents whose newest card names another home that is a member.
+    """Release the agents whose newest card names another member node as their home.
 
     If the agent was adopted without an export file, its unshared memories stay here for a later
     move. Once the new home has imported the file, they and the key are deleted.
@@ -297,8 +297,8 @@ async def follow_cards(context: MemoryContext) -> None:
 
 
 async def _delete_unshared(tx: Tx, context: MemoryContext, agent_id: AgentId) -> list[MemoryId]:
-    """Purge a page of unshared memories; their ids. Those under a legal hold are hidden."""
-    await graphs.lock_all(tx, agent_id)  # before the rows, as every writer of a graph
+    """Purge a page of unshared memories; returns their ids. Those under legal hold are hidden."""
+    await graphs.lock_all(tx, agent_id)  # lock order: knowledge graph first, then memory rows
     ids = await memories.unshared_of(tx, agent_id, PAGE)
     held = await tombstones.under_hold(tx, ids)
     async with derived_memories.purging(tx, ids):

@@ -21,9 +21,9 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class ListenAddress:
-    """An address of the configuration; an empty host means all addresses of the machine."""
+    """A configured listen address; an empty host means all interfaces."""
 
-    key: str  # that sets it in agent.yaml
+    key: str  # its key in agent.yaml
     host: str
     port: int
 
@@ -42,7 +42,7 @@ def listen_addresses(config: Config) -> Iterator[ListenAddress]:
 
 
 def check_ports(config: Config) -> None:
-    """Raise StartRefused for an address that cannot be bound, with the program that has it."""
+    """Raise StartRefused for an address that cannot be bound, naming the process that holds it."""
     with ExitStack() as held:
         for address in listen_addresses(config):
             fault = try_listen(address, held)

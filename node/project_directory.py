@@ -184,10 +184,10 @@ class ProjectDirectory:
             await self._sign(project, nodes, (*project.acl.retired, node_id))
 
     async def join(self, invitation: Mapping[str, Any]) -> dict[str, Any]:
-        """Join a project. One of another mesh is joined at the next start (`pending`).
+        """Join a project. A project of another mesh is joined at the next start (`pending`).
 
-        Raises InvalidInput, Conflict for a node that has projects in its mesh, and
-        Forbidden when the invitation is for another node.
+        Raises InvalidInput, Conflict when the invitation is for another mesh and this node has
+        projects, and Forbidden when the invitation is for another node.
         """
         parsed = parse_invitation(invitation)
         check_invited(parsed, self._node.identity.certificate_der)
@@ -204,7 +204,7 @@ class ProjectDirectory:
         return {"joined": None, "pending": True}
 
     def _members(self, project: ProjectAccess, without: NodeId | None = None) -> list[AclNode]:
-        """The members for a new access list, except `without`, with this node's present address."""
+        """The members for a new access list, except `without`, with this node's current address."""
         own = self._node.node_id
         return [
             AclNode(
@@ -229,8 +229,8 @@ class ProjectDirectory:
         return changed.acl
 
     async def _keep(self, project: Project) -> None:
-        """Store an access list. Raises Conflict when it is older than the stored one, or another
-        of the same version."""
+        """Store an access list. Raises Conflict when it is older than the stored one, or differs
+        from it at the same version."""
         stored = await self._db.transact(registry.put_project, project)
         access = await self._access.reload(self._db)
         held = access.projects[project.project_id]
@@ -244,7 +244,7 @@ class ProjectDirectory:
 
 
 def _member(project: ProjectAccess, node_id_hex: str) -> NodeId:
-    """The id of a member from its text. Raises InvalidInput, NotFound."""
+    """Parse the hex id of a member. Raises InvalidInput, NotFound."""
     try:
         node_id = bytes.fromhex(node_id_hex)
     except ValueError as error:
@@ -303,7 +303,7 @@ def check_invited(invitation: Invitation, certificate_der: bytes) -> None:
 async def use_invitation(db: Database, keys: KeyStore, certificate_der: bytes) -> None:
     """Join the mesh of a pending invitation; call it before the node reads its mesh.
 
-    Can be repeated after a crash. Raises Conflict when a scope was erased on this node.
+    Can be repeated after a crash. Raises Conflict if this node has erased an agent or project.
     """
     data = keys.invitation()
     if data is None:

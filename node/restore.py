@@ -55,7 +55,7 @@ class RepeatedErasure(msgspec.Struct, frozen=True):
 
 
 class RestoreState(msgspec.Struct, frozen=True):
-    """What a node knows about deletions that its database may lack."""
+    """The state of a restored node: which deletions its database may still lack."""
 
     entries: int
     """Ledger entries in the database."""
@@ -71,7 +71,7 @@ class RestoreState(msgspec.Struct, frozen=True):
 
     @property
     def exit_code(self) -> int:
-        """0 when nothing is missing, 2 while something is, 5 for a contradiction."""
+        """0 when caught up, 2 while deletions are pending, 5 if ledger file and database differ."""
         if not self.agrees:
             return 5
         running = any(each.state != State.CERTIFIED for each in self.repeated)
@@ -107,8 +107,8 @@ async def restore_backup(
 ) -> Manifest:
     """Make a workspace from a backup; a failure leaves none.
 
-    `catch_up` is whether the next start waits for the deletions of peers, which do not keep them
-    for ever. Raises Conflict when the workspace or the external database is not empty,
+    `catch_up` is whether the next start waits for the deletions of peers, which keep them for a
+    limited time. Raises Conflict when the workspace or the external database is not empty,
     BackupRefused, DumpFailed.
     """
     _check_empty(workspace)
@@ -158,7 +158,7 @@ async def finish_restore(
 async def hold_content(services: Services) -> None:
     """Make a restored node resync as a new member of its projects; call it before gossip starts.
 
-    The ledger gets an entry: other nodes may have signed heads that the backup lacks.
+    The restore is recorded in the ledger, since peers may hold signed heads newer than the backup.
     """
     if await services.db.read(node_state.get, node_state.RESTORED) is not None:
         local = services.local
@@ -216,9 +216,9 @@ def _check_empty(workspace: Workspace) -> None:
 
 @contextmanager
 def _new_workspace(workspace: Workspace) -> Iterator[None]:
-    """An empty workspace, locked for the body; deleted when that fails.
+    """An empty workspace, locked for the `with` block and deleted if the block fails.
 
-    What another process put there while the backup was checked stays.
+    Files that another process created there while the backup was checked are left alone.
     """
     _check_empty(workspace)
     existed = workspace.root.exists()

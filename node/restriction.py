@@ -26,7 +26,7 @@ REASON = "restricted"
 class Restricted:
     """The result of `restrict`."""
 
-    new: Sequence[MemoryId]  # those that were not restricted before
+    new: Sequence[MemoryId]  # memories that were not restricted before
     elsewhere: Mapping[MemoryId, NodeId]
     """Copies of other nodes' memories, with the node that can restrict them."""
 
@@ -81,7 +81,7 @@ async def lift(context: MemoryContext, ids: Sequence[MemoryId], *, actor: str) -
 async def _lift(
     tx: Tx, context: MemoryContext, memory_id: MemoryId, actor: str
 ) -> set[AgentId] | None:
-    """The local recipients of a memory that is live again, None for one that is not."""
+    """Lift one restriction; returns the local agents to notify, None if it stays deleted."""
     if not await restrictions.lift(tx, memory_id):
         return None
     (row,) = await memories.by_ids(tx, [memory_id], lock=True)

@@ -46,11 +46,11 @@ from storage.postgres.install import SYSTEM_USER, add_system_user
 log = logging.getLogger(__name__)
 
 UNPURGED_BATCH = 500
-"""Memories of one transaction when interrupted forgets are finished."""
+"""Memories purged per transaction when finishing interrupted forgets."""
 UNPURGED_S = 3_600.0
-"""Seconds between searches for deletions that were not finished."""
+"""Seconds between scans for unfinished deletions."""
 ROSTER_RETRY_S = 5.0
-"""Seconds until the agents of `agents.roster` are stored again after a failure."""
+"""Seconds before retrying to store the agents of `agents.roster`."""
 STOP_S = 7.0
 """Seconds that a graceful stop may take; the embedded PostgreSQL may need some more."""
 LATE_FENCES_S = 3_600.0
@@ -63,7 +63,7 @@ SWITCH_S = 0.001
 each system call."""
 
 OPEN_FILES = 8_192
-"""Files and connections that a node may have open; many systems begin with 1,024."""
+"""The wanted limit of open file descriptors; many systems default to 1,024."""
 M_MMAP_THRESHOLD = -3
 """An option of glibc's mallopt."""
 MAPPED_BYTES = 1 << 19
@@ -109,20 +109,20 @@ def run_node(workspace: Workspace, announce: Announce, console: TextIO | None = 
 
 
 def announce_added_user(config: Config, announce: Announce) -> None:
-    """Add the user that runs PostgreSQL if this node needs one and it is missing, and say so."""
+    """Create the system user for the embedded PostgreSQL if needed, and announce it."""
     if config.database.dsn is None and add_system_user():
         announce(f"warning: the system user {SYSTEM_USER} was added, which runs PostgreSQL")
 
 
 def return_large_allocations() -> None:
-    """Have the C library of this process return allocations of MAPPED_BYTES when they are freed."""
+    """Make malloc return freed allocations of at least MAPPED_BYTES to the OS."""
     mallopt = getattr(ctypes.CDLL(None), "mallopt", None)  # missing from other C libraries
     if mallopt is not None:
         mallopt(M_MMAP_THRESHOLD, MAPPED_BYTES)
 
 
 def allow_many_files() -> None:
-    """Raise the limit of open files to OPEN_FILES, as far as the system lets this process."""
+    """Raise the limit of open files to OPEN_FILES, at most to the hard limit."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = OPEN_FILES if hard == resource.RLIM_INFINITY else min(OPEN_FILES, hard)
     if soft != resource.RLIM_INFINITY and soft < wanted:
@@ -220,7 +220,7 @@ def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) 
     own_server = None if services.reloader.current.database.dsn else services.workspace.pg
     space = partial(check_free_space, services.db, own_server)
     nursery.start_soon(partial(every, lambda: 1.0, space, name="disk space"))
-    late = partial(notices.replay_fences, services.erasure)  # whose notice was lost or is answered
+    late = partial(notices.replay_fences, services.erasure)  # notice lost or already answered
     nursery.start_soon(partial(every, lambda: LATE_FENCES_S, late, name="late erasures"))
     forgets = partial(_finish_forgets, services)
     nursery.start_soon(partial(every, lambda: UNPURGED_S, forgets, name="forgets"))

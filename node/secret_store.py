@@ -1,9 +1,9 @@
 """Secrets of the node's user, such as API keys, encrypted in `.secrets/secrets.enc`.
 
 The key is the environment variable MNEMESH_SECRETS_KEY (64 hex digits), the file that
-MNEMESH_SECRETS_KEY_FILE names (32 bytes), or else `.secrets/.key`, which the first secret makes and
-no backup contains. The file is JSON; each value is encrypted with ChaCha20-Poly1305 (RFC 8439) and
-bound to its name. Nothing here is reachable over the network.
+MNEMESH_SECRETS_KEY_FILE names (32 bytes), or else `.secrets/.key`, which is created with the first
+secret and never backed up. The file is JSON; each value is encrypted with ChaCha20-Poly1305
+(RFC 8439) and bound to its name. Nothing here is reachable over the network.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,127}", re.ASCII)
 
 
 class SecretsLocked(MnemeshError):
-    """The key of the secrets is missing, unusable or another one."""
+    """The encryption key is missing, malformed or wrong, or the secrets file is unreadable."""
 
     code = "secrets_locked"
 
@@ -58,7 +58,7 @@ class SecretFile(msgspec.Struct, frozen=True):
 
 
 class SecretStore:
-    """The secrets in a folder. Blocking; writers wait for each other."""
+    """The secrets in a folder. Blocking; a file lock serialises writers."""
 
     def __init__(self, folder: Path, environ: Mapping[str, str]) -> None:
         self._folder = folder
@@ -77,7 +77,7 @@ class SecretStore:
             if name not in known and len(known) >= MAX_SECRETS:
                 raise InvalidInput(f"there are {MAX_SECRETS} secrets, the most there can be")
             cipher = ChaCha20Poly1305(self._key(make=not known))
-            for other in known:  # one key for all
+            for other in known:  # check that the existing secrets use this key
                 self._open(cipher, other, known[other])
                 break
             nonce = secrets.token_bytes(NONCE_BYTES)

@@ -42,7 +42,7 @@ def reloading() -> Iterator[None]:
 
 
 def watchdog_s() -> float | None:
-    """Seconds between watchdog messages, half of what the manager allows; None: it needs none."""
+    """Seconds between watchdog messages, half the manager's timeout; None without a watchdog."""
     pid, limit = os.environ.get("WATCHDOG_PID"), os.environ.get("WATCHDOG_USEC", "")
     if not limit.isdigit() or pid not in (None, str(os.getpid())):
         return None
@@ -50,6 +50,6 @@ def watchdog_s() -> float | None:
 
 
 async def beat(asyncio_thread: AsyncioThread) -> None:
-    """Report that both event loops answer: that of the node, and that of HTTP and the database."""
+    """Send a watchdog message if both event loops respond: trio, and asyncio (HTTP, database)."""
     await asyncio_thread.call(asyncio.sleep, 0)
     notify("WATCHDOG=1")

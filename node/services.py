@@ -126,7 +126,7 @@ class Services:
     async def keep_clock_reserve(self) -> None:
         """`extend_clock_reserve` when it is due; called each second.
 
-        The write also finds out whether a database with a fault takes writes again.
+        The write also probes whether a faulted database accepts writes again.
         """
         node = self.local
         if self.db.fault or self.clock_reserve.is_due(node.clock.last, wall_ms(node.wall)):
@@ -140,7 +140,7 @@ class Services:
         )
 
     async def lower_clock_reserve(self) -> None:
-        """Lower the reserve after the clock was set back at the start."""
+        """Lower the persisted upper bound after the clock was set back at startup."""
         now_ms = wall_ms(self.local.wall)
         await lower_reserve(self.db, self.local.clock, self.workspace.ledger, now_ms)
 

@@ -1,7 +1,7 @@
 """SIGTERM, SIGINT and SIGHUP as trio events.
 
-`node/run.py` opens it first and closes it last, so that the default handlers never run. Signals
-that arrive before the event is read are one event.
+`node/run.py` starts the receiver first and stops it last, so that the default handlers never run.
+SIGHUPs that arrive before the event is read are coalesced.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ class Signals:
     """`stop` is set by the first SIGTERM or SIGINT, `stop_now` by the second."""
 
     serving: bool = False
-    """Whether the node waits for `stop`; before, its start has to be cancelled."""
+    """Whether startup is complete; until then a stop signal has to cancel the startup."""
     stop: trio.Event = field(default_factory=trio.Event)
     stop_now: trio.Event = field(default_factory=trio.Event)
     _reload: trio.Event = field(default_factory=trio.Event)

@@ -25,8 +25,8 @@ VERSION = _installed()
 def commit() -> str | None:
     """The git commit of this program, 40 hex digits; None when it is not known.
 
-    An installed package has it in its metadata, see `hatch_build.py`. A checkout has the commit of
-    its files, and none while they are changed.
+    An installed package has it in its metadata, see `hatch_build.py`. A checkout reports HEAD, or
+    None while it has uncommitted changes.
     """
     if (ROOT / ".git").exists():
         found = _described()

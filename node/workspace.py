@@ -122,7 +122,7 @@ class Workspace:
 
     @property
     def credential(self) -> Path:
-        """The local credential: admits this user to HTTP while the node runs."""
+        """The local credential, which authenticates this user over HTTP while the node runs."""
         return self.daemon / "credential"
 
     @property
@@ -256,7 +256,7 @@ def _check_private(folder: Path) -> None:
 
 
 def _try_lock(descriptor: int, tries: int) -> bool:
-    """Try again after 20 ms, since `running_pid` takes the lock for a moment."""
+    """Take the lock without blocking; retries after 20 ms, as `running_pid` holds it briefly."""
     for attempt in range(tries):
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -13,12 +13,12 @@ from playwright.sync_api import Browser, Page, sync_playwright
 PROGRAM: Final = os.environ.get("CHROMIUM") or shutil.which("chromium")
 """CHROMIUM, or `chromium` on the path; None without either."""
 ARGUMENTS: Final = ("--no-sandbox", "--enable-unsafe-swiftshader")
-"""For root, and for machines without a graphics card."""
+"""Needed to run as root, and on machines without a GPU."""
 
 
 @contextmanager
 def chromium() -> Iterator[Browser]:
-    """A browser without windows. Raises FileNotFoundError where none is installed."""
+    """A headless browser. Raises FileNotFoundError where none is installed."""
     if PROGRAM is None:
         raise FileNotFoundError("chromium is not installed")
     with sync_playwright() as playwright:
@@ -28,7 +28,7 @@ def chromium() -> Iterator[Browser]:
 
 
 def loaded_bytes(page: Page) -> int:
-    """The bytes of all that the page has loaded."""
+    """Total encoded size in bytes of the resources that the page has loaded."""
     sizes: list[int] = page.evaluate(
         "() => performance.getEntries().map((each) => each.encodedBodySize || 0)"
     )

@@ -1,6 +1,6 @@
 """The changelog, in the form of Keep a Changelog, from the files in ops/changes/.
 
-They make up the section `Unreleased`; the sections below it stay as they are. At a release its
+These files make up the section `Unreleased`; the sections below it are kept. At a release its
 heading becomes the version with the date, and the files are deleted.
 """
 
@@ -27,7 +27,7 @@ Unreleased from `ops/changes/`.
 
 
 def write_changelog(changes: Path, present: str) -> str:
-    """The whole page; `present` is its present text, of which the released versions are kept."""
+    """The new changelog; the sections of released versions are kept from the text `present`."""
     texts = [file.read_text(encoding="utf-8") for file in sorted(changes.glob("*.md"))]
     released = re.search(r"^## \[\d.*", present, re.M | re.S)
     parts = [HEAD, *unreleased(texts), released[0] if released else ""]
@@ -35,8 +35,10 @@ def write_changelog(changes: Path, present: str) -> str:
 
 
 def unreleased(texts: Iterable[str]) -> list[str]:
-    """The heading of the section and its lists, by kind of change; raises ValueError for a text
-    that does not begin with a kind."""
+    """The heading of the section `Unreleased` and one list for each kind of change.
+
+    Raises ValueError for a text that does not begin with a kind.
+    """
     entries: list[tuple[str, str]] = []
     for text in texts:
         before, *found = ENTRY.split(" ".join(text.split()))

@@ -1,7 +1,7 @@
 """Conversations between two people over months, and questions with the turn that answers them.
 
-All is made from a seed. As in real talk, the turn with the answer often lacks the words of the
-question, which stand in the turns around it.
+Everything is generated from a seed. As in real conversations, the turn with the answer often lacks
+the words of the question, which occur in the adjacent turns.
 """
 
 from __future__ import annotations
@@ -208,13 +208,13 @@ _TALKS: Final[Sequence[tuple[Sequence[str], Sequence[tuple[str, int, str]]]]] = 
         ),
     ),
 )
-"""The lines about each topic, and questions with the number of the line that answers them, and the
-answer as aspect, key and value of a claim about the first speaker."""
+"""For each topic, its lines and its questions. A question has its text, the index of the line that
+answers it, and the answer as "aspect / key / value" of a claim about the first speaker."""
 
 
 @dataclass(frozen=True, slots=True)
 class Turn:
-    """What somebody said; `position` counts the turns of a pair of speakers."""
+    """One utterance; `position` counts the turns of a pair of speakers."""
 
     talk: str
     position: int
@@ -225,7 +225,7 @@ class Turn:
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """A question, and the place of the turn with its answer in the list of turns."""
+    """A question, and the index of the turn with its answer in the list of turns."""
 
     text: str
     evidence: int
@@ -269,7 +269,7 @@ def make_conversations(pairs: int, seed: int = 0) -> tuple[list[Turn], list[Ques
 
 
 def _subject(topic: tuple[Sequence[str], Sequence[tuple[str, int, str]]]) -> str:
-    """The slot by which the talks about one topic differ: the first of the first line."""
+    """The placeholder that distinguishes conversations on one topic: the first of its lines."""
     return topic[0][0].partition("{")[2].partition("}")[0]
 
 

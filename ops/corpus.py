@@ -33,7 +33,7 @@ UNSAFE: Final = ("antigravity", "idlelib", "test", "this", "tkinter", "turtle", 
 
 _WORD = re.compile(r"[A-Za-z]{2,}")
 _SENTENCE_END = re.compile(r"(?<=[.!?:;])\s+")
-_SMALL = re.compile(
+_STOP_WORD = re.compile(
     r"\b(?:the|an?|of|to|in|is|are|be|and|or|if|it|that|this|for|with|on|by|as)\b", re.IGNORECASE
 )
 
@@ -182,7 +182,7 @@ def _sentences(paragraph: str, room: int) -> Iterator[str]:
 
 def _is_prose(paragraph: str) -> bool:
     words = _WORD.findall(paragraph)
-    small = len(_SMALL.findall(paragraph))
+    small = len(_STOP_WORD.findall(paragraph))
     letters = sum(map(str.isalpha, paragraph))
     return (
         len(words) >= 6
@@ -208,7 +208,7 @@ def load_folder(path: Path, seed: int = 0) -> list[Document]:
     """Documents of all files below `path` that `mnemesh import` reads, shuffled in each subject.
 
     The subject is the first sub-folder, or the name of a file directly in `path`. Raises
-    CorpusError for a missing folder, one without texts, and a file with a fault.
+    CorpusError for a missing folder, one without texts, and a file that cannot be imported.
     """
     if not path.is_dir():
         raise CorpusError(f"{path} is not a folder")

@@ -1,4 +1,4 @@
-"""Takes the pictures of the web page in `ops/pictures/`: `ops/dev pictures`.
+"""Takes the screenshots of the web page in `ops/pictures/`: `ops/dev pictures`.
 
 Three real nodes get the documentation of Python's standard library, and Chromium shows each view.
 """
@@ -37,7 +37,7 @@ SETTLE_S: Final = {"now": 16.0}
 
 
 def fill(nodes: Sequence[Node], documents: Sequence[Document]) -> None:
-    """Memories and a knowledge graph of one agent, one on another node, and an erasure."""
+    """Create three agents, store memories and a knowledge graph for one, and erase another."""
     home, other, *_ = nodes
     for node, name in ((home, AGENT), (home, "guest"), (other, "bob")):
         agent = {"name": name, "project": PROJECT, "read_policy": "shared"}
@@ -66,7 +66,7 @@ def fill(nodes: Sequence[Node], documents: Sequence[Document]) -> None:
 
 
 def take(home: Node) -> None:
-    """A picture of each view, 1,280 by 800 points."""
+    """Take a screenshot of each view, 1,280 by 800 pixels."""
     key = home.token
     with chromium() as browser:
         page = browser.new_page(viewport={"width": 1280, "height": 800})
@@ -86,7 +86,7 @@ def take(home: Node) -> None:
 
 
 def main() -> int:
-    """Take all pictures; the exit code."""
+    """Take all screenshots; returns the exit code."""
     if PROGRAM is None:
         print("chromium is not installed", file=sys.stderr)
         return 1

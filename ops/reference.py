@@ -53,7 +53,7 @@ UNITS: Final = {
     "mib": "MiB",
     "ms": "ms",
 }
-"""By the end of a key."""
+"""Units by the suffix of a key."""
 
 TYPES: Final = {
     "tuple": "list",
@@ -62,7 +62,7 @@ TYPES: Final = {
     "float": "number",
     "int": "whole number",
 }
-"""By what the annotation of a key contains."""
+"""Displayed types by a word in the key's type annotation."""
 
 HEAD: Final = """\
 # Reference
@@ -192,7 +192,7 @@ def exit_codes() -> Iterator[tuple[str, list[tuple[str, str]]]]:
 
 
 def commands(group: click.Group, above: str = "") -> dict[str, click.Command]:
-    """Every command and group below a group by its words, such as `project join`."""
+    """Every command and group below a group, by its full name, such as `project join`."""
     found: dict[str, click.Command] = {}
     context = click.Context(group)
     for name in group.list_commands(context):
@@ -205,7 +205,7 @@ def commands(group: click.Group, above: str = "") -> dict[str, click.Command]:
 
 
 def _listed(text: str) -> list[tuple[str, str]]:
-    """Codes and meanings of a text with one or two columns of them."""
+    """Parse (exit code, meaning) pairs from a help text that lists them in one or two columns."""
     return sorted(re.findall(r"(?<=  )(\d)  (\S.*?)(?=   |\n|$)", text))
 
 
@@ -243,7 +243,7 @@ def error_codes() -> Iterator[tuple[str, str, bool, str]]:
             if not module.name.endswith("__main__"):
                 importlib.import_module(module.name)
     kinds: dict[str, list[type[Any]]] = defaultdict(list)
-    for kind in (*_below(MnemeshError), *_below(ClientError)):
+    for kind in (*_class_tree(MnemeshError), *_class_tree(ClientError)):
         if "code" in vars(kind):
             kinds[kind.code].append(kind)
     for code, found in sorted(kinds.items()):
@@ -260,11 +260,11 @@ def error_codes() -> Iterator[tuple[str, str, bool, str]]:
         )
 
 
-def _below(kind: type[Any]) -> Iterator[type[Any]]:
+def _class_tree(kind: type[Any]) -> Iterator[type[Any]]:
     yield kind
     for each in kind.__subclasses__():
         if each.__module__.partition(".")[0] in ("node", "gossip", "erasure", "storage"):
-            yield from _below(each)
+            yield from _class_tree(each)
 
 
 def _first_line(kind: object) -> str:

@@ -208,5 +208,5 @@ ASSIGNMENT: Final = (
 
 Related are objects and statements (A) with introspection (B), tasks (A) with threads (C), messages
 (B) with mail servers (C), exact numbers (B) with mathematics (C). With the bundled model and a
-threshold of 0.40, the related node wants 33 to 73 % of the texts, the third node 6 to 29 %.
+threshold of 0.40, 33 to 73 % of the texts match the related node, 6 to 29 % the third node.
 """

@@ -39,7 +39,7 @@ def fetch(package: dict[str, Any]) -> None:
 
 
 def main() -> int:
-    """Fetch all packages of the manifest; the exit code."""
+    """Fetch all packages of the manifest; returns the exit code."""
     packages = json.loads(MANIFEST.read_text("utf-8"))
     for package in packages:
         fetch(package)

@@ -1,6 +1,6 @@
 """Issues the cards of this node's agents, signed by the agent and then by the node.
 
-A card is a signed record of public keys.
+A card binds an agent's public key to a project and to its home node, the node that hosts it.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ from storage.rows import registry
 async def issue_missing(
     tx: Tx, node: LocalNode, writers: Collection[tuple[AgentId, ProjectId]] = ()
 ) -> int:
-    """Issue the missing cards of this node's agents in open projects; returns their number.
+    """Issue the missing cards of this node's agents in unerased projects; returns their number.
 
-    An agent gets one in its own project. `writers` are (agent, project) of others that announce a
-    memory.
+    Each agent gets a card in its own project. `writers` are further (agent, project) pairs that
+    need one, because the agent announces a memory in that project.
     """
     missing = await registry.without_card(tx)
     issued = 0
@@ -39,7 +39,7 @@ async def issue_missing(
 async def issue(tx: Tx, node: LocalNode, agent_id: AgentId, project_id: ProjectId) -> bool:
     """Sign and insert the card of an agent of this node; False when `put_card` refuses it.
 
-    The agent's key must be here. Reads key files.
+    Also False when the agent's key is not on this node. Reads key files.
     """
     key = node.keys.agent(agent_id)
     if key is None:

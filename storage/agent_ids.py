@@ -1,7 +1,8 @@
 """One-time upgrade: replaces agent ids of earlier versions by ids derived from the agents' keys.
 
-Copies of other nodes are deleted, because their agents change their ids, too; repair fetches them
-again. Announcements and signed tombstones name the old ids and are signed again when a peer asks.
+Memories from other nodes are deleted, because their agents change ids, too; repair (anti-entropy)
+fetches them again. Announcements and signed tombstones contain the old ids and are signed again
+when a peer requests them.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ async def replace_old(db: Database, node: LocalNode, files: Path) -> int:
     """Replace old ids in all tables, in the key store and in `files`; returns their number.
 
     `files` has the identity files of removed agents in folders named by their ids. Can be repeated
-    after a crash. Agents whose erasure began keep theirs.
+    after a crash. Agents whose erasure has begun keep their old ids.
     """
     if not await db.read(node_state.get, PENDING):
         return 0
@@ -48,7 +49,7 @@ async def _erased(tx: Tx) -> set[AgentId]:
 
 
 def _copy_keys(node: LocalNode, erased: set[AgentId]) -> dict[AgentId, AgentId]:
-    """The new id by the old one; the keys are stored under both."""
+    """Store each key under its new id as well; returns the new ids by old id."""
     ids: dict[AgentId, AgentId] = {}
     for old in set(node.keys.agent_ids()) - erased:
         key = node.keys.agent(old)

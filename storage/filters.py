@@ -109,7 +109,7 @@ def passes(memory: Resident, filters: Filters) -> bool:
 
 
 def arguments(filters: Filters) -> dict[str, Any]:
-    """The parameters of the same conditions in SQL."""
+    """The filters as named parameters of SQL statements."""
     return {
         "of_agents": sorted(filters.agents) or None,
         "of_projects": sorted(filters.projects) or None,
@@ -142,7 +142,7 @@ def _from_ms(milliseconds: int) -> datetime:
 def visible(memory: Resident, reader: Reader, now_ms: int, *, superseded: bool = False) -> bool:
     """Whether `reader` may see a memory at `now_ms`, milliseconds since 1970.
 
-    Checks expiry, supersession, visibility, read policy and project. Deleted, tombstoned and fenced
+    Checks expiry, supersession, visibility, read policy and project. Deleted, tombstoned and erased
     memories are not in the hot graph.
     """
     if memory.expires_ms is not None and memory.expires_ms <= now_ms:

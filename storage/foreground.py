@@ -20,13 +20,13 @@ import trio
 T = TypeVar("T")
 
 RECALL_S: Final = 0.05
-"""Seconds for which background work waits for a recall; a longer one waits for IO."""
+"""Maximum seconds that background work waits for a recall; a longer recall is waiting for IO."""
 POLL_S: Final = 0.002
 """Seconds of one sleep."""
 ANSWER_S: Final = 0.008
 """Seconds after the end of a recall in which its answer is encoded and sent."""
 PAUSED_SHARE: Final = 0.5
-"""Most of its time that background work pauses, so that it ends under any load."""
+"""Maximum share of its time that background work pauses, so that it finishes under any load."""
 BURST_S: Final = 0.2
 """Seconds over which PAUSED_SHARE is averaged."""
 BUSY_S: Final = 1.0
@@ -34,25 +34,26 @@ BUSY_S: Final = 1.0
 
 
 class Foreground:
-    """The recalls of one node; for any thread, since a race changes only the length of a pause.
+    """Tracks whether a recall is running, and how long background work pauses for it.
 
-    Of concurrent recalls the latest start or end counts.
+    Has no lock, since a race changes only the length of a pause. With concurrent recalls, the
+    latest start or end applies.
     """
 
     __slots__ = ("_clock", "_counted", "_paid", "until")
 
     def __init__(self, clock: Callable[[], float] = time.perf_counter) -> None:
         self.until = -math.inf
-        """Time up to which background work pauses. A recall sets it to RECALL_S after its start,
-        and at its end to then, or ANSWER_S later if its answer is not sent yet."""
+        """Time up to which background work pauses. A recall sets it to its start + RECALL_S,
+        and then to its end, plus ANSWER_S if its answer is not sent yet."""
         self._clock = clock
         self._paid = -math.inf
-        """When the pauses so far are within their share again."""
+        """Time at which the pauses so far are within PAUSED_SHARE again."""
         self._counted = -math.inf
-        """End of the last sleep; what several workers sleep at once counts once."""
+        """End of the last sleep; overlapping sleeps of several workers count once."""
 
     def sleeps(self) -> Iterator[float]:
-        """Seconds that background work sleeps, one after another, until it may go on.
+        """Yield the sleeps of background work, in seconds, until it may continue.
 
         The share is limited by the generic cell rate algorithm (ITU-T I.371).
         """
@@ -69,7 +70,7 @@ PAUSES_FOR: Final[ContextVar[Foreground | None]] = ContextVar("pauses for", defa
 
 
 def pause() -> None:
-    """In background work, sleep while a recall runs; not on the event loop. Hold no lock."""
+    """In a background worker thread, sleep while a recall runs. The caller must hold no lock."""
     foreground = PAUSES_FOR.get()
     if foreground is not None and not trio.lowlevel.in_trio_run():
         for seconds in foreground.sleeps():

@@ -2,7 +2,7 @@
 
 An item is a memory whose source is a store: `source_type` is ITEM, `source_id` the key,
 `scope_label` the labels of the namespace with dots between them, and the content the value as JSON
-text. Words and vectors are made of the texts in the value, or in the fields that `metadata` names.
+text. The texts in the value, or in the fields that `metadata` names, are indexed and embedded.
 Pure functions.
 """
 
@@ -26,7 +26,7 @@ MAX_NAMESPACE: Final = 256
 """Characters of a namespace with its dots, and of a key."""
 MAX_FIELDS: Final = 32
 MAX_SEARCHED: Final = 1 << 16
-"""Most characters of a value that are indexed and embedded."""
+"""Maximum characters of a value that are indexed and embedded."""
 MAX_LEVELS: Final = 100
 """Deepest nesting of a value.
 
@@ -35,7 +35,7 @@ can be read anywhere.
 """
 _STEP: Final = r"(?:[^.\[\]]+|\[(?:\*|\d{1,6})\])"
 FIELD_PATH: Final = rf"\$|{_STEP}(?:\.?{_STEP})*"
-"""The form of a path for `select`."""
+"""Regular expression of a path for `select`."""
 _STEPS: Final = re.compile(r"([^.\[\]]+)|\[(\*|\d+)\]")
 
 
@@ -108,7 +108,7 @@ def _parse(text: str) -> Any:
 def item_options(fields: Iterable[str] | None, ttl_s: float | None) -> str | None:
     """The metadata of an item: the paths of its searched fields, and its lifetime in seconds.
 
-    No paths: nothing is searched; None: all texts are. Raises InvalidInput.
+    With empty `fields` nothing is searched; with None all texts are. Raises InvalidInput.
     """
     options: dict[str, Any] = {}
     if fields is not None:
@@ -119,7 +119,7 @@ def item_options(fields: Iterable[str] | None, ttl_s: float | None) -> str | Non
 
 
 def _paths(given: Any) -> list[str] | None:
-    """The paths in the metadata of an item; it may come from an import or a peer."""
+    """Validate the paths in an item's metadata, which may come from an import or a peer."""
     if given is None:
         return None
     if not isinstance(given, list) or len(given) > MAX_FIELDS:

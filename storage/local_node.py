@@ -49,7 +49,7 @@ class LocalNode:
 
     @contextmanager
     def in_background(self) -> Iterator[None]:
-        """Have the body pause for recalls, with its tasks, transactions and threads."""
+        """Run the body as background work: its transactions and threads pause for recalls."""
         token = PAUSES_FOR.set(self.foreground)
         try:
             yield

@@ -20,18 +20,18 @@ from storage.content import check_text
 from storage.errors import InvalidInput
 
 MAX_BYTES: Final = 16 * 1024
-"""Bytes of the text."""
+"""Maximum UTF-8 bytes of the JSON text."""
 MAX_DEPTH: Final = 8
 """Levels of objects and arrays, the object itself included."""
 MAX_CONDITIONS: Final = 8
-"""Each is checked for every row that may be a hit."""
+"""Maximum conditions of a filter; each is checked for every row that may be a hit."""
 ORDERS: Final[Mapping[str, frozenset[int]]] = {
     "$gt": frozenset((1,)),
     "$gte": frozenset((0, 1)),
     "$lt": frozenset((-1,)),
     "$lte": frozenset((-1, 0)),
 }
-"""The signs of value minus wanted value that meet a comparison."""
+"""For each ordering operator, the signs of (value - operand) that satisfy it."""
 COMPARISONS: Final = frozenset(("$eq", "$ne", *ORDERS))
 
 
@@ -107,7 +107,7 @@ def parse_conditions(text: str, field: str = "metadata") -> str:
 
 
 def matches(metadata: str | None, conditions: str) -> bool:
-    """Whether the text of an object meets all conditions of `conditions_text`."""
+    """Whether the text of an object satisfies all conditions of `conditions_text`."""
     given = {} if metadata is None else _load(metadata)
     return all(
         _holds(given.get(key), comparison, wanted)

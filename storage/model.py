@@ -2,7 +2,9 @@
 
 Ids are 16 raw bytes in memory and in tables, UUID text in the API, lower hex in documents.
 
-A diff is one signed version of a memory. The hot graph is the in-memory HNSW index.
+A diff is one signed version of a memory. The hot graph is the in-memory HNSW index. An epoch is a
+generation of an agent or project, which an erasure ends. A fence is a signed record that blocks
+writes of erased data.
 """
 
 from __future__ import annotations
@@ -158,7 +160,7 @@ class Memory:
     announced_at: datetime | None = None  # time of the first diff
     access_count: int = 0  # how often it was recalled
     updated_by: str = "api"  # actor: api, an agent, a worker or a peer
-    storage_form: str | None = None  # without runs of blanks; None when `content` is the same
+    storage_form: str | None = None  # whitespace collapsed; None when `content` is the same
     metadata: str | None = None  # a JSON object as text, see `storage/metadata.py`
     sequence: str | None = None  # the conversation or file that it is a part of
     position: int | None = None  # index in `sequence`, from 0
@@ -290,8 +292,9 @@ class Resident(msgspec.Struct, frozen=True, gc=False, array_like=True):
 class Reader:
     """The agent on whose behalf a query runs, with the rights that `visible` checks.
 
-    `projects` are those of the node, in which it may read its own memories; `group` are the agents
-    of its policy group. Memories of others are readable only in its own `project`, or without one.
+    `projects` are the node's projects, in which the agent may read its own memories; `group` are
+    the agents of its policy group. Memories of other agents are readable only if their project
+    equals `project`, which may be None.
     """
 
     agent_id: AgentId
@@ -310,7 +313,7 @@ class Holder:
     memory_id: MemoryId
     peer_id: NodeId
     agent_id: AgentId
-    state: str
+    state: str  # possible, stored, none or purged
 
 
 @dataclass(frozen=True, slots=True)
@@ -328,7 +331,7 @@ class OutboxItem:
 
 @dataclass(frozen=True, slots=True)
 class AgentProfile:
-    """An agent whose home is this node."""
+    """An agent that this node hosts."""
 
     id: AgentId
     name: str

@@ -1,7 +1,8 @@
-"""The keys with which peers sign erasure documents and tree heads (ADR 90).
+"""The keys with which peers sign erasure documents and Merkle tree heads of their ledgers.
 
 A key is stored after a proof of possession, and belongs to one node and one role permanently.
-Replaced keys are not accepted for new documents, but are kept to verify earlier ones.
+Replaced keys are not accepted for new documents, but are kept to verify earlier ones. See
+ops/adr/0090-peers-prove-their-keys.md.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from storage.rows import peers
 
 DOMAIN_KEYS: Final = b"mnemesh/keys/v1"
 MAX_CHANGES: Final = 16
-"""Changes of keys that are accepted from one peer."""
+"""Maximum key changes that are accepted from one peer."""
 
 _Signature = Annotated[bytes, msgspec.Meta(min_length=64, max_length=64)]
 

@@ -48,7 +48,7 @@ FILES = {
     "head": "head.json",
     "log": "log.jsonl",
 }
-"""Names of the documents beside the certificate, by their options."""
+"""Default file or folder name in an evidence folder, by command line option."""
 
 
 class _Parser(argparse.ArgumentParser):
@@ -65,7 +65,7 @@ def main(arguments: Sequence[str] | None = None, command: str | None = None) -> 
     The defaults are those of `sys.argv`; `command` is the name that the usage line shows.
     """
     if isinstance(sys.stdout, io.TextIOWrapper):
-        sys.stdout.reconfigure(errors="backslashreplace")  # what the terminal's encoding lacks
+        sys.stdout.reconfigure(errors="backslashreplace")  # for characters the terminal lacks
     options = vars(_parser(command).parse_args(arguments))
     as_json = options.pop("json")
     if options["cert"].is_dir():

@@ -1,10 +1,10 @@
 """Checks the references between the documents of one erasure, and finds what is pending.
 
-Each document has a valid schema. Its signature was checked before; the report has the errors.
+The caller has validated the schema of each document and reported any signature errors.
 
 A tier is a table, cache or file that can contain copies. A notice asks a peer to erase its copies.
 A receipt is a peer's signed confirmation of an erasure. The closure is the signed final status of
-all peers.
+all peers. An addendum is a later addition to a certificate or receipt.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _RECEIPT_STATUS = {
     RecipientStatus.ACKED: ReceiptStatus.APPLIED,
     RecipientStatus.NEVER_HAD: ReceiptStatus.NEVER_HAD,
 }
-"""The status in the receipt of a recipient with this status in the closure."""
+"""The expected status in a recipient's receipt, by its status in the closure."""
 _BACKUP_STANCES = {
     "beyond-use": "kept beyond use",
     "ciphertext": "encrypted",
@@ -92,7 +92,7 @@ class Crosscheck:
 
     @property
     def documents(self) -> list[SignedDocument]:
-        """All but the notices."""
+        """All documents except the notices."""
         found = [self.certificate, *self.receipts.values()]
         found += [one for chain in self.addenda.values() for one in chain]
         return found if self.closure is None else [*found, self.closure]
@@ -235,7 +235,7 @@ class Crosscheck:
                 self._add_error(addendum, f"removed.{name}: releases more than was held")
 
     def _check_entries(self) -> None:
-        """Documents of one log have different entries; the certificate or receipt has the first."""
+        """Check that a node's ledger entries are distinct, its certificate or receipt first."""
         chains = [[self.certificate], *([receipt] for receipt in self.receipts.values())]
         for chain in chains:
             node_id = chain[0].node_id

@@ -55,7 +55,7 @@ TIERS: Final[Mapping[str, str]] = MappingProxyType(
         "file.agent": "files of agents: identity, key, MEMORY.md",
     }
 )
-"""What one record of a tier is; at most 40 characters."""
+"""Description of the records of each tier; at most 40 characters."""
 
 LEVELS: Final[Mapping[str, str]] = MappingProxyType(
     {
@@ -65,7 +65,7 @@ LEVELS: Final[Mapping[str, str]] = MappingProxyType(
         "L3": "encrypted, and the only key is destroyed",
     }
 )
-"""What holds for the removed records of a tier."""
+"""The guarantee that each level gives for the removed records of a tier."""
 
 PENDING_ITEMS: Final[Mapping[str, str]] = MappingProxyType(
     {

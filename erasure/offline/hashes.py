@@ -19,7 +19,7 @@ from operator import ge
 
 EMPTY_ROOT = sha256(b"").digest()
 NO_LEAF = bytes(32)
-"""In the first entry of a log, in place of the leaf hash of the entry before."""
+"""Placeholder for the previous entry's leaf hash in the first entry of a log."""
 MAX_SIZE = 1 << 53  # leaves of a tree
 
 _ERASURE_LABEL = b"mnemesh/erasure/v1"
@@ -225,7 +225,7 @@ def leaf(leaf_key: bytes, tier: str, rid: str) -> bytes:
 
 
 def leaves(leaf_key: bytes, tier: str, rids: Iterable[str]) -> Iterator[bytes]:
-    """The `leaf` of each of these records, in half of the time."""
+    """The `leaf` of each record; twice as fast, since the keyed hash states are reused."""
     padded = leaf_key.ljust(_BLOCK_BYTES, b"\x00")  # HMAC, RFC 2104; the key has 32 bytes
     outer = sha256(padded.translate(_OUTER_PAD))
     inner = sha256(padded.translate(_INNER_PAD))

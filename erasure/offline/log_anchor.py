@@ -1,7 +1,7 @@
 """Checks that a certificate is in its node's ledger, under a tree head that a witness signed.
 
-A node alone could remove the newest entries and sign a new head. The inclusion proof must lead to a
-head with another node's signature, directly or through consistency proofs.
+Without a witness, a node could remove the newest entries and sign a new head. The inclusion proof
+must lead to a head with another node's signature, directly or through consistency proofs.
 
 The ledger is a node's append-only audit log. The closure is the signed final status of all peers.
 """
@@ -159,8 +159,8 @@ class LogAnchor:
     def check_log(self, lines: Iterable[bytes] | None, documents: Iterable[SignedDocument]) -> None:
         """Check that the documents are those that the ledger lists for the erasure.
 
-        `lines` is the part of the ledger from the first document on, None without one. Call it
-        after `check`.
+        `lines` is the ledger from the first document's entry on, None if it was not given. Call
+        this after `check`.
         """
         if lines is None:
             self._miss("addenda not shown complete: no part of the ledger was given")

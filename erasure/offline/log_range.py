@@ -33,7 +33,7 @@ _START: Final = checks.record(
 
 @dataclass(slots=True)
 class LogRange:
-    """What a part of a ledger says about one erasure."""
+    """The entries about one erasure in a range of a ledger."""
 
     first: int  # number of its first entry
     size: int  # of the whole log at its end
@@ -43,7 +43,7 @@ class LogRange:
 
 
 def read_range(lines: Iterable[bytes], erasure_id: str, sizes: Iterable[int]) -> LogRange:
-    """The documents of an erasure in these lines, and the roots of the log at some sizes.
+    """The documents of an erasure in these lines, and the roots of the log at `sizes`.
 
     Raises Malformed for lines that are not a valid range of a log.
     """

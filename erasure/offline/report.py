@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from erasure.offline.signed_json import Json
 
 MAX_CAUSES = 500
-"""Errors that a report lists."""
+"""Maximum number of errors in a report."""
 
 
 class Verdict(IntEnum):
@@ -53,7 +53,7 @@ class PendingKind(StrEnum):
     BACKUP = "backup"  # copies are left in backups
     CLOSURE = "closure"  # the final statement on all recipients is not among the files
     FILE = "file"  # a file that was named does not exist
-    DOCUMENT = "document"  # a document listed in the ledger is missing, or the ledger is
+    DOCUMENT = "document"  # the ledger, or a document that it lists, is missing
     WITNESS = "witness"  # no other node cosigned a tree head that covers the certificate
 
 
@@ -76,7 +76,7 @@ class Cause:
 
 @dataclass(frozen=True, slots=True)
 class PendingItem:
-    """One thing that is pending."""
+    """One item that keeps a valid erasure from being complete."""
 
     kind: PendingKind
     what: str
@@ -85,7 +85,7 @@ class PendingItem:
 
     @property
     def text(self) -> str:
-        """One line for a person."""
+        """The item as one human-readable line."""
         where = f" at node {self.node_id}" if self.node_id else ""
         until = f", until {self.until}" if self.until else ""
         return f"{self.kind.value}{where}: {self.what}{until}"
@@ -103,7 +103,7 @@ class PendingItem:
 class Report:
     """Errors, pending items, notes, and facts that the certificate states.
 
-    `records` explains its counts in lines for people.
+    `records` has the certificate's counts as human-readable lines.
     """
 
     causes: list[Cause] = field(default_factory=list)
@@ -175,5 +175,5 @@ def escaped(text: str) -> str:
 
 
 def printable(text: str) -> str:
-    """`text` with control characters replaced, which could change a terminal."""
+    """`text` with control characters replaced, since a terminal would interpret them."""
     return "".join(one if one.isprintable() else "\N{REPLACEMENT CHARACTER}" for one in text)

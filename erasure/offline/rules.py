@@ -47,7 +47,7 @@ class Examined:
     doc: Doc | None  # None for an unknown predicate type
     predicate: dict[str, Any]
     subject: str  # SHA-256 in hex
-    malformed: tuple[str, ...]  # faults of schema, version or `crit`
+    malformed: tuple[str, ...]  # faults of schema, version or critical extensions (`crit`)
     wrong: tuple[str, ...]  # contradictions; not searched for in a malformed statement
     unknown: tuple[str, ...]  # paths of fields outside the schema
 

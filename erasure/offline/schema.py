@@ -1,7 +1,8 @@
 """The schema of the signed documents: their fields, types, order of lists, and enumerations.
 
 A tier is a table, cache or file that can contain copies. The closure is the signed final status of
-all peers.
+all peers. An addendum is a later addition to a certificate or to a peer's receipt. The hot graph is
+the in-memory HNSW index.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ KNOWN_CRIT: frozenset[str] = frozenset()
 LEVELS = ("L0", "L1", "L2", "L3")
 """Hidden by a filter; unreachable by every query; overwritten; encrypted with a destroyed key."""
 STANCES = frozenset({"beyond-use", "ciphertext", "none", "undeclared"})
-"""On backups: kept beyond use until a date, encrypted, not made, or nothing declared."""
+"""Backup policies: kept beyond use until a date, encrypted, not made, or nothing declared."""
 ROWS = ("pg.", "agg.")
 """Name prefixes of the tiers in the database."""
 TREATMENTS = {
@@ -50,9 +51,9 @@ TREATMENTS = {
     "unlink": (("file.",), "L2"),
     "key": (("key.", *ROWS), "L3"),
 }
-"""How a tier is cleaned: where that is possible, and the highest level that it reaches."""
+"""By removal method: the name prefixes of the tiers it applies to, and its highest level."""
 REWRITES = frozenset({"vacuum-full"})
-"""How rows reach L2 afterwards, in an addendum."""
+"""Methods by which an addendum may raise deleted rows to level L2."""
 LEFT_BYTES = ("pg.heap", "pg.index", "pg.statistic", "pg.toast", "pg.wal")
 """Files of the database that have the bytes of deleted rows until they are rewritten."""
 LEAST_TIERS = frozenset(
@@ -64,7 +65,7 @@ LEAST_TIERS = frozenset(
 )
 """Tiers that every node has, and that a certificate or receipt lists also when they are empty."""
 FENCE = "fence and scope handle"
-"""What every erasure keeps, in `retained`."""
+"""The entry of `retained` that every erasure lists: the record that blocks later writes."""
 NOT_COVERED = (
     "copies made by users",
     "freed file system blocks",

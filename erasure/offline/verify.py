@@ -70,9 +70,9 @@ def verify_files(
 
     `trust` has the public keys of the nodes. `receipts` (receipts and their notices) and `addenda`
     are folders of *.json files, or one file. `proof` shows that the certificate is in the ledger
-    whose signed tree head is `head`; `log`, the ledger from that entry on, that no document is
-    missing; `opening`, that one record is among those that the certificate counts. `require_closed`
-    makes a missing closure an error instead of pending.
+    whose signed tree head is `head`. `log`, the ledger from that entry on, shows that no document
+    is missing. `opening` shows that the certificate counts a given record. `require_closed` makes a
+    missing closure an error instead of pending.
 
     Never raises: unreadable files are errors in the report; all but `cert`, `trust` and `opening`
     are pending while they do not exist.

@@ -2,9 +2,9 @@
 
 A node "wants", that is replicates, a memory whose affinity reaches its threshold `tau`.
 
-Sender, receiver and repair server decide separately who wants a diff, and a difference of one unit
-would make repair find the same diff missing in each round. Vectors are quantised once from their
-wire bytes; everything after that is integer arithmetic. Only the threshold `tau` is measured in
+Sender, receiver and repair server decide separately whether a node wants a diff. A difference of
+1 ppm would make anti-entropy repair find the same diff missing in each round. Vectors are therefore
+quantised once from their wire bytes, and the rest is integer arithmetic. Only `tau` is measured in
 floating point: a node publishes it, and all others use the published number.
 
 A diff is one signed version of a memory.
@@ -29,7 +29,7 @@ MAX_DIM = 4096
 """Keeps |q|^2 |c|^2 of two int8 vectors far below 2^63."""
 
 TAU_PAIRS = 2_048
-"""Random pairs of vectors whose cosines are measured."""
+"""Number of random vector pairs sampled to measure `tau`."""
 TAU_MIN_VECTORS = 256
 """With fewer vectors than this, the configured threshold is used."""
 TAU_DEVIATIONS = 2.5
@@ -87,7 +87,7 @@ def quantise_wire(raw: bytes, dtype: str) -> Quantised:
 
 
 def from_q8(raw: bytes) -> Quantised:
-    """The quantised vector of its bytes. Raises InvalidInput for a wrong size or a zero vector."""
+    """Parse the bytes of a quantised vector. Raises InvalidInput for a wrong size or all zeros."""
     if not 0 < len(raw) <= MAX_DIM:
         raise InvalidInput(f"q: expected 1 to {MAX_DIM} components")
     values = np.frombuffer(raw, dtype=np.int8)
@@ -193,7 +193,7 @@ def _cosine_ppm(dot: int, norm2_a: int, norm2_b: int) -> int:
 
 
 def tau_range(settings: GossipSettings, of_model: float | None) -> tuple[float, float]:
-    """The lowest and highest threshold of a node; `of_model` is None without a calibration."""
+    """The lowest and highest `tau`; `of_model` is the model's calibrated threshold, if any."""
     if settings.tau is not None:
         return settings.tau, settings.tau
     if of_model is None:
@@ -203,10 +203,10 @@ def tau_range(settings: GossipSettings, of_model: float | None) -> tuple[float, 
 
 
 def measure_tau(vectors: Sequence[NDArray[np.floating]], floor: float, rng: random.Random) -> float:
-    """The lowest cosine of a vector that a node wants, from `floor` to 1.
+    """The threshold `tau`, the lowest cosine at which a node wants a vector; from `floor` to 1.
 
-    It is above the cosines of most pairs of `vectors`, the local vectors of one model. `floor` for
-    fewer than 256 vectors.
+    It is the mean cosine of random pairs of `vectors`, the local vectors of one model, plus 2.5
+    standard deviations. Returns `floor` for fewer than 256 vectors.
     """
     if len(vectors) < TAU_MIN_VECTORS:
         return floor

@@ -21,16 +21,16 @@ from gossip.cores.round_trip import RoundTrips
 from storage.model import NodeId
 
 REPLACEMENTS: Final = 2
-"""Members that are asked in place of silent or failing ones, at most."""
+"""Maximum number of extra members asked in place of silent or failing ones."""
 LEAST_WAIT_MS: Final = 100
 MOST_WAIT_MS: Final = 250
-"""A member is replaced after this time without an answer, if it did not answer faster before."""
+"""Bounds on the wait for a member before another is asked; its round trips set the value."""
 ANSWERED: Final = "answered"
 LATE: Final = "late"
 
 
 class Begin(NamedTuple):
-    """The question may be sent."""
+    """Start the query."""
 
 
 class Failed(NamedTuple):
@@ -51,7 +51,7 @@ class SendAsk(NamedTuple):
 
 
 class WakeAt(NamedTuple):
-    """Call again at this monotonic time; replaces earlier ones."""
+    """Set the timer to this monotonic time; replaces an earlier timer."""
 
     mono_ms: int
 
@@ -72,7 +72,7 @@ class Finish:
     asked: tuple[AskedMember, ...]  # in the order in which they were asked
     replies: tuple[MemberReply, ...]  # ordered by member
     best_unasked: float  # bound of the best member that was not asked, 0 without one
-    partial: bool  # an asked member did not answer, or a live member has no digest
+    partial: bool  # an asked member did not answer, or an unasked one has no digest (summary)
 
 
 AskEvent: TypeAlias = Begin | MemberReply | Failed | Wake
@@ -85,7 +85,7 @@ class _Sent:
 
     bound: float
     sent_ms: int
-    silent_ms: int  # when another member is asked in its place
+    silent_ms: int  # monotonic time at which another member is asked in its place
     is_replaced: bool = False
     status: str = LATE
     ms: int = 0
@@ -138,7 +138,7 @@ class AskWave:
         return SendAsk(chosen.member)
 
     def _replace(self, sent: _Sent, now: Moment) -> list[AskEffect]:
-        """Ask the next best member, once for each that is silent or failed."""
+        """Ask the next best member; each silent or failed member is replaced at most once."""
         most = self._choice.wanted + REPLACEMENTS
         if sent.is_replaced or len(self._asked) >= min(most, len(self._choice.order)):
             sent.is_replaced = True

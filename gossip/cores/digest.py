@@ -9,7 +9,7 @@ A digest is a pure function of the memories that it describes: `build` gives the
 same set, so after a removal the next digest is the one of a node that never had the memory.
 
     key = digest_key(handle_key, project)
-    rows = [DigestRow(vector, text), ...]            # live, global, announced, home here
+    rows = [DigestRow(vector, text), ...]            # live, shared memories of local agents
     body = build(rows, DigestHead(node, project, model, version), key)   # in a worker thread
     signature = sign(private, body)
     digest = decode_signed(body, signature, peer, public)                # at the receiver
@@ -43,11 +43,11 @@ DIGEST_BYTES: Final = 16 * 1024
 HEAD_BYTES: Final = 384
 """Upper bound on the bytes of all fields except the groups, with a 200-character model id."""
 MOST_STEMS: Final = 128
-"""Most stems per memory, so that a long text leaves room for the others."""
+"""Maximum number of stems per memory, so that a long text leaves room for the others."""
 CODE_SHARES: Final = (1.0, 0.4, 0.25)
 """Limits on the sign bits' share of a digest; the first that fits nearly all stems is used."""
 MOST_CUT: Final = 0.15
-"""Stems that may be left out, as a share of those that fit."""
+"""Maximum number of dropped stems, as a fraction of the stems that fit."""
 ROUNDS: Final = 2
 """Rounds of k-means; more do not change which members are chosen."""
 
@@ -81,8 +81,8 @@ class DigestBody(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     version: Stamp8
     memories: Annotated[int, Meta(ge=0, le=2**31 - 1)]  # number of memories
     codes: bytes  # one bit for each component of a group's mean vector, set if positive
-    sizes: Annotated[bytes, Meta(max_length=2 * MAX_GROUPS)]  # uint16 for each group, see `stems`
-    stems: bytes  # uint16 for each stem of a group, ascending; as many as its size; little-endian
+    sizes: Annotated[bytes, Meta(max_length=2 * MAX_GROUPS)]  # uint16 stem count per group
+    stems: bytes  # little-endian uint16 stem hashes, group by group, ascending within each
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -92,7 +92,7 @@ class MemberDigest:
     head: DigestHead
     memories: int  # number of memories that it describes
     codes: Codes  # signs of the groups' mean vectors as bits, shape (g, ceil(d / 8))
-    sizes: NDArray[np.uint16]  # stems of each group, shape (g,)
+    sizes: NDArray[np.uint16]  # number of stems in each group, shape (g,)
     stems: Fingerprints  # of all groups, ascending
     groups: NDArray[np.uint8]  # the group of each of `stems`
 
@@ -103,7 +103,7 @@ class MemberDigest:
 
 
 def digest_key(handle_key: bytes, project: ProjectId) -> bytes:
-    """The key of a project's fingerprints; only nodes of the mesh can derive it."""
+    """The key of a project's stem hashes; only nodes of the mesh can derive it."""
     return hmac.new(handle_key, DOMAIN_DIGEST + project, hashlib.sha256).digest()
 
 
@@ -164,7 +164,7 @@ def decode_signed(body: bytes, signature: bytes, node_id: NodeId, public: bytes)
 
 
 def decode(body: bytes) -> MemberDigest:
-    """The digest of bytes whose signature was verified before.
+    """Parse a digest whose signature was already verified.
 
     Raises InvalidRecord or NonCanonical.
     """

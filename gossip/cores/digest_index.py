@@ -31,7 +31,7 @@ Scores = NDArray[np.float32]
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Question:
-    """The parts of a question by which members are chosen."""
+    """The parts of a query that are used to choose the members to ask."""
 
     project: ProjectId
     key: bytes  # `digest_key` of the project
@@ -41,7 +41,7 @@ class Question:
 
 
 class DigestIndex:
-    """The m groups of all digests of a project.
+    """The groups of all digests of a project; m in array shapes is their number.
 
     Sign bits (codes) of another embedding model or dimension are ignored.
     """
@@ -117,7 +117,7 @@ class DigestIndex:
         return cosines
 
     def _coverage(self, question: Question) -> tuple[Scores, dict[str, float]]:
-        """The share of the question's words that each group has, by weight, and the weights."""
+        """Each group's weighted share of the query's words, and the weight of each term."""
         terms = [term for word in question.words for term in word]
         hashes = fingerprints(question.key, terms).astype(np.uint32)
         wanted = hashes[:, None] | np.arange(len(self.members), dtype=np.uint32) << 16

@@ -1,8 +1,9 @@
 """The cost of a copy and the energy budget of a diff, in whole milli-units.
 
-The origin signs a budget into the diff and each copy takes at least 1,000 milli-units from it,
-which bounds the number of copies. Costs are rounded up. Shares are rounded down with the remainder
-given to the first, so costs, shares and residue add up to the energy received.
+Energy limits how far a diff is forwarded. The origin signs a budget into the diff and each copy
+takes at least 1,000 milli-units from it, which bounds the number of copies. Costs are rounded up.
+Shares are rounded down with the remainder given to the first, so costs, shares and residue add up
+to the energy received.
 
 A diff is one signed version of a memory.
 """
@@ -25,13 +26,13 @@ CROWDING_PERCENT = 3
 FREE_BODY_BYTES = 4_096
 """Length up to which a body does not raise the cost."""
 MIN_BUDGET = 16
-"""Units."""
+"""Smallest budget of a diff, in units."""
 BASE_BUDGET = 20
 """Units in each budget, besides those for interested members."""
 MIN_INTERESTED = 8
-"""Members."""
+"""Lower bound on the estimated number of interested members."""
 CEILING_PER_MEMBER = 4
-"""Units."""
+"""Upper bound on a budget, in units per live member."""
 
 
 def cost(distance_ppm: int, copies_sent: int, body_bytes: int) -> int:
@@ -48,7 +49,7 @@ def cost(distance_ppm: int, copies_sent: int, body_bytes: int) -> int:
 def estimate_interested(members: int, wanting: int, sampled: int) -> int:
     """An estimate of the live members that want a diff, at least 8.
 
-    `wanting` of `sampled` profiles want it; the share is scaled to all members.
+    `wanting` of `sampled` interest profiles match it; that share is scaled to all members.
     """
     if sampled <= 0:
         return MIN_INTERESTED

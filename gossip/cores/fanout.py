@@ -24,9 +24,9 @@ from gossip.wire.messages import Hop
 from storage.model import NodeId
 
 NEAR_BONUS_PPM = 50_000
-"""Added to each weight of the draw, so that a peer at its threshold can be drawn too."""
+"""Added to each sampling weight, so that a peer exactly at its threshold can be chosen."""
 PREFIX_BYTES = 4
-"""How much of a peer's id a hop header names in its list of peers to skip."""
+"""Length of the node id prefixes in a hop header's list of peers to skip."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +35,7 @@ class Pick:
 
     peer: NodeId
     affinity_ppm: int  # affinity of its profile to the diff, 0 when unknown
-    wants: bool
+    wants: bool  # its profile matches the diff, so it is expected to store it
     explorer: bool = False  # chosen to explore, not by affinity
     explore: int = 0  # consecutive hops without a gain in affinity, see `Hop.explore`
     best_ppm: int = -PPM  # highest affinity on this branch
@@ -132,7 +132,7 @@ class FanoutPlanner:
     ) -> list[Pick]:
         """One more peer for exploration: the most similar one half of the time, else a random one.
 
-        Always at the origin, elsewhere with probability 6 eps.
+        Always at the origin, elsewhere with 6 times the exploration rate `eps_ppm` as probability.
         """
         if self.header.hop > 0 and self.rng.randrange(PPM) >= min(PPM, 6 * self.settings.eps_ppm):
             return []
@@ -147,7 +147,7 @@ class FanoutPlanner:
     def _pick_relay(self, pool: Sequence[tuple[Candidate, int]]) -> list[Pick]:
         """The nearest peer, for a diff that this node does not want.
 
-        None after `patience` hops in a row without a gain in affinity. Without any known profile a
+        Empty after `patience` hops in a row without a gain in affinity. Without any known profile a
         random peer is chosen.
         """
         if not pool:

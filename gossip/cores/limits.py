@@ -1,7 +1,7 @@
 """Rate limits and reputation scores of peers, and rate limits of local agents.
 
-Beyond its rate a peer is read more slowly, and walk copies beyond the burst are dropped. A low
-score takes privileges away in steps. Tombstones are only delayed, never dropped, at any rate or
+Reads from a peer that exceeds its rate are throttled; walk copies beyond the burst are dropped. A
+low score removes privileges in steps. Tombstones are only delayed, never dropped, at any rate or
 score. Integer arithmetic; time is passed in as monotonic milliseconds; no IO.
 
 A diff is one signed version of a memory; a walk forwards it from peer to peer, within a budget
@@ -22,18 +22,18 @@ from storage.model import AgentId, NodeId
 
 MILLI = 1_000  # thousandths in a point or token
 MAX_AGENTS = 4_096
-"""Agents whose rates are counted."""
+"""Maximum number of agents with tracked rate limits."""
 MAX_PAUSE_MS = 10_000
 MINUTE_MS = 60_000
 DISCONNECT_MS = 600_000
 REQUESTS_PER_S, REQUESTS_BURST = 50, 250
 FRAMES_PER_S, FRAMES_BURST = 2_000, 8_000
 QUESTIONS_PER_S, QUESTIONS_BURST = 10, 20
-"""Questions that one peer may ask."""
+"""Rate limit on the queries of one peer."""
 ALL_QUESTIONS_PER_S, ALL_QUESTIONS_BURST = 50, 100
-"""The same for all peers together."""
+"""Rate limit on the queries of all peers together."""
 QUESTIONS_AT_ONCE = 4
-"""Most concurrent questions of one peer."""
+"""Maximum number of concurrent queries of one peer."""
 MAX_SCORE = 50 * MILLI
 NO_COPIES = -10 * MILLI
 REPAIR_ONLY = -50 * MILLI
@@ -86,7 +86,7 @@ class Admission:
     """The decision about one frame."""
 
     accepted: bool  # False: drop the frame
-    pause_ms: int = 0  # stop reading from the peer for so long, at most 10 s
+    pause_ms: int = 0  # pause in reading from the peer, at most 10 s
 
 
 class TokenBucket:
@@ -247,8 +247,8 @@ class AgentLimits:
     def grant(self, agent: AgentId, e0_milli: int, mono_ms: int) -> int | None:
         """The energy in milli-units that a new diff may start with; None when the agent must wait.
 
-        `e0_milli` is capped at the agent's remaining budget per minute; less than 1,000 counts as
-        nothing left.
+        `e0_milli`, the requested energy, is capped at the agent's remaining budget per minute; less
+        than 1,000 counts as nothing left.
         """
         diffs, energy = self._of(agent, mono_ms)
         granted = min(e0_milli, energy.available(mono_ms))
@@ -302,7 +302,7 @@ class PeerScores:
 
 
 class QuestionRates:
-    """Rate limits on questions from peers."""
+    """Rate limits on search queries from peers."""
 
     def __init__(self) -> None:
         self._peers: dict[NodeId, TokenBucket] = {}
@@ -311,7 +311,7 @@ class QuestionRates:
 
     @contextmanager
     def admit(self, peer: NodeId, mono_ms: int) -> Iterator[bool]:
-        """Count a question while it is being answered; yields False for one beyond a rate."""
+        """Count a query while it is being answered; yields False if it exceeds a limit."""
         bucket = self._peers.setdefault(
             peer, TokenBucket(QUESTIONS_PER_S, QUESTIONS_BURST, mono_ms)
         )

@@ -18,7 +18,7 @@ from gossip.settings import MembershipSettings
 from storage.model import NodeId
 
 MAX_SUSPECT_MS = 10_000
-"""Time for which walks still choose a suspect peer."""
+"""How long a suspect peer is still chosen for walks."""
 
 
 class PeerState(StrEnum):
@@ -52,7 +52,7 @@ class FrameReceived:
 
 @dataclass(frozen=True, slots=True)
 class LivenessTick:
-    """Time passed; due twice a second or more."""
+    """A timer tick; expected at least twice a second."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,11 +104,11 @@ class Liveness:
         return peer in self._peers
 
     def remove(self, peer: NodeId) -> None:
-        """Remove a member; an unknown one is no error."""
+        """Remove a member; does nothing for an unknown one."""
         self._peers.pop(peer, None)
 
     def state(self, peer: NodeId) -> PeerState:
-        """The state of a peer; DEAD for a node that is no member."""
+        """The state of a peer; DEAD for a node that is not a member."""
         known = self._peers.get(peer)
         return known.state if known else PeerState.DEAD
 

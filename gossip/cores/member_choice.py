@@ -1,4 +1,4 @@
-"""Which members of a project can answer a question: resource selection by their digests. No IO.
+"""Chooses the members of a project to send a query to: resource selection by digests. No IO.
 
 Each group of memories in a digest gets a bound: the estimated score of its best memory. Up to three
 members are asked at once: those that together store the best groups, as originals or as replicas. A
@@ -35,7 +35,7 @@ from gossip.cores.wanted_copies import WantedCopies
 from storage.model import Hlc, NodeId, ProjectId
 
 ASKED: Final = 3
-"""Most members that are asked in parallel."""
+"""Maximum number of members that are asked in parallel."""
 LEAST_SHARE: Final = 0.4
 """A member is asked if its bound is at least this share of the best one."""
 SUFFICIENT_SHARE: Final = 0.9
@@ -45,7 +45,7 @@ GOOD_BOUND: Final = 0.5
 TOP_GROUPS: Final = 16
 """Number of top groups that the chosen members should cover."""
 RUNNERS_UP: Final = 8
-"""Runners-up that are listed, as replacements and to explain the choice."""
+"""Number of top members that are also listed, as replacements and to explain the choice."""
 REPLICA_PROBABILITY: Final = 0.8
 """Probability that a member has a replica of a memory that matches its interests."""
 SHARPNESS: Final = 8
@@ -107,7 +107,7 @@ class KnownDigests:
     def __init__(self) -> None:
         self._digests: dict[ProjectId, dict[NodeId, MemberDigest]] = {}
         self._oldest: dict[NodeId, Hlc] = {}
-        """Digests of a home from before its last known removal are refused."""
+        """By node, the time of its last known deletion; older digests are refused."""
         self._indexes: dict[ProjectId, DigestIndex] = {}
         self._wanted: WantedCopies | None = None
         self._answers: dict[NodeId, _AnswerCounts] = {}
@@ -122,7 +122,7 @@ class KnownDigests:
         return [each.head for found in [*self._digests.values()] for each in [*found.values()]]
 
     def accept(self, digest: MemberDigest) -> bool:
-        """Keep a digest; False for one that is older than the known one or than a removal."""
+        """Keep a digest; False if it predates the known one or a deletion by its node."""
         node_id, project, _, version = digest.head
         known = self.version(node_id, project)
         if version < self._oldest.get(node_id, 0) or (known is not None and version < known):
@@ -221,7 +221,7 @@ class KnownDigests:
     def learn(self, member: NodeId, bound: float, best: float, now: Moment) -> None:
         """Compare an answer with the bound of its member.
 
-        `best` is the score of the best hit that it gave in the merged answer, 0 without one.
+        `best` is the score of the member's best hit in the merged answer, 0 without one.
         """
         undiscounted = bound / float(self._trust([member])[0])
         near, asked, at_ms = self._answers.get(member, _AnswerCounts()).aged(now.mono_ms)

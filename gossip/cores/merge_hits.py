@@ -27,7 +27,7 @@ class MemberHit:
     memory_id: MemoryId
     version: Hlc  # of the memory
     text: str
-    cosine: float  # of its vector and the question, computed by the asker
+    cosine: float  # of its vector and the query vector, computed by the querying node
     record: object = None  # opaque here; the caller builds the result from it
     verified: bool = True  # signed by its author; local rows count as verified
 
@@ -51,7 +51,7 @@ class Merged(NamedTuple):
 def merge(
     own: Iterable[MemberHit], replies: Iterable[MemberReply], score: Callable[[str], float]
 ) -> Merged:
-    """All hits, whatever the order of the answers. `score` is the word score of a text.
+    """Deduplicate all hits, independently of reply order. `score` gives a text's word score.
 
     Of several versions of a memory a verified one is preferred, then the newest, then the local
     one.

@@ -3,7 +3,7 @@
     call = OfficerCall(now)
     step = call.handle(piece, now)
 
-The driver passes on what arrives, calls `handle(Wake(), now)` at the time of the last `WakeAt`, and
+The driver passes in each chunk, calls `handle(Wake(), now)` at the time of the last `WakeAt`, and
 is done at `Answered` or `Unanswered`.
 
 An officer is a user who handles data protection requests.
@@ -18,7 +18,7 @@ from gossip.cores.moment import Moment
 from gossip.wire.messages import OfficerStatus, OfficerTell
 
 MAX_ANSWER: Final = 8 << 20
-"""Bytes of a whole answer."""
+"""Maximum size of a whole answer, in bytes."""
 SILENT_MS: Final = 60_000
 """Timeout for the next chunk; the first one follows a search of the whole store."""
 MOST_MS: Final = 300_000
@@ -53,14 +53,14 @@ CallStep: TypeAlias = WakeAt | Answered | Unanswered
 
 
 class OfficerCall:
-    """One question to one member."""
+    """The state of one request to one member."""
 
     def __init__(self, now: Moment) -> None:
         self._end_ms = now.mono_ms + MOST_MS
         self._pieces: list[bytes] = []
         self._size = 0
         self.step: CallStep = WakeAt(now.mono_ms + SILENT_MS)
-        """What `handle` returned last."""
+        """The latest result of `handle`."""
 
     def handle(self, event: CallEvent, now: Moment) -> CallStep:
         """The next step; events after the final one are ignored."""

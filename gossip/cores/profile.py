@@ -5,7 +5,7 @@ the node's agents first, then the summaries of its clusters by weight. A receive
 newest version of each peer. Every live member of a project is a candidate of the view. No IO.
 
 A walk forwards a memory from peer to peer. Affinity is the similarity of a memory to a node's
-interests.
+interests, in parts per million (ppm).
 """
 
 from __future__ import annotations
@@ -44,11 +44,11 @@ BIAS_SCALE_PPM = 30_000
 MOVED_PPM = 50_000
 """Cosine distance in millionths above which a vector counts as changed."""
 MIN_PERIOD_MS = 60_000
-"""The least time between a profile and the next one whose interests moved."""
+"""Minimum interval before a profile is republished because an interest vector changed."""
 REFRESH_MS = 600_000
 """The time after which an unchanged profile is sent again."""
 CURRENT_MS = 2 * REFRESH_MS + MIN_PERIOD_MS
-"""A profile that was received longer ago is ignored: two refreshes were missed."""
+"""Maximum age of a received profile; an older one missed two refreshes and is ignored."""
 
 _RANK = {MemoryKind.AGENT: 0, MemoryKind.BEACON: 1, MemoryKind.L2: 2, MemoryKind.L1: 3}
 
@@ -120,8 +120,8 @@ class Profile:
 class ProfileCandidate:
     """A vector that may enter the profile: the interests of an agent, or a summary.
 
-    The caller omits summaries that are dirty, contain an erased input or have fewer than `k_min`
-    inputs.
+    The caller omits summaries that are stale, contain an erased input or have fewer than
+    `erasure.k_min` inputs.
     """
 
     memory_id: MemoryId
@@ -193,7 +193,7 @@ def decode_signed(body: bytes, signature: bytes, node_id: NodeId, public: bytes)
 
 
 def decode(body: bytes) -> Profile:
-    """The profile of bytes whose signature was verified before.
+    """Parse a profile whose signature was already verified.
 
     Raises InvalidRecord or NonCanonical.
     """
@@ -253,7 +253,7 @@ class View:
     complete: bool = False  # a current profile of every live member is known
 
     def count_interested(self, q: Quantised) -> tuple[int, int]:
-        """The profiles that want the vector, and all known ones."""
+        """The number of profiles that want the vector, and the number of known profiles."""
         asked = [each.profile for each in self.candidates if each.profile is not None]
         return sum(profile.wants(q) for profile in asked), len(asked)
 

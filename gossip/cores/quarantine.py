@@ -1,15 +1,17 @@
 """Quarantine: a node sends no content while it may have missed a deletion.
 
-A node enters it after a long stop, a jump of its wall clock, `sync_s` without tombstone sync or a
-healed partition, and leaves it after tombstone syncs with `peers` live members. Receiving,
-tombstones, their repair and local writes continue, so a mesh whose nodes all restart at once leaves
-quarantine without an operator. A node that joined accepts no content either, until it has the
-tombstones of two members that are in sync, since one may be malicious, or of all linked members,
-one of them in sync. One state per project; no IO.
+A node enters quarantine after a long downtime, a jump of its wall clock, `sync_s` without a
+tombstone sync, or a healed partition. It leaves after tombstone syncs with `peers` live members.
+Receiving, tombstone exchange and local writes continue, so a mesh whose nodes all restart at once
+leaves quarantine without an operator. One state per project; no IO.
 
-A single peer that returns from dead pauses content to and from that peer alone, until its
-tombstones are here. So does the first contact with a member whose node started long after it was
-admitted; that does not count as a healed partition.
+A newly joined node also accepts no content. It needs the tombstones of two members that are in
+sync, since one may be malicious, or those of all linked members with at least one in sync. A member
+is in sync when it has the tombstones of all live members.
+
+When a single dead peer comes back, content to and from that peer alone is paused until its
+tombstones have arrived. The same applies at the first contact with a member whose node started long
+after it was admitted; that does not count as a healed partition.
 """
 
 from __future__ import annotations
@@ -30,9 +32,9 @@ HEAL_DIVISOR = 10
 JOIN_SYNCS = 2
 """A newly joined node needs the tombstones of at most this many members that are in sync."""
 LINK_WAIT_MS = 5_000
-"""How long a node that joined waits for members without a link."""
+"""How long a newly joined node waits for members without a link."""
 ANSWER_WAIT_MS = 60_000
-"""How long it waits for the tombstones of the others."""
+"""How long a newly joined node waits for the tombstones of linked members."""
 
 
 class QuarantineCause(StrEnum):
@@ -49,7 +51,7 @@ class QuarantineCause(StrEnum):
 class Started:
     """The node started."""
 
-    down_ms: int  # since the last time that it saved in the database
+    down_ms: int  # downtime since the last time saved in the database
     alive: frozenset[NodeId] = frozenset()  # other members, suspects included
     dead: frozenset[NodeId] = frozenset()
     cause: QuarantineCause | None = None  # as saved before the stop
@@ -87,7 +89,7 @@ class MemberRemoved:
 
 @dataclass(frozen=True, slots=True)
 class QuarantineTick:
-    """Time passed; due once a second."""
+    """A timer tick; expected once a second."""
 
     linked: frozenset[NodeId] = frozenset()  # nodes with an open link
 
@@ -216,7 +218,11 @@ class Quarantine:
             self._synced -= back
 
     def _enter(self, cause: QuarantineCause, now: Moment) -> None:
-        """A new cause discards earlier syncs; the present one and NO_SYNC do not. JOINED stays."""
+        """Enter quarantine, discarding earlier syncs.
+
+        Does nothing without other members, or if the current cause is `cause` or JOINED. NO_SYNC
+        never replaces another cause.
+        """
         if not self.members or self.cause in (cause, QuarantineCause.JOINED):
             return
         if self.cause is None or cause is not QuarantineCause.NO_SYNC:
@@ -287,7 +293,7 @@ class Quarantines:
         return self.may_send_content(project) and peer not in self.paused(project)
 
     def may_take_content(self, project: ProjectId) -> bool:
-        """False until a project that this node joined has its tombstones."""
+        """False while this node waits for the tombstones of a project that it just joined."""
         found = self._projects.get(project)
         return found is None or found.may_take_content
 

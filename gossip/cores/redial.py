@@ -1,4 +1,4 @@
-"""When a peer is dialled again, and how many dials one node starts. No IO."""
+"""Exponential back-off for redialling peers, and a rate limit on dials. No IO."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class Redials:
     """The back-off of each target, which is a node id or an address, and the budget of dials.
 
     A wait doubles from 1 s to 60 s, +-20 %, with each dial that failed and each link that ended
-    within its first minute. A longer link clears it.
+    within its first minute. A link that lasts longer resets the back-off.
     """
 
     rng: random.Random
@@ -33,7 +33,7 @@ class Redials:
         return all(self._waits.get(each, (0, 0))[0] <= mono_ms for each in targets)
 
     def waited_ms(self, target: NodeId | str) -> int:
-        """The last wait of a target, 0 without one: those with a short one are dialled first."""
+        """A target's last back-off, 0 without one; shorter back-offs are dialled first."""
         return self._waits.get(target, (0, 0))[1]
 
     def take(self, mono_ms: int) -> bool:

@@ -1,4 +1,4 @@
-"""How long to wait for the ack of a peer: by its measured round trips, after RFC 6298. No IO."""
+"""Ack timeouts per peer, computed from measured round-trip times as in RFC 6298. No IO."""
 
 from __future__ import annotations
 
@@ -26,5 +26,5 @@ class RoundTrips:
         return max(least_ms, min(mean + 4 * deviation, MAX_WAIT_MS))
 
     def forget(self, peer: NodeId) -> None:
-        """Remove a peer; an unknown one is no error."""
+        """Remove a peer; does nothing for an unknown one."""
         self._peers.pop(peer, None)

@@ -1,4 +1,4 @@
-"""Signed records of a peer that this node could not apply, and where pulls from the peer continue.
+"""Tracks a peer's signed records that this node could not apply, and the cursors of its pulls.
 
 Records of a project are pulled in the order of the peer's sequence numbers. A refused record delays
 nothing: the pull continues after it. A record that no known key verifies is requested again when an
@@ -40,7 +40,7 @@ class SkippedRecords:
             self._reasons.popitem(last=False)
 
     def settle(self, digest: bytes) -> None:
-        """Remove a record that was applied after all."""
+        """Remove a skipped record that has now been applied."""
         self._reasons.pop(digest, None)
 
     def position(self, project: ProjectId, saved: int) -> int:
@@ -57,11 +57,11 @@ class SkippedRecords:
         return False
 
     def waits(self, project: ProjectId) -> bool:
-        """Whether a record of the project has not been verified."""
+        """Whether a record of the project is still unverified."""
         return project in self._positions
 
     def restart(self, project: ProjectId) -> None:
-        """Forget where pulls continue; the next one starts at the saved sequence number."""
+        """Reset the cursor; the next pull starts at the saved sequence number."""
         self._positions.pop(project, None)
         self._again.discard(project)
 

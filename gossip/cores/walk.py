@@ -1,4 +1,4 @@
-"""The walk of a diff through the mesh, decided one event at a time.
+"""The state machine that forwards diffs through the mesh.
 
 `Walk.handle(event, now)` gets an event with all facts that it depends on and returns effects in
 order. Effects after a `Persist` run after its commit, so no frame leaves without a record. The same
@@ -10,7 +10,8 @@ the same peer adds none.
 
 The driver holds a lock per diff from reading the facts to the commit.
 
-A diff is one signed version of a memory; a walk forwards it from peer to peer.
+A diff is one signed version of a memory; a walk forwards it from peer to peer. Each copy costs
+energy, a budget that bounds the number of copies; `e0` is its initial value.
 """
 
 from __future__ import annotations
@@ -60,7 +61,7 @@ from storage.identity.clock import millis
 from storage.model import NodeId
 
 REMEMBERED_COPIES = 8_192
-"""Received copies whose answer is remembered, for peers that send them again."""
+"""Number of received copies whose ack is cached, for peers that retransmit them."""
 
 
 @dataclass(slots=True)
@@ -195,7 +196,7 @@ class Walk:
         """The energy that this copy adds, and any penalty for its sender.
 
         An honest sender paid at least one unit a hop, so more than `e0` less the hops is forged.
-        The clamp also applies the ceiling of this project, without a penalty: two nodes may count
+        `e0` is also capped at twice the project's `ceiling`, without a penalty: two nodes may count
         members differently.
         """
         notes: list[OutEvent] = []
@@ -283,7 +284,7 @@ class Walk:
             self._acked.popitem(last=False)
 
     def _due(self, peer: NodeId, now: Moment) -> int:
-        """When a copy that is sent now counts as unanswered."""
+        """The monotonic ack deadline of a copy that is sent now."""
         return now.mono_ms + self.round_trips.wait_ms(
             peer, round(self.settings.ack.timeout_s * 1_000)
         )
@@ -336,8 +337,8 @@ def _age_ms(event: RecvCopy, now: Moment) -> int:
 def _score_sender(peer: NodeId, facts: Facts, wanted: bool) -> list[OutEvent]:
     """The change to the score of the peer that sent the first copy.
 
-    An unwanted copy counts against it only when all profiles are known, since it had no reason to
-    explore then.
+    An unwanted copy is penalised only when the interests of all members are known, since the
+    sender then had no reason to try an uninterested peer.
     """
     if wanted:
         return [ScorePeer(peer, PeerEvent.USEFUL)]

@@ -80,7 +80,7 @@ STOP_REASONS = {
     Refusal.QUARANTINED: StopReason.QUARANTINED,
     Refusal.JOINING: StopReason.QUARANTINED,
 }
-"""The reason for the end of a walk by refusal; INVALID for all others."""
+"""The stop reason for each refusal; refusals that are not listed map to INVALID."""
 PENALTIES = {
     Refusal.NONCANONICAL: PeerEvent.BAD_SIGNATURE,
     Refusal.MALFORMED: PeerEvent.MALFORMED,
@@ -89,7 +89,7 @@ PENALTIES = {
 }
 """The refusals that lower the sender's score."""
 CHECKED_LAST = frozenset({Refusal.DRIFT, Refusal.RATE})
-"""A copy that also has too many hops or is too old is refused for that instead."""
+"""Refusals that are reported only if the copy passes the hop and age checks."""
 
 
 class CopyStorage(StrEnum):
@@ -117,7 +117,7 @@ class WalkDiff:
 
 @dataclass(frozen=True, slots=True)
 class SeenWalk:
-    """What this node did in a walk, a row of the table `seen`. Later copies are duplicates."""
+    """This node's state in one walk, a row of the table `seen`. Later copies are duplicates."""
 
     diff_id: bytes
     first_hlc: Hlc  # timestamp of the first copy here
@@ -142,7 +142,7 @@ class Facts:
     own: Profile | None  # this node's profile; None when it has no interests
     view: View  # the peers that may be chosen
     members: int  # live members of the project, this node included
-    stamp: Hlc  # now, as HLC
+    stamp: Hlc  # now, as a hybrid logical clock timestamp
     may_send: bool = True  # False in quarantine
     refusal: Refusal | None = None  # verdict of the checks that need rows, keys or rates
 

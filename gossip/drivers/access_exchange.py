@@ -1,6 +1,6 @@
 """Synchronises access lists, the signed member lists of projects, between nodes.
 
-A list is announced by version and hash. A node with an older one sends the ids of the members that
+A list is announced by version and hash. A node with an older list sends the ids of the members that
 it knows and gets the others in pages, so that no message contains the whole list of a large
 project. The project key signs the hash of the whole list; only a list with that hash is stored.
 """
@@ -30,6 +30,7 @@ from storage.rows import registry
 log = logging.getLogger(__name__)
 
 PULL_MS = 20_000
+"""Timeout after which an unanswered request is repeated."""
 PER_S, BURST = 5, 50
 """Rate limit of list requests and replies on one link; excess ones are retried after 20 s."""
 
@@ -66,7 +67,7 @@ class AccessExchange:
         return [each for each in answers if each is not None]
 
     def overdue(self) -> list[AclPull]:
-        """Requests without an answer for 20 s."""
+        """The requests to repeat: those without an answer for 20 s."""
         mono = self.mesh.mono_ms()
         late = [key for key, each in self._fetches.items() if mono - each.asked_ms >= PULL_MS]
         return [self._pull(self.mesh.access.current.projects[key]) for key in late]
@@ -158,7 +159,7 @@ class AccessExchange:
     async def _store(
         self, own: ProjectAccess, page: AclPage, members: Mapping[bytes, AclNode]
     ) -> bool:
-        """False when a newer list was stored meanwhile. Raises InvalidInput, KeyError."""
+        """Store the list; False if a newer one exists by now. Raises InvalidInput, KeyError."""
         body = records.encode(
             AclBody(
                 mesh=own.acl.mesh,

@@ -57,15 +57,15 @@ class UnexpectedMessage(WireError):
 
 @dataclass(frozen=True, slots=True)
 class ChannelLimits:
-    """Deadlines in seconds and numbers of links."""
+    """Timeouts in seconds, and limits on connections and waiting senders."""
 
     connect_s: float = 5.0  # until TCP is connected
     handshake_s: float = 5.0  # for TLS and both hellos
     frame_s: float = 10.0  # from the first to the last byte of a frame
     idle_s: float = 90.0  # without a frame until the link is closed
-    send_s: float = 15.0  # for one message, including the wait for others
+    send_s: float = 15.0  # for one message, including the wait for other senders
     bye_s: float = 1.0  # for the Bye before a close
-    half_open: int = 32  # connections without an accepted hello, in all
+    half_open: int = 32  # connections without an accepted hello, in total
     half_open_per_source: int = 16  # the same from one address
     per_peer: int = 4  # links to one node
     waiting_senders: int = 64  # tasks that may wait to send
@@ -84,7 +84,7 @@ class PeerChannel:
     """An accepted link. One task may receive at a time; any number may send.
 
     The peer's acks carry `own_nonce`, this node's acks carry `peer_nonce`. `received_at` is the
-    trio time of the last frame, `closed_for` the reason for which this node closed the link first.
+    trio time of the last frame. `closed_for` is the reason if this node initiated the close.
     """
 
     def __init__(

@@ -23,11 +23,11 @@ from storage.postgres.pool import Tx
 from storage.rows import deliveries, memories
 
 FETCH_S = 30.0
-"""Seconds for all pieces of a text."""
+"""Timeout for fetching a whole text, in seconds."""
 MAX_FETCHES = 4
-"""Concurrent fetches over one link."""
+"""Maximum number of concurrent fetches over one link."""
 MAX_WAITING = 64
-"""Fetches that wait for one of these."""
+"""Maximum number of queued fetches per link."""
 
 
 class ContentFetcher:
@@ -40,7 +40,7 @@ class ContentFetcher:
 
     @property
     def is_full(self) -> bool:
-        """Whether MAX_WAITING fetches wait; another one is to be refused."""
+        """Whether MAX_WAITING fetches are queued, so that the caller must refuse another."""
         return self._slots.statistics().tasks_waiting >= MAX_WAITING
 
     async def put(self, piece: Content) -> None:

@@ -26,7 +26,7 @@ from storage.model import NodeId
 log = logging.getLogger(__name__)
 
 DIAL_INTERVAL_S = 1.0
-"""Seconds between searches for missing links."""
+"""Seconds between checks for missing links."""
 
 Handler: TypeAlias = Callable[[PeerChannel], Awaitable[None]]
 Target: TypeAlias = tuple[NodeId | str, str, NodeId | None]

@@ -149,7 +149,7 @@ def encode_diff(
 
 
 async def reannounce(mesh: GossipContext, project: ProjectId, profile: Profile) -> int:
-    """Sign new diffs for memories that a peer wants and that have none; returns their number.
+    """Sign diffs for memories that a peer wants but that have no diff; returns their number.
 
     At most once an hour for each peer and project. Memories that the peer is known to store are
     omitted.

@@ -2,7 +2,7 @@
 
 A TLS 1.3 client that is refused still sees its own handshake succeed, so a link counts as open only
 after the peer's Accepted. `gossip/drivers/transport.py` sets the deadline and closes the connection
-of a failed opening.
+if the handshake fails.
 """
 
 from __future__ import annotations

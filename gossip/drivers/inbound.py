@@ -1,8 +1,8 @@
 """Diffs and withdrawals of peers: parse, verify, check for deletions, store.
 
-This is the only way by which a peer's memory is stored. The walk or repair decides whether it is
-wanted. Within the transaction it is refused when it was forgotten or erased. Of several versions of
-a memory the one with the highest timestamp stays, in whatever order they arrive.
+This is the only path that stores a peer's memory. The caller, a walk or anti-entropy repair,
+decides whether to store it; the transaction refuses a memory that was forgotten or erased. The
+version with the highest timestamp wins, regardless of the order of arrival.
 
 A diff is one signed version of a memory; a walk forwards it from peer to peer. A withdrawal revokes
 the sharing of a memory. An agent's home is the node that hosts it. A holder is a peer with a copy.
@@ -143,7 +143,7 @@ def read_diff(mesh: GossipContext, body: bytes, sig: bytes, peer: NodeId) -> Inb
 def verify_diff(mesh: GossipContext, inbound: Inbound, *, signed: bool = True) -> None:
     """Check signature and origin of a diff; the signature is the most expensive check.
 
-    Unless `signed`, it may be missing; a wrong one is refused in any case. Raises CopyRefused.
+    `signed=False` accepts an empty signature, but never a wrong one. Raises CopyRefused.
     """
     wire = records.SignedRecord(b=inbound.body, s=inbound.sig)
     try:
@@ -162,8 +162,8 @@ async def persist_copy(
 ) -> StoredMemory | None:
     """Store a copy as the walk's `Persist` effect specifies, unless it was forgotten or erased.
 
-    Returns the new memory, None when it is not kept or known. Raises ScopeErased, Tombstoned and
-    Outdated; nothing has changed then.
+    Returns the new memory, None if it is not stored or already known. Raises ScopeErased,
+    Tombstoned and Outdated; nothing has changed then.
     """
     await lock_and_check(tx, mesh, inbound)
     await save_seen(tx, persist.seen)
@@ -375,7 +375,8 @@ async def apply_withdrawal(
 ) -> list[MemoryId]:
     """Delete older versions of a withdrawn memory and refuse them from now on; returns the ids.
 
-    Stored even if this node never had the memory. Idempotent. Raises ScopeErased and Tombstoned.
+    Stored even if this node never had the memory. Idempotent. Raises ScopeErased and Tombstoned,
+    and Void if the memory belongs to another agent.
     """
     version = clock.from_bytes(record.hlc)
     await derived_memories.lock_graphs(tx, [record.memory])

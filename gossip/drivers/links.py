@@ -54,7 +54,7 @@ class Links:
     limits: ChannelLimits = field(default_factory=ChannelLimits)
     wall: Callable[[], datetime] = _wall
     _live: dict[NodeId, list[PeerChannel]] = field(default_factory=dict)
-    _half_open: Counter[str] = field(default_factory=Counter)  # slots taken by IP address
+    _half_open: Counter[str] = field(default_factory=Counter)  # handshakes by IP address
 
     def replace_pinned(self, certificates: Iterable[bytes]) -> frozenset[NodeId]:
         """Pin exactly these certificates and close the links of removed nodes; returns those.
@@ -119,7 +119,7 @@ class Links:
         self._live.setdefault(channel.peer_id, []).append(channel)
 
     def remove(self, channel: PeerChannel) -> None:
-        """Remove a link; an unknown one is no error."""
+        """Remove a link; does nothing for an unknown one."""
         channels = self._live.get(channel.peer_id, [])
         if channel in channels:
             channels.remove(channel)

@@ -1,7 +1,7 @@
-"""Access lists, cards and profiles, exchanged when a link opens and on changes; states of members.
+"""Exchanges access lists, cards and profiles with peers, and tracks the liveness of members.
 
-What peers send here is signed; what does not verify is counted and changes nothing. States are
-measured by each node and not sent.
+These signed records are sent when a link opens and when they change; invalid ones are counted and
+ignored. Each node determines liveness itself and does not gossip it.
 
 A profile lists a node's interests as vectors. An agent's home is the node that hosts it. A card is
 a signed record of public keys. In quarantine, a node sends no content because it may have missed
@@ -117,7 +117,7 @@ async def issue_missing_cards(
 ) -> None:
     """Issue and send the cards that agents of this node lack before they announce in a project.
 
-    The node's own agent is among them: it owns the summaries of every project.
+    This includes the node's own agent, which owns the summaries of every project.
     """
     projects = mesh.access.current.projects
     missing = {
@@ -163,7 +163,7 @@ def node_card(mesh: GossipContext) -> bytes:
 
 
 async def handle_profile(mesh: GossipContext, channel: PeerChannel, message: ProfileMsg) -> None:
-    """Keep a peer's profile when it verifies, is newer and of an open project that both share."""
+    """Store a peer's profile if it is valid, newer, and for a shared project that is not erased."""
     entry = mesh.access.current.nodes().get(channel.peer_id)
     if entry is None:
         return
@@ -197,7 +197,7 @@ async def _keep_profile(tx: Tx, mesh: GossipContext, received: Profile, body: by
 
 
 async def handle_cards(mesh: GossipContext, channel: PeerChannel, message: Cards) -> None:
-    """Keep cards that verify: those of agents, and the peer's own card."""
+    """Store the valid agent cards of a message, and process the peer's own node card."""
     keys, changed, taken = mesh.node.keys, False, False
     for wire in message.cards:
         try:
@@ -213,7 +213,7 @@ async def handle_cards(mesh: GossipContext, channel: PeerChannel, message: Cards
         if known == card:
             continue
         if mesh.node.clock.observe(card.hlc) is not Stamp.ACCEPTED:
-            mesh.hooks.count("refused_total", "card")  # it would override every later move
+            mesh.hooks.count("refused_total", "card")  # its timestamp would override later moves
             continue
         if await mesh.db.transact(_keep_card, mesh, card):
             changed = True
@@ -241,8 +241,8 @@ async def _keep_card(tx: Tx, mesh: GossipContext, card: Card) -> bool:
 async def admit_members(mesh: GossipContext) -> None:
     """Update member rows, pinned certificates, liveness and links from the access lists.
 
-    Links of removed nodes are closed. Hellos name the shared projects, so links to nodes that share
-    another one now are closed and dialled again. Idempotent.
+    Links of removed nodes are closed. Hellos list the shared projects, so a link to a node that now
+    shares an additional project is closed and dialled again. Idempotent.
     """
     access = await mesh.access.reload(mesh.db)
     own = mesh.node.node_id
@@ -298,8 +298,8 @@ async def close_outdated(mesh: GossipContext, channel: PeerChannel) -> None:
 async def _purge_agents_without_home(mesh: GossipContext) -> None:
     """Delete the memories of agents whose home was removed from a project. Idempotent.
 
-    Their cards, tombstones, withdrawals and fences stay. A node that was away gets them, and its
-    older cards and copies are refused. An agent whose key is here has its home here again.
+    Their cards and deletion records stay, so that a node that was offline receives them and its
+    older cards and copies are refused. This node becomes the home of agents whose key it has.
     """
     projects = mesh.access.current.projects.values()
     without_home = [
@@ -310,8 +310,8 @@ async def _purge_agents_without_home(mesh: GossipContext) -> None:
     keys = mesh.node.keys
     own = [(agent_id, project) for project, agent_id in without_home if keys.has_agent(agent_id)]
     await issue_missing_cards(mesh, own)
-    # Waits for transactions that are storing a copy; later ones see that it has no home. They lock
-    # its row first, so this lock is released before a page locks rows.
+    # Waits for transactions that are storing a copy; later ones see that its agent has no home.
+    # They lock the row before this lock, so it is released before `_purge_page` locks rows.
     await mesh.db.transact(tombstones.lock)
     for project_id in {project for project, _ in without_home}:
         while gone := await mesh.db.transact(_purge_page, mesh, project_id):
@@ -325,8 +325,8 @@ def _agents_without_home(project: ProjectAccess) -> list[AgentId]:
 async def _purge_page(tx: Tx, mesh: GossipContext, project_id: ProjectId) -> list[MemoryId]:
     """Delete memories of agents that have no home any more; returns the ids of one page.
 
-    Those of an agent that was moving from here to the removed node stay for another move. Those
-    under a legal hold are hidden.
+    Memories of an agent that was moving from here to the removed node are kept, so that it can move
+    again. Memories under a legal hold are hidden.
     """
     keys, project = mesh.node.keys, mesh.access.current.projects[project_id]
     agents = [
@@ -334,7 +334,7 @@ async def _purge_page(tx: Tx, mesh: GossipContext, project_id: ProjectId) -> lis
         for agent_id in _agents_without_home(project)
         if not keys.has_agent(agent_id) and keys.left_agent(agent_id) is None
     ]
-    await graphs.lock_all(tx, *agents)  # before the rows, as every writer of a graph
+    await graphs.lock_all(tx, *agents)  # lock order: knowledge graphs before rows
     ids = await memories.ids_of_agents(tx, project_id, agents, PURGE_PAGE)
     await purge_with_derived(tx, mesh.node, await memories.by_ids(tx, ids), actor="revoke")
     return ids
@@ -423,7 +423,7 @@ def _notify_quarantine(mesh: GossipContext, node_id: NodeId, event: MemberChange
 
 
 async def _take_node_card(mesh: GossipContext, channel: PeerChannel, wire: bytes) -> bool:
-    """True for a node card or key proof; it must be the peer's own. Raises InvalidRecord."""
+    """Apply the peer's node card or key proof; False for other records. Raises InvalidRecord."""
     signed = records.parse_signed(wire, max_bytes=2048)
     card: NodeCard | KeyProof
     try:

@@ -51,7 +51,7 @@ class NotAnswered(Unavailable):
 
 
 async def ask_member(mesh: GossipContext, member: NodeId, question: OfficerAsk) -> bytes:
-    """The answer of a member to an officer of this node, within 5 min.
+    """Send an officer's request to a member and return its encoded answer; waits up to 5 min.
 
     Raises NotAnswered, and InvalidInput for conditions that are too long to be sent.
     """
@@ -89,7 +89,7 @@ async def _await_answer(mesh: GossipContext, running: RunningCall) -> bytes:
 
 
 def take_answer(mesh: GossipContext, member: NodeId, piece: OfficerTell) -> None:
-    """Pass on a piece of an answer; one that was not asked for is dropped."""
+    """Pass a chunk of an answer to the waiting request; unsolicited chunks are dropped."""
     running = mesh.officer_calls.get(piece.number)
     if running is not None and running.member == member:
         running.call.handle(piece, mesh.now())
@@ -105,7 +105,7 @@ def end_calls(mesh: GossipContext, member: NodeId) -> None:
 
 
 async def answer_officer(mesh: GossipContext, channel: PeerChannel, asked: OfficerAsk) -> None:
-    """Answer an officer of a peer, in pieces."""
+    """Answer the request of a peer's officer, in chunks of at most 48 KiB."""
     CALLER.set(f"peer:{channel.peer_id.hex()}")  # limits its share of the database pool
     status, data = OfficerStatus.REFUSED, b""
     if channel.peer_id in mesh.erasure.settings.officer_nodes and not channel.tombstones_only:
@@ -125,7 +125,7 @@ async def answer_officer(mesh: GossipContext, channel: PeerChannel, asked: Offic
 async def _answer(
     mesh: GossipContext, channel: PeerChannel, asked: OfficerAsk
 ) -> tuple[OfficerStatus, bytes]:
-    """The status and the answer; errors are returned as a status."""
+    """Run the request; returns the status and the encoded answer. Errors become a status."""
     peer, shared = channel.peer_id, channel.shared_projects
     within = shared & {asked.project} if asked.project else {*shared, None}
     try:

@@ -1,8 +1,8 @@
 """Sends the outbox, a durable message queue, to a peer, and handles the peer's outbox messages.
 
-Rows are durable and leave in the order fence, notice, tombstone, revision, document, tree head.
-Each is sent again until the peer has acknowledged it. Only this module and `repair` change their
-state.
+Rows are sent in the order fence, notice, tombstone, revision, erasure document, ledger tree head.
+Each is sent again until the peer has acknowledged it. Only this module, `repair` and `walk_driver`
+change their state.
 
 A scope is the agent, project or set of memories to erase. A fence is a signed record that blocks
 writes of erased data. A withdrawal revokes the sharing of a memory. A card is a signed record of
@@ -60,18 +60,19 @@ from storage.rows.outbox import OutboxTopic
 BATCH = 256
 """Outbox rows that are read per batch."""
 POLL_S = 1.0
+"""Seconds between reads of the outbox without a wakeup."""
 MAX_DOCUMENTS = 16
-"""Documents of one link that are received at the same time."""
+"""Maximum number of partly received documents per link."""
 MAX_INCOMING = 2 * MAX_OBJECT
-"""Bytes of these documents."""
+"""Maximum total bytes of the partly received documents of a link."""
 MAX_SENT = 4_096
-"""Sent tombstones that wait for an acknowledgement."""
+"""Maximum number of unacknowledged tombstones that are tracked per link."""
 DRIFT = "drift"
-"""The reason for a withdrawal whose timestamp is too far in the future."""
+"""The refusal reason for a withdrawal whose timestamp is too far in the future."""
 UNDECIDED = frozenset({Unverifiable.code, BadSignature.code, DRIFT, ConsentEnded.code})
-"""Reasons that another access list, card or setting, or time, can change."""
+"""Refusal reasons that are not final: time or a new access list, card or setting can lift them."""
 MALFORMED = frozenset({InvalidRecord.code, NonCanonical.code})
-"""Reasons that lower the sender's score: honest nodes forward no such record."""
+"""Refusal reasons that lower the sender's score: honest nodes forward no such record."""
 
 
 @dataclass(slots=True)
@@ -81,7 +82,7 @@ class SentTombstones:
     A row that is evicted is sent again after its back-off.
     """
 
-    # record id to the row's subject, and to the version that a withdrawal ends
+    # by record id: the subject of the outbox row and, for a withdrawal, its version
     subjects: OrderedDict[bytes, tuple[bytes, bytes | None]] = field(default_factory=OrderedDict)
 
     def record(self, record_id: bytes, subject: bytes, version: bytes | None = None) -> None:
@@ -94,10 +95,10 @@ class SentTombstones:
 
 @dataclass(slots=True)
 class PartialDocuments:
-    """Documents of which some pieces have arrived: at most 16 and 2 MiB per link.
+    """Reassembly buffer for chunked documents: at most 16 documents and 2 MiB per link.
 
-    Pieces arrive in order; offset 0 starts a document again; the oldest document is dropped for
-    room.
+    Chunks must arrive in order; offset 0 restarts a document. Above a limit, the oldest document
+    is evicted.
     """
 
     _parts: OrderedDict[tuple[Topic, bytes], tuple[int, bytearray]] = field(
@@ -106,11 +107,11 @@ class PartialDocuments:
 
     @property
     def size(self) -> int:
-        """Bytes of all pieces."""
+        """Total bytes buffered."""
         return sum(len(held) for _, held in self._parts.values())
 
     def add(self, message: Deliver) -> bytes | None:
-        """Keep a piece; returns the document when it is complete."""
+        """Buffer a chunk; returns the document when it is complete."""
         key = (message.topic, message.subject)
         if message.offset == 0:
             self._parts.pop(key, None)
@@ -129,7 +130,7 @@ class PartialDocuments:
 
 
 async def send_outbox(mesh: GossipContext, channel: PeerChannel, sent: SentTombstones) -> None:
-    """Send due rows to this peer until the link ends: at a wakeup, and each second."""
+    """Send due rows to this peer until the link closes; polls on wakeup and every second."""
     while True:
         due = mesh.outbox_due.event
         rows = await mesh.db.read(outbox.ready, channel.peer_id, mesh.node.wall(), BATCH)
@@ -159,7 +160,7 @@ async def handle_tombs_ack(
 
 
 async def handle_delivered(mesh: GossipContext, channel: PeerChannel, message: Delivered) -> None:
-    """Mark the row of a document as done, unless the peer refused it: it is sent again later."""
+    """Mark the outbox row of a document as done; a refused document is sent again later."""
     refused = mesh.refused.setdefault(channel.peer_id, SkippedRecords())
     if message.status is DeliveredStatus.REFUSED:
         mesh.hooks.count("documents_refused_total", message.topic.value)
@@ -179,9 +180,9 @@ async def handle_delivered(mesh: GossipContext, channel: PeerChannel, message: D
 async def apply_records(
     mesh: GossipContext, peer: NodeId, wires: Sequence[bytes]
 ) -> dict[bytes, str]:
-    """Apply a page of tombstones, withdrawals and fences; the reasons of the refused records.
+    """Apply a page of tombstones, withdrawals and fences; returns the refusal reasons by record.
 
-    Known ones are skipped first; the new tombstones are one transaction. Idempotent.
+    Known tombstones are skipped; the new ones are applied in one transaction. Idempotent.
     """
     received: list[tuple[SignedTombstone, SignedRecord]] = []
     refused: dict[bytes, str] = {}
@@ -209,7 +210,7 @@ async def apply_records(
 
 
 async def accept_fence(mesh: GossipContext, peer: NodeId, wire: bytes) -> str:
-    """Apply a fence and return the result. A new one can resolve records skipped as unverified."""
+    """Apply a fence and return the verdict. A new fence triggers a retry of unverified records."""
     verdict = await notices.accept_fence(mesh.erasure, wire, peer)
     if verdict == notices.APPLIED:
         mesh.ask_again()
@@ -258,7 +259,7 @@ def _verify_all(
 def _note_refused(
     mesh: GossipContext, peer: NodeId, wires: Sequence[bytes], refused: Mapping[bytes, str]
 ) -> None:
-    """Count refused records, list them by peer, and lower its score for malformed ones."""
+    """Count refused records, track them per peer, and lower its score for malformed ones."""
     skipped = mesh.skipped_of(peer)
     for wire in wires:
         reason, digest = refused.get(wire), records.record_id(b"", wire)

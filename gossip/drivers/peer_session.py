@@ -1,10 +1,11 @@
-"""One link to one peer, from the accepted hellos to its end.
+"""The session on one link (TLS connection) to a peer, from the end of the handshake to its close.
 
 One task reads, one writes from the send queue, one pulls repairs, one sends the outbox, and four
 answer requests. The reader waits only for room in bounded queues, never for a writer, so two nodes
-that send much to each other cannot deadlock. A fault ends this link alone.
+that send much to each other cannot deadlock. An error closes only this link.
 
-A diff is one signed version of a memory. A profile lists a node's interests as vectors.
+A diff is one signed version of a memory. A copy is a message that carries a diff. Repair is
+pull-based anti-entropy. A profile lists a node's interests as vectors.
 """
 
 from __future__ import annotations
@@ -75,14 +76,15 @@ from storage.rows import diffs
 log = logging.getLogger(__name__)
 
 SERVERS = 4
-"""Tasks that answer requests of the peer."""
+"""Number of worker tasks that answer requests of the peer."""
 SERVE_ROOM = 32
-"""Requests that wait for one of them."""
+"""Capacity of the request queue of the worker tasks."""
 MINUTE = 60
+"""Seconds. Also the token cost of one event, which turns a per-second rate into one per minute."""
 PROFILE_BURST = 3
-"""Profiles that are accepted at once, however low the rate is."""
+"""Minimum burst size of the rate limit on received profiles."""
 RENEWALS_PER_MIN = 6
-"""Profiles that are sent again to a peer that answered a pull with Busy."""
+"""Limit on resending this node's profile to a peer that answered a pull with Busy."""
 
 Work: TypeAlias = Callable[[], Awaitable[None]]
 
@@ -103,12 +105,12 @@ class PeerSession:
     pages: PendingReplies[Page | Busy] = field(default_factory=PendingReplies)  # replies to `Pull`
     fetched: PendingReplies[FetchDone] = field(default_factory=PendingReplies)  # replies to `Fetch`
     fetching: FetchTracker = field(default_factory=FetchTracker)
-    synced: set[ProjectId] = field(default_factory=set)  # whose tombstones the peer has sent
+    synced: set[ProjectId] = field(default_factory=set)  # projects whose tombstones were pulled
     documents: outbox_sync.PartialDocuments = field(default_factory=outbox_sync.PartialDocuments)
     sent_tombstones: outbox_sync.SentTombstones = field(default_factory=outbox_sync.SentTombstones)
-    profiles: TokenBucket = field(init=False)  # rate of accepted profiles
-    pulls: TokenBucket = field(init=False)  # rate of new pulls
-    renewals: TokenBucket = field(init=False)  # rate of profiles for a peer that may lack them
+    profiles: TokenBucket = field(init=False)  # rate limit on received profiles
+    pulls: TokenBucket = field(init=False)  # rate limit on the peer's new pulls
+    renewals: TokenBucket = field(init=False)  # rate limit on resending this node's profile
     work: trio.MemorySendChannel[Work] = field(init=False)
     waiting: trio.MemoryReceiveChannel[Work] = field(init=False)
 
@@ -287,8 +289,8 @@ class PeerSession:
         mono = self.mesh.mono_ms()
         return self.mesh.scores.of(self.channel.peer_id, mono).admit(traffic, size, n, mono)
 
-    def _note_report(self, pong: Pong) -> None:
-        """Record the peer's clock, read about half a round trip ago, and its quarantine state."""
+    def _record_pong(self, pong: Pong) -> None:
+        """Record the peer's clock offset, corrected by half a round trip, and quarantine state."""
         now = self.mesh.now()
         trip = max(0, min(now.mono_ms - pong.seq, MINUTE * 1_000))
         ahead_ms = pong.wall_ms - now.wall_ms + trip // 2
@@ -304,7 +306,7 @@ class PeerSession:
             case Ping():
                 self.queue.post(Pong(message.seq, mesh.now().wall_ms, mesh.quarantined()))
             case Pong():
-                self._note_report(message)
+                self._record_pong(message)
             case Copy():
                 await self._handle_copy(message, admission, nursery)
             case Ack():
@@ -474,7 +476,7 @@ class PeerSession:
 
 
 async def handle(mesh: GossipContext, walks: WalkDriver, channel: PeerChannel) -> None:
-    """Run a session until its link ends. Raises only Cancelled."""
+    """Run a session until its link closes. Raises only Cancelled."""
     peer = {"peer": channel.peer_id, "address": channel.address}
     try:
         await PeerSession(mesh, walks, channel).run()

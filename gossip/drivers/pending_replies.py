@@ -1,7 +1,7 @@
-"""Replies on their way from the reader of a link to the task that sent the request.
+"""Routes replies from the reader task of a peer link to the task that sent the request.
 
-Queues hold 4 replies. A full one makes the reader wait, which slows the peer down. Replies without
-a request are dropped.
+Queues hold 4 replies. A full queue blocks the reader, which applies backpressure to the peer.
+Replies without a request are dropped.
 
 A diff is one signed version of a memory. An officer is a user who handles data protection requests.
 """
@@ -50,7 +50,7 @@ class PendingReplies(Generic[A]):
             self._send = self._receive = None
 
     async def put(self, reply: A) -> bool:
-        """Pass a reply on, waiting for room; False when no request is open."""
+        """Queue a reply, blocking while the queue is full; False when no request is open."""
         if self._send is None:
             return False
         try:
@@ -68,7 +68,7 @@ class PendingReplies(Generic[A]):
 
 @dataclass(slots=True)
 class FetchTracker:
-    """The diffs of one `Fetch`, until each was stored or refused."""
+    """Tracks the diffs requested by one `Fetch` until each is settled: stored or refused."""
 
     _requested: set[bytes] = field(default_factory=set)
     _unsettled: set[bytes] = field(default_factory=set)
@@ -81,7 +81,7 @@ class FetchTracker:
         self._settled = trio.Event()
 
     def claim(self, diff_id: bytes) -> bool:
-        """A copy arrived; False when it was not requested or arrived before."""
+        """Record the arrival of a diff; False if it was not requested or is a duplicate."""
         if diff_id not in self._requested:
             return False
         self._requested.remove(diff_id)
@@ -89,7 +89,7 @@ class FetchTracker:
         return True
 
     def settle(self, diff_id: bytes, kept: bool) -> None:
-        """A claimed copy was stored (`kept`) or refused."""
+        """Record that a received diff was stored (`kept`) or refused."""
         if diff_id in self._unsettled:
             self._unsettled.remove(diff_id)
             self._kept += kept
@@ -98,7 +98,7 @@ class FetchTracker:
                 self._settled = trio.Event()
 
     async def wait(self, seconds: float) -> int:
-        """The number of stored copies, when all that arrived are settled or `seconds` passed."""
+        """Wait up to `seconds` until all received diffs are settled; returns the number stored."""
         with trio.move_on_after(seconds):
             while self._unsettled:
                 await self._settled.wait()
@@ -108,7 +108,7 @@ class FetchTracker:
 
 @dataclass(frozen=True, slots=True)
 class RunningCall:
-    """A question of an officer that a member is answering."""
+    """An officer's request that awaits the answer of a member."""
 
     member: NodeId
     call: OfficerCall
@@ -117,7 +117,7 @@ class RunningCall:
 
 @dataclass(slots=True)
 class RunningQuestion:
-    """A question that members are answering."""
+    """A distributed search query that awaits the answers of members."""
 
     project: ProjectId
     began: Hlc
@@ -126,7 +126,7 @@ class RunningQuestion:
     """Members that have not answered."""
     ended: trio.Event = field(default_factory=trio.Event)
     events: deque[tuple[NodeId, Tell | None]] = field(default_factory=deque)
-    """Answers by member; None for a link that ended."""
+    """Unprocessed (member, answer) pairs; the answer is None if the link closed."""
     arrived: trio.Event = field(default_factory=trio.Event)
 
     async def end(self) -> None:
@@ -135,7 +135,7 @@ class RunningQuestion:
         await self.ended.wait()
 
     def put(self, member: NodeId, answer: Tell | None) -> None:
-        """Take the first answer of an asked member; others are dropped."""
+        """Queue the first answer of a queried member; other answers are dropped."""
         if member in self.awaited:
             self.awaited.remove(member)
             self.events.append((member, answer))

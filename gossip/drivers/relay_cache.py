@@ -1,7 +1,7 @@
-"""Signed diffs in memory, for forwarding and retries.
+"""An in-memory cache of signed diffs, for forwarding and retries.
 
-Their bytes and age are limited; the oldest are removed first. The tombstone of a memory removes its
-diffs.
+Total size and age are limited; the oldest diffs are evicted first. The tombstone of a memory
+removes its diffs.
 
 A diff is one signed version of a memory.
 """
@@ -41,7 +41,7 @@ class RelayCache:
         return len(self._diffs)
 
     def put(self, diff: RelayedDiff, mono_ms: int) -> None:
-        """Add a diff; removes the oldest ones where the limits require it."""
+        """Add a diff; evicts the oldest ones if a limit is exceeded."""
         self.drop([diff.diff_id])
         self._diffs[diff.diff_id] = (mono_ms, diff)
         self.size_bytes += len(diff.body)
@@ -58,7 +58,7 @@ class RelayCache:
         return sum(self._remove(diff_id) for diff_id in diff_ids)
 
     def drop_memories(self, memories: Collection[tuple[MemoryId, Handle]]) -> int:
-        """Remove the diffs of memories, each named with its agent; returns their number."""
+        """Remove the diffs of these (memory id, agent handle) pairs; returns their number."""
         wanted = set(memories)
         return self.drop(
             [
@@ -82,7 +82,7 @@ class RelayCache:
         ]
 
     def diffs(self) -> list[RelayedDiff]:
-        """All diffs, oldest first; for any thread."""
+        """All diffs, oldest first. May be called from any thread."""
         return [diff for _, diff in list(self._diffs.values())]
 
     def _trim(self, mono_ms: int) -> None:

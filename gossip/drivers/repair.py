@@ -2,7 +2,7 @@
 
 Tombstones are numbered by the sender, so a pull asks for those after the last number received. For
 diffs the peer sends pages of ids that match this node's profile, and this node fetches the missing
-ones. New versions also replace copies that this node has but does not want any more. `serve_*`
+ones. New versions also replace copies that this node has but that no longer match. `serve_*`
 answer requests of a peer, `pull_*` send them. Repair neither starts nor continues a walk.
 
 A diff is one signed version of a memory; a walk forwards it from peer to peer. A profile lists a
@@ -57,14 +57,14 @@ TOMB_PAGE = 256
 SCAN_PAGE = 1_000
 """Diffs that are compared with the profile of a peer per batch."""
 PAGE_IDS = 512
-"""Ids in one answer to a pull."""
+"""Maximum number of ids in one answer to a pull."""
 MAX_PAGES = 1_024
-"""Answers that one repair of a project asks for."""
+"""Maximum number of pages that one repair of a project requests."""
 RETRY_MS = 1_000
 """Time after which a peer may repeat a pull that cannot be answered now."""
 GIVE_UP_MS = 60_000
-"""Time after which content no longer waits for the first tombstones of a silent peer."""
-MAX_HLC = 2**63 - 1
+"""How long content exchange waits for the first tombstone pull from an unresponsive peer."""
+MAX_HLC = 2**63 - 1  # highest hybrid logical clock timestamp
 REPAIR_HOP = Hop(0, 0, 0, 0, 0, ())
 REVISE = "revise"
 SEEN_FOR = timedelta(days=2)
@@ -79,7 +79,7 @@ class Pulled:
     project: ProjectId
     asked: int = 0  # diffs that this node lacked
     kept: int = 0  # those of them that were stored
-    retry_ms: int | None = None  # the peer was busy; ask again after so many milliseconds
+    retry_ms: int | None = None  # set if the peer was busy: milliseconds until the next attempt
     cut: bool = False  # stopped at the page limit
 
     @property
@@ -91,10 +91,10 @@ class Pulled:
 
 
 async def serve_tombstones(mesh: GossipContext, channel: PeerChannel, request: TombPull) -> None:
-    """Send the tombstones and fences of a project after a number.
+    """Send the tombstones and fences of a project after the requested sequence number.
 
-    When that number exceeds this node's last one, this node was restored from a backup: the answer
-    names the smaller number and the peer asks again from 0.
+    If that number exceeds this node's last one, this node was restored from a backup: the answer
+    contains the smaller number, and the peer pulls again from 0.
     """
     if request.project not in channel.shared_projects:
         return
@@ -109,7 +109,7 @@ async def serve_tombstones(mesh: GossipContext, channel: PeerChannel, request: T
             sent += len(records)
             after = page[sent - 1][0]
             await channel.send(Tombs(records, after))
-    # Numbers commit in order, so the pages contained everything up to `top`.
+    # Sequence numbers commit in order, so the pages contained everything up to `top`.
     upto = max(top, after) if after > request.after_seq else top
     await channel.send(TombSynced(request.project, upto, in_sync))
 
@@ -136,8 +136,8 @@ async def pull_tombstones(
 ) -> bool:
     """Fetch and apply a peer's tombstones; True when the peer is in sync.
 
-    `apply` returns False when a record could not be verified; the saved number stays before that
-    one, and the pull goes on. Raises trio.TooSlowError.
+    `apply` returns False when a record could not be verified; the pull continues, but the saved
+    sequence number does not advance past that record. Raises trio.TooSlowError.
     """
     peer, skipped = channel.peer_id, mesh.skipped_of(channel.peer_id)
     saved = await mesh.db.read(peers.received_seq, peer, project)
@@ -153,7 +153,7 @@ async def pull_tombstones(
             if skipped.advance(project, message.upto_seq, verified=True):
                 await mesh.db.transact(peers.set_received, peer, project, message.upto_seq)
             return message.in_sync
-        # The peer was restored from a backup: its numbers start lower.
+        # The peer was restored from a backup: its sequence numbers went back.
         skipped.restart(project)
         saved = 0
     return False
@@ -162,8 +162,8 @@ async def pull_tombstones(
 async def serve_page(mesh: GossipContext, channel: PeerChannel, request: Pull) -> Page | Busy:
     """The next ids of diffs that match the peer's profile, at most 512.
 
-    Busy in quarantine or while that version of the profile is unknown here, since an empty page
-    would mean that nothing is missing.
+    Returns Busy in quarantine or while that version of the profile is unknown here, since an empty
+    page would mean that nothing is missing.
     """
     profile = mesh.profiles.get(channel.peer_id, request.project)
     if (
@@ -252,7 +252,7 @@ async def pull_diffs(
         page = await receive()
         if isinstance(page, Busy):
             return Pulled(project, asked, kept, page.retry_ms)
-        lacking = await mesh.db.read(_lacking, page)
+        lacking = await mesh.db.read(_missing_ids, page)
         asked += len(lacking)
         for start in range(0, len(lacking), IDS_PER_FETCH):
             kept += await fetch(lacking[start : start + IDS_PER_FETCH])
@@ -280,9 +280,9 @@ async def wants(mesh: GossipContext, inbound: Inbound) -> bool:
 async def store_copy(
     mesh: GossipContext, peer: NodeId, inbound: Inbound, content: str | None
 ) -> tuple[AckStatus, str]:
-    """Store a copy that came without a walk; returns the status and reason of its ack.
+    """Store a diff received by repair or as a new version; returns the ack's status and reason.
 
-    `content` is None when it is not wanted.
+    `content` is None if this node does not want the memory.
     """
     if content is None or not await wants(mesh, inbound):
         return AckStatus.RELAYED, ""
@@ -314,7 +314,7 @@ async def store_copy(
     return AckStatus.STORED, ""
 
 
-async def _lacking(tx: Tx, page: Page) -> list[bytes]:
+async def _missing_ids(tx: Tx, page: Page) -> list[bytes]:
     """Ids of a page that this node must fetch."""
     held = {row.id for row in await memories.by_ids(tx, [each for _, each in page.revised])}
     asked = [*page.ids, *(diff_id for diff_id, memory_id in page.revised if memory_id in held)]
@@ -338,7 +338,7 @@ async def _refuse_permanently(tx: Tx, mesh: GossipContext, inbound: Inbound) -> 
 async def _record_served(
     tx: Tx, mesh: GossipContext, channel: PeerChannel, ids: Sequence[bytes]
 ) -> list[SignedDiff]:
-    """The diffs that may be sent, oldest first, with their delivery and holder rows.
+    """Insert delivery and holder rows for the diffs that may be sent; returns them, oldest first.
 
     The memories' rows are locked, so a concurrent forget finds the new holders.
     """

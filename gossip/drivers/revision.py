@@ -1,13 +1,13 @@
-"""New versions and withdrawals of this node's announced memories.
+"""New versions and withdrawals of the memories that this node has announced to peers.
 
 A memory keeps its id when it changes. Its agent signs each change, and the version with the highest
 timestamp is valid on every node. A new version is a diff that replaces the row. A withdrawal has no
 content: peers delete their copies and refuse older versions, until a newer one is announced.
 
-Each holder gets an outbox row, which contains the timestamp alone; the newest state is read when it
+Each holder gets an outbox row, which contains only the timestamp; the newest state is read when it
 is sent. All functions run in the caller's transaction, which has locked the rows of the memories.
 
-A holder is a peer with a copy.
+A diff is one signed version of a memory. A holder is a peer with a copy.
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ from storage.rows.withdrawals import Withdrawal
 
 
 async def announce(tx: Tx, node: LocalNode, diff: DiffRow) -> None:
-    """Replace the diffs of a memory by that of its new version, and send it to all holders."""
+    """Replace the stored diffs of a memory with a new version, and queue it for all holders."""
     await diffs.purge_of_memories(tx, [diff.memory_id])
     await diffs.insert(tx, diff)
     await send_to_holders(tx, node, diff.memory_id, diff.project_id, diff.hlc)
 
 
 async def withdraw(tx: Tx, node: LocalNode, rows: Sequence[Memory]) -> None:
-    """Withdraw announced memories; each row has its new timestamp. Raises NotHome."""
+    """Sign and queue withdrawals; `rows` must have their new timestamps. Raises NotHome."""
     for row in rows:
         key = node.keys.agent(row.agent_id)
         if key is None or row.project_id is None:
@@ -64,7 +64,7 @@ async def send_to_holders(
     *,
     exclude: Collection[NodeId] = (),
 ) -> None:
-    """Add an outbox row for each peer with a copy, except those that know this version."""
+    """Add an outbox row for each peer with a copy, except those in `exclude`."""
     holders = await deliveries.holders_of(tx, [memory_id])
     peers = {holder.peer_id for holder in holders if holder.state != "none"}
     await outbox.enqueue(
@@ -80,7 +80,7 @@ async def send_to_holders(
 
 
 def as_row(body: WithdrawalBody, wire: bytes) -> Withdrawal:
-    """The row of a signed withdrawal."""
+    """The database row for a signed withdrawal."""
     return Withdrawal(
         memory_id=body.memory,
         agent_id=body.agent,

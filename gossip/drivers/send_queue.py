@@ -7,8 +7,8 @@ memory that was forgotten while it waited is not sent.
 Copies have the lowest priority, and at most 16 are unacknowledged: a peer that stores them slowly
 would otherwise read a tombstone after thousands of them.
 
-A diff is one signed version of a memory; a walk forwards it from peer to peer. A profile lists a
-node's interests as vectors.
+A diff is one signed version of a memory; a walk forwards copies of it from peer to peer. A profile
+lists a node's interests as vectors.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ from gossip.drivers.relay_cache import RelayedDiff
 from gossip.wire.messages import Copy, Message
 
 MAX_WAITING = 512
-"""Queue limit, for copies and for other messages each."""
+"""Capacity of each of the two queues: copies, and other messages."""
 WINDOW = 16
-"""Most unacknowledged copies in flight."""
+"""Maximum number of unacknowledged copies in flight."""
 ANSWER_MS = 10_000
-"""After that time a copy counts as answered."""
+"""Time after which an unacknowledged copy no longer counts against WINDOW."""
 
 
 class SendQueue:
@@ -54,11 +54,11 @@ class SendQueue:
         self._count = count
         self._messages: deque[Message] = deque()
         self._copies: deque[tuple[SendCopy, int]] = deque()
-        self._unanswered: dict[bytes, int] = {}  # ms of the monotonic clock by diff
+        self._unanswered: dict[bytes, int] = {}  # send time in monotonic ms, by diff id
         self._changed = trio.Event()
 
     def post(self, item: Message | SendCopy) -> bool:
-        """Queue a message; False when the link is closed or 512 of its kind wait. Never blocks."""
+        """Queue a message; False if the link is closed or the queue is full. Never blocks."""
         waiting = len(self._copies if isinstance(item, SendCopy) else self._messages)
         if self._channel.closed or waiting >= MAX_WAITING:
             self._count("send_failed_total", "closed" if self._channel.closed else "full")
@@ -104,7 +104,7 @@ class SendQueue:
             self._count("send_failed_total", error.code)
 
     async def _make_copy(self, send: SendCopy, posted_ms: int) -> Copy | None:
-        """The copy with its time in the queue added; None when it may no longer be sent."""
+        """Build the copy, adding the queueing time to its age; None if it may no longer be sent."""
         body = self._find_diff(send.diff_id)
         if body is None or not await self._may_send(body):
             self._count("send_failed_total", "gone")

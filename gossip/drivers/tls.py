@@ -26,7 +26,7 @@ from storage.identity.keyring import NodeIdentity, fingerprint_of, node_id_of
 from storage.model import NodeId
 
 CLOCK_ALLOWANCE = timedelta(days=1)
-_NO_CHECK_TIME = 0x200000
+_NO_CHECK_TIME = 0x200000  # OpenSSL's X509_V_FLAG_NO_CHECK_TIME
 _UNREADABLE = (
     ValueError,
     TypeError,
@@ -88,9 +88,9 @@ def validity_fault(certificate_der: bytes, now: datetime) -> str | None:
 
 
 def server_context(identity: NodeIdentity, admitted: Iterable[bytes]) -> ssl.SSLContext:
-    """The listener's context: TLS 1.3, client certificate required, exactly these trusted (DER).
+    """The listener's context: TLS 1.3, requires a client certificate from `admitted` (DER).
 
-    Without session tickets, since a resumed session would outlive a removal.
+    Session tickets are disabled, since a removed peer could otherwise resume its session.
     """
     context = _context(ssl.PROTOCOL_TLS_SERVER, identity, admitted)
     context.num_tickets = 0
@@ -112,11 +112,11 @@ def client_context(identity: NodeIdentity, pinned: Iterable[bytes]) -> ssl.SSLCo
 
 
 class PinnedCertificates:
-    """The pinned certificates of peers, and the two contexts made of them.
+    """The pinned certificates of peers, and the server and client contexts that trust them.
 
-    The contexts are made for the first handshake and shared by all. New certificates are added to
-    them; after a removal they are made again, which takes 0.4 s at 1,000 certificates. A node may
-    have several certificates of one key. Not thread-safe.
+    The contexts are built on first use and shared by all connections. New certificates are added
+    to them; a removal rebuilds them, which takes 0.4 s at 1,000 certificates. A node may have
+    several certificates for one key. Not thread-safe.
     """
 
     def __init__(self, identity: NodeIdentity, certificates: Iterable[bytes] = ()) -> None:
@@ -133,14 +133,14 @@ class PinnedCertificates:
 
     @property
     def server(self) -> ssl.SSLContext:
-        """For the next accept; read it for each connection."""
+        """The current server context; read it again for each connection."""
         if self._server is None:
             self._server = server_context(self._identity, self._certificates.values())
         return self._server
 
     @property
     def client(self) -> ssl.SSLContext:
-        """For the next dial; read it for each connection."""
+        """The current client context; read it again for each connection."""
         if self._client is None:
             self._client = client_context(self._identity, self._certificates.values())
         return self._client
@@ -172,7 +172,7 @@ class PinnedCertificates:
         return removed
 
     def peer(self, certificate_der: bytes | None) -> NodeId | None:
-        """The node of a certificate that a handshake showed; None when it is not pinned."""
+        """The node id for a certificate presented in a handshake; None if it is not pinned."""
         if certificate_der is None:
             return None
         return self._nodes.get(fingerprint_of(certificate_der))
@@ -193,7 +193,7 @@ def _context(side: int, identity: NodeIdentity, pins: Iterable[bytes]) -> ssl.SS
 
 
 def _load_own(context: ssl.SSLContext, identity: NodeIdentity) -> None:
-    """Give OpenSSL the key by a file in memory, since it only reads paths."""
+    """Load this node's key and certificate through a memfd, since `ssl` only accepts paths."""
     if not hasattr(os, "memfd_create"):
         raise Unavailable("TLS between nodes needs memfd_create, which this system lacks")
     certificate = ssl.DER_cert_to_PEM_cert(identity.certificate_der).encode("ascii")

@@ -28,9 +28,9 @@ from gossip.wire.messages import (
 )
 
 SMALL_BYTES = 64
-"""Bytes that a message without content counts as."""
+"""Bytes charged for a message without content."""
 TOMB_PULL_COST = 4
-"""Requests that a pull of tombstones counts as: its answer can be long."""
+"""Requests charged for a pull of tombstones, since its answer can be long."""
 
 
 def cost_of(message: Message) -> tuple[Traffic, int, int]:

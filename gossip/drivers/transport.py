@@ -1,7 +1,7 @@
-"""Listening and dialling over TCP.
+"""Accepts and dials links: mutually authenticated TLS connections between peers.
 
-The number of connections without an accepted hello is limited, and each has a deadline. A link that
-fails does not affect the listener or other links.
+The number of unfinished handshakes is limited, and each has a deadline. A link that fails does not
+affect the listener or other links.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ async def serve(
     *,
     task_status: trio.TaskStatus[tuple[str, ...]] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Accept peers on `listen` until cancelled; started with the bound addresses.
+    """Accept peers on `listen` until cancelled; `task_status` receives the bound addresses.
 
     `handler` runs once for each accepted link, in its own task; the link is closed when it returns
     or raises. Raises StartRefused when the address cannot be bound.
@@ -84,7 +84,7 @@ async def _serve_one(
     links: Links,
     handler: Callable[[PeerChannel], Awaitable[None]],
 ) -> None:
-    """One incoming connection from its first byte to its end. Raises only Cancelled."""
+    """Serve one incoming connection, from handshake to close. Raises only Cancelled."""
     try:
         channel = await _accept(tcp, links)
         if channel is not None:

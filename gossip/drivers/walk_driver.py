@@ -1,7 +1,7 @@
-"""Runs the effects of walks in order: commit, send frames, start their retry timers.
+"""Executes the effects of the walk state machine in order: commit, send, start retry timers.
 
-A lock per diff is held from reading the facts to the commit. When a commit is refused the remaining
-effects are dropped, so no frame leaves without a record.
+A lock per diff is held from reading its state to the commit. When a commit is refused the remaining
+effects are dropped, so no frame is sent without a delivery row.
 
 A diff is one signed version of a memory; a walk forwards it from peer to peer. A holder is a peer
 with a copy.
@@ -58,12 +58,12 @@ from storage.rows import deliveries, diffs, memories, outbox
 from storage.rows.memories import StoredMemory
 
 BATCH = 200
-"""Diffs whose walks one call starts."""
+"""Maximum number of walks that one call of `start_walks` starts."""
 UNANSWERED = frozenset({"intent", "served", "timeout"})
-"""Statuses of a delivery after which an ack counts, however late it is."""
+"""Delivery statuses that any ack replaces, however late it arrives."""
 KEPT = frozenset({"stored", "dup"})
-"""Statuses of a peer that has the memory. They count after any other, such as that of a second copy
-that was refused while the content of the first was being fetched."""
+"""Statuses that mean the peer has the memory. They replace any other status, such as the refusal of
+a second copy while the content of the first was being fetched."""
 FINAL_REFUSALS = frozenset({Refusal.TOMBSTONED, Refusal.SERVED_TOMBSTONED, Refusal.FENCED})
 """Refusals after which a new version is not sent again."""
 
@@ -104,7 +104,7 @@ class WalkDriver:
         await self._run(self.mesh.walk.handle(event, self.mesh.now()), None, None)
 
     async def run_timers(self) -> None:
-        """Send again, or give up, copies whose ack is overdue."""
+        """Retry the copies whose ack is overdue, or give up on them."""
         now = self.mesh.mono_ms()
         while self._timers and self._timers[0][0] <= now:
             _, diff_id, peer = heapq.heappop(self._timers)
@@ -114,7 +114,7 @@ class WalkDriver:
     async def start_walks(self) -> int:
         """Start walks for at most BATCH diffs of this node that have none; returns their number.
 
-        Diffs of an agent beyond its rate and of a project in quarantine stay for the next call.
+        Diffs of rate-limited agents and of quarantined projects are left for a later call.
         """
         mesh, quarantined = self.mesh, self.mesh.quarantines.quarantined
         state = mesh.db.writes, quarantined
@@ -222,7 +222,7 @@ class WalkDriver:
         return True
 
     async def _undo(self, persist: Persist, refusal: Refusal) -> None:
-        """Drop what the refused commit had prepared."""
+        """After a refused commit, drop the cached diff and report the refusal to the walk."""
         mesh = self.mesh
         mesh.relay.drop([persist.diff_id])
         effects = mesh.walk.handle(PersistRefused(persist, refusal), mesh.now())
@@ -263,8 +263,8 @@ def _inbound_of(signed: diffs.SignedDiff) -> Inbound:
 async def _persist_own(tx: Tx, mesh: GossipContext, inbound: Inbound, persist: Persist) -> None:
     """Run a walk's `Persist` for a diff of this node, unless it was forgotten or erased.
 
-    The memory's row is locked first, so a concurrent forget either finds the new holders or is
-    found.
+    The memory's row is locked first, so a concurrent forget either sees the new holders or has
+    already deleted the row.
     """
     rows = await memories.by_ids(tx, [persist.memory_id], lock=True)
     if not rows:

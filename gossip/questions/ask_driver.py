@@ -40,20 +40,20 @@ from gossip.wire.messages import Ask, TellStatus
 from storage.model import NodeId, ProjectId
 
 DIGESTS_SHARE: Final = 0.5
-"""Share of the time that a question waits for links that open, and for missing digests."""
+"""Fraction of the deadline that may be spent waiting for peer links and missing digests."""
 LINKS_SHARE: Final = 0.8
-"""The same for the first link: without one there is nothing else to do."""
+"""Fraction of the deadline that may be spent waiting while no member can be queried at all."""
 RENEWED_MS: Final = 500
-"""Least interval between digest pulls from a member when no digest predicts an answer.
+"""Age, times the number of members, at which digests are pulled again if none predicts a good hit.
 
-They are pulled again because cached digests lack the newest memories.
+Cached digests lack the newest memories.
 """
 
 QUARANTINED: Final = TellStatus.QUARANTINED.value
 JOINING_S: Final = 0.2
-"""Pause before a retry when all members report a quarantine, theirs or this node's.
+"""Pause before a retry when no member answered and one reported a quarantine, its or this node's.
 
-They briefly do after a start.
+Nodes are briefly in quarantine (may have missed deletions) after a start.
 """
 
 
@@ -91,10 +91,10 @@ def members_to_ask(mesh: GossipContext, project: ProjectId) -> list[NodeId]:
 
 
 async def _await_links(mesh: GossipContext, project: ProjectId, until: float) -> list[NodeId]:
-    """The members to ask, once this node has joined the project and had a link to each member.
+    """Wait until this node has joined the project and reached each member; returns those to ask.
 
-    Members that have no link 10 s after the start are not waited for. At `until`, a trio time, one
-    member is enough, and the question waits longer only for the first.
+    Members that have no link 10 s after the start are not waited for. From `until`, a trio time,
+    it returns as soon as there is at least one member to ask.
     """
     while True:
         synced, now = mesh.peer_synced.event, trio.current_time()

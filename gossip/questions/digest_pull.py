@@ -26,16 +26,16 @@ if TYPE_CHECKING:
     from gossip.gossip_context import GossipContext
 
 AGAIN_MS: Final = 60_000
-"""How long a digest is used before its node is asked for a newer one."""
+"""Age at which a cached digest is pulled again."""
 
 
 @dataclass(slots=True)
 class MemberDigests:
-    """The digests of the peers of one node. For the trio thread."""
+    """The cached digests of peers. Used from the trio thread."""
 
     known: KnownDigests = field(default_factory=KnownDigests)
     pulled_ms: dict[tuple[NodeId, ProjectId], int] = field(default_factory=dict)
-    """When a digest was last asked for; every known one is among these."""
+    """When each digest was last requested; has an entry for every cached digest."""
     _waited_ms: dict[tuple[NodeId, ProjectId], int] = field(default_factory=dict)
     """When a question last waited for a digest."""
     _unanswered: set[tuple[NodeId, ProjectId]] = field(default_factory=set)
@@ -52,9 +52,9 @@ class MemberDigests:
     ) -> bool:
         """Pull digests that are missing or `again_ms` old; returns whether any were requested.
 
-        Waits until the trio time `until` for those that are missing, once in a minute for each
-        member: one that keeps invalidating its digest must not delay every question. With a shorter
-        `again_ms` it waits for all that it asked for.
+        Waits until the trio time `until` for missing digests, at most once a minute per member:
+        one that keeps invalidating its digest must not delay every query. With `again_ms` below
+        AGAIN_MS it also waits for the refresh of cached digests.
         """
         mono, missing, asked = mesh.mono_ms(), set(), False
         for member in members:
@@ -104,14 +104,14 @@ class MemberDigests:
         self._arrived.notify()
 
     def forget_older(self, mesh: GossipContext, home: NodeId, stamp: Hlc) -> None:
-        """Drop digests of `home` that are older than a deletion there; they are pulled again."""
+        """Drop digests of node `home` that predate its deletion at `stamp`, to be pulled again."""
         if self.known.forget_older(home, stamp):
             for key in self.pulled_ms:
                 if key[0] == home:
                     self.pulled_ms[key] = mesh.mono_ms() - AGAIN_MS
 
     def forget(self, peer: NodeId, project: ProjectId | None = None) -> None:
-        """Drop the digest of a peer in a project, or all of them. For any thread."""
+        """Drop the digest of a peer in a project, or in all. May be called from any thread."""
         self.known.forget(peer, project)
         for key in [*self.pulled_ms]:
             if key[0] == peer and project in (None, key[1]):

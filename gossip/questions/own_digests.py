@@ -45,7 +45,7 @@ class _Built:
     """When the first of them expires."""
     built_ms: int
     new: int = 0
-    """Memories that were announced since."""
+    """Number of memories shared since the build."""
 
     def is_current(self, mono_ms: int) -> bool:
         late = mono_ms - self.built_ms >= LATEST_MS
@@ -54,7 +54,7 @@ class _Built:
 
 @dataclass(slots=True)
 class OwnDigests:
-    """The digests of one node by project. For the trio thread."""
+    """This node's digests by project. Used from the trio thread."""
 
     in_use: bool = False
     """Whether a peer ever pulled a digest; until then, changes need not be reported here."""
@@ -76,7 +76,7 @@ class OwnDigests:
     # Local changes
 
     def stored(self, rows: Iterable[Memory], node_id: NodeId) -> None:
-        """Memories were stored, changed or loaded again, after the commit."""
+        """Account for memories that were stored, changed or reloaded; call it after the commit."""
         for row in rows:
             if row.origin_node != node_id or row.project_id is None:
                 continue
@@ -93,7 +93,7 @@ class OwnDigests:
                 built.new += 1
 
     def removed(self, ids: Collection[MemoryId]) -> None:
-        """Memories were deleted or hidden, or may have changed, after the commit."""
+        """Invalidate digests with these deleted, hidden or changed memories, after the commit."""
         if self._building:
             self._changed |= dict.fromkeys(ids)
         for project, built in [*self._built.items()]:

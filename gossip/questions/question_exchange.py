@@ -28,7 +28,7 @@ class QuestionExchange:
     mesh: GossipContext
     channel: PeerChannel
     queue: SendQueue
-    _pulls: set[ProjectId] = field(default_factory=set)  # that are being answered
+    _pulls: set[ProjectId] = field(default_factory=set)  # projects with a digest pull in progress
 
     def take(self, message: QuestionMessage, nursery: trio.Nursery) -> None:
         """Handle a message; slow work runs as a task in the link's nursery."""

@@ -1,4 +1,4 @@
-"""Answers questions of peers from this node's own store.
+"""Answers the search queries (questions) of peers from this node's own store.
 
 Answering has no side effects: it writes no row, access counter or log line. Access and rate limits
 are checked before the search. Whether a memory may be shared is checked in the search, and again
@@ -43,7 +43,7 @@ async def answer_question(mesh: GossipContext, channel: PeerChannel, asked: Ask)
 async def _answer(
     mesh: GossipContext, channel: PeerChannel, asked: Ask
 ) -> tuple[TellStatus, tuple[WireHit, ...], int]:
-    """Status, hits and the number of omitted ones."""
+    """Search within the time budget; returns status, hits and the number of omitted hits."""
     try:
         with trio.move_on_after(asked.budget_ms / 1_000):
             hits, omitted = await _search(mesh, asked)
@@ -64,10 +64,10 @@ async def _search(mesh: GossipContext, asked: Ask) -> tuple[list[WireHit], int]:
 
 
 def access_of(mesh: GossipContext, channel: PeerChannel, project: ProjectId) -> TellStatus:
-    """OK when the peer may have digests and answers of the project now.
+    """OK if the peer may now receive digests and answers of the project, else why not.
 
-    As for pulls of missed diffs, its score does not matter: it is low for a peer whose copies are
-    of no interest here.
+    As in anti-entropy repair, the peer's score is ignored: it is also low for a peer whose
+    memories are of no interest to this node.
     """
     peer = channel.peer_id
     if not mesh.ask.serve or channel.tombstones_only or project not in channel.shared_projects:

@@ -36,7 +36,7 @@ T = TypeVar("T")
 P = ParamSpec("P")
 
 FEW: Final = 16
-"""Hits that are read, signed or verified in 4 ms at most."""
+"""Maximum number of hits processed inline; decoding, signing or verifying them takes up to 4 ms."""
 
 
 async def run_beside(hits: int, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
@@ -61,7 +61,7 @@ class MeshQuestion:
     """See `storage.words.terms.query_words`."""
     filters: tuple[tuple[str, str], ...]
     limit: int
-    """Hits of each member, 1 to 50."""
+    """Maximum number of hits per member, 1 to 50."""
     alpha: float
     """Weight of the cosine in a score."""
     accept: Callable[[Resident], bool]
@@ -85,7 +85,7 @@ def open_hits(
     Takes about 0.2 ms a hit.
     """
     found = []
-    is_own = cache(mesh.node.keys.has_agent)  # looks for a file
+    is_own = cache(mesh.node.keys.has_agent)  # cached, since it checks for a key file
     for hit in wire_hits[: question.limit]:
         try:
             found.append(_open(mesh, question, member, hit, is_own))
@@ -101,7 +101,7 @@ def _open(
     hit: WireHit,
     is_own: Callable[[AgentId], bool],
 ) -> MemberHit | None:
-    """None for a memory that the agent may not see, or of an agent whose home is here."""
+    """Decode a hit; None if the querying agent may not see it or its author is a local agent."""
     inbound = read_diff(mesh, hit.body, hit.sig, member)
     record = inbound.record
     text = record.content if record.content is not None else checked_content(inbound, hit.text)
@@ -120,7 +120,7 @@ def _open(
 
 
 def _cosine(mesh: GossipContext, question: MeshQuestion, inbound: Inbound) -> float:
-    """0 for a vector of another model."""
+    """The cosine of hit and question, at least 0; 0 for a vector of another model."""
     vector = inbound.vector
     if inbound.record.model != mesh.model or vector.shape != question.vector.shape:
         return 0.0
@@ -157,12 +157,12 @@ async def outdated(
 
 
 async def forged(mesh: GossipContext, records: Collection[RemoteRecord]) -> set[RemoteRecord]:
-    """Those hits that their agent did not sign."""
+    """Those hits whose signature or origin is invalid; a missing signature is accepted."""
     return await run_beside(len(records), _forged, mesh, records)
 
 
 def _forged(mesh: GossipContext, records: Collection[RemoteRecord]) -> set[RemoteRecord]:
-    """Takes about 0.2 ms a hit."""
+    """The records that fail verification; takes about 0.2 ms a hit."""
     found = set()
     for each in records:
         try:

@@ -1,4 +1,4 @@
-"""Frames to typed messages and back.
+"""Decodes msgpack frames into typed messages, and encodes messages.
 
 Any input gives a Message or a WireError, in memory bounded by the frame. Error texts name a
 position in the frame, never a value.
@@ -52,7 +52,7 @@ class Unsendable(WireError):
     code = "unsendable"
 
 
-PAGE_BYTES = MAX_FRAME - 1024  # of the records in a frame
+PAGE_BYTES = MAX_FRAME - 1024  # maximum total size of the records in a frame
 ITEM_BYTES = 8  # highest msgpack overhead per record
 
 _decoder = msgspec.msgpack.Decoder(Message)

@@ -1,7 +1,7 @@
-"""Frames on a trio stream: a length of four bytes, big endian, then the body.
+"""Length-prefixed frames on a trio stream: a 4-byte big-endian length, then the body.
 
-The length is checked before the body is read, and memory is taken only for received bytes. A frame
-has a deadline from its first byte on, which a peer that sends single bytes does not extend.
+The length is checked before the body is read, and memory is allocated only for received bytes. The
+deadline of a frame starts at its first byte, so a peer cannot extend it by trickling bytes.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The checks of a peer's hello, and which messages a link may carry. No IO.
+"""Validates a peer's hello (handshake message), and classifies messages by content. No IO.
 
 Both nodes check the other's hello before any other message, after the TLS handshake has verified
 its certificate.
@@ -40,18 +40,18 @@ PROVES_KEYS = "key-proof"
 """The feature of a node that exchanges a `KeyProof` with its cards."""
 
 ANSWERS_QUESTIONS = "ask"
-"""The feature of a node that knows `DigestPull` and `Ask`; others would close the link."""
+"""The feature of a node that supports `DigestPull` and `Ask`; others would close the link."""
 
 ANSWERS_OFFICERS = "officers"
 """The feature of a node that lets officers of the peer find and erase what it has about a person.
-It is in the hellos to those nodes alone, so that names of persons go to no other."""
+It is advertised only to the permitted peers, so that other peers do not send names of persons."""
 
 TYPES_WITHOUT_CONTENT: tuple[type[Message], ...] = (
     *(Bye, Busy, Ping, Pong),
     *(Tombs, TombsAck, TombPull, TombSynced, Deliver, Delivered),
     *(Acl, AclPull, AclPage, Cards),
 )
-"""Cards have the keys of agents, which verify their tombstones."""
+"""Messages without memory content. Cards are included because their keys verify tombstones."""
 
 
 def check_hello(

@@ -6,7 +6,7 @@ opaque here. Sizes are bytes for `bytes` and code points for `str`.
 
 A diff is one signed version of a memory; a walk forwards it from peer to peer. Affinity is the
 similarity of a memory to a node's interests. A fence is a signed record that blocks writes of
-erased data. An officer is a user who handles data protection requests.
+erased data. An officer handles data protection requests. Energy is a walk's forwarding budget.
 """
 
 from __future__ import annotations
@@ -33,12 +33,12 @@ REVISED_PER_PAGE = 512
 IDS_PER_FETCH = 64
 MAX_WORDS_ASKED = 64
 MAX_FORMS = 24
-"""Terms of one word of a question: as it is written, and its stem in each language."""
+"""Maximum terms per query word: the word as written, and its stem in each language."""
 MAX_REPLY_HITS = 50
 MAX_CONDITIONS = 32
-"""Most search conditions of each kind in a search for a person."""
+"""Maximum number of conditions of each kind in a search for a person."""
 MAX_FOUND = 1_000
-"""Memories about a person in one answer."""
+"""Maximum number of memories in one answer to a search for a person."""
 
 Id16: TypeAlias = Annotated[bytes, Meta(min_length=16, max_length=16)]
 Digest: TypeAlias = Annotated[bytes, Meta(min_length=32, max_length=32)]
@@ -77,7 +77,7 @@ class AckStatus(StrEnum):
 
     RECEIVED = "received"  # arrived by walk; another ack follows the commit
     STORED = "stored"  # kept as a memory
-    RELAYED = "relayed"  # not wanted; kept for forwarding alone
+    RELAYED = "relayed"  # not wanted; kept only for forwarding
     DUP = "dup"  # received before
     REFUSED = "refused"  # changed nothing; the reason follows
 
@@ -93,7 +93,7 @@ class DeliveredStatus(StrEnum):
 class Topic(StrEnum):
     """The kind of a document in `Deliver`; its bytes are opaque to gossip."""
 
-    FENCE = "gossip.fence"  # closes an erased agent or project
+    FENCE = "gossip.fence"  # blocks writes for an erased agent or project
     NOTICE = "erasure.notice"  # asks a holder to erase
     DOCUMENT = "erasure.document"  # a signed erasure document
     LEDGER_HEAD = "ledger.head"  # a signed tree head of the erasure ledger
@@ -130,7 +130,7 @@ class Bye(_Fields, frozen=True, tag=3):
 class Busy(_Fields, frozen=True, tag=4):
     """The request is not answered now."""
 
-    retry_ms: Pause  # ask again after so many milliseconds
+    retry_ms: Pause  # milliseconds to wait before a retry
 
 
 class Ping(_Fields, frozen=True, tag=5):
@@ -178,7 +178,7 @@ class Ack(_Fields, frozen=True, tag=11):
 
 
 class WantContent(_Fields, frozen=True, tag=12):
-    """Asks for a content that a diff only refers to."""
+    """Requests the text of a memory whose diff contains only its hash."""
 
     memory: Id16
     digest: Digest  # of the whole content
@@ -205,7 +205,7 @@ class Tombs(_Fields, frozen=True, tag=20):
         tuple[Annotated[bytes, Meta(min_length=1, max_length=MAX_TOMB)], ...],
         Meta(max_length=TOMBS_PER_PAGE),
     ]
-    upto_seq: Count  # the sender's number of the last record; 0 from the outbox
+    upto_seq: Count  # the sender's sequence number of the last record; 0 from the outbox
 
 
 class TombsAck(_Fields, frozen=True, tag=21):
@@ -214,7 +214,7 @@ class TombsAck(_Fields, frozen=True, tag=21):
     upto_seq: Count  # as in the `Tombs`
     # records that are applied or known
     ids: Annotated[tuple[Digest, ...], Meta(max_length=TOMBS_PER_PAGE)]
-    # records that are not, with a reason
+    # refused records, each with its reason
     refused: Annotated[tuple[tuple[Digest, ShortReason], ...], Meta(max_length=TOMBS_PER_PAGE)]
     nonce: Id16  # of the receiver's hello on this link
 
@@ -223,15 +223,15 @@ class TombPull(_Fields, frozen=True, tag=22):
     """Asks for the tombstones and withdrawals of a project, and for fences."""
 
     project: Id16
-    after_seq: Count  # the receiver's number after which to start
-    acked_seq: Count  # the receiver's number up to which the sender has applied all
+    after_seq: Count  # the receiver's sequence number after which to start
+    acked_seq: Count  # the receiver's sequence number up to which the sender has applied all
 
 
 class TombSynced(_Fields, frozen=True, tag=23):
     """Ends the answer to `TombPull`."""
 
     project: Id16
-    upto_seq: Count  # the sender's number up to which it has sent all
+    upto_seq: Count  # the sender's sequence number up to which it has sent all
     in_sync: bool  # the sender has the tombstones of all live members
 
 
@@ -266,7 +266,7 @@ class ProfileMsg(_Fields, frozen=True, tag=40):
 
 
 class Cards(_Fields, frozen=True, tag=41):
-    """Signed cards: homes of agents, keys of the sender."""
+    """Signed records of public keys (cards): of agents with their homes, and of the sender."""
 
     cards: Annotated[
         tuple[Annotated[bytes, Meta(min_length=1, max_length=2 * KIB)], ...],
@@ -306,11 +306,11 @@ class AclPage(_Fields, frozen=True, tag=44):
     sig: Signature  # Ed25519, by the project
     version: Version
     name: Annotated[str, Meta(min_length=1, max_length=64)]
-    operators: Annotated[tuple[Digest, ...], Meta(max_length=64)]  # keys
+    operators: Annotated[tuple[Digest, ...], Meta(max_length=64)]  # their public keys
     retired: Annotated[tuple[Id16, ...], Meta(max_length=MAX_ADMITTED)]  # removed nodes
-    epoch: Version  # the project's, since it was reopened after an erasure; 0 before
+    epoch: Version  # the project's epoch; 0 until it is reopened after an erasure
     order: Members  # all members
-    members: Annotated[tuple[AclMember, ...], Meta(max_length=MAX_MEMBERS)]  # some unknown ones
+    members: Annotated[tuple[AclMember, ...], Meta(max_length=MAX_MEMBERS)]  # some not in `known`
 
 
 class Pull(_Fields, frozen=True, tag=50):
@@ -347,7 +347,7 @@ class FetchDone(_Fields, frozen=True, tag=53):
 
 
 class DigestPull(_Fields, frozen=True, tag=60):
-    """Asks for the digest of what the peer's own agents have shared in a project."""
+    """Requests the digest (compact summary) of what the peer's agents share in a project."""
 
     project: Id16
     known: Count  # version that the asker has; 0: none
@@ -357,7 +357,7 @@ class DigestMsg(_Fields, frozen=True, tag=61):
     """The sender's digest version, which invalidates all others; with the digest if it is new."""
 
     project: Id16
-    version: Count  # HLC timestamp; 0: the sender answers no questions
+    version: Count  # hybrid logical clock timestamp; 0: the sender answers no questions
     body: Annotated[bytes, Meta(max_length=MAX_BODY)]  # canonical msgpack; empty: not repeated
     sig: Annotated[bytes, Meta(max_length=64)]  # Ed25519, by the node; empty without a body
 
@@ -368,7 +368,7 @@ class Ask(_Fields, frozen=True, tag=62):
     question: Id16  # random, repeated by the answer
     project: Id16
     model: Name  # embedding model of `vector`, first 64 characters of the id
-    vector: Annotated[bytes, Meta(max_length=2 * 4096)]  # little-endian f16; empty: words alone
+    vector: Annotated[bytes, Meta(max_length=2 * 4096)]  # little-endian f16; empty: only words
     # for each word its forms and stems, see `storage/words/terms.py`
     words: Annotated[
         tuple[
@@ -391,7 +391,7 @@ class Ask(_Fields, frozen=True, tag=62):
         ],
         Meta(max_length=64),
     ]
-    limit: Annotated[int, Meta(ge=1, le=MAX_REPLY_HITS)]  # hits
+    limit: Annotated[int, Meta(ge=1, le=MAX_REPLY_HITS)]  # maximum number of hits
     budget_ms: Annotated[int, Meta(ge=1, le=60_000)]  # the sender's timeout
 
 
@@ -427,7 +427,7 @@ class SubjectAsk(_Fields, frozen=True, tag=70):
 
     number: Id16  # random, repeated by the answer
     requester: Digest  # pseudonym of the officer, as in certificates
-    project: Annotated[bytes, Meta(max_length=16)]  # empty: all that both nodes share, and none
+    project: Annotated[bytes, Meta(max_length=16)]  # empty: all shared, and unassigned data
     who: Texts  # speakers
     words: Texts  # names
     near: Annotated[
@@ -436,8 +436,8 @@ class SubjectAsk(_Fields, frozen=True, tag=70):
     entity: Texts  # names in knowledge graphs
     metadata: Annotated[str, Meta(max_length=16 * KIB)]  # conditions as JSON; empty: none
     counted: bool  # a report with counts instead of a list
-    after: Annotated[bytes, Meta(max_length=16)]  # the last memory of the page before
-    limit: Annotated[int, Meta(ge=1, le=MAX_FOUND)]  # memories
+    after: Annotated[bytes, Meta(max_length=16)]  # last memory id of the previous page
+    limit: Annotated[int, Meta(ge=1, le=MAX_FOUND)]  # maximum number of memories
     whole: bool  # whole texts instead of their beginning
 
 

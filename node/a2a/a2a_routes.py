@@ -1,6 +1,7 @@
-"""HTTP routes for the agent card and `/a2a`; the A2A SDK is imported on the first request.
+"""HTTP routes of the Agent2Agent (A2A) protocol: the agent card and `/a2a`.
 
-The credential and the size of the body are checked before the SDK sees a request.
+The A2A SDK is imported on the first request. The credential and the size of the body are checked
+before a request is passed to it.
 """
 
 from __future__ import annotations
@@ -40,14 +41,14 @@ CARD: Final = "/.well-known/agent-card.json"
 PREFIX: Final = "/a2a/"
 A2A_JSON: Final = "application/a2a+json"
 MAX_VALUES: Final = 10_000
-"""JSON values per body. The SDK parses about 100,000 per second, blocking the event loop."""
+"""Maximum JSON values per body. The SDK parses about 100,000 a second, blocking the event loop."""
 NOT_INSTALLED: Final = "A2A is not installed on this node: pip install 'mnemesh[a2a]'"
 
 
 def a2a_routes(
     services: Services, authority: Authority, in_flight: InFlightRequests
 ) -> list[Route]:
-    """The routes of the card and of all requests."""
+    """The routes for the agent card and for all paths below `/a2a/`."""
     loaded: Any = None
 
     async def bindings() -> Any:

@@ -1,4 +1,4 @@
-"""The two bindings of A2A, JSON-RPC and REST, and the card that names them."""
+"""The JSON-RPC and REST bindings of the Agent2Agent (A2A) protocol, and the agent card."""
 
 from __future__ import annotations
 
@@ -38,11 +38,11 @@ if TYPE_CHECKING:
 JSONRPC: Final = "/a2a/jsonrpc"
 REST: Final = "/a2a/rest"
 KEEP_ALIVE_S: Final = 15.0
-"""Seconds without an event after which a comment is sent."""
+"""Seconds without an event after which a stream sends a keep-alive comment."""
 
 
 class Bindings:
-    """Answers requests whose credential and body were read."""
+    """Dispatches authenticated requests, whose body was already read, to the SDK's routes."""
 
     def __init__(self, services: Services, authority: Authority) -> None:
         self._services = services
@@ -126,7 +126,7 @@ class _Contexts(ServerCallContextBuilder):
 
 
 class _Events(Response):
-    """A stream of the SDK, without its response class, which polls for signals of the process."""
+    """A server-sent events response; replaces the SDK's, which polls for process signals."""
 
     media_type = "text/event-stream"
 
@@ -147,14 +147,14 @@ class _Events(Response):
             await until_gone(receive, self._send(send))
 
     async def _send(self, send: Send) -> None:
-        async with aclosing(_with_comments(self._events)) as parts:
+        async with aclosing(_with_keep_alives(self._events)) as parts:
             async for part in parts:
                 await send({"type": "http.response.body", "body": part, "more_body": True})
         await send({"type": "http.response.body", "body": b"", "more_body": False})
 
 
-async def _with_comments(events: AsyncGenerator[Any]) -> AsyncGenerator[bytes]:
-    """The events as bytes, and comments while there are none."""
+async def _with_keep_alives(events: AsyncGenerator[Any]) -> AsyncGenerator[bytes]:
+    """Yield the encoded events, and a keep-alive comment after each 15 s without one."""
 
     async def following() -> Any:
         return await anext(events, None)

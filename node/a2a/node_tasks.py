@@ -1,4 +1,4 @@
-"""The request handler for the A2A SDK; tasks are stored in the node's database.
+"""The request handler for the Agent2Agent (A2A) SDK; tasks are stored in the node's database.
 
 Runs on the asyncio loop. The SDK parses requests and encodes responses. Its task store is not used,
 because it keeps messages in memory and loses them on restart.
@@ -68,7 +68,7 @@ T = TypeVar("T")
 
 
 class NodeTasks(RequestHandler):
-    """Answers requests of any binding, whose context has the Sender."""
+    """Handles JSON-RPC and REST requests; their call context must contain the Sender."""
 
     def __init__(self, services: Services) -> None:
         self._services = services
@@ -78,7 +78,7 @@ class NodeTasks(RequestHandler):
     async def on_message_send(
         self, params: types.SendMessageRequest, context: ServerCallContext
     ) -> types.Task:
-        """The task, which has ended except for an erasure and a subscription."""
+        """Run a skill and return its task; only erasures and subscriptions are left unfinished."""
         return task_of(await self._start(params, context))
 
     async def on_message_send_stream(
@@ -122,7 +122,7 @@ class NodeTasks(RequestHandler):
     async def on_cancel_task(
         self, params: types.CancelTaskRequest, context: ServerCallContext
     ) -> types.Task:
-        """The cancelled subscription; nothing else can be cancelled."""
+        """Cancel a subscription and return its task; other tasks cannot be cancelled."""
         validate_proto_required_fields(params)
         return task_of(await self._run(context, self._cancel, params.id))
 
@@ -206,7 +206,7 @@ class NodeTasks(RequestHandler):
     async def _follow_subscription(
         self, task: ShownTask, context: ServerCallContext
     ) -> AsyncIterator[Event]:
-        """One part of an artifact for each delivery."""
+        """Yield an artifact part for each delivered memory, then the final status."""
         noted = task.note or {}
         followed = await self._run(context, self._subscribe, task.id, noted["after"])
         is_first = True
@@ -239,7 +239,7 @@ class NodeTasks(RequestHandler):
     async def _run(
         self, context: ServerCallContext, work: Callable[..., Awaitable[T]], *given: Any
     ) -> T:
-        """The result of `work` in trio for this sender. Raises errors of the protocol."""
+        """Run `work` in the trio thread for the request's sender. Raises A2AError."""
         sender: Sender = context.state["sender"]
         try:
             return await self._services.asyncio_thread.to_trio(work, sender, *given)
@@ -342,7 +342,7 @@ def answer_of(answer: Mapping[str, Any]) -> types.Artifact:
 
 
 def change_of(task: ShownTask) -> types.TaskStatusUpdateEvent:
-    """The present state as an event."""
+    """The current state of the task as a status update event."""
     return types.TaskStatusUpdateEvent(
         task_id=task.id, context_id=task.context, status=_status(task)
     )

@@ -1,4 +1,4 @@
-"""The A2A skills of this node: each runs an operation and returns the same JSON as HTTP.
+"""The Agent2Agent (A2A) skills: each runs an operation and returns the same JSON as the HTTP API.
 
 Runs in trio. A task stores the memory ids of its answer, so a later read returns the current state
 of those memories.
@@ -51,7 +51,7 @@ class Sender:
     request_id: str
 
     def call(self, operation: Operation[Any, Any]) -> Call:
-        """An admitted call. Raises Unauthenticated, AccessDenied, TooManyRequests, Unavailable."""
+        """Authorize a call. Raises Unauthenticated, AccessDenied, TooManyRequests, Unavailable."""
         self.authority.check(self.credential)  # a stream can outlive its token
         call = Call(self.services, self.authority, self.credential, operation)
         call.admit(size=self.size)
@@ -73,7 +73,7 @@ class ShownTask:
 
     @property
     def is_open(self) -> bool:
-        """Whether it has not ended."""
+        """Whether the task is still running."""
         return self.state == OPEN
 
 
@@ -194,7 +194,7 @@ def _stored(answer: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _found(answer: Mapping[str, Any]) -> dict[str, Any]:
-    """The hits; those that only other nodes have cannot be read again here."""
+    """The hit ids to store; remote hits are listed apart, since they cannot be read again here."""
     hits = answer["results"]
     kept = {"memories": [each["id"] for each in hits if each["tier"] != "mesh"]}
     elsewhere = [each["id"] for each in hits if each["tier"] == "mesh"]
@@ -202,7 +202,7 @@ def _found(answer: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _deleted(answer: Mapping[str, Any]) -> dict[str, Any]:
-    """The ids or the number of what was deleted; of a search for it only the ids."""
+    """The part of a forget answer to store: all of it, or only the ids of search candidates."""
     if "candidates" in answer:
         return {"memories": [each["id"] for each in answer["candidates"]]}
     return {"answer": answer}
@@ -214,7 +214,7 @@ async def _erase(sender: Sender, given: Mapping[str, Any], context: str) -> Show
 
 
 def _of_erasure(sender: Sender, erasure: ErasureStatus, context: str = "") -> ShownTask:
-    """The task of an erasure, which ends with the certificate; a dry run has ended at once."""
+    """The task of an erasure, completed once it is certified; a dry run completes at once."""
     body = erasure_view(Exchange(sender.services, ErasureId(id=""), {}), erasure)
     erasure_id = erasure.erasure_id
     if erasure_id is None:

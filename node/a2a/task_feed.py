@@ -1,4 +1,4 @@
-"""Streams the deliveries of an A2A subscription task to a client. Runs in trio."""
+"""Streams new memories (deliveries) to the client of an Agent2Agent subscription. Runs in trio."""
 
 from __future__ import annotations
 
@@ -33,13 +33,13 @@ class TaskFeed:
         self._scope: trio.CancelScope | None = None
 
     def end(self) -> None:
-        """End the present `read`, since the task was cancelled."""
+        """Interrupt the running `read` after the task was cancelled."""
         if self._scope is not None:
             self._scope.cancel()
 
     async def read(self) -> list[dict[str, Any]] | None:
         """The next deliveries, as over HTTP; None when the task has ended."""
-        with trio.CancelScope() as self._scope:  # begins first, so that it sees each later `end`
+        with trio.CancelScope() as self._scope:  # entered first, so no later `end` is missed
             if not await note_delivery(self._call, self.task_id, self._taken):
                 return None
             self._taken = self._feed.after

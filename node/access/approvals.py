@@ -24,13 +24,13 @@ class _Unapproved:
 
 
 class Approvals:
-    """The waiting requests of a node, one for each project and credential. Called from trio."""
+    """The pending requests of a node, one per project and credential. Called from trio."""
 
     def __init__(self) -> None:
         self._waiting: dict[str, _Unapproved] = {}
 
     def add(self, request: EraseRequest, credential: Credential, now: datetime) -> str:
-        """Let a request wait for 24 h; returns the id by which it is approved."""
+        """Store a pending request for 24 h; returns the id by which it is approved."""
         self._waiting = {
             key: each
             for key, each in self._waiting.items()
@@ -42,7 +42,7 @@ class Approvals:
         return key
 
     def drop(self, scope: Scope) -> None:
-        """End the requests for a reopened project: they were about the data that was erased."""
+        """Discard the pending requests for a reopened project; they refer to its erased data."""
         self._waiting = {
             key: each for key, each in self._waiting.items() if each.request.scope != scope
         }
@@ -50,7 +50,7 @@ class Approvals:
     def approve(
         self, key: str, second: EraseRequest, authority: Authority, now: datetime
     ) -> EraseRequest:
-        """The waiting request, with the requester of `second` as its approver.
+        """The pending request, with the requester of `second` as its approver.
 
         It keeps its request id, so a repeat returns the same erasure. Raises ApprovalRequired,
         AccessDenied.
@@ -61,7 +61,7 @@ class Approvals:
         first = found.request
         if first.requester == second.requester:
             raise AccessDenied("the approval needs another credential than the request")
-        if _statements(first) != _statements(second):
+        if _fields_to_match(first) != _fields_to_match(second):
             raise ApprovalRequired("basis, by and request_date must be those of the request")
         try:
             authority.check(found.credential)
@@ -75,5 +75,5 @@ class Approvals:
         )
 
 
-def _statements(request: EraseRequest) -> tuple[object, ...]:
+def _fields_to_match(request: EraseRequest) -> tuple[object, ...]:
     return request.basis, request.by, request.requested_at

@@ -1,8 +1,8 @@
 """Authentication by `Authority.identify`, and authorization by `authorize`.
 
-HTTP and the agent port use both. A source address grants no rights, since all local accounts and
-reverse proxies share loopback. The OS user who runs the node is identified by the unix socket or by
-the local credential, a secret that only this user can read.
+HTTP and the agent port (the binary protocol) use both. A source address grants no rights, since all
+local accounts and reverse proxies share loopback. The OS user who runs the node is identified by
+the unix socket or by the local credential, a secret that only this user can read.
 """
 
 from __future__ import annotations
@@ -129,15 +129,15 @@ SCRAPER: Final = Credential("scraper", "admin", frozenset({Permission.DIAGNOSTIC
 class RateLimiter:
     """Counts calls per actor and operation, from any thread.
 
-    `wall` is the wall clock. The class is in this module because a fast recall uses both, and each
-    further module that it runs through costs time.
+    `wall` is the wall clock. The class shares this module with `Authority` because a fast recall
+    uses both, and each further module on that hot path costs time.
     """
 
     def __init__(self, wall: Callable[[], datetime]) -> None:
         self._wall = wall
         self._lock = threading.Lock()
         self._counts: dict[tuple[Hashable, str], tuple[int, int, int]] = {}
-        """Start of the window, calls and bytes in it."""
+        """By actor and operation: start of the fixed window in ms, calls and bytes in it."""
 
     def spend(
         self, actor: Hashable, operation: str, limit: RateLimit, calls: int = 1, size: int = 0
@@ -169,7 +169,7 @@ class RateLimiter:
 class Authority:
     """Authenticates callers, counts their calls and signs tokens; one for each node.
 
-    `settings` returns the current section `auth`, `wall` is the wall clock. For any thread; nothing
+    `settings` returns the current section `auth`, `wall` is the wall clock. Thread-safe; nothing
     here reads the database.
     """
 
@@ -199,7 +199,7 @@ class Authority:
         """The credential of a request with this header from this address.
 
         `peer` is the address of the socket, None for a request that a proxy forwarded. The local
-        credential counts from loopback addresses, and not in mode `team`. Raises Unauthenticated.
+        credential is valid only from loopback, and never in mode `team`. Raises Unauthenticated.
         """
         kind, _, token = (authorization or "").partition(" ")
         if kind.lower() != "bearer" or not token.strip():
@@ -253,7 +253,7 @@ class Authority:
         self._rates.spend(actor, operation, limit, calls, size)
 
     def check_watches(self, credential: Credential) -> None:
-        """Raise TooManyWatches when the credential can have no further subscription."""
+        """Raise TooManyWatches if the credential or the node is at its limit of subscriptions."""
         self._watches.check(None if credential.claims is None else credential.actor)
 
     def count_watch(self, credential: Credential, watch: object) -> None:

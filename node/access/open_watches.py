@@ -8,13 +8,13 @@ from weakref import WeakSet
 from node.access.refusals import TooManyWatches
 
 WATCHES: Final = 384
-"""Open subscriptions; the rest of the connections stays free for requests."""
+"""Maximum open subscriptions of the node; the other connections stay free for requests."""
 WATCHES_OF_ACTOR: Final = 64
-"""Open subscriptions of one token."""
+"""Maximum open subscriptions of one token."""
 
 
 class OpenWatches:
-    """Open subscriptions by actor, from one thread; each counts until its object is freed."""
+    """Open subscriptions by token; each counts until its object is freed. Not thread-safe."""
 
     def __init__(self) -> None:
         self._all: WeakSet[object] = WeakSet()

@@ -104,12 +104,12 @@ class TokenSecret:
     def __init__(self, path: Path) -> None:
         self._path = path
         self._value = b""
-        self._loaded: tuple[int, int] | None = None  # inode and time of change in nanoseconds
+        self._loaded: tuple[int, int] | None = None  # inode, and mtime in nanoseconds
         self._next_check = 0.0  # monotonic seconds
         self._lock = threading.Lock()
 
     def current(self) -> bytes:
-        """The 32 bytes, at most a second old. Reads files, so it blocks. Raises Unavailable."""
+        """The 32-byte secret, cached for up to a second. Blocking. Raises Unavailable."""
         with self._lock:
             if time.monotonic() >= self._next_check:
                 try:
@@ -157,7 +157,7 @@ def _create_secret(path: Path) -> bytes:
 
 
 def sign(claims: Claims, secret: bytes) -> str:
-    """The token of these claims."""
+    """The signed token for these claims."""
     text = json.dumps(claims.as_dict(), separators=(",", ":"), ensure_ascii=False)
     payload = _b64(text.encode("utf-8"))
     return f"{payload}.{_mac(payload, secret)}"

@@ -1,6 +1,6 @@
-"""A retriever of LangChain that recalls from a node. It needs the extra `langchain`.
+"""A LangChain retriever that searches a node. Requires the `langchain` extra.
 
-The documents are memories of all agents that its agent may read:
+The documents are the memories that the client's agent may read, including those of other agents:
 
     retriever = MnemeshRetriever(client=BlockingClient(agent="ann"), k=5)
     retriever.invoke("when do we deploy?")
@@ -23,7 +23,7 @@ class MnemeshRetriever(BaseRetriever):
 
     client: BlockingClient
     k: int = 10
-    """1 to 50 documents; `invoke` takes it, too."""
+    """Number of documents, 1 to 50; can be overridden in `invoke`."""
     filters: RecallFilters | None = None
 
     def _get_relevant_documents(

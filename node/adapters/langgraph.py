@@ -1,11 +1,11 @@
-"""The store of LangGraph on a node. It needs the extra `langgraph`.
+"""A LangGraph store backed by a node. Requires the `langgraph` extra.
 
     store = MnemeshStore(agent="ann")
     graph = builder.compile(store=store)
 
-What a graph puts are items of the agent, in the node's own database. The node embeds the texts
-itself, so that a search needs no embedding function. With `visibility="global"` other agents recall
-them, too, also on other nodes.
+Values are stored as key-value items of the agent in the node's database. The node embeds the texts
+itself, so a search needs no embedding function. With `visibility="global"` other agents can recall
+them too, including agents on other nodes.
 """
 
 from __future__ import annotations
@@ -38,15 +38,15 @@ from node.client import AsyncClient, BlockingClient, Client, ItemRecord, item_dr
 
 Place: TypeAlias = tuple[tuple[str, ...], str]
 Kinds: TypeAlias = frozenset[type[Op]]
-MINUTE: Final = 60.0
+MINUTE: Final = 60.0  # seconds; LangGraph gives TTLs in minutes
 
 
 class MnemeshStore(BaseStore):
     """A `BaseStore` for the items of an agent.
 
     Takes the arguments of `node.client.open_client`, and connects at the first call. `fields` are
-    the paths that searches look at, as in `index` of `put`; None: all texts of the values. `ttl` is
-    the configuration of LangGraph; expired items are never returned. Threads and event loops can
+    the paths to index for search, as in `index` of `put`; None: all texts of the values. `ttl` is
+    LangGraph's TTL configuration; expired items are never returned. Threads and event loops can
     share a store.
     """
 
@@ -125,7 +125,7 @@ class MnemeshStore(BaseStore):
         await self.aclose()
 
     async def _run(self, client: Client, ops: Sequence[Op]) -> list[Result]:
-        """All reads at once, then all writes: one round trip each on the shared connection."""
+        """Run all reads concurrently, then all writes; each phase takes one round trip."""
         for op in ops:
             validate_op_namespace(op)
         results: list[Result] = [None] * len(ops)

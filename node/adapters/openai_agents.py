@@ -1,4 +1,4 @@
-"""Sessions of the OpenAI Agents SDK on a node. Needs no package beside mnemesh.
+"""OpenAI Agents SDK sessions stored on a node. Requires no extra package.
 
 async with AsyncClient(agent="ann") as client:
     session = MnemeshSession("support-42", client)
@@ -23,8 +23,8 @@ CLEARED: Final = 500
 class MnemeshSession:
     """The history of one conversation: a `Session` of the SDK.
 
-    Its entries are items of the client's agent, in the order in which they were added; no search
-    finds them. `ttl_s`: seconds until an entry that is not read expires; None: never.
+    Its entries are key-value items of the client's agent, in insertion order, and are not indexed
+    for search. `ttl_s`: seconds until an entry that is not read expires; None: never.
     `session_settings` are those of the SDK; their `limit` is used where a call has none.
     """
 
@@ -40,7 +40,7 @@ class MnemeshSession:
         self.session_settings = session_settings
         self._client = client
         self._ttl_s = ttl_s
-        label = session_id.replace("%", "%25").replace(".", "%2E")  # no label has a dot
+        label = session_id.replace("%", "%25").replace(".", "%2E")  # labels may not contain dots
         if len(label) > LONGEST:
             label = sha256(session_id.encode()).hexdigest()
         self._namespace = (ROOT, label)

@@ -1,1 +1,1 @@
-"""The server of the agent port: listener, sessions, subscriptions."""
+"""The server of the agent port, a binary protocol for agents: listener, sessions, subscriptions."""

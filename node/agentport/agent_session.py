@@ -1,4 +1,4 @@
-"""One connection of the agent port, from its hello to its end.
+"""Serves one connection of the agent port, the binary protocol for agents.
 
 Requests run concurrently, each with a deadline, and replies are sent in any order. Of the requests
 in one read of the socket, fast recalls share a search and a write, and remembers share a commit.
@@ -55,7 +55,7 @@ READ_BYTES: Final = 64 * 1024
 WRITE_BYTES: Final = 256 * 1024
 """Approximate maximum bytes per socket write, which may take `send_s`."""
 HYBRID_RECALLS: Final = 4
-"""Recalls by vector and words that one task answers at once, in about 3 ms."""
+"""Hybrid (vector and full-text) recalls that one task answers as a batch, in about 3 ms."""
 CLOSE_S: Final = 1.0
 """Seconds allowed for sending the reason before the connection is closed."""
 
@@ -209,10 +209,10 @@ class AgentSession:
             frames = self._buffer.feed(data)
 
     async def _dispatch(self, nursery: trio.Nursery, frames: Sequence[bytes]) -> None:
-        """Start the requests of one read.
+        """Start the requests received in one socket read.
 
-        Fast recalls by vector are answered here; others from memory get a task, since they may
-        embed first.
+        Fast recalls with a vector are answered inline. Other in-memory recalls run in a task, since
+        they may have to embed the query first.
         """
         agent = self._agent()
         by_vector: list[messages.Recall] = []
@@ -249,7 +249,7 @@ class AgentSession:
                 await self._free_slots.acquire()
                 nursery.start_soon(self._answer_group, agent, requests[first : first + count])
         for first in range(0, len(by_vector), size):
-            await self._answer_fast(agent, by_vector[first : first + size])
+            await self._answer_recalls(agent, by_vector[first : first + size])
 
     async def _start_request(
         self,
@@ -384,10 +384,10 @@ class AgentSession:
         except Exception as error:  # noqa: BLE001 - sent, and logged when unexpected
             return views.failed(request.id, error)
 
-    # --- recalls from memory -----------------------------------------------------------------
+    # --- in-memory recalls -------------------------------------------------------------------
 
     def _is_in_memory(self, agent: AgentProfile, request: messages.Recall) -> bool:
-        """Whether an answer by vector and words needs no database."""
+        """Whether a hybrid recall can be answered without the database."""
         context = self._services.memory
         is_local = (request.reach or context.settings.reach) == "local"
         is_plain = is_local and not (
@@ -397,14 +397,16 @@ class AgentSession:
 
     async def _answer_group(self, agent: AgentProfile, requests: Sequence[messages.Recall]) -> None:
         try:
-            await self._answer_fast(agent, requests)
+            await self._answer_recalls(agent, requests)
         finally:
             self._free_slots.release()
 
-    async def _answer_fast(self, agent: AgentProfile, requests: Sequence[messages.Recall]) -> None:
+    async def _answer_recalls(
+        self, agent: AgentProfile, requests: Sequence[messages.Recall]
+    ) -> None:
         """Answer a batch of recalls from the hot graph, with one authorization for all.
 
-        All are fast, or none is.
+        The requests are either all fast (vector-only) or all hybrid.
         """
         started = time.perf_counter()
         self._services.local.foreground.until = started + RECALL_S
@@ -432,7 +434,7 @@ class AgentSession:
         if requests[0].fast:
             answered, hits = self._answers.frames(prepared, degraded)
         else:
-            if not context.residency.is_whole:  # since the request was read
+            if not context.residency.is_whole:  # changed since the request was read
                 degraded = (*degraded, "cold: not searched")
             answered, hits = self._answers.hybrid_frames(prepared, degraded)
         frames += answered
@@ -483,7 +485,7 @@ class AgentSession:
 
 
 def _joined(frames: Sequence[bytes]) -> Iterator[bytes]:
-    """The frames, joined until they have at least WRITE_BYTES."""
+    """Concatenate the frames into chunks of at least WRITE_BYTES, except the last."""
     piece: list[bytes] = []
     size = 0
     for frame in frames:

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from node.services import Services
 
 _encode = msgspec.msgpack.encode
-_FLOAT: Final = b"\xcb"
+_FLOAT: Final = b"\xcb"  # msgpack's marker of a float64
 _ANSWER: Final = b"\x95" + _encode(messages.Answer.__struct_config__.tag)
 """An answer is an array of 5: tag, request id, hits, `degraded`, `weak`."""
 _HIT_HEADER: Final = struct.pack(">BH", 0xDC, len(values.Hit.__struct_fields__))
@@ -64,7 +64,7 @@ def read_vector(raw: bytes | None) -> NDArray[np.float32] | None:
 
 
 class AnswerEncoder:
-    """Encodes the answers from the hot graph of all connections."""
+    """Searches the hot graph and encodes the answers; shared by all connections."""
 
     def __init__(self, services: Services) -> None:
         self._services = services
@@ -128,7 +128,7 @@ class AnswerEncoder:
     def _record(self, resident: Resident) -> bytes:
         """The encoded fields of a `values.Hit` after its scores."""
         fields = views.fields_of_hit(self._services, resident)
-        return _encode(fields)[3:]  # without the header of an array of more than 15
+        return _encode(fields)[3:]  # without the 3-byte header of a msgpack array 16
 
 
 def _doubles(numbers: NDArray[np.float64]) -> NDArray[np.uint8]:
@@ -160,5 +160,5 @@ def _frame(
 
 
 def _array(count: int) -> bytes:
-    """The header of an array of at most 65,535 elements."""
+    """The msgpack header of an array of at most 65,535 elements."""
     return bytes((0x90 | count,)) if count < 16 else struct.pack(">BH", 0xDC, count)

@@ -45,7 +45,7 @@ KEEPALIVE: Final = {
 A subscriber may send nothing for hours; without probes the connection of a crashed machine would
 stay open."""
 _PEER_CREDENTIALS: Final = struct.Struct("3i")
-"""Process, user and group of a peer, as of SO_PEERCRED."""
+"""The layout of SO_PEERCRED: pid, uid and gid of the peer."""
 
 
 async def serve(
@@ -54,7 +54,7 @@ async def serve(
     *,
     task_status: trio.TaskStatus[tuple[str, ...]] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Service: the agent port until cancelled; started with the bound addresses.
+    """Serve the agent port until cancelled; `task_status` receives the bound addresses.
 
     Logs a warning and opens no unix socket when the path is too long for one.
     Raises StartRefused when an address cannot be bound.
@@ -93,15 +93,15 @@ class _Connections:
         self._settings = settings
         self._answers = AnswerEncoder(services)
         self._open: dict[trio.CancelScope, AgentSession | None] = {}
-        """The scope of each connection, oldest first; None until its TLS handshake ends."""
+        """The session for each connection's cancel scope, oldest first; None during TLS setup."""
         self._tls = open_context(services.local.identity)
 
     async def serve_unix(self, stream: trio.SocketStream) -> None:
-        """One connection over the unix socket."""
+        """Serve one connection over the unix socket."""
         await self._serve(stream, stream, local=_same_user(stream.socket), peer=None)
 
     async def serve_tls(self, stream: trio.SocketStream) -> None:
-        """One connection over TLS."""
+        """Serve one connection over TLS."""
         try:
             peer = str(stream.socket.getpeername()[0])
             for option, value in KEEPALIVE.items():
@@ -170,7 +170,7 @@ class _Connections:
 
 
 def _bind_unix(path: Path) -> trio.SocketListener:
-    """A listener with mode 0600, in place of the socket file of an earlier run."""
+    """Listen on a unix socket with mode 0600, replacing a stale socket file."""
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
         path.unlink(missing_ok=True)

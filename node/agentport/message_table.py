@@ -1,4 +1,4 @@
-"""The operation of each message of the agent port, with the conversions of input and result.
+"""Maps each message of the agent port (binary protocol) to an operation and its conversions.
 
 Fields were validated when the message was decoded. `views` converts the results.
 """
@@ -69,7 +69,7 @@ I = TypeVar("I")  # noqa: E741 - input
 R = TypeVar("R")
 
 MAX_EVENTS: Final = 1000
-"""Events of a memory's history in one answer."""
+"""Maximum number of history events in one answer."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +107,7 @@ def _cursor(text: str) -> Place:
 
 
 def memory_input(given: values.MemoryDraft) -> RememberInput:
-    """A memory to store. Raises InvalidInput."""
+    """Convert a draft to the input of `remember`. Raises InvalidInput."""
     return RememberInput(
         content=given.content,
         project=given.project,

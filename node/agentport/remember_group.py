@@ -1,7 +1,7 @@
 """Remember requests that arrive together on a connection and are stored in one commit.
 
-Each request has a reply of its own and can be cancelled until the commit begins. A task, a deadline
-and a write for each would cost more than storing it.
+Each request has its own reply and can be cancelled until the commit begins. A task, a deadline and
+a socket write per request would cost more than storing the memory.
 """
 
 from __future__ import annotations

@@ -14,15 +14,15 @@ class PortSettings:
     connections: int = 256
     """Concurrent connections of all clients."""
     hello_s: float = 5.0
-    """Seconds from the connection to the hello."""
+    """Seconds allowed from connecting to the client's hello message."""
     idle_s: float = 600.0
-    """Seconds after which a connection without a request ends."""
+    """Seconds after which an idle connection is closed."""
     frame_s: float = 30.0
     """Seconds from the first to the last byte of a frame."""
     send_s: float = 20.0
-    """Seconds for one write."""
+    """Timeout of one socket write, in seconds."""
     request_s: float = 60.0
-    """Seconds for one request, or for a group of remembers."""
+    """Timeout of one request, or of a group of remembers, in seconds."""
     in_flight: int = 32
     """Concurrent requests, without fast recalls by vector; at this number reading stops."""
     backlog_bytes: int = 1 << 20

@@ -1,4 +1,4 @@
-"""Subscriptions on the agent port, with flow control by credit."""
+"""Subscriptions to new memories on the agent port, with credit-based flow control."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Results of operations as messages of the agent port."""
+"""Converts the results of operations to reply messages of the agent port (binary protocol)."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ MICROSECOND: Final = timedelta(microseconds=1)
 
 
 def memory(services: Services, row: Memory) -> values.MemoryRecord:
-    """A stored row."""
+    """The wire record of a stored memory."""
     return values.MemoryRecord(
         raw_id=row.id,
         kind=row.kind.value,
@@ -159,7 +159,7 @@ def remembered(
     request: messages.Remember,
     result: Stored,
 ) -> messages.Remembered:
-    """The memory of a draft."""
+    """The reply to `Remember`: the stored memory and any knowledge graph operations."""
     operations: tuple[values.GraphOperation, ...] = ()
     if isinstance(result, WithFacts):
         operations = tuple(
@@ -178,7 +178,7 @@ def conversation(
     request: messages.RememberMessages,
     result: Stored,
 ) -> messages.MessagesRemembered:
-    """The turns of a conversation."""
+    """The reply to `RememberMessages`: the ids of the stored messages."""
     assert isinstance(result, Conversation)  # the input has messages
     ids = tuple(turn.id for turn in result.turns)
     return messages.MessagesRemembered(
@@ -206,7 +206,7 @@ def found(
     request: messages.Get | messages.Modify | messages.Recover,
     row: Memory | int,
 ) -> messages.Found:
-    """One memory."""
+    """The reply with one memory."""
     assert isinstance(row, Memory)  # messages have no `filters`
     return messages.Found(request.id, memory(services, row))
 
@@ -214,7 +214,7 @@ def found(
 def found_many(
     services: Services, request: messages.GetMany, found: FoundMemories
 ) -> messages.FoundMany:
-    """Memories by id."""
+    """The reply to `GetMany`: the memories found, and the missing ids."""
     rows = tuple(memory(services, row) for row in found.rows)
     return messages.FoundMany(request.id, rows, tuple(found.missing))
 
@@ -294,7 +294,7 @@ def pong(services: Services, request: messages.Ping, uptime: float) -> messages.
 
 
 def watching(services: Services, request: messages.Watch, feed: Feed) -> messages.Watching:
-    """The start of a subscription."""
+    """The reply that confirms a subscription, with its start position."""
     return messages.Watching(request.id, feed.after)
 
 

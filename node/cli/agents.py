@@ -257,7 +257,7 @@ def agent_purge(node: Node, name: str, force: bool, as_json: bool) -> None:
 
 
 def _read_agent(file: Path, opened: IO[bytes]) -> dict[str, Any]:
-    """The first line of a file of `agent move`, or the key in a key file, which is read to its end.
+    """Parse the header line of an `agent move` file, or the private key of a PEM key file.
 
     Raises Failure.
     """

@@ -65,7 +65,7 @@ class CommandGroup(click.Group):
     def resolve_command(
         self, context: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        """The command that the first argument names; an error names the nearest one."""
+        """Look up the command in the first argument; an unknown one gets a suggestion."""
         if self.get_command(context, args[0]) is None and not args[0].startswith("-"):
             near = get_close_matches(args[0], self.list_commands(context), 1)
             hint = f" Did you mean '{near[0]}'?" if near else ""

@@ -170,7 +170,7 @@ def up(path: str | None, port: int | None, bind: str | None, detach: bool) -> No
         os.environ["MNEMESH_BIND"] = bind
     if detach:
         _detach(workspace)
-    # The matrix products of a node are small, and idle threads of OpenBLAS spin after each.
+    # A node's matrix products are small, and idle OpenBLAS threads busy-wait after each one.
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
     gc.disable()  # saves a tenth of the import time
     from node.run import run_node
@@ -188,10 +188,10 @@ def up(path: str | None, port: int | None, bind: str | None, detach: bool) -> No
 
 
 def _detach(workspace: Workspace) -> None:
-    """Returns in a child process of its own session; the parent exits when the child is ready.
+    """Fork; returns only in the child, in a new session. The parent exits when the child is ready.
 
-    The parent prints what the child prints until then, and exits with its code if it fails. Nothing
-    may have started a thread before.
+    Until then the parent relays the child's output, and exits with its code if it fails. Must be
+    called before any thread is started.
     """
     workspace.prepare()
     reading, writing = os.pipe()
@@ -221,7 +221,7 @@ def _detach(workspace: Workspace) -> None:
 
 
 def _leave_terminal(workspace: Workspace) -> None:
-    """Move the standard streams of a detached node to files, which lets its parent end."""
+    """Redirect the standard streams of a detached node to files, which lets its parent exit."""
     flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW
     output = os.open(workspace.logs / "output.log", flags, 0o600)
     nothing = os.open(os.devnull, os.O_RDONLY)

@@ -17,8 +17,8 @@ from node.cli.privacy.erase_commands import WAIT_S, request_erasure
 from node.cli.terminal import MEMORY_HEADS, memory_rows, safe, table
 
 
-def _removal(command: Any) -> Any:
-    """Makes a command with the options that delete and forget share."""
+def _deletion_command(command: Any) -> Any:
+    """Decorator for a command with the options that `delete` and `forget` share."""
     for option in (
         click.argument("ids", nargs=-1, metavar="ID..."),
         agent_option,
@@ -40,7 +40,7 @@ def _removal(command: Any) -> Any:
     return click.command()(command)
 
 
-@_removal
+@_deletion_command
 @click.option(
     "--evidence",
     is_flag=True,
@@ -70,7 +70,7 @@ def forget(node: Node, evidence: bool, **given: Any) -> None:
         _remove(node, "forget", "forgotten", given)
 
 
-@_removal
+@_deletion_command
 def delete(node: Node, **given: Any) -> None:
     """Delete memories; `mnemesh recover` restores them within 30 days.
 

@@ -2,6 +2,9 @@
 
 Exit codes: 0 complete, 2 pending, 3 refused, 4 wrong arguments, 6 not found, 7 node not reachable.
 `verify` uses those of `erasure/offline/`, 0 to 5. All commands use its check of pending steps.
+
+An erasure deletes an agent, a project or some memories on all nodes. Its documents are the signed
+certificate, a receipt from each peer, the closure (final status of all peers) and later addenda.
 """
 
 from __future__ import annotations
@@ -26,7 +29,7 @@ PENDING: Final = 2
 REFUSED: Final = 3
 INCONSISTENT: Final = 5
 NOT_FOUND: Final = 6
-MAX_READS: Final = 10  # attempts to read all documents under one tree head of the ledger
+MAX_READS: Final = 10  # attempts to read all documents while the ledger's tree head is stable
 NO_DOCUMENT: Final = 404
 CERTIFIED: Final = frozenset({"certified", "closed"})
 NO_ERASURE: Final = frozenset({"absent", "planned"})
@@ -139,7 +142,7 @@ def _print_lines(head: str, lines: list[str]) -> None:
 
 
 def stated_tiers(envelope: dict[str, Any]) -> dict[str, Any]:
-    """The counts of a certificate by tier. Raises Failure."""
+    """The counts of a certificate by tier (table, cache or file with copies). Raises Failure."""
     try:
         tiers: dict[str, Any] = json.loads(base64.b64decode(envelope["payload"]))["predicate"][
             "tiers"
@@ -326,7 +329,7 @@ def certificate(
 
 
 def _page(documents: dict[str, bytes]) -> bytes:
-    """The documents and their verification result as one page."""
+    """The documents and their verification result as one HTML page."""
     from node.subjects.certificate_page import verified_page
 
     return verified_page(documents)

@@ -123,7 +123,7 @@ def given_filters(options: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def query_filters(options: Mapping[str, Any]) -> dict[str, Any]:
-    """`given_filters` as parameters of a GET, where lists have commas and objects are JSON text."""
+    """`given_filters` as query parameters: lists are comma-separated, objects are JSON text."""
     return {
         name: ",".join(value)
         if isinstance(value, list)

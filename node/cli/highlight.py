@@ -13,10 +13,10 @@ from node.cli.terminal import safe
 from storage.words.terms import bigrams
 
 EXCERPT: Final = 400
-"""Characters of an excerpt."""
+"""Length of an excerpt in characters."""
 STYLE: Final = "bold yellow"
 MAX_WORDS: Final = 32
-"""Words of a query that are highlighted."""
+"""Maximum number of query words that are highlighted."""
 SHORT_WORD: Final = 2
 """Words of up to 2 letters are highlighted only if the query has no longer ones."""
 _WORD: Final = re.compile(r"\w+")

@@ -9,9 +9,9 @@ from typing import Any, Final
 from erasure.offline.glossary import count_lines
 
 WIDTH: Final = 80
-"""Columns of a line."""
+"""Maximum line width in columns."""
 MAX_NAMES: Final = 20
-"""Entries of a list that are shown."""
+"""Maximum number of entries shown per list."""
 STATES: Final = {
     "active": "It is an agent of this node{project}.",
     "elsewhere": "It is an agent of another node; the memories here are copies.",
@@ -37,7 +37,7 @@ ENTRIES: Final = {
 
 
 def report_lines(report: dict[str, Any]) -> Iterator[str]:
-    """The lines of the page."""
+    """The lines of the report about an agent."""
     project = f" in the project {report['project']}" if report["project"] else " without a project"
     yield f"Agent {report['agent']}, id {report['id'] or 'deleted'}"
     yield f"Held by node {report['node_id']}"
@@ -57,7 +57,7 @@ def report_lines(report: dict[str, Any]) -> Iterator[str]:
 
 
 def subject_lines(report: dict[str, Any]) -> Iterator[str]:
-    """The lines of the page about a person."""
+    """The lines of the report about a person."""
     yield f"What node {report['node_id']} has that may be about the person"
     yield f"on {_day(report['at'])}. Counts and names only, no text of a memory."
     yield ""
@@ -74,7 +74,7 @@ def _retention(report: dict[str, Any]) -> Iterator[str]:
 
 
 def _held(report: dict[str, Any], *, by_agent: bool = False) -> Iterator[str]:
-    """Memories, readers, copies and legal holds."""
+    """The report sections on memories, readers, copies and legal holds."""
     yield from _memories(report, by_agent)
     readers = [f"{each['agent']} ({each['memories']})" for each in report["readers"]]
     yield from _list("Who may read them on this node", readers)

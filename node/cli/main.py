@@ -47,7 +47,7 @@ GROUPS: Final[dict[str, dict[str, tuple[str, ...]]]] = {
         "privacy.ledger_commands": ("ledger",),
     },
 }
-"""The commands by the heading of `mnemesh --help` and their module, which is imported on use."""
+"""Command names by heading in `mnemesh --help`, then by module; modules are imported lazily."""
 
 
 class Program(CommandGroup):
@@ -58,7 +58,7 @@ class Program(CommandGroup):
         return [name for group in GROUPS.values() for names in group.values() for name in names]
 
     def get_command(self, context: click.Context, name: str) -> click.Command | None:
-        """A command; None if there is none of this name."""
+        """Import and return a command; None for an unknown name."""
         for group in GROUPS.values():
             for module, names in group.items():
                 if name in names:

@@ -45,8 +45,8 @@ def _run_offline(path: str | None, work: Callable[..., Awaitable[R]], *arguments
 def _run(work: Callable[..., Awaitable[R]], *arguments: Any) -> R:
     """Runs `work(*arguments)` in trio. Raises Failure with the text of the first error.
 
-    SIGTERM stops it as Ctrl-C does, so that no half-made copy of keys and memories stays. Shells
-    start background jobs of scripts with SIGINT ignored, which would ignore SIGTERM, too.
+    SIGTERM is turned into SIGINT, so that partial copies of keys and memories are cleaned up. The
+    SIGINT handler is reset, since shell scripts start background jobs with SIGINT ignored.
     """
     import trio
 
@@ -95,7 +95,7 @@ async def _database(
 
 @contextmanager
 def _progress_line() -> Iterator[Callable[[str], None]]:
-    """Shows the last text that it was called with, when standard error is a terminal."""
+    """Yield a callback that updates a status line, shown when standard error is a terminal."""
     with Console(stderr=True).status("") as line:
         yield line.update
 
@@ -400,7 +400,7 @@ async def _reembed(
             if plan is None:
                 say(f"all memories are embedded with {embedder.model_id} already")
                 return {"model": embedder.model_id, "embedded": 0, "needed": 0}
-            say(_cost(plan))
+            say(_estimate_text(plan))
             if dry_run:
                 return {**_estimate_json(plan), "embedded": 0}
             embedded = await embedding_migration.reembed(db, embedder, plan, wall, _progress(say))
@@ -417,7 +417,7 @@ def _progress(say: Callable[[str, str], None]) -> Callable[[Step], None]:
         terminal = sys.stdout.isatty()
         if terminal or part not in shown:
             shown.add(part)
-            text = f"{step.done:,} of {step.total:,}, {_span(step.seconds_left)} left   "
+            text = f"{step.done:,} of {step.total:,}, {_duration_text(step.seconds_left)} left   "
             say(text, "\r" if terminal else "\n")
 
     return report
@@ -436,16 +436,16 @@ def _estimate_json(plan: Estimate) -> dict[str, Any]:
     }
 
 
-def _cost(plan: Estimate) -> str:
+def _estimate_text(plan: Estimate) -> str:
     free = "" if plan.free_bytes is None else f" of {plan.free_bytes >> 20:,} MiB that are free"
     before = f" ({plan.done:,} were done before)" if plan.done else ""
     return (
         f"{plan.rows:,} memories go from {plan.old_model} to {plan.new_model}{before}: "
-        f"about {_span(plan.seconds)}, {max(plan.bytes >> 20, 1):,} MiB{free}"
+        f"about {_duration_text(plan.seconds)}, {max(plan.bytes >> 20, 1):,} MiB{free}"
     )
 
 
-def _span(seconds: float) -> str:
+def _duration_text(seconds: float) -> str:
     whole = round(seconds)
     if whole < 120:
         return f"{whole} s"

@@ -95,7 +95,7 @@ def remember(
 
 
 def _standard_input() -> str:
-    """The text in standard input without the line ends after it, as a shell reads it."""
+    """The text of standard input without trailing newlines, as in shell command substitution."""
     raw = sys.stdin.buffer.read(MAX_STDIN + 1)
     if len(raw) > MAX_STDIN:
         raise Failure(f"standard input exceeds {MAX_STDIN} bytes")

@@ -31,7 +31,7 @@ class NodeLink:
         self._node: Node | None = None
 
     def ask(self, request: dict[str, Any]) -> dict[str, Any]:
-        """The JSON-RPC response to a request. Raises NoNode. Blocking, for any thread."""
+        """The JSON-RPC response to a request. Raises NoNode. Blocking; any thread may call it."""
         from node.mcp.stdio_server import NoNode
 
         try:
@@ -47,7 +47,7 @@ class NodeLink:
         return body
 
     def _response(self, request: dict[str, Any]) -> httpx.Response:
-        """A restarted node has a new credential, and perhaps another port."""
+        """Send a request; reconnects once, since a restart changes credential and maybe port."""
         if self._node is not None:
             try:
                 response = self._send(self._node, request)

@@ -74,11 +74,11 @@ class Node:
             raise Failure("the token has characters that no token has") from error
 
     def get(self, path: str, **filters: Any) -> Any:
-        """The JSON of a GET. Query parameters that are None are left out."""
+        """Send a GET and return its JSON. Query parameters that are None are left out."""
         return read_json(self._checked(self.request("GET", path, params=_without_none(filters))))
 
     def get_text(self, path: str) -> str:
-        """The text of a GET."""
+        """Send a GET and return its text."""
         return self._checked(self.request("GET", path)).text
 
     def get_or_none(self, path: str, **filters: Any) -> Any:
@@ -89,12 +89,12 @@ class Node:
     def post(
         self, path: str, body: Mapping[str, Any] | None = None, *, timeout: float = TIMEOUT_S
     ) -> Any:
-        """The JSON of a POST. Fields that are None are left out; `timeout` is in seconds."""
+        """Send a POST and return its JSON. None fields are left out; `timeout` is in seconds."""
         response = self.request("POST", path, json=_without_none(body or {}), timeout=timeout)
         return read_json(self._checked(response))
 
     def delete(self, path: str, **filters: Any) -> Any:
-        """The JSON of a DELETE, which may take up to an hour."""
+        """Send a DELETE and return its JSON; the timeout is one hour."""
         response = self.request(
             "DELETE", path, params=_without_none(filters), timeout=LONG_TIMEOUT_S
         )
@@ -103,7 +103,7 @@ class Node:
     def post_lines(self, path: str, lines: Iterable[Mapping[str, Any]]) -> Any:
         """As `post`, for an idempotent request with a JSON Lines body.
 
-        Over a rate limit (429) it waits as long as the node says. A request that gets a 503, or no
+        After a 429 (rate limit) it waits for the Retry-After time. A request that gets a 503, or no
         answer in time, is repeated for up to 10 minutes: after its Retry-After, else after
         1, 2, 4 ... 60 s.
         """
@@ -140,7 +140,7 @@ class Node:
     def stream_lines(
         self, path: str, *, body: Mapping[str, Any] | None = None, **filters: Any
     ) -> Iterator[Iterator[str]]:
-        """The lines of a streamed response, which end at `\\n` only; of a POST with a `body`.
+        """Stream the response to a GET, or to a POST with `body`, as lines split at `\\n` only.
 
         Raises Failure when the connection breaks.
         """
@@ -162,7 +162,7 @@ class Node:
             raise Failure(f"{self.url}: the connection broke", self._unreachable) from error
 
     def request(self, method: str, path: str, **content: Any) -> httpx.Response:
-        """Any response, also a refusal. Raises Failure when the node does not respond."""
+        """Send a request and return the response, whatever its status. Raises Failure if none."""
         limit = httpx.Timeout(content.pop("timeout", TIMEOUT_S), connect=CONNECT_S)
         try:
             return self._client.request(method, path, timeout=limit, **content)
@@ -341,7 +341,7 @@ def _is_running(workspace: Workspace) -> bool:
 
 
 def _not_running_text(workspace: Workspace) -> str:
-    """Why the workspace names no running node."""
+    """The error text that explains why no running node was found in the workspace."""
     try:
         workspace.running_pid()
     except PermissionError:

@@ -61,7 +61,7 @@ def _refuse_existing(path: Path, *, force: bool) -> None:
 def new_file(path: Path, *, force: bool) -> Iterator[IO[bytes]]:
     """A file of mode 0600 that appears at `path` when the body ends without an error.
 
-    Raises Failure when a file or link is there, unless `force`, which replaces it as a whole.
+    Raises Failure if a file or link exists there, unless `force`, which replaces it atomically.
     """
     fresh = path.with_name(f".{path.name}.{secrets.token_hex(4)}")
     _refuse_existing(path, force=force)
@@ -87,7 +87,7 @@ def _publish(fresh: Path, path: Path, *, force: bool) -> None:
 class LineFile:
     """A file that grows by whole lines; `count` is their number, `last` the newest one.
 
-    `read` gets each line that is there already.
+    `read` is called with each existing line; an incomplete last line is truncated.
     """
 
     def __init__(self, file: IO[bytes], read: Callable[[bytes], None] | None = None) -> None:
@@ -114,9 +114,10 @@ class LineFile:
 def resumed_file(
     path: Path, key: object, *, force: bool, read: Callable[[bytes], None] | None = None
 ) -> Iterator[LineFile]:
-    """As `new_file`, with the lines of an interrupted call that had the same `key`, a JSON value.
+    """As `new_file`, but resumes the output of an interrupted call with the same `key` (JSON).
 
-    `read` gets these lines. Until the body ends they are in a hidden file beside `path`.
+    `read` is called with each resumed line. Until the body ends, the output is in a hidden file
+    beside `path`.
     """
     digest = hashlib.sha256(json.dumps(key, sort_keys=True).encode()).hexdigest()[:16]
     part = path.with_name(f".{path.name}.{digest}")
@@ -132,7 +133,7 @@ def resumed_file(
 
 
 def output_folder(path: Path) -> Path:
-    """The folder itself, made with mode 0700 if it is missing. Raises Failure for a link."""
+    """Create the folder with mode 0700 if it is missing; returns it. Raises Failure for a link."""
     try:
         path.mkdir(mode=0o700, parents=True, exist_ok=True)
     except OSError as error:

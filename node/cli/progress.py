@@ -21,7 +21,7 @@ from rich.progress import (
 )
 from rich.text import Text
 
-LINE_S: Final = 10.0
+LINE_S: Final = 10.0  # seconds between progress lines without a terminal
 
 
 class _Rate(ProgressColumn):
@@ -36,9 +36,9 @@ class _Rate(ProgressColumn):
 def shown_progress(
     what: str, total: int | Callable[[], int | None] | None = None, done: int = 0
 ) -> Iterator[Callable[[int], None]]:
-    """A function that adds to the number of items done. `what` names the work, such as `importing`.
+    """Show progress; yields a function that adds to the number of items done.
 
-    `total` may be a function for a number that is known later.
+    `what` names the work, such as `importing`. `total` may be a function, if it is known later.
     """
     number = total if callable(total) else lambda: total
     if sys.stderr.isatty():

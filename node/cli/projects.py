@@ -1,4 +1,4 @@
-"""`mnemesh project`: list, create, admit, join, address, revoke; how invitations are read."""
+"""`mnemesh project`: list, create, admit, join, address, revoke; and invitation parsing."""
 
 from __future__ import annotations
 

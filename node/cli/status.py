@@ -1,4 +1,4 @@
-"""`mnemesh status`, `doctor`, `node` and `members`: the node and the mesh as it sees it."""
+"""`mnemesh status`, `doctor`, `node`, `members` and `ui`: the node and its view of the mesh."""
 
 from __future__ import annotations
 
@@ -145,7 +145,7 @@ def doctor(path: str | None, as_json: bool) -> None:
 
 
 def _reported_problems(path: str | None, workspace: Workspace) -> list[dict[str, Any]]:
-    """The problems that the running node lists, or that it does not answer."""
+    """The problems that the running node reports; a `not_ready` one if it does not answer."""
     try:
         problems: list[dict[str, Any]] = open_node(path, None, None).get("/api/status")["problems"]
     except Failure as error:

@@ -19,19 +19,19 @@ from rich.text import Text
 
 from erasure.offline.report import escaped, printable
 
-PLAIN_WIDTH: Final = 120  # columns, where the output is no terminal
+PLAIN_WIDTH: Final = 120  # columns, if the output is not a terminal
 MEMORY_HEADS: Final = ("id", "created", "agent", "type", "text")
 """The columns of `memory_rows`."""
 _UNITS: Final = ((86_400 * 365, "y"), (86_400, "d"), (3_600, "h"), (60, "m"))
 
 
 def terminal_width() -> int:
-    """COLUMNS if it is set, else that of the terminal, else 120 for a file or a pipe."""
+    """The output width: $COLUMNS, else the terminal's width, else 120 for a file or a pipe."""
     return shutil.get_terminal_size((PLAIN_WIDTH, 0)).columns
 
 
 def allow_all_characters() -> None:
-    """Escape characters that the encoding of the terminal lacks, instead of failing at them."""
+    """Make stdout and stderr escape characters that their encoding lacks, instead of raising."""
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(errors="backslashreplace")
@@ -49,9 +49,9 @@ def json_text(text: str) -> str:
 
 
 def table(heads: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
-    """Prints a table whose last column takes the remaining width; `none` without rows.
+    """Print a table whose last column takes the remaining width; `none` without rows.
 
-    Nothing is cut: where a column or a word has no room, each row is printed as a block of lines.
+    Nothing is truncated: if a column or a word does not fit, each row is printed as a block.
     """
     cells = [[cell if isinstance(cell, Text) else Text(safe(cell)) for cell in row] for row in rows]
     if not cells:
@@ -89,7 +89,7 @@ def _longest_word(cell: Text) -> int:
 
 
 def _print_blocks(heads: Sequence[str], rows: Iterable[Sequence[Text]]) -> None:
-    """Print each row as `facts`, with an empty line between two."""
+    """Print each row as name-value lines, with a blank line between rows."""
     for position, row in enumerate(rows):
         if position:
             sys.stdout.write("\n")
@@ -97,7 +97,7 @@ def _print_blocks(heads: Sequence[str], rows: Iterable[Sequence[Text]]) -> None:
 
 
 def facts(pairs: Iterable[tuple[str, object]]) -> None:
-    """Prints names and values, one pair on a line."""
+    """Print names and values, one aligned pair per line."""
     known = [(name, safe(value)) for name, value in pairs]
     width = max((len(name) for name, _ in known), default=0)
     for name, value in known:
@@ -134,7 +134,7 @@ def next_page(page: Mapping[str, Any]) -> None:
 
 
 def memory_rows(memories: Iterable[dict[str, Any]]) -> list[tuple[object, ...]]:
-    """Rows of a list of memories below MEMORY_HEADS, the text without line ends."""
+    """Table rows for memories, in the columns of MEMORY_HEADS; each text is on one line."""
     return [
         (one["id"], created(one), writer(one), one["type"], one_line(one["content"]))
         for one in memories
@@ -142,16 +142,16 @@ def memory_rows(memories: Iterable[dict[str, Any]]) -> list[tuple[object, ...]]:
 
 
 def created(memory: Mapping[str, Any]) -> str:
-    """How long ago a memory was created, by which lists are sorted and filtered: `5m ago`."""
+    """A memory's age by `created_at`, the field that lists sort and filter by: `5m ago`."""
     return f"{age(memory['created_at'])} ago"
 
 
 def writer(memory: Mapping[str, Any]) -> str:
-    """The agent of a memory; one of another node by its name and the start of its id."""
+    """The label of a memory's agent; for another node's agent, its name and id prefix."""
     name, label = memory["agent"], str(memory["agent_id"])
     return label if name in (None, label) else f"{name} ({label[:8]})"
 
 
 def one_line(text: str) -> str:
-    """The text with each run of blanks and line ends as one blank."""
+    """The text with each run of whitespace collapsed to one space."""
     return " ".join(text.split())

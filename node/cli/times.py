@@ -15,7 +15,7 @@ YEAR_S: Final = _SECONDS["y"]
 
 
 def utc_time(context: click.Context, option: click.Parameter, text: str | None) -> str | None:
-    """Callback of an option: its value as ISO 8601 in UTC. Raises BadParameter."""
+    """Click callback: an age or a time as ISO 8601 in UTC. Raises BadParameter."""
     if text is None:
         return None
     age = _AGE.fullmatch(text)
@@ -37,14 +37,14 @@ def utc_time(context: click.Context, option: click.Parameter, text: str | None) 
 
 
 def day(context: click.Context, option: click.Parameter, text: str | None) -> str | None:
-    """Callback of an option: a date, or a time with its zone, unchanged. Raises BadParameter."""
+    """Click callback: validate a date, or a time with its zone. Raises BadParameter."""
     if text is not None:
         _read_day(context, option, text)
     return text
 
 
 def past_day(context: click.Context, option: click.Parameter, text: str | None) -> str | None:
-    """As `day`, for one that is not in the future."""
+    """As `day`, but also rejects the future."""
     if text is not None and _read_day(context, option, text) > datetime.now(UTC):
         raise click.BadParameter(f"{text!r} is in the future", context, option)
     return text
@@ -68,7 +68,7 @@ def _read_day(context: click.Context, option: click.Parameter, text: str) -> dat
 
 
 def up_to_a_year(context: click.Context, option: click.Parameter, text: str | None) -> int | None:
-    """Callback of an option: a duration such as `12h` in seconds. Raises BadParameter."""
+    """Click callback: a duration such as `12h` in seconds, up to a year. Raises BadParameter."""
     if text is None:
         return None
     match = _AGE.fullmatch(text)

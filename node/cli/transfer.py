@@ -1,4 +1,4 @@
-"""`mnemesh import` and `export`: memories from files and into one."""
+"""`mnemesh import` and `export`: read memories from files, and write them to a file."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from node.cli.readers.formats import BY_SUFFIX, FORMATS
 from node.cli.terminal import json_text, safe
 
 PIPE: Final = Path("-")
-"""The source that is standard input."""
+"""The SOURCE argument for standard input."""
 
 
 def _keep_input() -> Path:
@@ -165,7 +165,7 @@ def import_files(
 
     target = {"to_agent": adopter, "adopt": True} if adopter else {"to_agent": agent}
     node = _find_node(path, url, token) if dry_run else open_node(path, url, token)
-    if node and (adopter or agent):  # an unknown one is an error of the command, not of each line
+    if node and (adopter or agent):  # an unknown agent fails the command, not each line
         node.get(f"/api/agents/{quote(adopter or agent or '', safe='')}")
     if dry_run:
         summary = check_import(items, target, node)

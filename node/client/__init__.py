@@ -8,7 +8,7 @@ if TYPE_CHECKING:
 
 
 def __getattr__(name: str) -> Any:
-    """A name of `node.client.api`, imported at its first use: it takes half a second."""
+    """Import `node.client.api` lazily, since that takes half a second."""
     api = import_module("node.client.api")
     if name != "__all__" and name not in api.__all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -27,7 +27,7 @@ MAX_PATH_BYTES: Final = 107
 
 @dataclass(frozen=True, slots=True)
 class NodeAddress:
-    """The agent port of a node: a unix socket, or a host and port over TLS."""
+    """Address of the agent port (a node's binary API): a unix socket, or a TLS host and port."""
 
     path: str | None = None  # of the unix socket; None: TLS
     host: str = ""
@@ -63,7 +63,7 @@ class NodeAddress:
 
 
 def resolve_address(address: str | Path | None, fingerprint: str | None) -> NodeAddress:
-    """The agent port for the `address` of `open_client`. Raises InvalidArgument."""
+    """Parse the `address` argument of `open_client`. Raises InvalidArgument."""
     text = str(address) if address is not None else ""
     if text.startswith("tls:"):
         return _remote(text.removeprefix("tls:"), fingerprint)

@@ -1,4 +1,4 @@
-"""Arguments of the client converted to fields of messages. Each function raises InvalidArgument."""
+"""Converts client arguments to message fields; invalid ones raise InvalidArgument."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def chat_message(given: Mapping[str, Any]) -> ChatMessage:
 
 
 def milliseconds(given: datetime | None, name: str = "created_at") -> int | None:
-    """Milliseconds since 1970 of a time with a time zone; `name` is for the error."""
+    """An aware datetime as Unix milliseconds; `name` is the field named in the error."""
     if given is None:
         return None
     if given.tzinfo is None:
@@ -42,7 +42,7 @@ def milliseconds(given: datetime | None, name: str = "created_at") -> int | None
 
 
 def lifetime_ms(given: float | None) -> int | None:
-    """Milliseconds of a lifetime in seconds, 1 at least."""
+    """Convert a TTL in seconds to milliseconds, at least 1."""
     if given is None:
         return None
     if isinstance(given, int | float) and 0 < given < math.inf:
@@ -51,7 +51,7 @@ def lifetime_ms(given: float | None) -> int | None:
 
 
 def json_text(given: Mapping[str, Any] | None, name: str = "metadata") -> str | None:
-    """The text of an object of JSON values; `name` is for the error."""
+    """A mapping as compact JSON; `name` is the field named in the error."""
     if given is None:
         return None
     try:

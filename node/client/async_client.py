@@ -48,7 +48,7 @@ class AsyncClient(Client):
         await self.aclose()
 
     async def aclose(self) -> None:
-        """Close the connection; calls that wait raise Closed. Idempotent."""
+        """Close the connection; pending calls raise Closed. Idempotent."""
         self._background.close()
         task = self._background.task
         if task is not None:
@@ -57,7 +57,7 @@ class AsyncClient(Client):
 
 
 class _Background(Connection):
-    """Runs in a task of its own, which the first request starts."""
+    """A connection that runs in its own asyncio task, started by the first request."""
 
     task: asyncio.Task[None] | None = None
 

@@ -1,4 +1,4 @@
-"""The client for programs without trio."""
+"""The synchronous client."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ T = TypeVar("T")
 
 
 class BlockingClient:
-    """`Client` for programs without trio: calls block, and several threads can share it.
+    """`Client` for synchronous programs: calls block, and several threads can share it.
 
     The connection runs in its own thread until `close` or the end of the `with` block. Takes the
     arguments of `open_client`.

@@ -1,7 +1,7 @@
 """The Python client of a node: remember, recall, read, modify, forget, watch.
 
 Connects to the node's unix socket, or over TLS from another machine. All calls share one connection
-and can run concurrently. After a break the client reconnects, repeats requests without a reply, and
+and can run concurrently. After a disconnect the client reconnects, resends unanswered requests, and
 resumes subscriptions after their last delivery.
 
 With trio:
@@ -76,7 +76,7 @@ async def open_client(
     fingerprint: str | None = None,
     connect_timeout_s: float = CONNECT_TIMEOUT_S,
 ) -> AsyncIterator[Client]:
-    """A client for the body of the block; it connects at the first call.
+    """Open a client for an `async with` block; it connects at the first call.
 
     `address`: a workspace folder (default: MNEMESH_WORKSPACE or ~/.mnemesh), `unix:PATH` of a
     socket, or `tls:HOST:PORT`.
@@ -198,10 +198,10 @@ class Client(ItemCalls):
     ) -> StoredConversation:
         """Store a conversation: each message is a memory with its speaker, time and position.
 
-        `messages`: up to 500, as chat models get them: `{"role", "content", "name"}`, also with a
+        `messages`: up to 500, in the chat API format: `{"role", "content", "name"}`, also with a
         `created_at`. Those without text, such as calls of tools, are left out.
-        `sequence`: its name, and `position` the index of the first message, for a conversation that
-        is stored piece by piece: pass those of the last result. A message at an occupied
+        `sequence`, `position`: the conversation's name and the index of the first message. To
+        append, pass `sequence` and `next_position` of the last result. A message at an occupied
         position replaces the stored one.
         """
         given = tuple(map(chat_message, messages))
@@ -239,9 +239,9 @@ class Client(ItemCalls):
         """Search memories by text or vector, best match first.
 
         `limit`: 1 to 50 hits. `fast`: search only the in-memory vector index. `superseded`:
-        include memories that newer ones replace. `filters`: from `filters(...)` of this module.
-        `deadline_ms`: 1 to 60000, then the hits found so far; `Answer.degraded` names the searches
-        that are missing. `reach`: `local`; `mesh` asks members of the project, too; `auto` does so
+        include memories that newer ones replace. `filters`: from `node.client.filters`.
+        `deadline_ms`: 1 to 60000; returns the hits found by then, and `Answer.degraded` names the
+        missing searches. `reach`: `local`; `mesh` asks members of the project, too; `auto` does so
         when the local hits are weak; None uses the node's setting. `Answer.mesh` names them.
         `around`: 0 to 3 positions before and after each hit in its sequence, for `Answer.around`.
         """
@@ -279,7 +279,7 @@ class Client(ItemCalls):
     ) -> ListedPage:
         """Memories that the agent may read, newest first; those of a `sequence` in its order.
 
-        `filters`: from `filters(...)` of this module. `limit`: 1 to 200. `cursor`: from the
+        `filters`: from `node.client.filters`. `limit`: 1 to 200. `cursor`: from the
         previous page.
         """
         reply = await self._connection.request(
@@ -325,7 +325,7 @@ class Client(ItemCalls):
         return found.memory
 
     async def delete(self, *memory_ids: str | bytes, reason: str | None = None) -> Deleted:
-        """Delete memories; `recover` restores them for `retention.soft_deleted_ttl`.
+        """Soft-delete memories; `recover` can restore them within `retention.soft_deleted_ttl`.
 
         Peers delete their copies at once.
         """
@@ -344,7 +344,7 @@ class Client(ItemCalls):
         return found.memory
 
     async def forget(self, *memory_ids: str | bytes, reason: str | None = None) -> Forgotten:
-        """Delete memories for ever, here and at every peer."""
+        """Delete memories permanently, on this node and on every peer."""
         raw = tuple(map(raw_id, memory_ids))
         reply = await self._connection.request(
             lambda number: messages.Forget(number, raw, reason), messages.Forgotten
@@ -406,7 +406,7 @@ class Subscription:
         self._connection.unsubscribe(self._state)
 
     async def ready(self) -> int:
-        """Wait for the node's confirmation; the deliveries have a larger `seq` than this one."""
+        """Wait for the node's confirmation; returns the `seq` after which deliveries start."""
         while not self._state.is_active:
             if self._state.error is not None:
                 raise self._state.error

@@ -36,7 +36,7 @@ MIN_PAUSE_S: Final = 0.05
 """Seconds before the first retry; doubles with each retry."""
 MAX_PAUSE_S: Final = 2.0
 MAX_UNSENT: Final = 4 << 20
-"""Bytes of requests in memory; above them new requests wait."""
+"""Bytes of queued, unsent requests above which new requests wait."""
 PING_S: Final = 30.0
 SILENCE_S: Final = 90.0
 """Seconds without data, while replies are pending, after which the node counts as unreachable.
@@ -51,12 +51,12 @@ _BROKEN: Final = (
     anyio.BrokenResourceError,
     anyio.ClosedResourceError,
     anyio.EndOfStream,
-    OSError,  # also of TLS, and a TimeoutError
+    OSError,  # includes TLS errors and TimeoutError
 )
 
 
 class SubscriptionState:
-    """Received deliveries, position and credit of a subscription, over all reconnects."""
+    """A subscription's queued deliveries, position and flow-control credit; survives reconnects."""
 
     def __init__(self, number: int, after: int | None, credit: int) -> None:
         self.number = number
@@ -77,7 +77,7 @@ class SubscriptionState:
         return messages.Watch(self.number, self.after, free)
 
     def activate(self, after: int) -> None:
-        """The node confirmed the subscription."""
+        """Mark the subscription as confirmed by the node."""
         self.is_active = True
         if self.after is None:
             self.after = after
@@ -140,7 +140,7 @@ class Connection:
         self._answered = False
         """Whether the current connection received a reply after the welcome."""
         self._welcomed = math.inf
-        """Time of the welcome; infinite before it and after a silence."""
+        """Time of the welcome; infinite before it and after a silence timeout."""
         self._last_read = 0.0
         self._tasks: anyio.abc.TaskGroup | None = None
 
@@ -287,7 +287,7 @@ class Connection:
         self._wake()
 
     async def _read(self, stream: anyio.abc.ByteStream, buffer: FrameBuffer) -> None:
-        """Read until the connection ends with an error, as EndOfStream."""
+        """Dispatch replies until the stream raises, for example EndOfStream."""
         while True:
             data = await stream.receive(READ_BYTES)
             self._last_read = anyio.current_time()
@@ -304,7 +304,7 @@ class Connection:
             await stream.send(b"".join(frames))
 
     async def _ping(self) -> None:
-        """Ping every 30 s while replies are owed. Raises TimeoutError after 90 s of silence."""
+        """Ping every 30 s while replies are pending. Raises TimeoutError after 90 s of silence."""
         self._last_read = anyio.current_time()
         while True:
             await anyio.sleep(PING_S)

@@ -4,7 +4,7 @@
     (await client.get_item(("users", "ann"), "prefs")).value  # {"theme": "dark"}
     await client.search_items(("users",), query="who likes it dark?", filter={"theme": "dark"})
 
-A namespace is a text or several; no label has a dot.
+A namespace is one label or a sequence of labels; a label must not contain a dot.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from node.client.wire.values import ItemDraft, ItemKey, ItemRecord
 
 Labels: TypeAlias = str | Iterable[str]
 MAX_FOUND: Final = 1_000
-"""Items, or namespaces, of one answer of the node."""
+"""Maximum items or namespaces per reply."""
 PART_BYTES: Final = messages.MAX_FRAME * 3 // 4
-"""Bytes of the values in one request, unless a single one is larger."""
+"""Maximum bytes of values per request; a larger value is sent alone."""
 
 
 def item_draft(
@@ -48,7 +48,7 @@ def item_draft(
 
 
 class ItemCalls:
-    """The calls for items of a client."""
+    """The item methods of `Client`."""
 
     _connection: Connection
 
@@ -62,7 +62,7 @@ class ItemCalls:
         ttl_s: float | None = None,
         visibility: str = "private",
     ) -> None:
-        """Store an object of JSON values, in place of the one under this key.
+        """Store a JSON object under a key, replacing any existing item.
 
         `index`: the fields that searches and recalls look at, such as `title` or `parts[*].text`;
         None: all texts, []: none. `ttl_s`: seconds after the last write or read until it expires.
@@ -73,7 +73,7 @@ class ItemCalls:
         )
 
     async def put_items(self, items: Iterable[ItemDraft], *, visibility: str = "private") -> None:
-        """`put_item` for several, from `item_draft(...)` of this module.
+        """`put_item` for several items, each built with `item_draft`.
 
         Up to 500 are sent at once. After an error some may be stored.
         """
@@ -138,7 +138,7 @@ class ItemCalls:
         """The items in a namespace and below: the nearest to `query` first, else the newest.
 
         `filter`: conditions on the fields of the value such as `{"status": "open", "year":
-        {"$gte": 2024}}`, with `$eq $ne $gt $gte $lt $lte`. All items that meet it are compared.
+        {"$gte": 2024}}`, with `$eq $ne $gt $gte $lt $lte`. All matching items are ranked.
         `limit`: None returns all.
         """
         conditions = json_text(filter, "filter")
@@ -200,7 +200,7 @@ def _places(keys: Iterable[tuple[Labels, str]]) -> list[ItemKey]:
 
 
 def _parts(items: Iterable[ItemDraft]) -> Iterator[tuple[ItemDraft, ...]]:
-    """The items in requests of at most 500, and of at most PART_BYTES."""
+    """Split items into batches of at most 500 items and PART_BYTES."""
     part: list[ItemDraft] = []
     size = 0
     for item in items:

@@ -40,7 +40,7 @@ class PendingRequest(ABC):
 
 
 class TrioRequest(PendingRequest):
-    """For a task of trio."""
+    """A pending request of a trio task."""
 
     __slots__ = ("_task",)
 
@@ -66,7 +66,7 @@ class TrioRequest(PendingRequest):
 
 
 class AsyncioRequest(PendingRequest):
-    """For a task of asyncio."""
+    """A pending request of an asyncio task."""
 
     __slots__ = ("_settled",)
 
@@ -83,5 +83,5 @@ class AsyncioRequest(PendingRequest):
 
 
 def pending_request(frame: bytes) -> PendingRequest:
-    """A request of the running task."""
+    """Create a pending request for the running async library, trio or asyncio."""
     return (TrioRequest if trio.lowlevel.in_trio_run() else AsyncioRequest)(frame)

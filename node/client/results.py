@@ -12,7 +12,7 @@ class Remembered(msgspec.Struct, frozen=True):
 
     memory: MemoryRecord
     deduped: bool  # an equal memory existed; its `seen_count` was increased
-    merged: tuple[str, ...] = ()  # fields of it that this call changed
+    merged: tuple[str, ...] = ()  # fields of the existing memory that this call changed
     operations: tuple[GraphOperation, ...] = ()  # one for each of the facts, in their order
 
     @property
@@ -22,7 +22,7 @@ class Remembered(msgspec.Struct, frozen=True):
 
 
 class StoredConversation(msgspec.Struct, frozen=True):
-    """The turns of a conversation."""
+    """The result of `remember_messages`; a turn is one message."""
 
     sequence: str  # its name
     next_position: int  # position of its next turn
@@ -35,11 +35,11 @@ class Answer(msgspec.Struct, frozen=True):
 
     hits: tuple[Hit, ...]
     degraded: tuple[str, ...] = ()  # searches that failed or were late; `size`: hits were cut off
-    weak: bool = False  # there are matches, all with a score below `search.min_score`
-    mesh: MeshReport | None = None  # with `reach`: the asked members, and the source of each hit
-    constraints: tuple[Constraint, ...] = ()  # rules of the knowledge graph, whatever the hits are
-    claims: tuple[str, ...] = ()  # of each hit: entity, aspect and claim in the graph, or empty
-    around: tuple[tuple[MemoryRecord, ...], ...] = ()  # of each hit: its neighbours by position
+    weak: bool = False  # there are matches, but all score below `search.min_score`
+    mesh: MeshReport | None = None  # with `reach`: the queried members, and each hit's source
+    constraints: tuple[Constraint, ...] = ()  # knowledge graph rules, independent of the hits
+    claims: tuple[str, ...] = ()  # per hit: its entity, aspect and claim in the graph, or empty
+    around: tuple[tuple[MemoryRecord, ...], ...] = ()  # per hit: its neighbours by position
 
     @property
     def partial(self) -> bool:
@@ -48,7 +48,7 @@ class Answer(msgspec.Struct, frozen=True):
 
 
 class ListedPage(msgspec.Struct, frozen=True):
-    """A page of a list."""
+    """A page of the results of `list`."""
 
     memories: tuple[MemoryRecord, ...]
     cursor: str | None = None  # for the next page; None: this is the last
@@ -58,14 +58,14 @@ class Forgotten(msgspec.Struct, frozen=True):
     """The ids of a forget, 16 bytes each, in one of the two lists."""
 
     forgotten: tuple[bytes, ...]  # by this call
-    already: tuple[bytes, ...]  # before
+    already: tuple[bytes, ...]  # forgotten earlier
 
 
 class Deleted(msgspec.Struct, frozen=True):
     """The ids of a delete, 16 bytes each, in one of the two lists."""
 
     deleted: tuple[bytes, ...]  # by this call
-    already: tuple[bytes, ...]  # before
+    already: tuple[bytes, ...]  # deleted earlier
 
 
 class FoundMany(msgspec.Struct, frozen=True):

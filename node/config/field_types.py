@@ -25,7 +25,7 @@ YEAR_MS = 365 * DAY_MS
 
 
 class Section(BaseModel):
-    """A group of keys."""
+    """Base class of configuration sections: frozen, strictly typed, no unknown keys."""
 
     model_config = ConfigDict(
         extra="forbid",
@@ -64,7 +64,7 @@ Size: TypeAlias = Annotated[int, BeforeValidator(parse_size)]
 def clamp(
     section: str, default: int, low: int, high: int, *, duration: bool = True
 ) -> BeforeValidator:
-    """Clamps a value to `low`..`high` with a warning; fractions are truncated.
+    """A validator that clamps a value to `low`..`high` with a warning; fractions are truncated.
 
     A number that is not finite becomes `default`.
     """
@@ -97,7 +97,7 @@ def warnings_of(info: ValidationInfo) -> list[str]:
 
 
 def keyed(error: InvalidInput) -> PydanticCustomError:
-    """An error whose text starts with the key."""
+    """Wrap an error whose message already starts with its key, so that no key is prepended."""
     return PydanticCustomError("keyed", "{text}", {"text": str(error)})
 
 
@@ -111,12 +111,12 @@ Host: TypeAlias = Annotated[str, Field(max_length=253), AfterValidator(_host)]
 
 
 def as_tuple(value: object) -> object:
-    """A list of YAML as a tuple, which frozen sections need; another value unchanged."""
+    """Convert a YAML list to a tuple, as frozen sections require; other values pass through."""
     return tuple(value) if isinstance(value, list) else value
 
 
 def _origin(value: str) -> str:
-    """An origin as browsers send it, so that it is compared as a whole."""
+    """Validate that an origin has the form that browsers send, since it is compared exactly."""
     try:
         parts = urlsplit(value)
         host = parts.hostname

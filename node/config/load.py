@@ -66,7 +66,7 @@ class ConfigError(StartRefused):
 
 
 def compose(settings: type[T], raw: object, path: str) -> T:
-    """A settings dataclass from the map at `path`; nested dataclasses are nested maps.
+    """Build a settings dataclass from the map at `path`; nested dataclasses are nested maps.
 
     Raises InvalidInput with the key for an unknown key, a wrong type, and a value that the class
     refuses.
@@ -171,7 +171,7 @@ class LoadedConfig:
     """A valid configuration."""
 
     config: Config
-    source: Path | None  # its file; None: there is none, all defaults
+    source: Path | None  # its file; None: no file, all defaults
     warnings: tuple[str, ...] = ()  # values that were adjusted
 
 
@@ -197,7 +197,7 @@ def load_config(folder: Path, environ: Mapping[str, str]) -> LoadedConfig:
 
 
 def _placed(source: Path, problem: str) -> str:
-    """A problem text with the line number of its key."""
+    """Append the line number of its key to a problem message."""
     line = line_of(source, problem.partition(":")[0])
     return problem if line is None else f"{problem} (line {line})"
 
@@ -205,7 +205,7 @@ def _placed(source: Path, problem: str) -> str:
 def parse_config(
     raw: Mapping[str, Any], environ: Mapping[str, str], source: Path | None = None
 ) -> LoadedConfig:
-    """Validate the data of a file with the environment. Raises ConfigError with all problems."""
+    """Validate file data with environment overrides. Raises ConfigError with all problems."""
     name = source.name if source else "configuration"
     warnings: list[str] = []
     merged = _with_environment(raw, environ, name)

@@ -1,8 +1,8 @@
 """Reload of the configuration while the node runs, on SIGHUP and `mnemesh reload`.
 
-A reload is applied as a whole or not at all: if one part of the node refuses the new values, the
-others get the old ones again. Keys that are not in HOT_KEYS keep their values until a restart; each
-reload lists those that differ.
+A reload is atomic: if one component rejects the new values, the others are rolled back to the old
+ones. Keys that are not in HOT_KEYS (cold keys) keep their values until a restart; each reload lists
+those that differ.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ Status: TypeAlias = Literal["applied", "unchanged", "rejected"]
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """A key with two values. They can be secrets: never log them."""
+    """A changed key with its old and new value. Values can be secrets: never log them."""
 
     key: str
     old: object
@@ -97,7 +97,7 @@ class ReloadResult:
     warnings: tuple[str, ...] = ()  # values that were adjusted
 
     def as_dict(self) -> dict[str, Any]:
-        """The result for JSON."""
+        """The result as JSON values."""
         return {
             each.name: list(value) if isinstance(value, tuple) else value
             for each in dataclasses.fields(self)
@@ -105,7 +105,7 @@ class ReloadResult:
         }
 
     def text(self) -> str:
-        """The result for people, in several lines."""
+        """The result as human-readable lines."""
         headings = {
             "applied": "configuration applied",
             "unchanged": "configuration unchanged",
@@ -161,8 +161,8 @@ class Reloader:
     def on_change(self, setter: Setter) -> None:
         """Call `setter` with the whole new configuration when a hot key changed.
 
-        It must not block. It can refuse with a MnemeshError, and is then called with the old one
-        again if it had succeeded before.
+        It must not block. It may refuse by raising a MnemeshError; the setters that ran before it
+        are then called again with the old configuration.
         """
         self._setters.append(setter)
 

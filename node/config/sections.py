@@ -47,7 +47,7 @@ from storage.model import ReadPolicy, name_key
 class AgentSection(Section):
     """The node's own agent."""
 
-    name: LocalName = "default"  # agent of local requests that name none
+    name: LocalName = "default"  # the agent of local requests that specify none
 
 
 class TlsSection(Section):
@@ -71,8 +71,8 @@ class NetworkSection(Section):
     bind: Host | None = None  # address to bind instead of that of `mode`
     port: Annotated[int, Field(ge=0, le=65_535)] = 3850  # TCP; 0: any free port
     tls: TlsSection = TlsSection()  # with a certificate the API is HTTPS
-    behind_proxy: bool = False  # a reverse proxy ends TLS; allows other addresses without a key
-    origins: Annotated[tuple[Origin, ...], BeforeValidator(as_tuple)] = ()  # of foreign web pages
+    behind_proxy: bool = False  # a reverse proxy terminates TLS; allows binding without TLS
+    origins: Annotated[tuple[Origin, ...], BeforeValidator(as_tuple)] = ()  # allowed for CORS
 
     @property
     def address(self) -> str:
@@ -83,15 +83,15 @@ class NetworkSection(Section):
 
     @property
     def effective_mode(self) -> Literal["localhost", "tailscale"]:
-        """`tailscale` for every address that others can reach."""
+        """`localhost` for a loopback address, else `tailscale`."""
         return "localhost" if is_loopback(self.address) else "tailscale"
 
 
 class AgentPortSection(Section):
-    """The agent port; its unix socket in the workspace always exists."""
+    """The agent port, the binary API for agents; its unix socket in the workspace always exists."""
 
     listen: Text | None = None  # `host:port` for agents on other machines, over TLS
-    connections: Annotated[int, Field(ge=1, le=4096)] = 256  # at a time
+    connections: Annotated[int, Field(ge=1, le=4096)] = 256  # maximum open connections
 
     @field_validator("listen")
     @classmethod
@@ -120,10 +120,10 @@ class DatabaseSection(Section):
 
 
 class EvictionSection(Section):
-    """Limits of the hot graph; evicted memories stay in PostgreSQL."""
+    """Limits of the hot graph (the in-memory vector index); evicted memories stay in PostgreSQL."""
 
     ceiling: Annotated[int, Field(ge=1, le=100_000_000)] = 1_000_000  # memories
-    idle: PositiveDuration | None = None  # without a read for so long, a memory is evicted
+    idle: PositiveDuration | None = None  # a memory unread for this long is evicted
 
     def settings(self) -> HotSettings:
         """The settings of the hot graph."""
@@ -133,15 +133,15 @@ class EvictionSection(Section):
 class ErasureSection(Section):
     """Erasures; ErasureSettings checks the ranges."""
 
-    batch_rows: int = 500  # rows of a transaction
+    batch_rows: int = 500  # rows per transaction
     graph: Literal["rebuild", "overwrite"] = "overwrite"  # how vectors leave the hot graph
-    k_min: int = 5  # memories in the smallest summary
+    k_min: int = 5  # minimum memories in a cluster summary
     backup_window: Duration | None = None  # how long your backups are kept; None: not stated
     max_offline: Duration = 30 * DAY_MS  # a peer that is silent for longer is reported absent
-    due: Duration = 30 * DAY_MS  # promised end after the request
+    due: Duration = 30 * DAY_MS  # deadline of an erasure, counted from its request
     keep_names: Duration = YEAR_MS  # how long the list of erasures has names; 0: never
     content_suppression: Duration = 0  # how long erased texts are refused; 0: never
-    audit_until: Duration = 6 * YEAR_MS  # how long the leaves of an erasure and their key are kept
+    audit_until: Duration = 6 * YEAR_MS  # retention of erased ids' keyed hashes and their key
     # nodes whose officers may find and erase what this node has about a person
     officer_nodes: Annotated[tuple[NodeIdText, ...], BeforeValidator(as_tuple)] = ()
     two_keys: bool = False  # whether a second credential must approve the erasure of a project
@@ -177,24 +177,24 @@ class RateLimit(Section):
     """A limit for each actor, in fixed windows."""
 
     window: PositiveDuration = MINUTE_MS
-    max: Annotated[int, Field(ge=1, le=1_000_000_000)]  # calls in a window
+    max: Annotated[int, Field(ge=1, le=1_000_000_000)]  # calls per window
 
 
 class VolumeLimit(RateLimit):
     """A limit of calls and of their bytes."""
 
-    bytes: Annotated[Size, Field(ge=1)]  # of requests in a window
+    bytes: Annotated[Size, Field(ge=1)]  # request bytes per window
 
 
 class RateLimits(Section):
-    """Rate limits of each token, and of the user of the node for each of its agents.
+    """Rate limits per token, and per agent for the node's OS user.
 
-    In mode `local` only the first two apply to it. These are far above what a mesh of agents
+    In mode `local` only the first two apply to that user. They are far above what a mesh of agents
     needs: 2,000 memories a second in batches of 250 are 480 calls a minute.
     """
 
     remember: VolumeLimit = VolumeLimit(max=600_000, bytes=2 << 30)  # memories, batches, imports
-    recall: VolumeLimit = VolumeLimit(max=6_000_000, bytes=8 << 30)  # questions and other reads
+    recall: VolumeLimit = VolumeLimit(max=6_000_000, bytes=8 << 30)  # recalls and other reads
     forget: RateLimit = RateLimit(max=30)  # one memory forgotten
     modify: RateLimit = RateLimit(max=60)  # a memory changed or recovered
     batchForget: RateLimit = RateLimit(max=5)  # several memories forgotten or deleted
@@ -313,8 +313,8 @@ class EmbeddingSection(Section):
     api_key_env: Name | None = None  # `remote`: environment variable with the key
     batch_size: Annotated[int, Field(ge=1, le=1024)] = 64  # texts
     timeout: Annotated[PositiveDuration, Field(le=10 * MINUTE_MS)] = 30_000  # of one request
-    query_prefix: Text = ""  # before each question
-    document_prefix: Text = ""  # before the text of each memory
+    query_prefix: Text = ""  # prepended to each query
+    document_prefix: Text = ""  # prepended to the text of each memory
 
     def settings(self) -> EmbeddingSettings:
         """The settings of `open_embedder`."""
@@ -337,15 +337,15 @@ class SearchSection(Section):
     alpha: Annotated[float, Field(ge=0, le=1)] | None = (
         None  # weight of the cosine; words: 1 - alpha
     )
-    top_k: Annotated[int, Field(ge=1, le=1000)] = 20  # hits that each search returns at least
-    min_score: Annotated[float, Field(ge=0, le=1)] = 0.1  # hits below are left out
+    top_k: Annotated[int, Field(ge=1, le=1000)] = 20  # minimum hits requested per search
+    min_score: Annotated[float, Field(ge=0, le=1)] = 0.1  # hits below it are dropped
     graph_weight: Annotated[float, Field(ge=0, le=1)] = 0.3  # of a claim's importance; 0: none
-    reach: Literal["local", "auto", "mesh"] = "local"  # of recalls that name none
+    reach: Literal["local", "auto", "mesh"] = "local"  # default reach of a recall
 
     @model_validator(mode="before")
     @classmethod
-    def _own_weight(cls, data: object) -> object:
-        """`alpha` without `min_score` sets that to 0.3."""
+    def _min_score_for_alpha(cls, data: object) -> object:
+        """Default `min_score` to 0.3 if only `alpha` is set."""
         if isinstance(data, dict) and "alpha" in data and "min_score" not in data:
             return data | {"min_score": 0.3}
         return data
@@ -361,16 +361,16 @@ class PipelineSection(Section):
     """The comparison of new memories with earlier ones."""
 
     enabled: bool = False  # compare each new memory
-    destructive: bool = False  # a memory that another one replaces is superseded without a person
+    destructive: bool = False  # supersede a replaced memory at once, without review
 
 
 class AskSection(Section):
     """Recall queries sent to the members of a project."""
 
-    serve: bool = True  # answer questions, and send digests
-    members: Annotated[int, Field(ge=1, le=8)] = 3  # asked at once
-    deadline_ms: Annotated[int, Field(ge=50, le=60_000)] = 1_000  # wait for their answers
-    digest_kib: Annotated[int, Field(ge=1, le=48)] = 16  # of one project
+    serve: bool = True  # answer members' queries, and send digests (content summaries)
+    members: Annotated[int, Field(ge=1, le=8)] = 3  # members queried at once
+    deadline_ms: Annotated[int, Field(ge=50, le=60_000)] = 1_000  # timeout for their answers
+    digest_kib: Annotated[int, Field(ge=1, le=48)] = 16  # maximum digest size per project
 
     def settings(self) -> AskSettings:
         """The settings of the gossip layer."""
@@ -403,7 +403,7 @@ class RetentionSection(Section):
         1095 * DAY_MS
     )  # answered requests, released holds
     batch_limit: Annotated[int, clamp("retention", 500, 1, 10_000, duration=False)] = 500  # rows
-    diff_grace_h: Annotated[int, Field(ge=1, le=87_600)] = 24  # hours after the end of a walk
+    diff_grace_h: Annotated[int, Field(ge=1, le=87_600)] = 24  # hours to keep expired diffs
     delivery_retention_d: Annotated[int, Field(ge=1, le=3_650)] = 30  # days
     tomb_min_retention_d: Annotated[int, Field(ge=7, le=3_650)] = 90  # days, tombstones
 
@@ -411,7 +411,7 @@ class RetentionSection(Section):
 class LogSection(Section):
     """Logs: JSON lines in `.daemon/logs` of the workspace, and the log on standard error."""
 
-    level: Literal["debug", "info", "warning", "error"] = "info"  # least level that is logged
+    level: Literal["debug", "info", "warning", "error"] = "info"  # minimum level logged
     format: Literal["auto", "text", "json"] = "auto"  # on standard error; auto: text on a terminal
     keep_days: Annotated[int, Field(ge=1, le=3_650)] = KEEP_DAYS  # age at which a file is deleted
 
@@ -423,11 +423,11 @@ class LogSection(Section):
 class TelemetrySection(Section):
     """Usage data that the node records locally."""
 
-    recall_qa_enabled: bool = False  # log the questions of recalls with the ids of their hits
-    retention_days: Annotated[int, Field(ge=1, le=365)] = 90  # days that this log keeps
+    recall_qa_enabled: bool = False  # log recall queries with the ids of their hits
+    retention_days: Annotated[int, Field(ge=1, le=365)] = 90  # retention of that log
 
 
 class A2aSection(Section):
-    """Tasks of other agent protocols."""
+    """Tasks of the Agent2Agent (A2A) protocol."""
 
     task_retention_days: Annotated[int, clamp("a2a", 30, 1, 3650, duration=False)] = 30  # finished

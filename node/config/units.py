@@ -29,7 +29,7 @@ SIZE_HELP: Final = "expected a size such as 512KiB or 1MiB, or a number of bytes
 
 
 def parse_duration(value: object) -> int:
-    """Milliseconds of `30d`, `6h`, `15m`, `10s`, `500ms` or `6y` (365 days each).
+    """Parse `30d`, `6h`, `15m`, `10s`, `500ms` or `6y` (365 days each) into milliseconds.
 
     Raises ValueError for another type, a missing or unknown unit, and above 1000 years.
     """
@@ -39,7 +39,7 @@ def parse_duration(value: object) -> int:
 
 
 def parse_size(value: object) -> int:
-    """Bytes of `512KiB`, `1MiB`, `2GiB`, `100B` or a whole number. Raises ValueError."""
+    """Parse `512KiB`, `1MiB`, `2GiB`, `100B` or an integer into bytes. Raises ValueError."""
     return _parse(value, _BYTES, MAX_BYTES, SIZE_HELP)
 
 

@@ -35,7 +35,7 @@ def read_yaml_map(path: Path) -> dict[str, Any]:
     Raises YamlProblem, also for a file that another user owns or can change.
     """
     try:
-        with open(path, "rb", opener=_open_at_once) as file:
+        with open(path, "rb", opener=_open_nonblocking) as file:
             found = os.fstat(file.fileno())
             if not stat.S_ISREG(found.st_mode):
                 raise YamlProblem("is not a regular file")
@@ -50,8 +50,8 @@ def read_yaml_map(path: Path) -> dict[str, Any]:
     return parse_yaml_map(data)
 
 
-def _open_at_once(path: str, flags: int) -> int:
-    """Open a file without waiting for the writer of a pipe."""
+def _open_nonblocking(path: str, flags: int) -> int:
+    """Open with O_NONBLOCK, so that a named pipe without a writer does not block."""
     return os.open(path, flags | os.O_NONBLOCK)
 
 

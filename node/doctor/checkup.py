@@ -1,4 +1,4 @@
-"""All checks of `mnemesh doctor` in order, with the problems that a running node reports."""
+"""Runs the checks of `mnemesh doctor`, and adds the problems that a running node reports."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ async def examine(
 
 
 def reported(problem: dict[str, Any]) -> CheckResult:
-    """A problem of the running node as the result of a check."""
+    """Convert a problem reported by the running node to a check result."""
     about = problem["peer"] or problem["project"] or problem["erasure"]
     text = f"{about}: {problem['text']}" if about else problem["text"]
     verdict: local_checks.Verdict = "fault" if problem["code"] in FAULTS else "warning"

@@ -32,7 +32,7 @@ MAX_CLOCK_DIFFERENCE_S: Final = 2.0
 """Clock skew between this machine and the database above which a warning is given."""
 CONNECT_S: Final = 5.0
 MAX_PEERS: Final = 64
-"""Peers that are checked."""
+"""Maximum peers to check."""
 
 
 async def check_database(

@@ -30,9 +30,9 @@ log = logging.getLogger(__name__)
 PAGE: Final = 500
 """Rows that are compared per batch."""
 MAX_ORPHANS: Final = 100_000
-"""Most vectors without a row, or with the wrong owner, that one audit finds."""
+"""Maximum vectors without a row, or with the wrong owner, that one audit reports."""
 EXAMPLES: Final = 5
-"""Ids that a report names for each kind of difference."""
+"""Example ids per kind of difference in a report."""
 RECHECK_DELAY_S: Final = 0.3
 """Seconds until the second comparison, longer than a commit takes to reach the graph."""
 HALF_ERROR: Final = 2e-3
@@ -148,7 +148,7 @@ def _counts(found: _Findings) -> dict[str, int]:
 
 
 async def _compare_twice(context: MemoryContext) -> _Findings:
-    """The differences that two comparisons find."""
+    """The differences that persist across two comparisons."""
     found = await _compare_all(context)
     if _counts(found):
         await trio.sleep(RECHECK_DELAY_S)
@@ -222,7 +222,7 @@ def _kind_of_missing(state: ResidentState) -> str:
 
 
 def _compare(context: MemoryContext, rows: Iterable[StoredMemory], found: _Findings) -> None:
-    """Runs in a worker thread."""
+    """Compare rows with their residents and record differences; runs in a worker thread."""
     graph = context.residency.graph
     for row in rows:
         memory_id = row.memory.id
@@ -243,7 +243,7 @@ def _compare(context: MemoryContext, rows: Iterable[StoredMemory], found: _Findi
 
 
 def _as_stored(resident: Resident) -> Resident:
-    """The record with its importance in the single precision of the tables."""
+    """The resident with its importance rounded to float32, as the table stores it."""
     return msgspec.structs.replace(resident, importance=float(np.float32(resident.importance)))
 
 

@@ -32,7 +32,7 @@ class CheckResult:
 
 
 def check_workspace(workspace: Workspace) -> CheckResult:
-    """Owner and modes of its folders."""
+    """Check the owner and permissions of the workspace folders."""
     if not workspace.root.exists():
         return CheckResult("workspace", "fault", f"{workspace.root} is missing", "`mnemesh init`")
     try:
@@ -43,7 +43,7 @@ def check_workspace(workspace: Workspace) -> CheckResult:
 
 
 def check_keys(workspace: Workspace) -> tuple[NodeIdentity | None, CheckResult]:
-    """The identity of the node if all of its keys can be used."""
+    """Check the key files; also returns the node's identity, or None if a key is unusable."""
     keys = KeyStore(workspace.keys)
     try:
         keys.check()
@@ -55,7 +55,7 @@ def check_keys(workspace: Workspace) -> tuple[NodeIdentity | None, CheckResult]:
 
 
 def check_configuration(workspace: Workspace) -> tuple[Config | None, list[CheckResult]]:
-    """The configuration, None if it is not valid, and its mistakes and adjusted values."""
+    """Load the configuration (None if invalid), with a result per error or adjusted value."""
     try:
         loaded = load_config(workspace.root, os.environ)
     except ConfigError as error:
@@ -86,7 +86,7 @@ def check_process(workspace: Workspace) -> tuple[int | None, CheckResult]:
 
 
 def check_ports(config: Config, pid: int | None) -> Iterator[CheckResult]:
-    """Whether each port is free, or in use by the node itself."""
+    """Check that each port is free, or in use by the node itself."""
     with ExitStack() as held:
         for address in listen_addresses(config):
             fault = try_listen(address, held)
@@ -104,7 +104,7 @@ def check_ports(config: Config, pid: int | None) -> Iterator[CheckResult]:
 
 
 def check_disk(workspace: Workspace) -> CheckResult:
-    """Free space."""
+    """Check the free disk space of the workspace."""
     for problem in disk_problems(workspace.root):
         verdict: Verdict = "fault" if problem.code == "disk_full" else "warning"
         return CheckResult("disk", verdict, problem.text, problem.todo)
@@ -112,7 +112,7 @@ def check_disk(workspace: Workspace) -> CheckResult:
 
 
 def check_snapshot(workspace: Workspace) -> CheckResult:
-    """Whether the snapshot of the vector index is intact."""
+    """Check that the snapshot of the vector index is intact."""
     try:
         residents = check_file(workspace.hot / NAME)
     except SnapshotRefused as error:
@@ -124,7 +124,7 @@ def check_snapshot(workspace: Workspace) -> CheckResult:
 
 
 async def check_model(config: Config) -> tuple[str | None, CheckResult]:
-    """The id of the embedding model if it embeds a word."""
+    """Check the embedding model with one word; also returns its id, or None on failure."""
     settings = config.embedding.settings()
     try:
         async with open_embedder(settings, os.environ) as embedder:

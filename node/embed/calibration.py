@@ -21,13 +21,13 @@ from storage.rows import node_state
 log = logging.getLogger(__name__)
 
 TEXTS: Final = "sample_texts.txt"
-"""A paragraph for each subject; a line has a text, and may have ` | ` and a question about it."""
+"""One paragraph per subject; each line has a text, optionally with ` | ` and a question on it."""
 WORD_WEIGHT: Final = 47.0
 """The weight of the word score on the scale of `weight_of_meaning`; from `ops/dev bench text`."""
 ALPHAS: Final = (0.3, 0.9)
 """Bounds of the weight of the cosine, so that neither search is without effect."""
 WANTED: Final = 0.7
-"""Share of the texts of a subject that reach the threshold of an interest in it."""
+"""Fraction of a subject's texts that must reach `tau` for an interest in that subject."""
 TIMEOUT_S: Final = 20.0
 
 
@@ -41,7 +41,7 @@ class Calibration(msgspec.Struct, frozen=True):
 async def stored_calibration(db: Database, embedder: Embedder) -> Calibration:
     """The calibration of a model, measured and stored at its first use.
 
-    The defaults while the model does not answer; the next start tries again.
+    Returns the defaults if the model fails or times out; the next start tries again.
     """
     key = f"calibration {embedder.model_id}"
     if kept := await db.read(node_state.get, key):
@@ -85,8 +85,9 @@ def weight_of_meaning(cosines: Vectors, answers: list[int]) -> float:
 
 
 def threshold(subjects: Vectors) -> float:
-    """The cosine to the mean of the other texts of their subject that WANTED of all texts reach.
+    """The cosine threshold that the fraction WANTED of all texts reach.
 
+    Each text is compared with the mean of the other texts of its subject.
     `subjects` has the shape (subjects, texts, dimension).
     """
     means = subjects.sum(axis=1, keepdims=True) - subjects

@@ -1,4 +1,4 @@
-"""Opens the embedder that the settings name, which may be none."""
+"""Opens the configured embedder: bundled, ONNX, remote, or a stub for precomputed vectors."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ def _needed(value: T | None, key: str, settings: EmbeddingSettings) -> T:
 
 
 class PrecomputedEmbedder:
-    """Has a model id and a dimension, and refuses texts."""
+    """Stub for client-supplied vectors: has a model id and a dimension, and rejects texts."""
 
     def __init__(self, name: str, dimension: int) -> None:
         self.dimension = dimension

@@ -27,23 +27,23 @@ from storage.hot import index
 Vectors: TypeAlias = npt.NDArray[np.float32]
 
 MAX_TEXTS: Final = 4096
-"""Texts in one call of `embed`."""
+"""Maximum texts per call of `embed`."""
 MAX_DIMENSION: Final = 4000
 """The limit of an index over a `halfvec` column."""
 BATCH_CHARACTERS: Final = 1 << 18
-"""Characters of one batch, which bounds the time that a cancelled call keeps its thread."""
+"""Maximum characters per batch, which bounds how long a cancelled call occupies its thread."""
 _MODEL_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/:+-]{0,127}")
 
 BUNDLED: Final = "wordllama-l2-supercat"
 BUNDLED_DIMENSION: Final = 256
 INLINE_CHARACTERS: Final = 2_000
-"""Characters that are embedded on the loop, in less time than a thread takes to start."""
+"""Maximum characters to embed on the event loop, which is faster than starting a thread."""
 LONG_CHARACTERS: Final = 1 << 16
 """Characters above which a text is sampled (see PARTS), and above which a call shares one thread
 with other such calls."""
 PARTS: Final = 32
-"""Parts of a long text, evenly spaced, LONG_CHARACTERS together. Their mean has a cosine of .99
-with that of the whole text, and takes a fifteenth of the time for 1 MB."""
+"""Evenly spaced samples of a long text, LONG_CHARACTERS in total. Their mean vector has a cosine
+of 0.99 with that of the whole text, and takes a fifteenth of the time for 1 MB."""
 _WEIGHTS = Path("weights", "l2_supercat_256.safetensors")
 _TOKENIZER = Path("tokenizers", "l2_supercat_tokenizer_config.json")
 _TENSOR = "embedding.weight"
@@ -62,7 +62,7 @@ class EmbeddingUnavailable(Unavailable):
 
 
 class Embedder(Protocol):
-    """Makes vectors of one model; for any number of concurrent trio tasks."""
+    """Embeds texts with one model; safe for concurrent trio tasks."""
 
     @property
     def model_id(self) -> str:
@@ -75,7 +75,7 @@ class Embedder(Protocol):
         ...
 
     async def embed(self, texts: Sequence[str]) -> Vectors:
-        """Float32 of shape (len(texts), dimension) in the order of the texts, rows of length 1.
+        """Unit vectors as float32 of shape (len(texts), dimension), in the order of the texts.
 
         The texts have passed `check_text`. Never blocks the loop. Raises InvalidInput for a blank
         text, EmbeddingFailed, and EmbeddingUnavailable when the model's server does not answer.
@@ -92,7 +92,7 @@ def make_model_id(name: str, dimension: int, digest: str) -> str:
 
 
 def check_dimension(dimension: int, field: str) -> int:
-    """`dimension` unchanged. Raises StartRefused outside 1..4000."""
+    """Validate and return `dimension`. Raises StartRefused outside 1..4000."""
     if not 1 <= dimension <= MAX_DIMENSION:
         raise StartRefused(f"{field} must be between 1 and {MAX_DIMENSION}, not {dimension}")
     return dimension
@@ -110,9 +110,9 @@ def digest_files(paths: Sequence[Path]) -> str:
 
 
 def check_texts(texts: Sequence[str]) -> list[str]:
-    """The texts as a list.
+    """Validate the texts and return them as a list.
 
-    Raises InvalidInput for more than 4,096, and naming the position of a blank one.
+    Raises InvalidInput for more than 4,096 texts, or for a blank one, naming its index.
     """
     if isinstance(texts, str):
         raise InvalidInput("texts must be a list of texts")
@@ -146,7 +146,7 @@ async def embed_in_threads(
     batch_size: int,
     limiter: trio.CapacityLimiter,
 ) -> Vectors:
-    """Unit vectors by a blocking `encode`, which runs in threads of `limiter` batch by batch.
+    """Compute unit vectors with a blocking `encode`, batch by batch in threads of `limiter`.
 
     A cancelled call returns at once; its thread finishes the batch and counts for the limiter until
     then. `encode` must have no side effects.
@@ -161,7 +161,7 @@ async def embed_in_threads(
 
 
 def unit_rows(raw: npt.NDArray[np.floating], shape: tuple[int, int]) -> Vectors:
-    """The output of a model as float32 rows of length 1.
+    """Normalise a model's output to float32 unit vectors.
 
     Raises EmbeddingFailed for another shape, a number that is not finite, or a row of zeros.
     """
@@ -174,9 +174,9 @@ def unit_rows(raw: npt.NDArray[np.floating], shape: tuple[int, int]) -> Vectors:
 
 
 def client_vector(embedder: Embedder, given: npt.NDArray[np.float32]) -> Vectors:
-    """A vector that a client sent, as float32 of shape (dimension,) and length 1.
+    """Normalise a client's vector to a float32 unit vector of shape (dimension,).
 
-    Raises InvalidInput for another dimension, a number that is not finite, or zeros alone.
+    Raises InvalidInput for another dimension, a number that is not finite, or a zero vector.
     """
     vector = np.asarray(given, dtype=np.float32)
     if vector.shape != (embedder.dimension,):
@@ -190,7 +190,7 @@ def client_vector(embedder: Embedder, given: npt.NDArray[np.float32]) -> Vectors
 
 
 class BundledEmbedder:
-    """The normalised mean of the static vectors of a text's tokens; of parts of a long text."""
+    """Embeds a text as the normalised mean of its static token vectors; long texts are sampled."""
 
     def __init__(
         self, table: Vectors, tokenizer: Tokenizer, digest: str, batch_size: int = 64
@@ -220,7 +220,7 @@ class BundledEmbedder:
 
     def _encode(self, texts: list[str]) -> npt.NDArray[np.floating]:
         shortened = [" ".join(_parts(text)) for text in texts]
-        # `encode` keeps the GIL
+        # `encode_batch`, because the tokenizer's `encode` holds the GIL
         encodings = self._tokenizer.encode_batch(shortened, add_special_tokens=False)
         return np.stack([self._mean(np.asarray(each.ids, np.int64)) for each in encodings])
 
@@ -231,7 +231,7 @@ class BundledEmbedder:
 
 
 def _parts(text: str) -> list[str]:
-    """The text itself, or PARTS of a long one, of which the first is not blank."""
+    """The text itself, or PARTS samples of a long one; the first sample is never blank."""
     if len(text) <= LONG_CHARACTERS:
         return [text]
     text = text.strip()
@@ -241,7 +241,7 @@ def _parts(text: str) -> list[str]:
 
 
 def load_bundled(*, batch_size: int = 64, folder: Path | None = None) -> BundledEmbedder:
-    """The embedder from 18 MB of files in `folder`, by default the installed package; blocks.
+    """Load the embedder (18 MB) from `folder`, by default the installed package; blocks.
 
     Raises StartRefused naming a missing or damaged file.
     """

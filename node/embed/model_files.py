@@ -17,7 +17,7 @@ from node.embed.onnx import MODEL, TOKENIZER
 from storage.errors import InvalidInput, Unavailable
 
 EXPORTS: Final = ("onnx/model_quantized.onnx", "onnx/model.onnx", MODEL)
-"""Files of a repository that have the model, the preferred one first."""
+"""Paths of the model file within a repository, in order of preference."""
 
 
 def fetch_model(name: str, folder: Path, hub: str | None = None) -> None:

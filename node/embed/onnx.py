@@ -29,12 +29,12 @@ from storage.errors import StartRefused
 MODEL: Final = "model.onnx"
 TOKENIZER: Final = "tokenizer.json"
 MAX_TOKENS: Final = 512
-"""Tokens of a text, unless the tokenizer file has another limit."""
+"""Tokens at which a text is truncated, unless the tokenizer file sets another limit."""
 _KNOWN_INPUTS = frozenset({"input_ids", "attention_mask", "token_type_ids"})
 
 
 class InferenceSession(Protocol):
-    """The used part of onnxruntime.InferenceSession."""
+    """The subset of onnxruntime.InferenceSession that is used."""
 
     def get_inputs(self) -> Sequence[Any]:
         """Descriptions of the inputs; each has a `name`."""
@@ -114,7 +114,7 @@ class OnnxEmbedder:
 
 
 def import_runtime() -> ModuleType:
-    """The package onnxruntime. Raises StartRefused without it."""
+    """Import onnxruntime. Raises StartRefused if it is not installed."""
     try:
         return import_module("onnxruntime")
     except ImportError as error:
@@ -124,7 +124,7 @@ def import_runtime() -> ModuleType:
 
 
 def load_onnx(folder: Path, *, batch_size: int = 64) -> OnnxEmbedder:
-    """The embedder from `folder`/model.onnx and `folder`/tokenizer.json; blocks for seconds.
+    """Load the embedder from `folder`/model.onnx and `folder`/tokenizer.json; blocks for seconds.
 
     `~` is expanded; the model is named after the folder. Raises StartRefused naming a missing file
     or package, or the file that cannot be loaded.

@@ -1,4 +1,4 @@
-"""Prefixes for models that were trained with one for questions and another for documents."""
+"""Text prefixes for models trained with one prefix for queries and another for documents."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from node.embed.embedder import Embedder, Vectors, check_texts
 
 
 class PrefixedEmbedder:
-    """Embeds texts after `prefix`; `queries` embeds questions.
+    """Prepends `prefix` to each text before embedding; `queries` is the embedder for queries.
 
     The prefix is part of the model id, since it changes the stored vectors.
     """
@@ -31,12 +31,12 @@ class PrefixedEmbedder:
 
 
 def with_prefixes(model: Embedder, document: str, query: str) -> Embedder:
-    """A model with these prefixes; the model itself when both are empty."""
+    """Wrap a model with these prefixes; returns it unchanged if both are empty."""
     if not (document or query):
         return model
     return PrefixedEmbedder(model, document, PrefixedEmbedder(model, query))
 
 
 def for_queries(embedder: Embedder) -> Embedder:
-    """The embedder of questions about the texts of this one."""
+    """The query embedder that belongs to a document embedder."""
     return embedder.queries if isinstance(embedder, PrefixedEmbedder) else embedder

@@ -1,8 +1,8 @@
 """Vectors from a server with the OpenAI `/v1/embeddings` interface.
 
-The server is trusted with the texts alone. Its answers are limited in size and checked, redirects
-are not followed, and proxies or credentials of the environment are not used. Its messages are never
-part of an error, since they may repeat a text.
+The server is trusted only with the texts. Responses are size-limited and validated, redirects are
+not followed, and proxies or credentials from the environment are not used. Errors never quote the
+server's messages, which may echo a text.
 """
 
 from __future__ import annotations
@@ -31,15 +31,15 @@ RETRIES: Final = 3
 BACKOFF_S: Final = 0.5
 MAX_WAIT_S: Final = 30.0
 _RETRY_STATUSES = frozenset({408, 425, 429, 500, 502, 503, 504})
-_BYTES_PER_NUMBER = 32  # of a vector, as JSON text
-_BYTES_PER_ANSWER = 1 << 16  # beside the vectors
+_BYTES_PER_NUMBER = 32  # response size allowed per vector component
+_BYTES_PER_ANSWER = 1 << 16  # response size allowed in addition to the vectors
 
 
 class RemoteEmbedder:
     """Requests vectors in batches; at most two requests run at once, over all calls.
 
-    A request is repeated up to three times after a timeout, a lost connection or a busy answer. The
-    pauses double from 0.5 s, or are as long as the server asks, up to 30 s.
+    A request is retried up to three times after a timeout, a lost connection or a retryable status.
+    The backoff doubles from 0.5 s, or follows `Retry-After`, up to 30 s.
     """
 
     def __init__(
@@ -148,9 +148,9 @@ async def open_remote(
     timeout_ms: int = 30_000,
     transport: httpx.AsyncBaseTransport | None = None,
 ) -> AsyncIterator[RemoteEmbedder]:
-    """An embedder for `base_url`, which ends before `/embeddings`, as `http://host:8080/v1`.
+    """Open an embedder for `base_url`, given without `/embeddings`: `http://host:8080/v1`.
 
-    Connects with the first text. Raises StartRefused for an unusable URL, and when the variable
+    Connects on first use. Raises StartRefused for an unusable URL, and when the variable
     named by `api_key_env` holds no usable key.
     """
     headers = {}

@@ -24,10 +24,10 @@ class EmbeddingSettings:
     api_key_env: str | None = None
     """Environment variable with the key of a `remote` server."""
     batch_size: int = 64
-    """Texts in one call of the model."""
+    """Maximum texts per call of the model."""
     timeout_ms: int = 30_000
-    """For one request to a `remote` server."""
+    """Timeout of one request to a `remote` server."""
     query_prefix: str = ""
-    """Before each question, for a model that was trained with one."""
+    """Prepended to each query, for a model that was trained with such a prefix."""
     document_prefix: str = ""
-    """Before the text of each memory."""
+    """Prepended to the text of each memory."""

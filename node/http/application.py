@@ -1,8 +1,8 @@
 """The ASGI application: connection limits, checks of a request's source, and routing.
 
-Limits: 2,048 connections, 10 s and 64 KiB for the head of a request, 32 MiB for a request, 5 s for
+Limits: 2,048 connections, 10 s and 64 KiB for a request's headers, 32 MiB for a request, 5 s for
 the rest of a body after an early response, 20 s for the client to read a response. At 2,048 a new
-connection replaces one that waits for its client.
+connection evicts one that is waiting for its client.
 
 Web pages in a local browser can reach a loopback port: the checks of Origin and Sec-Fetch-Site
 refuse foreign pages, the Host check prevents DNS rebinding. Every request gets an id and is
@@ -52,23 +52,23 @@ if TYPE_CHECKING:
     from node.services import Services
 
 HEAD_S: Final = 10.0
-"""Seconds in which a request's head must have arrived."""
+"""Timeout in seconds for the request line and headers."""
 REST_S: Final = 5.0
 """Seconds for the rest of a request body after an early response."""
 RESPONSE_READ_S: Final = 20.0
-"""Seconds in which the client must have read what is written."""
+"""Timeout in seconds for the client to read buffered response data."""
 MAX_HEAD: Final = 64 * 1024
-"""Bytes of the request line and headers."""
+"""Maximum bytes of the request line and headers."""
 MAX_REQUEST: Final = 32 << 20
-"""Bytes of a request: above the largest body of any route."""
+"""Maximum bytes of a request; above the largest body of any route."""
 MAX_CONNECTIONS: Final = 2_048
-"""Open connections, about 15 KB each; fewer where the process may open less than 4,096 files."""
+"""Maximum open connections, about 15 KB each; lower if RLIMIT_NOFILE is below 4,096."""
 NEW_GRACE_S: Final = 0.25
 """Age in seconds from which a connection without a first request is closed before idle ones."""
 IDLE_GRACE_S: Final = 1.0
 """Seconds without a request after which an idle connection is closed before younger new ones."""
 BODY_GRACE_S: Final = 5.0
-"""Seconds in which a body may arrive before its connection can be replaced."""
+"""Seconds that a body may take before its connection can be evicted."""
 
 METHODS: Final = frozenset({"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"})
 SINGLE_HEADERS: Final = frozenset(
@@ -91,7 +91,7 @@ CORS_HEADERS: Final = (
 )
 """Headers that an allowed page may send."""
 OWN_PAGE: Final = ("same-origin", "none")
-"""Sec-Fetch-Site of a request by a page of this node, and by the user."""
+"""Sec-Fetch-Site values of requests from this node's own page, and of user-initiated ones."""
 
 log = logging.getLogger(__name__)
 log.setLevel(logging.ERROR)  # a line for each broken request would fill the log
@@ -113,7 +113,7 @@ class Phase(IntEnum):
 
 
 def most_connections() -> int:
-    """MAX_CONNECTIONS, or half of the files that this process may open."""
+    """The connection limit: MAX_CONNECTIONS, capped at half of the open-file limit."""
     files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return MAX_CONNECTIONS if files == resource.RLIM_INFINITY else min(MAX_CONNECTIONS, files // 2)
 
@@ -136,7 +136,7 @@ class WaitingConnections:
             self._by_phase[phase][connection] = now
 
     def victim(self, new: LimitedProtocol, now: float) -> LimitedProtocol:
-        """The connection that is closed in favour of `new`; `new` itself when there is no other."""
+        """The connection to evict in favour of `new`; `new` itself if no other qualifies."""
         for phase, grace_s in (
             (Phase.CLOSING, 0.0),
             (Phase.NEW, NEW_GRACE_S),
@@ -398,7 +398,7 @@ class Application:
         return _is_address(host) or host.endswith(".ts.net") or host == socket.gethostname().lower()
 
     def _allowed_origin(self, headers: Headers) -> str | None:
-        """The request's origin if it is one of this node or configured, compared as a whole."""
+        """The request's Origin if it exactly matches this node or a configured one, else None."""
         origin = headers.get("origin")
         if origin is None:
             return None
@@ -430,7 +430,7 @@ def _is_address(host: str) -> bool:
 
 
 def _single_method_route(method: str, path: str, answer: Endpoint) -> routing.Route:
-    """A route of one method; a HEAD would start subscriptions and exports."""
+    """A route without Starlette's implicit HEAD, which would start subscriptions and exports."""
     route = routing.Route(path, answer, methods=[method])
     route.methods = {method}
     return route

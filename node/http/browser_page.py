@@ -28,14 +28,14 @@ POLICY: Final = "; ".join(
         "form-action 'none'",
     )
 )
-"""Nothing inline, nothing of another origin, and no frame around the page."""
+"""Content Security Policy: no inline code, no other origins, no framing."""
 MEDIA: Final = {
     "html": "text/html; charset=utf-8",
     "js": "text/javascript; charset=utf-8",
     "css": "text/css; charset=utf-8",
     "svg": "image/svg+xml",
 }
-"""By suffix; other files, such as licences, are not served."""
+"""Media types by suffix; other files, such as licences, are not served."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +65,7 @@ def page_files() -> dict[str, PageFile]:
 
 
 async def serve_page(request: Request) -> Response:
-    """A file of the page; 304 when the browser has it, 404 for another name."""
+    """Serve a file of the page; 304 if the ETag matches, 404 for an unknown name."""
     if request.url.path + "/" == PREFIX:
         return RedirectResponse(PREFIX, 307)
     file = page_files().get(request.path_params["name"] or START)

@@ -1,4 +1,7 @@
-"""JSON for visualising a knowledge graph."""
+"""JSON for visualising a knowledge graph.
+
+An entity has aspects (topics), which hold claims (facts); a proposal is a suggested change.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,7 @@ from storage.rows.knowledge.drawn_rows import DrawnClaim
 from storage.rows.knowledge.proposals import Proposal
 
 PREVIEW: Final = 140
-"""Characters of a proposal's preview."""
+"""Maximum characters of a proposal's preview."""
 _BY_ID: Final = ("entity_id", "target_entity_id", "target_id")
 _BY_NAME: Final = ("entity", "target_entity", "name", "target")
 _PREVIEW_KEYS: Final = ("value", "content", "name", "target", "reason")
@@ -131,7 +134,7 @@ def _claim(claim: DrawnClaim) -> dict[str, Any]:
 
 
 def _proposal(given: Proposal, ids: dict[str, str], names: dict[str, str]) -> dict[str, Any]:
-    """A proposal with the drawn entity that it is about, if it names one."""
+    """A proposal with its target entity, if that is among the entities shown."""
     payload = {key: value for key, value in given.payload.items() if isinstance(value, str)}
     target = next((payload[key] for key in _BY_ID if payload.get(key) in names), None)
     if target is None:

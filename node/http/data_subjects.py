@@ -50,7 +50,7 @@ def subject_page_view(
 def subject_view(
     exchange: Exchange[SubjectInput], answer: SubjectAnswer[SubjectHoldings]
 ) -> dict[str, Any]:
-    """Counts, names and dates; no contents."""
+    """The report on a data subject: counts, names and dates; no contents."""
     held = answer.found
 
     def name_of(agent_id: AgentId) -> str:

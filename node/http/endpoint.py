@@ -38,9 +38,9 @@ JSON: Final = "application/json"
 NDJSON: Final = "application/x-ndjson"
 MAX_BODY: Final = 2 << 20  # bytes
 MAX_EMPTY: Final = 1024
-"""Bytes of the body of a route that reads none."""
+"""Maximum body bytes for a route that takes no body."""
 BODY_S: Final = 60.0
-"""Seconds in which a body must have arrived."""
+"""Timeout in seconds for reading a request body."""
 SMALL_BODY: Final = 1 << 16  # bytes
 MAX_UNDER_WAY: Final = 32 << 20
 """In-flight bytes per token, of bodies above SMALL_BODY; further bodies wait."""
@@ -59,7 +59,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """An answer: JSON of `body`, or `raw` bytes, or a `stream` of bytes made in trio."""
+    """A response: JSON of `body`, or `raw` bytes, or a `stream` of bytes produced in trio."""
 
     body: Any = None
     status: int = 200
@@ -67,7 +67,7 @@ class Reply:
     raw: bytes | None = None
     stream: AsyncIterator[bytes] | None = None
     endless: bool = False
-    """Whether an error ends the stream as complete; else it cuts the connection."""
+    """Whether a MnemeshError ends the stream normally, instead of aborting the connection."""
     media_type: str = JSON
 
 
@@ -85,25 +85,25 @@ class Route(Generic[I, R]):
     """A method and a path for an operation.
 
     The input has the fields of the path and of the body, or of the query string where there is no
-    body. Where the fields of the request differ, `shape` defines them and `read` converts
-    them, with the headers, to the input.
+    body. If the request has other fields than the input, `shape` defines them and `read`
+    converts them, with the headers, to the input.
     """
 
     method: str
     path: str
     operation: Operation[I, R]
     write: Callable[[Exchange[I], R], Any]
-    """The body of the answer as JSON values, or a Reply. Runs in trio after the operation."""
+    """Builds the response body as JSON values, or a Reply. Runs in trio after the operation."""
     shape: type[Input] | None = None
     read: Callable[[Any, Mapping[str, str]], I] | None = None
     media: str = JSON
     max_body: int = MAX_BODY
     about: str | None = None
-    """What the route does, where that is not the summary of the operation."""
+    """The route's summary, if it differs from that of the operation."""
     statuses: tuple[int, ...] = (200,)
     """Success status codes."""
     answers: tuple[str, ...] = (JSON,)
-    """Their media types."""
+    """Media types of successful responses."""
 
     @property
     def fields(self) -> type[Input]:
@@ -145,14 +145,14 @@ class InFlightRequests:
         request.state.actor = actor
 
     def leave(self, state: Mapping[str, Any]) -> None:
-        """End the request with this state, if it was counted."""
+        """Stop counting the request with this ASGI state, if `enter` counted it."""
         if (actor := state.get("actor")) is not None:
             self._requests[actor] -= 1
             if not self._requests[actor]:
                 del self._requests[actor]
 
     def room(self, credential: Credential, size: int) -> AbstractAsyncContextManager[None]:
-        """Wait until a body of this size may be read, and count it in the body of the `with`.
+        """Wait until a body of this size may be read, and reserve it for the `with` block.
 
         Small bodies and those from the node's OS user are exempt.
         """
@@ -211,7 +211,7 @@ def endpoint(
 
 
 def announced_size(request: Request, limit: int) -> int:
-    """The announced size of a body, else the limit; 0 for one that is refused."""
+    """The Content-Length, or `limit` without one; 0 if it is invalid or above the limit."""
     announced = request.headers.get("content-length", str(limit))
     size = int(announced[:15]) if announced.isascii() and announced.isdigit() else 0
     return size if size <= limit else 0
@@ -288,7 +288,7 @@ def _input(route: Route[Any, Any], request: Request, raw: bytes) -> Any:
 
 
 def has_body(request: Request) -> bool:
-    """Whether a request announces a body, as HTTP/1.1 requires."""
+    """Whether the Content-Length or Transfer-Encoding header indicates a body."""
     length = request.headers.get("content-length", "0")
     return length != "0" or "transfer-encoding" in request.headers
 
@@ -301,7 +301,7 @@ def _refuse_query(request: Request) -> None:
 
 
 async def _refuse_fields(request: Request) -> None:
-    """Raises InvalidInput for a body other than `{}`, of a route that reads none."""
+    """Raises InvalidInput for a body other than `{}` on a route that takes none."""
     parse(Nothing, parse_json(await _read(request, MAX_EMPTY)))
 
 
@@ -316,7 +316,7 @@ def parse_query(pairs: Iterable[tuple[str, str]]) -> dict[str, str]:
 
 
 def parse_lines(raw: bytes) -> dict[int, dict[str, Any] | InvalidInput]:
-    """The objects of a body of JSON lines by number, from 1, without blank lines.
+    """Parse JSON Lines into objects or errors by line number, from 1; skips blank lines.
 
     Raises BodyTooLarge for more than MAX_LINES.
     """
@@ -333,7 +333,7 @@ def parse_lines(raw: bytes) -> dict[int, dict[str, Any] | InvalidInput]:
 
 
 async def read_body(request: Request, wanted: str, limit: int) -> bytes:
-    """The body. Media type and Content-Length are checked before it is read."""
+    """Read the body, after checking its media type and Content-Length."""
     media, _, parameters = request.headers.get("content-type", "").partition(";")
     charset = parameters.replace(" ", "").lower()
     if media.strip().lower() != wanted or charset not in ("", "charset=utf-8"):
@@ -379,7 +379,7 @@ def replayed(raw: bytes) -> Receive:
     return receive
 
 
-# --- answers --------------------------------------------------------------------------------------
+# --- responses ------------------------------------------------------------------------------------
 
 
 def encode(body: Any) -> bytes:
@@ -405,7 +405,7 @@ def refusal(error: Exception, request_id: str) -> Response:
 
 
 def count_refusal(services: Services, error: Exception) -> None:
-    """Count a request over a limit, or without a valid credential."""
+    """Update the metrics for a rate-limited or unauthenticated request."""
     metrics = services.metrics.http
     if isinstance(error, TooManyRequests):
         metrics.rate_limited_total.labels(operation=error.operation).inc()
@@ -468,9 +468,9 @@ async def _close(parts: AsyncIterator[bytes]) -> None:
 
 
 class _Streaming(Response):
-    """A response of parts from a trio generator, which runs only as fast as the client reads.
+    """A response streamed from a trio generator, which runs only as fast as the client reads.
 
-    An error after the first part breaks the connection off, unless the stream is endless.
+    An error after the first part aborts the connection, unless the stream is endless.
     """
 
     def __init__(

@@ -1,4 +1,8 @@
-"""Routes for erasures and their signed documents, with their response encoders."""
+"""Routes for erasures and their signed documents, with their response encoders.
+
+The certificate states what this node erased, a receipt what a peer erased, and the closure the
+final status of all peers. They are sent as DSSE (Dead Simple Signing Envelope).
+"""
 
 from __future__ import annotations
 
@@ -34,7 +38,7 @@ from storage.model import id_text, iso_time
 DSSE: Final = "application/vnd.dsse+json"
 HTML: Final = "text/html; charset=utf-8"
 PAGE_POLICY: Final = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'"
-"""The page of a certificate has texts of other nodes; it runs and loads nothing."""
+"""CSP of the certificate page: it shows text from other nodes, so it may run and load nothing."""
 
 
 def status_json(erasure: ErasureStatus) -> dict[str, Any]:
@@ -97,7 +101,7 @@ def erasures_view(exchange: Exchange[ErasureListInput], page: ErasurePage) -> di
 def document(
     name: Literal["certificate", "closure", "proof", "head", "trust"], media_type: str = JSON
 ) -> Callable[[Exchange[ErasureId], Documents], Reply]:
-    """A function that writes one document as signed, or raises NotFound while it does not exist."""
+    """A response encoder for one signed document; it raises NotFound until the document exists."""
 
     def write(exchange: Exchange[ErasureId], found: Documents) -> Reply:
         data: bytes | None = found[name]
@@ -109,7 +113,7 @@ def document(
 
 
 def certificate(exchange: Exchange[ErasureId], found: Documents) -> Reply:
-    """The certificate as signed, with a strong ETag; 304 when the client has it."""
+    """The signed certificate, with a strong ETag; 304 if the ETag matches."""
     reply = document("certificate", DSSE)(exchange, found)
     tag = f'"{Envelope.from_bytes(reply.raw or b"").sha256.hex()}"'
     known = [each.strip() for each in exchange.headers.get("if-none-match", "").split(",")]
@@ -119,7 +123,7 @@ def certificate(exchange: Exchange[ErasureId], found: Documents) -> Reply:
 
 
 def receipts(exchange: Exchange[ErasureId], found: Documents) -> dict[str, Any]:
-    """Receipts of the peers, and their notices. Raises NotFound without any."""
+    """The peers' receipts, and the erasure notices that they answer. Raises NotFound if none."""
     if not found["receipts"] and not found["notices"]:
         raise NotFound("no receipts yet")
     return {
@@ -129,14 +133,14 @@ def receipts(exchange: Exchange[ErasureId], found: Documents) -> dict[str, Any]:
 
 
 def addenda(exchange: Exchange[ErasureId], found: Documents) -> dict[str, Any]:
-    """The addenda. Raises NotFound without any."""
+    """The signed additions after the certificate. Raises NotFound if there are none."""
     if not found["addenda"]:
         raise NotFound("no addenda")
     return {"addenda": [_parsed(each) for each in found["addenda"]]}
 
 
 def reopened_view(exchange: Exchange[ReopenInput], done: Reopened) -> dict[str, Any]:
-    """A reopened scope."""
+    """An erased agent or project that accepts writes again, with its new epoch."""
     scope = {"kind": done.scope.kind.value, "id": id_text(done.scope.id)}
     return {"scope": scope, "epoch": done.epoch}
 

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from node.services import Services
 
 MAX_QUERIES: Final = 64
-"""Queries of one search, which bounds how long it blocks the loop and writers of the graph."""
+"""Maximum queries per search, which bounds how long it blocks the loop and graph writers."""
 
 
 class FastBody(msgspec.Struct, forbid_unknown_fields=True):
@@ -56,9 +56,9 @@ _bodies: Final = msgspec.json.Decoder(FastBody)
 
 
 def read(raw: bytes) -> FastBody | None:
-    """The body of a fast recall; None for any other and for an invalid one.
+    """Parse the body of a fast recall; None for any other body, or an invalid one.
 
-    Duplicate names, which msgspec accepts, are found as equal texts between quotes.
+    msgspec accepts duplicate keys, so bodies with a repeated string or an escape give None.
     """
     if b"\\" in raw:
         return None
@@ -73,7 +73,7 @@ def read(raw: bytes) -> FastBody | None:
 
 
 class FastRecalls:
-    """The fast recalls of one application; for tasks of its loop."""
+    """Batches and answers the fast recalls of one application; use it only on its event loop."""
 
     def __init__(self, services: Services) -> None:
         self.searches = 0
@@ -150,7 +150,7 @@ class FastRecalls:
         return b'{"results":[%b],"limit":%d,"meta":%b}' % (b",".join(rows), limit, meta)
 
     def _record(self, resident: Resident) -> bytes:
-        """The fields of a hit before its scores."""
+        """A hit's JSON without the closing brace, so that the scores can be appended."""
         return encode(record_view(self._services, resident))[:-1]
 
 

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 def memory_copies_view(exchange: Exchange[CopiesInput], found: MemoryCopies) -> dict[str, Any]:
-    """Holders and deliveries; a delivery has either `agent_id` or `node_id`."""
+    """Peers that hold a copy, and deliveries; a delivery has either `agent_id` or `node_id`."""
     label = exchange.services.agents.label
     return {
         "holders": [{"node_id": each.peer_id.hex(), "state": each.state} for each in found.holders],
@@ -37,7 +37,7 @@ def memory_copies_view(exchange: Exchange[CopiesInput], found: MemoryCopies) -> 
 
 
 def holdings_view(exchange: Exchange[AgentName], held: AgentHoldings) -> dict[str, Any]:
-    """Counts, names and dates; no contents."""
+    """The report on the data held about an agent: counts, names and dates; no contents."""
     services, found, profile = exchange.services, held.found, held.profile
     since = min(
         (each.oldest for each in found.memories.groups if each.kind == "cell"), default=None

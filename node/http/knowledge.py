@@ -102,7 +102,7 @@ class AspectPath(EntityInput):
 
 @dataclass(slots=True, kw_only=True)
 class GroupPath(AspectPath):
-    """A group of claims in an aspect; `general` has those without another one."""
+    """A group of claims in an aspect; `general` is the default group."""
 
     group: Selector
 
@@ -138,22 +138,22 @@ class ProposalBatch(GraphInput):
 
 
 def aspects_input(given: EntityInput, headers: Mapping[str, str]) -> OutlineInput:
-    """The outline of an entity."""
+    """Input for the outline of an entity."""
     return OutlineInput(entity=given.entity, agent_id=given.agent_id)
 
 
 def outline_input(given: AspectPath, headers: Mapping[str, str]) -> OutlineInput:
-    """The outline of one aspect."""
+    """Input for the outline of one aspect."""
     return replace(aspects_input(given, headers), aspect=given.aspect)
 
 
 def group_input(given: GroupPath, headers: Mapping[str, str]) -> OutlineInput:
-    """The outline of one group."""
+    """Input for the outline of one group."""
     return replace(outline_input(given, headers), group=given.group)
 
 
 def versions_input(given: ClaimInput, headers: Mapping[str, str]) -> ClaimListInput:
-    """All values of one claim."""
+    """Input that lists all values of one claim."""
     return ClaimListInput(
         entity=given.entity,
         aspect=given.aspect,
@@ -167,43 +167,43 @@ def versions_input(given: ClaimInput, headers: Mapping[str, str]) -> ClaimListIn
 
 
 def version_input(given: VersionPath, headers: Mapping[str, str]) -> ClaimListInput:
-    """One value of a claim."""
+    """Input that selects one value of a claim."""
     return replace(versions_input(given, headers), version=given.version)
 
 
 def evidence_input(given: EvidencePath, headers: Mapping[str, str]) -> ClaimListInput:
-    """A page of the values of a claim."""
+    """Input that lists a page of the values of a claim."""
     page = versions_input(given, headers)
     return replace(page, status=given.status, limit=given.limit, offset=given.offset)
 
 
 def assertion_input(given: AssertionPath, headers: Mapping[str, str]) -> AssertionListInput:
-    """An assertion in any state."""
+    """Input that selects one assertion, in any state."""
     return AssertionListInput(assertion=given.assertion, agent_id=given.agent_id, status="all")
 
 
 def contradiction_input(
     given: ContradictionPath, headers: Mapping[str, str]
 ) -> ContradictionListInput:
-    """A contradiction, also a resolved one."""
+    """Input that selects one contradiction, resolved or not."""
     return ContradictionListInput(
         contradiction=given.contradiction, agent_id=given.agent_id, status="all"
     )
 
 
 def pinned_input(given: GraphInput, headers: Mapping[str, str]) -> EntityListInput:
-    """The pinned entities."""
+    """Input that lists the pinned entities."""
     return EntityListInput(agent_id=given.agent_id, pinned=True, limit=MAX_PINNED)
 
 
 def proposed_input(given: GraphChange, headers: Mapping[str, str]) -> ChangeInput:
-    """The operation as a proposal."""
+    """Input that stores the operation as a proposal for review."""
     named = {each.name: getattr(given, each.name) for each in fields(given)}
     return ChangeInput(**named, propose=True)
 
 
 def proposed_batch(given: ProposalBatch, headers: Mapping[str, str]) -> ChangeBatchInput:
-    """The operations as proposals."""
+    """Input that stores the operations as proposals for review."""
     return ChangeBatchInput(operations=given.proposals, agent_id=given.agent_id, propose=True)
 
 

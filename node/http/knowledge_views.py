@@ -1,7 +1,8 @@
-"""Answers about the knowledge graph as JSON.
+"""JSON responses for the knowledge graph.
 
 Objects have the fields of their rows in camelCase; ids are UUID text, times UTC. A claim is a
-statement about an entity; aspects, and groups within them, sort its claims by topic.
+statement about an entity; aspects, and groups within them, sort its claims by topic. A proposal
+is an entry in the log of graph operations, whether pending or decided.
 """
 
 from __future__ import annotations
@@ -134,7 +135,7 @@ def _group_line(key: str, slots: Sequence[SlotSummary]) -> dict[str, Any]:
 
 
 def tree_view(exchange: Exchange[TreeInput], found: Outline) -> dict[str, Any]:
-    """An entity with its aspects, their groups, and the claims of these; counts are of all."""
+    """An entity with its aspects, groups and claims; the counts ignore the limits."""
     given = exchange.given
     items = []
     for aspect, slots in found.aspects[: given.max_aspects]:
@@ -276,7 +277,7 @@ def proposal_view(proposal: Proposal) -> dict[str, Any]:
 
 
 def change_view(exchange: Exchange[ChangeInput], made: Proposal) -> dict[str, Any]:
-    """An operation with its result, and how it was made."""
+    """An operation with its result, and whether it was a dry run or only proposed."""
     return _made(made) | _mode(exchange.given)
 
 
@@ -311,14 +312,14 @@ def _mode(given: ChangeInput | ChangeBatchInput) -> dict[str, bool]:
 def proposals_view(
     exchange: Exchange[ProposalListInput], found: Sequence[Proposal]
 ) -> dict[str, Any]:
-    """A page of the log."""
+    """A page of proposals."""
     return _page(exchange, [*map(proposal_view, found)])
 
 
 def contradictions_view(
     exchange: Exchange[ContradictionListInput], found: Sequence[Contradiction]
 ) -> dict[str, Any]:
-    """Values of one claim that exclude each other."""
+    """A page of contradictions."""
     return _page(exchange, [*map(contradiction_view, found)])
 
 
@@ -328,7 +329,7 @@ def contradiction_view(found: Contradiction) -> dict[str, Any]:
 
 
 def only(kind: str) -> Callable[[Any, Sequence[Any]], dict[str, Any]]:
-    """A function that writes the only row of a list. It raises NotFound when there is none."""
+    """A response encoder for the only row of a list; it raises NotFound for an empty list."""
 
     def write(exchange: Any, found: Sequence[Any]) -> dict[str, Any]:
         if not found:

@@ -25,12 +25,12 @@ from storage.model import iso_time
 
 
 def head_reply(exchange: Exchange[Nothing], data: bytes) -> Reply:
-    """The tree head as signed."""
+    """The signed tree head."""
     return Reply(raw=data, media_type=DSSE)
 
 
 def part_reply(exchange: Exchange[LedgerPart] | Exchange[ErasureId], lines: list[bytes]) -> Reply:
-    """Lines of canonical JSON, whose hashes are those of the ledger."""
+    """A part of the ledger as lines of canonical JSON, the form in which entries are hashed."""
     return Reply(raw=b"".join(line + b"\n" for line in lines), media_type=NDJSON)
 
 
@@ -40,7 +40,7 @@ def consistency_view(exchange: Exchange[LedgerSizes], proof: Consistency) -> dic
 
 
 def report_view(exchange: Exchange[Nothing], found: LedgerReport) -> dict[str, Any]:
-    """Size and root of the ledger, its witnesses, and what is wrong."""
+    """Size and root of the ledger, its witnesses (cosigning nodes), and any fault or fork."""
     return {
         "log_id": found.log_id,
         "size": found.size,

@@ -1,4 +1,4 @@
-"""Routes for one ontology operation each; the request fields become its payload."""
+"""Routes for one knowledge graph operation each; the request fields become its payload."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class AliasPath(EntityInput):
 
 @dataclass(slots=True, kw_only=True)
 class MergePlanInput(EntityInput):
-    """Entities that would end in another one; `force` also merges other types."""
+    """Entities to merge into another one; `force` also merges other types."""
 
     sources: Names
     force: Flag = False
@@ -84,7 +84,7 @@ class AssertionPath(GraphInput):
 
 @dataclass(slots=True, kw_only=True)
 class NewerAssertion(AssertionPath):
-    """What its speaker says now."""
+    """The newer statement that replaces an assertion."""
 
     content: Annotated[str, Field(min_length=1)]
     predicate: PredicateName | None = None
@@ -93,7 +93,7 @@ class NewerAssertion(AssertionPath):
 
 @dataclass(slots=True, kw_only=True)
 class AssertionLink(AssertionPath):
-    """The claim that it is about."""
+    """The claim that an assertion is about."""
 
     attribute: Id
 
@@ -107,7 +107,7 @@ def change_route(
     *,
     status: int = 200,
 ) -> Route[Any, Any]:
-    """A route that applies the operation that `read` makes; its answer is the result."""
+    """A route that applies the operation built by `read`, and responds with its result."""
     return Route(
         method,
         path,
@@ -121,7 +121,7 @@ def change_route(
 
 
 def _change(operation: str, given: GraphInput, **payload: Any) -> ChangeInput:
-    """An operation with the fields of its payload that are set."""
+    """Build an operation whose payload omits the fields that are None."""
     fields = {
         name: value.hex() if isinstance(value, bytes) else value
         for name, value in payload.items()

@@ -17,7 +17,7 @@ HTML: Final = "text/html; charset=utf-8"
 _PARAMETER: Final = re.compile(r"{(\w+)}")
 _SCHEMAS: Final = "#/components/schemas/"
 NO_NUL: Final = "^[^\x00]*$"
-"""No text of a request may have U+0000."""
+"""Pattern of all request strings: U+0000 is not allowed."""
 
 ERRORS: Final = {
     400: "The request is not valid; the text names the field",
@@ -35,7 +35,7 @@ ERRORS: Final = {
     502: "The embedding service failed",
     503: "The node is starting, stopping or without database",
 }
-"""Statuses of refusals; their bodies have the schema `Error`."""
+"""Error statuses; their bodies have the schema `Error`."""
 ALWAYS: Final = (400, 403, 500, 503)
 WITH_BODY: Final = (408, 413, 415)
 WITH_TARGET: Final = (409, 410)
@@ -74,7 +74,7 @@ def schema(version: str, dimension: int) -> dict[str, Any]:
 
 
 def _operation(route: Route[Any, Any], definitions: dict[str, Any]) -> dict[str, Any]:
-    """One method of a path; adds the types that it refers to to `definitions`."""
+    """The OpenAPI operation object of a route; adds the types it refers to to `definitions`."""
     fields = adapter(route.fields).json_schema(ref_template=f"{_SCHEMAS}{{model}}")
     definitions |= fields.pop("$defs", {})
     properties = fields.get("properties", {})
@@ -136,8 +136,10 @@ def _query_parameter(name: str, part: dict[str, Any], *, is_required: bool) -> d
 
 
 def _completed(part: Any, dimension: int) -> Any:
-    """The schema without null, which means the same as a missing field, and with the rules that
-    hold everywhere."""
+    """Remove null options from a schema, and add the global string and vector constraints.
+
+    Null means the same as a missing field.
+    """
     if isinstance(part, list):
         return [_completed(each, dimension) for each in part]
     if not isinstance(part, dict):

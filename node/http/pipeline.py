@@ -19,7 +19,7 @@ from storage.model import id_text, iso_time
 
 
 def state_view(exchange: Exchange[Any], state: PipelineState) -> dict[str, Any]:
-    """Settings and jobs."""
+    """The pipeline's settings, its job counts by state, and the failed jobs."""
     return {
         "enabled": state.enabled,
         "destructive": state.destructive,

@@ -1,7 +1,7 @@
 """Conversion of errors to HTTP responses: status, body and headers.
 
-A MnemeshError has a text for people and a stable code. Any other error is logged and becomes a 500
-with the id of the request. Responses never contain memories or queries.
+A MnemeshError has a human-readable message and a stable code. Any other error is logged and becomes
+a 500 with the request id. Responses never contain memories or queries.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The route of maps: the vectors of memories, projected to 2 or 3 dimensions."""
+"""The route for maps: memory vectors projected to 2 or 3 dimensions."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def map_reply(exchange: Exchange[MapInput], page: MapPage | None) -> Reply:
     shown: dict[int, int] = {}
     for number, place in zip(page.numbers, coordinates, strict=True):
         label = page.labels.get(made.ids[number])
-        if label is None:  # deleted or expired since
+        if label is None:  # deleted or expired since the map was computed
             continue
         shown[number] = len(nodes)
         nodes.append(

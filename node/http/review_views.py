@@ -42,7 +42,7 @@ def extracted_view(exchange: Exchange[ExtractInput], found: Extracted) -> dict[s
 
 
 def review_view(exchange: Exchange[ConsolidateInput], found: Review) -> dict[str, Any]:
-    """Merges, and claims for which waiting proposals give several values."""
+    """Suggested entity merges, and claims with conflicting values in pending proposals."""
     return {
         "sourceProposalCount": found.pending,
         "items": [
@@ -65,7 +65,7 @@ def review_view(exchange: Exchange[ConsolidateInput], found: Review) -> dict[str
 def conflicts_view(
     exchange: Exchange[ConflictListInput], found: Sequence[ClaimConflict]
 ) -> dict[str, Any]:
-    """Claims for which waiting proposals give several values."""
+    """Claims with conflicting values in pending proposals."""
     return {
         "items": [*map(_conflict, found)],
         "count": len(found),
@@ -94,8 +94,11 @@ def _conflict(found: ClaimConflict) -> dict[str, Any]:
 def evidence_view(
     exchange: Exchange[ProposalInput], found: tuple[Proposal, Sequence[Quoted]]
 ) -> dict[str, Any]:
-    """A proposal with its quotes: `memory` if found in a memory, else `provided_quote`, and
-    `unresolved` for a source that was not found."""
+    """A proposal with its quotes.
+
+    `kind` is `memory` for a quote found in a memory, `provided_quote` for any other quote, and
+    `unresolved` for a source that was not found.
+    """
     proposal, quotes = found
     items = [
         {

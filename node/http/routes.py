@@ -1,4 +1,4 @@
-"""The routes of the HTTP API: method, path, operation, and the writer of the response."""
+"""The routes of the HTTP API: method, path, operation, and response encoder."""
 
 from __future__ import annotations
 
@@ -136,14 +136,14 @@ class SourceQuery(Input):
 
 
 def source_input(given: SourceQuery, headers: Mapping[str, str]) -> ListInput:
-    """The input of a list."""
+    """Convert a source query to the input of the list operation."""
     return ListInput(
         source_type=given.type, source_id=given.id, agent_id=given.agent_id, limit=MAX_PAGE
     )
 
 
 def recall_input(given: SearchQuery, headers: Mapping[str, str]) -> RecallInput:
-    """The input of a recall."""
+    """Convert a search query string to the input of a recall."""
     return RecallInput(
         query=given.q,
         agent_id=given.agent_id,
@@ -189,7 +189,7 @@ def start_view(exchange: Exchange[Nothing], _: float) -> Reply:
 
 
 def whoami_view(exchange: Exchange[Nothing], caller: Caller) -> dict[str, Any]:
-    """The caller with its permissions and claims; with a credential also the node that answers."""
+    """The caller's permissions and token claims; also the node id if it has any permission."""
     credential = caller.credential
     claims = credential.claims
     access = {"role": credential.role, "permissions": sorted(credential.permissions)}
@@ -271,7 +271,7 @@ def issued_view(exchange: Exchange[Any], issued: tuple[Claims, str]) -> dict[str
 def retention_view(
     exchange: Exchange[Nothing], found: Sequence[tuple[dict[str, str], StepState | None]]
 ) -> dict[str, Any]:
-    """The categories of data; those that no step deletes have no numbers."""
+    """Retention per category of data; the step fields are null if no step deletes it."""
     return {
         "retention": [
             {
@@ -346,7 +346,7 @@ START: Final = {
     "ready": "/ready",
     "authorization": "Bearer and a token, or the text of .daemon/credential in the workspace",
 }
-"""The answer at `/`: links to the description of the API."""
+"""The response at `/`: links to the description of the API."""
 
 ROUTES: Final[tuple[Route[Any, Any], ...]] = (
     Route(

@@ -24,13 +24,13 @@ if TYPE_CHECKING:
 
 BACKLOG: Final = 512  # connections that wait to be accepted
 KEEP_ALIVE_S: Final = 15
-GRACE_S: Final = 1
+GRACE_S: Final = 1  # seconds for running requests at shutdown
 TICK_S: Final = 1.0
 """Seconds between updates of the `Date` header."""
 
 
 class _Server(uvicorn.Server):
-    """Sets `listening`, an event of trio, when the sockets are served."""
+    """A uvicorn server that sets the trio event `listening` once it serves its sockets."""
 
     def __init__(
         self, config: uvicorn.Config, token: trio.lowlevel.TrioToken, *, behind_proxy: bool
@@ -38,12 +38,12 @@ class _Server(uvicorn.Server):
         super().__init__(config)
         self.listening = trio.Event()
         self.exit_due = asyncio.Event()
-        """Ends the server when set, on the asyncio loop."""
+        """Set on the asyncio loop to stop the server."""
         self._token = token
         self._behind_proxy = behind_proxy
 
     async def startup(self, sockets: list[socket.socket] | None = None) -> None:
-        """As uvicorn's, but with limits for connections with TLS."""
+        """Replaces uvicorn's startup, to apply connection and TLS handshake limits."""
         await self.lifespan.startup()
         loop = asyncio.get_running_loop()
 
@@ -66,7 +66,7 @@ class _Server(uvicorn.Server):
         self._token.run_sync_soon(self.listening.set)
 
     async def main_loop(self) -> None:
-        """As uvicorn's, which wakes ten times a second to see whether it should end."""
+        """Wait for `exit_due`; replaces uvicorn's loop, which polls ten times a second."""
         while not self.exit_due.is_set():
             await self.on_tick(0)
             with suppress(TimeoutError):
@@ -77,7 +77,7 @@ class _Server(uvicorn.Server):
 async def serve(
     services: Services, *, task_status: trio.TaskStatus[str] = trio.TASK_STATUS_IGNORED
 ) -> None:
-    """Service: HTTP until cancelled; ready, with the bound URL, when it listens.
+    """Serve HTTP until cancelled; passes the URL to `task_status` once it listens.
 
     While the server runs, the workspace's `.daemon` has its URL in `http`, its certificate in
     `http.crt` if it has one, and the local credential, which is new at each start, in `credential`.
@@ -162,8 +162,7 @@ def bind(address: str, port: int) -> socket.socket:
 
 
 def load_tls(section: TlsSection, folder: Path) -> tuple[ssl.SSLContext | None, str]:
-    """The context of the configured certificate, and the certificate itself as PEM; None and an
-    empty text without one.
+    """Load the TLS context and the certificate as PEM; `(None, "")` if none is configured.
 
     `folder` is the workspace. Raises StartRefused. Blocking.
     """

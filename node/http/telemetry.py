@@ -18,7 +18,7 @@ from storage.model import id_text, iso_time
 
 
 def recalls_view(exchange: Exchange[RecallLogInput], page: RecallPage) -> dict[str, Any]:
-    """A page of the log; a hit that is deleted, or hidden from the agent, has no text."""
+    """A page of the recall log; a hit that is deleted, or hidden from the agent, has no text."""
     items = []
     for each in page.recalls:
         results = [

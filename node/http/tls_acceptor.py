@@ -13,9 +13,9 @@ from typing import Final
 from node.http.application import LimitedProtocol
 
 MAX_HANDSHAKES: Final = 64
-"""Concurrent handshakes; a further one evicts the oldest."""
+"""Maximum concurrent handshakes; a further one evicts the oldest."""
 MAX_OF_ADDRESS: Final = 256
-"""Connections of one address; a further one is closed at once."""
+"""Maximum connections per client address; a further one is closed at once."""
 PAUSE_S: Final = 0.5
 """Seconds to pause after an OS error, such as too many open files."""
 
@@ -46,7 +46,7 @@ class TlsAcceptor:
         self._open: Counter[str] = Counter()
         """Connections by address."""
         self._handshakes: dict[asyncio.Task[None], None] = {}
-        """In order of their start."""
+        """Running handshakes, oldest first."""
         listener.setblocking(False)
         self._accepting = asyncio.ensure_future(self._accept())
 
@@ -56,7 +56,7 @@ class TlsAcceptor:
             task.cancel()
 
     async def wait_closed(self) -> None:
-        """Wait until nothing runs any more, after `close`."""
+        """After `close`, wait for the accept loop and all handshakes to end."""
         await asyncio.wait({self._accepting, *self._handshakes})
 
     async def _accept(self) -> None:

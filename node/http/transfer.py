@@ -37,7 +37,7 @@ KEEP_ALIVE_S: Final = 15.0
 
 
 def export_reply(exchange: Exchange[ExportInput], pages: AsyncIterator[ExportedPage]) -> Reply:
-    """One line for each memory."""
+    """Stream the export, one JSON line per memory."""
 
     async def lines() -> AsyncIterator[bytes]:
         async for page in pages:
@@ -52,7 +52,7 @@ def export_reply(exchange: Exchange[ExportInput], pages: AsyncIterator[ExportedP
 def _exported(
     exchange: Exchange[ExportInput], row: Memory, source: SourceState | None
 ) -> dict[str, Any]:
-    """A row with the ids of agent and project, since names can be reused."""
+    """A memory's export line, with agent and project ids, since names can be reused."""
     view = memory_view(exchange.services, row)
     if source is not None:
         view["source_digest"] = source.digest.hex()
@@ -72,7 +72,7 @@ def _exported(
 def move_reply(
     exchange: Exchange[MoveInput], moving: tuple[MovingAgent, AsyncIterator[list[MovedMemory]]]
 ) -> Reply:
-    """The input of `adopt_agent` without memories, one line for each memory, and their number."""
+    """Stream a moving agent: its `adopt_agent` input, one line per memory, then their count."""
     agent, pages = moving
     profile = agent.profile
     first = {
@@ -104,7 +104,7 @@ def taken_view(exchange: Exchange[AdoptInput], taken: TakenAgent) -> dict[str, A
 
 
 def import_view(exchange: Exchange[ImportInput], outcomes: Mapping[int, Outcome]) -> dict[str, Any]:
-    """One result for each line, and their counts; `refused` was erased or forgotten here."""
+    """One result per line, and counts; `refused` counts lines erased or forgotten here."""
     counts = {"stored": 0, "deduped": 0, "refused": 0, "failed": 0}
     results: list[dict[str, Any]] = []
     for number, outcome in sorted(outcomes.items()):

@@ -1,4 +1,4 @@
-"""Results of operations as replies over HTTP.
+"""Serialises the results of operations as HTTP response bodies.
 
 Ids of memories and projects are UUID text, of nodes hex; agents and projects are given by name.
 Times are UTC with milliseconds. Documents of an erasure are sent as the signed bytes.
@@ -66,7 +66,7 @@ def iso_time_ms(milliseconds: int | None) -> str | None:
 
 
 def memory_view(services: Services, memory: Memory) -> dict[str, Any]:
-    """A row, without its vector."""
+    """The fields of a stored memory, without its vector."""
     return {
         "id": id_text(memory.id),
         "kind": memory.kind.value,
@@ -100,7 +100,7 @@ def memory_view(services: Services, memory: Memory) -> dict[str, Any]:
 
 
 def remembered_view(exchange: Exchange[RememberInput], result: Stored) -> dict[str, Any]:
-    """The stored memory, the parts of a text, or the turns of a conversation."""
+    """The stored memory, the chunks of a long text, or the messages of a conversation."""
     if isinstance(result, WithFacts):
         operations = [
             {"id": id_text(each.id), "operation": each.operation, "status": each.status}
@@ -145,7 +145,7 @@ def batch_view(exchange: Exchange[BatchInput], outcomes: Sequence[Outcome]) -> d
 
 
 def stored_view(services: Services, result: RememberResult) -> dict[str, Any]:
-    """The row of a memory that was remembered, tags joined by commas."""
+    """A stored memory with comma-separated tags; fewer fields if it was a duplicate."""
     memory = result.memory
     tags = ",".join(memory.tags)
     if not result.deduped:
@@ -165,7 +165,7 @@ def stored_view(services: Services, result: RememberResult) -> dict[str, Any]:
 
 
 def modified_view(exchange: Exchange[ModifyInput], done: Memory | int) -> Reply:
-    """The changed memory, or the number of them."""
+    """The changed memory, or the count for a change by filters."""
     return Reply({"count": done}) if isinstance(done, int) else tagged_view(exchange, done)
 
 
@@ -211,7 +211,7 @@ def history_view(exchange: Exchange[HistoryInput], page: HistoryPage) -> dict[st
 
 
 def deletion_view(done: str) -> Callable[[Exchange[DeletionInput], Deletion], dict[str, Any]]:
-    """A function that writes a deletion; `done` names the field of the ids deleted now."""
+    """The view of a deletion result; `done` is the key for the ids that this call deleted."""
 
     def write(exchange: Exchange[DeletionInput], result: Deletion) -> dict[str, Any]:
         if isinstance(result, RecallResult):
@@ -230,7 +230,7 @@ def deletion_view(done: str) -> Callable[[Exchange[DeletionInput], Deletion], di
 
 
 def hit_view(services: Services, hit: RecallHit) -> dict[str, Any]:
-    """One hit with its score and the parts of it."""
+    """One search hit with its score and the components of the score."""
     memory, origin = hit.memory, hit.origin
     shown = record_view(services, memory)
     scores: dict[str, Any] = {
@@ -282,8 +282,8 @@ def record_view(services: Services, memory: Resident) -> dict[str, Any]:
 
 
 def explanation(services: Services, hit: RecallHit) -> dict[str, Any]:
-    """The parts of a score: cosine and word score, each with its weight and their product, and
-    what neighbours in the sequence and the knowledge graph add."""
+    """The components of a score: cosine and full-text score, each with its weight and product,
+    and the boosts from adjacent memories of a sequence and from the knowledge graph."""
     alpha = services.memory.settings.alpha
     parts = {"neighbours": {"part": round(hit.lift, 6)}} | {
         name: {"score": round(own, 6), "weight": round(weight, 6), "part": round(own * weight, 6)}
@@ -304,7 +304,7 @@ def recall_view(exchange: Exchange[RecallInput], answer: RecallResult) -> dict[s
 def answer_view(
     services: Services, answer: RecallResult, limit: int, *, explain: bool = False
 ) -> dict[str, Any]:
-    """The response of a recall."""
+    """The response body of a recall; `explain` adds the components of each score."""
     results = [hit_view(services, hit) for hit in answer.hits]
     if explain:
         for shown, hit in zip(results, answer.hits, strict=True):
@@ -331,7 +331,7 @@ def answer_view(
 
 
 def mesh_view(answer: RecallResult, mesh: MeshAnswer, *, explain: bool) -> dict[str, Any]:
-    """The members that were asked; with `explain` each of them."""
+    """Counts of the peers that a recall queried; `explain` adds details for each peer."""
     asked = mesh.finish.asked if mesh.finish else ()
     late = [each for each in asked if each.status != ANSWERED]
     view: dict[str, Any] = {
@@ -360,7 +360,7 @@ def mesh_view(answer: RecallResult, mesh: MeshAnswer, *, explain: bool) -> dict[
 
 
 def meta_view(degraded: Sequence[str], stages: Sequence[Stage], *, weak: bool) -> dict[str, Any]:
-    """The searches missing from the answer, and the duration of each stage."""
+    """The searches that failed or timed out, and the duration of each stage."""
     return {
         "weak": weak,
         "degraded": list(degraded),

@@ -1,1 +1,1 @@
-"""Use cases of items, which are memories under keys."""
+"""The key-value store: an item is a JSON object, stored as a memory under a key."""

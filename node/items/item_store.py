@@ -1,6 +1,6 @@
 """Put, read, search and delete items: JSON objects under a key; see `storage/item_values.py`.
 
-An item is written as the memory of a source, so that two writers of a key end with one row.
+An item is a memory whose `source_id` is the key, so concurrent writers of a key produce one row.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ from storage.rows import items
 from storage.rows.items import FoundItem
 
 MAX_KEYS: Final = 500
-"""Items of one call."""
+"""Maximum items per call."""
 EARLY: Final = 100
 """A read extends the expiry to 101 % of the TTL, at most once per 1 % of it, so that most reads
 write nothing and no item expires early."""
 
 Key: TypeAlias = tuple[tuple[str, ...], str]
-"""The labels of the namespace, and the key in it."""
+"""The namespace, as a path of labels, and the key within it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,9 +123,9 @@ async def search(
     offset: int,
     refresh: bool,
 ) -> list[FoundItem]:
-    """Items in a namespace and below: the nearest to a text first, else the last changed first.
+    """Items under a namespace prefix, by similarity to `query`, else most recently updated first.
 
-    All that meet the conditions are compared, so that a filter never hides one.
+    The search is exact over all items that match `conditions`, so filtering loses no results.
     """
     vector = None
     if query:
@@ -149,7 +149,7 @@ async def search(
 async def delete(
     context: MemoryContext, agent: AgentProfile, keys: Sequence[Key], *, actor: str = "api"
 ) -> int:
-    """Soft-delete the items under these keys; how many existed."""
+    """Soft-delete the items under these keys; returns how many existed."""
     stored = [_stored_key(key) for key in keys]
     _check_count(stored)
     found = await context.db.read_committed(items.by_keys, agent, stored, context.now())

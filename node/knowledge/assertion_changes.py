@@ -142,7 +142,7 @@ async def _assertion(change: OntologyChange, text: str) -> Assertion:
 
 
 async def _claim_of(change: OntologyChange, entity_id: bytes, text: str) -> MemoryId:
-    """The id of a current claim of the entity. Raises NotFound, and Conflict for another's."""
+    """The id of an active claim. Raises NotFound, or Conflict if it is of another entity."""
     claim = await find_claim(change, text)
     if not claim.is_active:
         raise NotFound("Claim not found")

@@ -1,7 +1,8 @@
 """A write-back cache of knowledge graph rows for a batch of operations.
 
 Rows that the payloads name are read on first use, with one statement per table. New and changed
-rows are visible to later operations and are stored by `write`.
+rows are visible to later operations and are stored by `write`. A slot holds the values of one
+claim: those with the same aspect, kind, group and claim key.
 """
 
 from __future__ import annotations
@@ -30,12 +31,12 @@ ENDS: Final = ("source_entity", "target_entity")
 NAMES: Final = (*ENDS, "entity", "name", "interface")
 """Fields of payloads that name entities."""
 CLAIMS: Final = ("claim_key", "kind")
-"""Fields of payloads that name claims, among others."""
+"""Payload fields that may hold a claim key."""
 
 
 @dataclass(slots=True)
 class _Unwritten:
-    """Rows in the order in which they are written."""
+    """Buffered rows, with the fields in write order."""
 
     entities: dict[bytes, Entity] = field(default_factory=dict)
     changed_entities: dict[bytes, Entity] = field(default_factory=dict)
@@ -70,14 +71,14 @@ class BatchRows:
     _slots: dict[Slot, list[MemoryId]] = field(default_factory=dict)
     """The claims of each slot, the newest version first."""
     _read_slots: tuple[set[bytes], set[str]] = field(default_factory=lambda: (set(), set()))
-    """Aspects and claim keys whose slots were read, each aspect with each key."""
+    """Aspect ids and claim keys; the slots of their Cartesian product are cached."""
     _counts: dict[bytes, int] = field(default_factory=dict)
     """Active claims by aspect."""
     _links: dict[LinkKey, EntityLink | None] = field(default_factory=dict)
     _new: _Unwritten = field(default_factory=_Unwritten)
 
     async def named(self, name: str) -> list[Entity]:
-        """Active entities with a canonical name; without any, the one with that alias."""
+        """The active entities with this canonical name, else the one with this alias."""
         self._refresh()
         if name not in self._named:
             names = {name, *self._texts(NAMES)}.difference(self._named)
@@ -99,7 +100,7 @@ class BatchRows:
         return self._entities[entity_id]
 
     async def add_entity(self, entity: Entity) -> None:
-        """Insert an entity, whose name and type `named` did not find."""
+        """Insert an entity; the caller has checked with `named` that its name and type are new."""
         name = entity.canonical_name
         same = [
             each
@@ -129,7 +130,7 @@ class BatchRows:
         return [*self._aspects[entity_id].values()]
 
     async def add_aspect(self, aspect: Aspect) -> None:
-        """Insert an aspect, whose name the entity does not have yet."""
+        """Insert an aspect; its name must be new for the entity."""
         self._new.aspects[aspect.id] = aspect
         self._aspects.setdefault(aspect.entity_id, {})[aspect.id] = aspect
         self._counts[aspect.id] = 0
@@ -187,7 +188,7 @@ class BatchRows:
         await self._added()
 
     async def supersede(self, ids: Sequence[MemoryId], successor: MemoryId, actor: str) -> None:
-        """Let a memory replace current ones."""
+        """Mark the memories `ids` as superseded by `successor`."""
         self._new.successors.setdefault(actor, {}).update(dict.fromkeys(ids, successor))
         for claim in [self._claims[each] for each in ids if each in self._claims]:
             self._claims[claim.id] = replace(claim, status=SUPERSEDED, superseded_by=successor)
@@ -196,7 +197,7 @@ class BatchRows:
         await self._added()
 
     async def link(self, key: LinkKey) -> EntityLink | None:
-        """The link with these ends and type, in any state."""
+        """The link with this source, target and type, active or archived."""
         self._refresh()
         if self._new.entities.keys() & key[:2]:
             return self._links.get(key)
@@ -206,9 +207,9 @@ class BatchRows:
         return self._links[key]
 
     async def put_link(self, link: EntityLink) -> None:
-        """Insert a link, or change the one with these ends and type."""
+        """Upsert a link by source, target and type."""
         if link.key in self._new.links:
-            await self.write()  # the history has each change
+            await self.write()  # flush first, so that the link history records both changes
         self._new.links[link.key] = self._links[link.key] = link
         await self._added()
 

@@ -1,4 +1,6 @@
-"""All ontology operations. To add one, write its payload and its function, and a line here."""
+"""Dispatch table of ontology operations, the changes of a knowledge graph.
+
+To add one, write its payload type and its handler, and list the handler here."""
 
 from __future__ import annotations
 
@@ -85,7 +87,7 @@ CHANGES: Final[Mapping[str, ChangeFunction]] = MappingProxyType(
         )
     }
 )
-"""The functions by the names of their operations."""
+"""Handlers by operation name."""
 BATCHABLE: Final = frozenset(
     each.__name__
     for each in (
@@ -109,7 +111,7 @@ PAYLOADS: Final[Mapping[str, type[Payload]]] = MappingProxyType(
 
 
 def known_operation(name: str) -> str:
-    """The name of an operation. Raises InvalidInput for any other text."""
+    """Return `name` if it is a known operation. Raises InvalidInput otherwise."""
     if name not in CHANGES:
         raise InvalidInput(f"Unsupported ontology proposal operation: {name[:64]}")
     return name

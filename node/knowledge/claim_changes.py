@@ -93,7 +93,7 @@ class CreatePolicy(Payload, kw_only=True):
 
 @dataclass(frozen=True, slots=True)
 class _FilledSlot:
-    """A slot with its active values and its newest version, which comes first."""
+    """A slot with its loaded `versions`: the newest one first, and all active ones."""
 
     entity: Entity
     aspect: Aspect
@@ -342,7 +342,7 @@ def _stored(memory_id: MemoryId) -> dict[str, Any]:
 
 
 async def _check_room(change: OntologyChange, filled: _FilledSlot) -> None:
-    """Raises Conflict when the aspect has 50 active claims."""
+    """Raise Conflict if the aspect already has MAX_CLAIMS active claims."""
     count = await change.rows.count_active(filled.aspect.id)
     if count >= MAX_CLAIMS:
         raise Conflict(

@@ -1,4 +1,4 @@
-"""Communities of the knowledge graph: detected when they are read, if links changed meanwhile."""
+"""Louvain communities of the knowledge graph, recomputed on read if links have changed."""
 
 from __future__ import annotations
 
@@ -53,7 +53,10 @@ async def _detect(context: MemoryContext, agent: AgentProfile, graph: int, state
 
 
 async def _louvain(pairs: Sequence[Pair]) -> dict[bytes, bytes] | None:
-    """The community of each entity, named by its member with the strongest links; None if late."""
+    """Map each entity to the member of its community with the highest weighted degree.
+
+    Returns None if the subprocess fails or times out.
+    """
     degrees: defaultdict[bytes, float] = defaultdict(float)
     for one, other, weight in pairs:
         degrees[one] += weight

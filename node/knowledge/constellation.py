@@ -49,12 +49,12 @@ class Frame:
     min_mentions: int = 0
     """Minimum number of texts that mention an entity, unless it is pinned."""
     entity: bytes | None = None
-    """The only one to draw, by its id."""
+    """If set, the id of the only entity to draw."""
 
 
 @dataclass(frozen=True, slots=True)
 class Constellation:
-    """Entities and what belongs to them; links and assertions are between and about these alone."""
+    """A subgraph to draw: entities with their aspects, claims, mutual links and assertions."""
 
     entities: Sequence[DrawnEntity]
     aspects: Sequence[DrawnAspect]
@@ -75,7 +75,7 @@ class GraphViewer:
 
     @classmethod
     def of(cls, context: MemoryContext, agent: AgentProfile, *, is_operator: bool) -> Self:
-        """What an agent sees; an operator sees all shared graphs."""
+        """The viewer for an agent; an operator sees all shared graphs."""
         reader = context.agents.reader(agent)
         if is_operator:
             reader = replace(reader, policy=ReadPolicy.SHARED)
@@ -89,7 +89,7 @@ class GraphViewer:
         return cls(reader, shared)
 
     async def graphs(self, tx: Tx) -> tuple[Sequence[int], Sequence[int]]:
-        """The graphs of the agent itself, and those of others."""
+        """The ids of the agent's own graphs, and of the graphs shared with it."""
         own = await graphs.readable(tx, self.reader)
         if not self.shared:
             return own, ()
@@ -99,9 +99,9 @@ class GraphViewer:
 async def draw(
     context: MemoryContext, agent: AgentProfile, frame: Frame, *, is_operator: bool
 ) -> Constellation:
-    """The graph of an agent with those that others share; an operator sees all of these.
+    """Read a subgraph of the agent's own and shared graphs; an operator sees all shared graphs.
 
-    Raises NotFound when the entity of the frame is in none of them.
+    Raises NotFound if `frame.entity` is in none of them.
     """
     viewer = GraphViewer.of(context, agent, is_operator=is_operator)
     seen = reader_arguments(viewer.reader, context.now(), superseded=False)

@@ -40,7 +40,7 @@ _OTHERS_OR_DASH: Final = re.compile(r"[^a-z0-9\s-]")
 
 @dataclass(frozen=True, slots=True)
 class Risk:
-    """`overlap` is the number of words of the first text that the second has too."""
+    """The result of a check; `overlap` counts the first text's words that are in the second."""
 
     overlap: int
     reason: Literal["negation_mismatch", "antonym_conflict"] | None = None
@@ -48,7 +48,7 @@ class Risk:
 
 
 def contradiction_risk(left: str, right: str) -> Risk:
-    """Whether a negation or an antonym sets two similar texts apart."""
+    """Check whether two texts with common words differ by a negation or an antonym."""
     words, others = _words(left), _words(right)
     overlap = _overlap(words, others)
     if overlap < 2:

@@ -16,9 +16,9 @@ from storage.model import find_id
 from storage.rows.knowledge.mentions import SEARCHED
 
 MAX_NAME: Final = 256
-"""Characters of a name or key."""
+"""Maximum characters of a name or key."""
 GENERAL: Final = "general"
-"""The group of claims without one."""
+"""The default group of a claim."""
 ENTITY_TYPES: Final = (
     "person",
     "project",
@@ -97,9 +97,9 @@ SHORTEST: Final = 4
 """Minimum characters of a Latin-script name without a concrete type."""
 MIN_STRICT_KEY: Final = 3
 MAX_STRICT_KEY: Final = 120
-"""Characters of a key that is made of a text."""
+"""Maximum characters of a key derived from a text."""
 MAX_WORDS: Final = 4
-"""Words of a name that is found in a text."""
+"""Maximum words of a name matched in a text."""
 
 _ROLES: Final = "assistant user system author narrator speaker human bot"
 _GENERIC: Final = """
@@ -133,10 +133,10 @@ _QUOTES: Final = "\"'`\u2018\u2019\u201c\u201d\u00ab\u00bb"
 
 
 def stored_name(value: str, field: str) -> str:
-    """A name as it is stored: NFC, with single blanks.
+    """The stored form of a name: Unicode NFC, with whitespace collapsed.
 
-    Raises InvalidInput that names `field` for an empty name, one above 256 characters, one in the
-    form of an id, since an id always means the id, and one that PostgreSQL cannot store.
+    Raises InvalidInput, naming `field`, if the name is empty, exceeds 256 characters, cannot be
+    stored in PostgreSQL, or looks like an id (lookups would treat it as one).
     """
     name = " ".join(normal_label(value, field).split())
     if not name:
@@ -149,12 +149,12 @@ def stored_name(value: str, field: str) -> str:
 
 
 def canonical(name: str) -> str:
-    """What names are compared by: NFC, lowercase, with single blanks."""
+    """The form in which names are compared: Unicode NFC, lowercase, whitespace collapsed."""
     return " ".join(normal_label(name, "name").lower().split())
 
 
 def key_form(value: str) -> str:
-    """The canonical form with `_` for blanks, by which groups and claims are compared."""
+    """The canonical form with `_` for spaces, by which groups and claims are compared."""
     return canonical(value).replace(" ", "_")
 
 
@@ -170,7 +170,7 @@ def slot_key(value: str | None, field: str) -> str | None:
 
 
 def strict_key(text: str) -> str | None:
-    """A claim key of a-z, 0-9 and `_` made of a text; None for one below 3 characters."""
+    """Derive a claim key of a-z, 0-9 and `_` from a text; None if under 3 characters."""
     key = _OTHERS.sub("_", text.lower()).strip("_")[:MAX_STRICT_KEY]
     return key if len(key) >= MIN_STRICT_KEY else None
 

@@ -14,11 +14,11 @@ from typing import Any, Final
 from node.knowledge.entity_names import MAX_NAME, refusal_of_name, strict_key
 
 MAX_OF_A_KIND: Final = 50
-"""Entities, claims and links of one text."""
+"""Maximum entities, maximum claims and maximum links per text."""
 SENTENCE: Final = range(12, 241)
-"""Characters of a sentence that is read."""
+"""Sentence lengths, in characters, that the rules apply to."""
 KEY_WORDS: Final = 6
-"""First words of a sentence that make the key of its claim."""
+"""Number of leading words of a sentence that form its claim key."""
 
 _WIKILINK: Final = re.compile(r"\[\[([^\[\]|#\n]{1,256})")
 _END: Final = re.compile(r"(?<=[.!?])\s+|\n+")

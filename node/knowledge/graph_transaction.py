@@ -23,9 +23,9 @@ from storage.rows.knowledge.proposals import APPLIED, PENDING, Proposal
 from storage.rows.scopes import Epochs
 
 Outcome: TypeAlias = Proposal | MnemeshError
-"""The row of the log, or why an operation cannot be applied."""
+"""The operation's log row, or the error that prevents applying it."""
 MEMORY: Final = "memory"
-"""The kind of a source that is a memory, whose id is the id of the source."""
+"""The `source_kind` of an operation whose `source_id` is a memory id."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,12 +36,12 @@ class PreparedChange:
     payload: Payload
     statement: PreparedDraft | None
     is_new: bool
-    """False for a proposal that has a row."""
+    """False for a proposal that is already in the log."""
 
 
 @dataclass(frozen=True, slots=True)
 class GraphTransaction:
-    """A transaction that has locked the graphs of an agent, whose other writers wait for it."""
+    """A transaction that holds the write lock on an agent's knowledge graphs."""
 
     tx: Tx
     context: MemoryContext
@@ -61,7 +61,7 @@ class GraphTransaction:
         return cls(tx, context, agent, epochs, locked)
 
     async def log(self, given: Sequence[Proposal]) -> None:
-        """Insert rows of the log."""
+        """Append proposals to the operation log."""
         await proposals.add(self.tx, self.graphs.current, given, self.context.now())
 
     async def apply(self, given: Sequence[PreparedChange], places: Sequence[str]) -> list[Proposal]:
@@ -70,10 +70,10 @@ class GraphTransaction:
         Raises InvalidInput, NotFound or Conflict, prefixed with the position of the change.
         """
         done = []
-        runs = groupby(zip(given, places, strict=True), key=lambda pair: _is_together(pair[0]))
-        for is_together, run in runs:
+        runs = groupby(zip(given, places, strict=True), key=lambda pair: _is_batchable(pair[0]))
+        for is_batchable, run in runs:
             pairs = [*run]
-            payloads = [each.payload for each, _ in pairs] if is_together else ()
+            payloads = [each.payload for each, _ in pairs] if is_batchable else ()
             rows = BatchRows(self.tx, self.context, self.graphs, payloads)
             for each, place in pairs:
                 try:
@@ -117,7 +117,7 @@ class GraphTransaction:
         return rows
 
     async def finish(self) -> None:
-        """Link new names to texts, and deliver new memories. Call it last in the transaction."""
+        """Link new entity names to memories, and deliver new memories. Call it last."""
         if self.changes.names:
             await mentions.link_texts(self.tx, self.graphs.current, self.changes.names)
         await self.changes.deliver(self.tx, self.context)
@@ -178,12 +178,12 @@ def _is_same(one: Proposal, other: Proposal) -> bool:
     return (one.operation, one.payload) == (other.operation, other.payload)
 
 
-def _is_together(ready: PreparedChange) -> bool:
+def _is_batchable(ready: PreparedChange) -> bool:
     return ready.proposal.operation in BATCHABLE
 
 
 def check_pending(proposal: Proposal | None) -> Proposal:
-    """The proposal. Raises NotFound, and Conflict when it was decided on."""
+    """Return the proposal. Raises NotFound for None, and Conflict unless it is pending."""
     if proposal is None:
         raise NotFound("Proposal not found")
     if proposal.status != PENDING:

@@ -18,7 +18,7 @@ LinkType: TypeAlias = Literal[LINK_TYPES]  # type: ignore[valid-type]
 RELATED: str = "related_to"
 """The generic link type, which requires a reason."""
 MAX_REASON = 300
-"""Characters of a reason; the rest is cut."""
+"""Maximum characters of a reason; longer ones are truncated."""
 
 
 class CreateLink(Payload, kw_only=True):

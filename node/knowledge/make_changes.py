@@ -37,14 +37,14 @@ from storage.rows.knowledge.proposals import FAILED, PENDING, REJECTED, Proposal
 T = TypeVar("T")
 
 MAX_OPERATIONS: Final = 500
-"""Operations of a batch."""
+"""Maximum operations per batch."""
 MAX_LEVELS: Final = 16
-"""Levels of objects and lists in a payload or in evidence."""
+"""Maximum nesting depth of a payload or of evidence."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ChangeRequest:
-    """An ontology operation as it was asked for; the fields mean what they mean in `Proposal`."""
+    """A requested ontology operation; see `Proposal` for the fields."""
 
     operation: str
     payload: Mapping[str, Any]
@@ -60,7 +60,7 @@ class ChangeRequest:
 
 
 class _DryRun(MnemeshError):
-    """Rolls the transaction back and returns what it found."""
+    """Raised to roll back a dry run; carries its outcomes."""
 
     def __init__(self, outcomes: list[Outcome]) -> None:
         super().__init__("dry run")
@@ -70,10 +70,10 @@ class _DryRun(MnemeshError):
 async def apply_all(
     context: MemoryContext, agent: AgentProfile, given: Sequence[ChangeRequest]
 ) -> list[Proposal]:
-    """Apply 1 to 500 operations in one transaction; their rows in the log.
+    """Apply 1 to 500 operations in one transaction; returns their log rows.
 
-    Raises InvalidInput, NotFound and Conflict, with nothing changed; the text names the position in
-    a batch. Raises ScopeErased, NotHome and QuotaExceeded as `remember`.
+    Raises InvalidInput, NotFound and Conflict, with nothing changed; the message gives the position
+    in the batch. Raises ScopeErased, NotHome and QuotaExceeded as `remember`.
     """
     found = await prepare_changes(context, agent, new_proposals(context, given))
     return await _apply(context, agent, found)
@@ -82,7 +82,7 @@ async def apply_all(
 async def try_all(
     context: MemoryContext, agent: AgentProfile, given: Sequence[ChangeRequest]
 ) -> list[Outcome]:
-    """What `apply_all` would do, with the error of each operation; changes nothing."""
+    """Dry run of `apply_all`: returns the result or error of each operation, and rolls back."""
     found = await prepare_changes(context, agent, new_proposals(context, given))
 
     async def work(tx: Tx) -> None:
@@ -98,7 +98,7 @@ async def try_all(
 async def propose_all(
     context: MemoryContext, agent: AgentProfile, given: Sequence[ChangeRequest]
 ) -> list[Proposal]:
-    """Store operations for a later decision; only their texts are checked."""
+    """Store operations as pending proposals; payloads are not yet checked against their types."""
     pending = new_proposals(context, given)
 
     async def work(tx: Tx) -> None:
@@ -155,7 +155,7 @@ async def _settle(context: MemoryContext, agent: AgentProfile, proposal: Proposa
 
 
 def new_proposals(context: MemoryContext, given: Sequence[ChangeRequest]) -> list[Proposal]:
-    """Pending proposals with checked texts. Raises InvalidInput."""
+    """Build pending proposals from requests, validating their strings. Raises InvalidInput."""
     if not given:
         raise InvalidInput("operations are required")
     if len(given) > MAX_OPERATIONS:
@@ -193,7 +193,7 @@ def _proposal(proposal_id: bytes, given: ChangeRequest, now: Any) -> Proposal:
 
 
 def _check_texts(value: object, field: str) -> None:
-    """Raises InvalidInput for text that PostgreSQL cannot store, and for too many levels."""
+    """Raise InvalidInput for text that PostgreSQL cannot store, or nesting above MAX_LEVELS."""
     left = [(value, 1)]
     while left:
         one, level = left.pop()
@@ -213,7 +213,7 @@ async def prepare_changes(
     *,
     is_new: bool = True,
 ) -> list[PreparedChange | MnemeshError]:
-    """Typed payloads with the vectors of their claims, or the error of each."""
+    """Parse each payload and embed its claim text; an invalid one yields its error instead."""
     payloads: dict[int, Payload] = {}
     found: dict[int, PreparedChange | MnemeshError] = {}
     drafts: dict[int, Draft] = {}
@@ -238,7 +238,7 @@ async def prepare_changes(
 
 
 def _draft(agent: AgentProfile, text: str, actor: str) -> Draft:
-    """The text of an operation as a memory; its function sets the other fields."""
+    """A draft memory for an operation's text; the operation's handler sets the other fields."""
     return Draft(text, agent.id, agent.project_id, actor=actor)
 
 
@@ -258,7 +258,7 @@ async def _apply(
 async def change_graph(
     context: MemoryContext, agent: AgentProfile, work: Callable[[GraphTransaction], Awaitable[T]]
 ) -> T:
-    """The result of `work`, after its commit and the update of the vector index and the mesh."""
+    """Run `work` in a graph transaction, update the vector index and peers; returns its result."""
     attempts: list[TouchedMemories] = []
 
     async def transaction(tx: Tx) -> T:

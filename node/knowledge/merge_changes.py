@@ -66,7 +66,7 @@ async def merge_entities(change: OntologyChange, given: MergeEntities) -> dict[s
 async def _sources(
     change: OntologyChange, target: Entity, selectors: Sequence[str]
 ) -> tuple[list[Entity], list[str]]:
-    """The entities to merge, and names and ids of those that were merged before."""
+    """The entities to merge, and the selectors of those already merged into `target`."""
     found: dict[bytes, Entity] = {}
     already = []
     for selector in selectors:
@@ -134,7 +134,7 @@ async def _merge(change: OntologyChange, target: Entity, source: Entity) -> dict
 
 
 async def _move_link(change: OntologyChange, link: EntityLink, old: bytes, new: bytes) -> None:
-    """Replace an end of a link; one that would link an entity to itself, or twice, is archived."""
+    """Repoint a link from `old` to `new`; archive it if that gives a self-loop or a duplicate."""
     ends = [new if each == old else each for each in (link.source_entity_id, link.target_entity_id)]
     source, target = ends
     if source == target or await entity_links.exists(

@@ -1,4 +1,4 @@
-"""Links new texts to the entities that they name."""
+"""Links new memories to the knowledge graph entities that they mention."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SHORT_TEXTS = 1 << 11
 async def link_names(tx: Tx, context: MemoryContext, stored: Sequence[Memory]) -> None:
     """Link new texts of agents with a knowledge graph, in the transaction that stores them.
 
-    Items are left out: their values are for programs, which replace them often.
+    Key-value items are skipped: they hold program data that is overwritten often.
     """
     scopes: dict[object, list[Memory]] = {}
     for each in stored:

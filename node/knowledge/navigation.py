@@ -32,9 +32,9 @@ from storage.rows.knowledge.outlines import EntitySummary, NamedLink, SameName, 
 from storage.rows.knowledge.proposals import Proposal
 
 CHARACTERS: Final = 4
-"""Characters of a token."""
+"""Estimated characters per language model token."""
 MAX_VALUES: Final = 200
-"""Values, contradictions and assertions of one claim that are read together."""
+"""Maximum values, contradictions and assertions, each, that `claim_record` reads."""
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -42,7 +42,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Outline:
-    """An entity with its active aspects by falling weight, and their slots."""
+    """An entity with its active aspects by descending weight, and their slots."""
 
     entity: Entity
     aspects: Sequence[tuple[Aspect, Sequence[SlotSummary]]]
@@ -69,14 +69,14 @@ class ClaimRecord:
 
 @dataclass(frozen=True, slots=True)
 class Expansion:
-    """What is known about an entity, as much as a budget allows."""
+    """The claims of an entity that fit a token budget, and its links."""
 
     entity: Entity
     claims: Sequence[tuple[Aspect, Claim]]
-    """Constraints first, then by falling importance."""
+    """Constraints first, then by descending importance."""
     links: Sequence[NamedLink]
     left_out: int
-    """Claims that the budget had no room for."""
+    """Number of claims omitted to stay within the budget."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,7 +116,7 @@ async def read_graph(
 async def resolve(tx: Tx, readable: Sequence[int], selector: str) -> Entity:
     """The active entity with an id, name or alias, else one whose name resembles the text.
 
-    Of several the one that is pinned or changed last. Raises NotFound.
+    Among several matches, pinned ones win, then the most recently updated. Raises NotFound.
     """
     entity_id, name = find_id(selector), canonical(selector)
     if entity_id is not None:
@@ -147,7 +147,7 @@ async def outline(
     aspect: str | None = None,
     group: str | None = None,
 ) -> Outline:
-    """An entity with all aspects and groups, or with one. Raises NotFound."""
+    """An entity with its aspects and slots, optionally of one aspect or group. Raises NotFound."""
     entity = await resolve(tx, readable, selector)
     known = await entities.aspects(tx, readable, [entity.id])
     chosen = [each for each in known if each.archived_at is None]
@@ -244,8 +244,7 @@ async def expand(
 
 
 async def hygiene(tx: Tx, readable: Sequence[int], limit: int) -> HygieneReport:
-    """Entities without claims and links or with a doubtful name, among those that changed last, and
-    names that several entities have."""
+    """Find duplicate names, and recently updated entities that are empty or have invalid names."""
     latest = await outlines.ranked(tx, readable, latest=True, limit=max(4 * limit, 100))
     suspicious = []
     for each in await outlines.summaries(tx, readable, latest):

@@ -1,8 +1,8 @@
 """The context of one ontology operation: lookups and writes for its handler, in a transaction.
 
 All changes of an agent's graph run one after the other, since the transaction has locked its rows
-of `graphs`. After the commit `TouchedMemories.publish` updates the hot graph, the mesh and
-subscribers.
+of `graphs`. After the commit `TouchedMemories.publish` updates the hot graph (in-memory vector
+index), the mesh and subscribers.
 """
 
 from __future__ import annotations
@@ -36,9 +36,9 @@ from storage.rows.privacy import restrictions
 from storage.rows.scopes import Epochs
 
 MAX_ASPECTS = 20
-"""Active aspects of an entity."""
+"""Maximum active aspects per entity."""
 MAX_CLAIMS = 50
-"""Active claims of an aspect."""
+"""Maximum active claims per aspect."""
 
 R = TypeVar("R", bound=Archivable)
 S = TypeVar("S", Entity, Aspect, EntityLink)
@@ -46,7 +46,7 @@ S = TypeVar("S", Entity, Aspect, EntityLink)
 
 @dataclass(slots=True)
 class TouchedMemories:
-    """Memories that a transaction stored, replaced, deleted and brought back."""
+    """Memories that a transaction inserted, superseded, deleted or restored."""
 
     written: CommittedBatch = field(default_factory=lambda: CommittedBatch([]))
     announced: dict[MemoryId, Announced] = field(default_factory=dict)
@@ -59,7 +59,7 @@ class TouchedMemories:
 
     @property
     def touched(self) -> set[MemoryId]:
-        """All of them."""
+        """The ids of all affected memories."""
         new = {memory.id for memory, _ in self.written.inserted}
         return new | self.replaced | self.deleted | self.restored
 
@@ -135,7 +135,7 @@ class OntologyChange:
         *,
         field: str = "entity",
     ) -> Entity:
-        """As `entity`, but an unknown name becomes a new entity; `field` has it in the payload.
+        """As `entity`, but an unknown name creates one; errors name the payload field `field`.
 
         With a type, only entities of that type or untyped ones match; an untyped one gets the type.
         Raises InvalidInput for an invalid name.
@@ -193,7 +193,7 @@ class OntologyChange:
     ) -> Aspect:
         """As `aspect`, but an unknown name becomes a new aspect and an archived one active again.
 
-        Raises Conflict for a 21st active one.
+        Raises Conflict if that would exceed MAX_ASPECTS.
         """
         known = await self.aspects(entity)
         if find_id(selector) is not None:
@@ -230,11 +230,11 @@ class OntologyChange:
         await self.rows.save_aspect(self.stamped(aspect))
 
     def stamped(self, row: S) -> S:
-        """A changed row, with its last operation and its time."""
+        """A copy of the row with this operation's id and time."""
         return replace(row, proposal_id=self.proposal_id, updated_at=self.now)
 
     def archived(self, row: R, reason: str | None = None) -> R:
-        """The row as an archived one.
+        """A copy of the row, marked as archived.
 
         User-supplied reasons are kept only in the log, since they may quote forgotten texts.
         """
@@ -282,7 +282,7 @@ class OntologyChange:
     async def restore(self, claim: Claim) -> None:
         """Make a superseded or deleted claim current again, with its memory.
 
-        Raises Conflict when a legal hold or a forget took the memory.
+        Raises Conflict if the memory is restricted, has a tombstone or has lost its vector.
         """
         (row,) = await memories.by_ids(self.tx, [claim.id], lock=True)
         model = self.context.embedder.model_id
@@ -312,7 +312,7 @@ def choose_aspect(known: Iterable[Aspect], selector: str) -> Aspect:
 
 
 def unarchived(row: R) -> R:
-    """The row as an active one."""
+    """A copy of the row, marked as active."""
     return replace(row, archived_at=None, archived_by=None, archive_reason=None)
 
 

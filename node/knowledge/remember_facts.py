@@ -59,9 +59,9 @@ async def remember_facts(
 ) -> WithFacts:
     """Store a memory, and propose or apply the operations with these payloads.
 
-    `facts` has lists by the names of OPERATIONS. An equal text is stored once, and a proposal that
-    it brought before is not repeated. Raises as `remember` and `apply_all`, with nothing stored;
-    the error names the list and the place in it.
+    `facts` maps keys of OPERATIONS to payloads. Equal texts, and equal proposals for one text, are
+    deduplicated. Raises as `remember` and `apply_all`, with nothing stored; the error names the
+    list and the index in it.
     """
     requests, places = [], []
     for name, operation in OPERATIONS.items():
@@ -87,9 +87,9 @@ async def remember_facts(
             graph.changes.written = written
             graph.changes.announced |= {each.memory.id: each for each in announced}
             if apply:
-                given = [replace(one, proposal=_made_of(one.proposal, stored)) for one in ready]
+                given = [replace(one, proposal=_with_source(one.proposal, stored)) for one in ready]
                 return WithFacts(stored, await graph.apply(given, places))
-            proposed = [_made_of(one, stored) for one in pending]
+            proposed = [_with_source(one, stored) for one in pending]
             return WithFacts(stored, await graph.propose_from_texts(proposed))
 
         done = await change_graph(context, agent, work)
@@ -101,7 +101,7 @@ async def remember_facts(
 
 
 def _request(operation: str, payload: Mapping[str, Any], draft: Draft) -> ChangeRequest:
-    """Claims are as important as their text, unless they say otherwise."""
+    """The request for one fact; a claim's importance defaults to that of the source text."""
     return ChangeRequest(
         operation=operation, payload=payload, confidence=draft.importance, actor=draft.actor
     )
@@ -118,6 +118,6 @@ def _check(context: MemoryContext, pending: Sequence[Proposal], places: Sequence
             raise at_place(error, place) from None
 
 
-def _made_of(proposal: Proposal, stored: RememberResult) -> Proposal:
+def _with_source(proposal: Proposal, stored: RememberResult) -> Proposal:
     source = stored.memory.id
     return replace(proposal, source_kind=MEMORY, source_id=id_text(source), memory_ids=(source,))

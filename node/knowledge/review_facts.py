@@ -26,9 +26,9 @@ from storage.rows.knowledge import outlines, proposals
 from storage.rows.knowledge.proposals import PENDING, Proposal
 
 MAX_TEXTS: Final = 100
-"""Memories of one source that are read, the newest."""
+"""Maximum memories read per source, newest first."""
 EXCERPT: Final = 1_200
-"""Characters around a quote."""
+"""Characters of an excerpt, centred on its quote."""
 REFERENCES: Final = ("artifact:", "source:")
 """Prefixes that a source may have. Both name stored texts; no file is opened."""
 CLAIMS: Final = ("add_claim_value", "set_claim_value")
@@ -101,17 +101,19 @@ async def extract(
 
 
 async def _texts(context: MemoryContext, agent: AgentProfile, source: str) -> list[Memory]:
-    """The texts of a source as it is written, else of what follows its prefix."""
+    """The memories of a source; if there are none, retried without a prefix of REFERENCES."""
     try:
-        return await _stored_as(context, agent, source)
+        return await _memories_of_source(context, agent, source)
     except NotFound:
         path = source.partition(":")[2]
         if not (path and source.startswith(REFERENCES)):
             raise
-    return await _stored_as(context, agent, path)
+    return await _memories_of_source(context, agent, path)
 
 
-async def _stored_as(context: MemoryContext, agent: AgentProfile, source: str) -> list[Memory]:
+async def _memories_of_source(
+    context: MemoryContext, agent: AgentProfile, source: str
+) -> list[Memory]:
     memory_id = find_id(source)
     if memory_id is not None:
         found = [await reads.get(context, agent, memory_id)]
@@ -129,7 +131,7 @@ async def _stored_as(context: MemoryContext, agent: AgentProfile, source: str) -
 async def quotes_of(
     context: MemoryContext, agent: AgentProfile, proposal: Proposal
 ) -> list[Quoted]:
-    """The evidence of a proposal; the start of its source where it has none."""
+    """Excerpts for a proposal's evidence; without evidence, the start of its source text."""
     source = proposal.source_id or proposal.source_path
     texts: Sequence[Memory] = ()
     if source is not None:
@@ -164,9 +166,9 @@ def _request(fact: FoundFact, memory: Memory, actor: str) -> ChangeRequest:
 async def consolidate(
     context: MemoryContext, agent: AgentProfile, limit: int, *, actor: str, propose: bool
 ) -> Review:
-    """Merges of entities with one name, and pending proposals that exclude each other.
+    """Suggest merges of entities with the same name, and list conflicting pending proposals.
 
-    Only an entity without a type is merged into the one of its name: others are different things.
+    Only untyped entities are merged into a typed one; entities of different types are distinct.
     """
 
     async def look(tx: Tx, readable: tuple[int, ...]) -> tuple[list[Proposal], list[ChangeRequest]]:

@@ -30,7 +30,7 @@ from storage.rows.knowledge.graph_walk import (
 from storage.words.terms import query_words
 
 FOLDERS: Final = 2
-"""Last folders of a path that a project may be named after."""
+"""Number of trailing path components that are matched against project names."""
 SHORTEST: Final = 2
 _SEPARATOR: Final = re.compile(r"[/\\]+")
 
@@ -44,7 +44,7 @@ class WalkReport:
     """The start entities, each with the reason from `STARTS`."""
     entities: int
     claims: int
-    """Number of claims, including texts."""
+    """Number of claims, including memories that only mention an entity."""
     constraints: int
     is_whole: bool
     """False when the walk failed or took too long."""
@@ -58,7 +58,7 @@ class GraphWalk:
     start: WalkStart
     entities: Sequence[Visited] = ()
     claims: Sequence[WalkedClaim] = ()
-    """Constraints are first, then those of the entities where it began."""
+    """Constraints first, then the claims of the start entities."""
 
     async def run(self, context: MemoryContext) -> None:
         """Read the claims of the start entities and of the entities that they link to."""
@@ -82,8 +82,7 @@ class GraphWalk:
 def walk_from(
     agent: AgentProfile, text: str, entities: Sequence[bytes] = (), folder: str = ""
 ) -> GraphWalk:
-    """A walk that begins at entities, else at the project of a folder, else at those that a text
-    names."""
+    """A walk from `entities`, else from the project of `folder`, else from entities in `text`."""
     return GraphWalk(agent, WalkStart(entities, folder_names(folder), names_in(text)))
 
 
@@ -108,9 +107,9 @@ def with_claims(
     claims: Sequence[WalkedClaim],
     weights: Mapping[str, float],
 ) -> tuple[RecallHit, ...]:
-    """The best of the ranked hits and of the claims of a walk.
+    """Merge the claims of a walk into the ranked hits; returns the best `limit`.
 
-    `weights` has the rarity of each term of the query.
+    `weights` is the inverse document frequency of each query term.
     """
     lookup, settings = context.residency.graph.lookup, context.settings
     accept = ResidentFilter(search, now_ms(context))

@@ -54,7 +54,7 @@ def _list(of: Mapping[str, Any], most: int, about: str = "") -> dict[str, Any]:
 
 
 def _shape(required: Sequence[str], **more: Any) -> dict[str, Any]:
-    """An object whose required fields are texts."""
+    """The schema of a closed object with required string fields and the optional fields `more`."""
     return {
         "type": "object",
         "properties": {name: _text() for name in required} | more,
@@ -64,7 +64,7 @@ def _shape(required: Sequence[str], **more: Any) -> dict[str, Any]:
 
 
 def _texts(*names: str) -> dict[str, Any]:
-    """An object of texts."""
+    """The schema of an object with required string fields."""
     return {"type": "object", "properties": {name: _text() for name in names}, "required": [*names]}
 
 

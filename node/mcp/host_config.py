@@ -31,4 +31,4 @@ HOSTS: Final[Mapping[str, tuple[str, Callable[[Command, Mapping[str, str]], str]
     "cursor": (".cursor/mcp.json", _json("mcpServers")),
     "vscode": (".vscode/mcp.json", _json("servers", is_typed=True)),
 }
-"""Where each host reads its configuration, and how it is written."""
+"""By host: where the snippet goes, and the function that renders it."""

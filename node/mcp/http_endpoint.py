@@ -1,4 +1,4 @@
-"""`/mcp` of the HTTP server: one request, one answer, without sessions.
+"""The stateless HTTP endpoint `/mcp` of the Model Context Protocol (MCP).
 
 The credential and the body are checked before the SDK sees the request. Tool calls from
 `mnemesh mcp` bypass the SDK. It is imported on the first other request, in a thread, since the
@@ -85,7 +85,7 @@ def mcp_endpoint(
 
 
 def _agent(request: Request) -> str | None:
-    """The agent in the address, as `/mcp?agent=ann`. Raises InvalidInput."""
+    """The agent in the query string, as in `/mcp?agent=ann`. Raises InvalidInput."""
     given = parse_query(request.query_params.multi_items())
     for name in given:
         if name != "agent":

@@ -1,4 +1,4 @@
-"""The tools for the knowledge graph."""
+"""The MCP tools that read the knowledge graph and propose facts for it."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from storage.rows.knowledge.outlines import EntitySummary
 from storage.rows.knowledge.proposals import Proposal
 
 MAX_VERSIONS: Final = 20
-"""Values of a claim in one answer."""
+"""Maximum values of a claim per response."""
 
 
 async def show_knowledge(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:

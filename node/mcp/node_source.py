@@ -54,7 +54,7 @@ class NodeSource:
     async def read_resource(
         self, context: ServerRequestContext[Any], uri: str
     ) -> types.ReadResourceResult:
-        """The recent memories, one memory, an entity or the agent, as text. Raises MCPError."""
+        """Read recent memories, a memory, an entity or identity files as text. Raises MCPError."""
         if uri == IDENTITY_URI:
             found = await self.services.asyncio_thread.to_trio(
                 answer_identity, self._call(), self.request_id

@@ -28,7 +28,7 @@ from node.mcp.catalog import (
 from node.version import VERSION
 
 MAX_HOST: Final = 64
-"""Characters of the name of a host that are kept."""
+"""Maximum characters stored of the name of a host (the MCP client application)."""
 
 
 class AnswerSource(Protocol):
@@ -50,7 +50,7 @@ class AnswerSource(Protocol):
 def build_server(source: AnswerSource, *, read_only: bool = False) -> Server[Any]:
     """The server with the tools, resources and prompts of the catalog.
 
-    With `read_only`, tools that write do not exist.
+    With `read_only`, tools that write are neither listed nor callable.
     """
     tools = {each.name: each for each in TOOLS if not (read_only and each.writes)}
 
@@ -104,7 +104,7 @@ def build_server(source: AnswerSource, *, read_only: bool = False) -> Server[Any
     ) -> types.GetPromptResult:
         found, text = _prompt(params)
         if found.has_identity:
-            with suppress(MCPError):  # the prompt also helps without it
+            with suppress(MCPError):  # the prompt is useful without the identity files
                 read = await source.read_resource(context, IDENTITY_URI)
                 known = [getattr(each, "text", "") for each in read.contents]
                 text = "\n\n".join([*filter(None, known), text])
@@ -129,7 +129,7 @@ def build_server(source: AnswerSource, *, read_only: bool = False) -> Server[Any
 def named_host(
     context: ServerRequestContext[Any], tool: str, arguments: dict[str, Any]
 ) -> dict[str, Any]:
-    """The arguments with the name of the host, as `host` in the metadata of new memories.
+    """Return the arguments with the host's name added to the metadata of new memories.
 
     Hosts on one machine share a credential, so the history cannot distinguish them.
     """

@@ -1,4 +1,4 @@
-"""MCP over standard input and output, for hosts that start programs; the node answers over HTTP.
+"""An MCP server on standard input and output that forwards calls to the node over HTTP.
 
 It starts without a node: tools then answer `unavailable`. Nothing but the protocol is on standard
 output, and nothing at all on standard error.
@@ -26,7 +26,7 @@ Raises NoNode."""
 
 
 class NoNode(Exception):
-    """No node answers; `code` is for programs."""
+    """The node is unreachable; `code` is the machine-readable reason."""
 
     def __init__(self, code: str, text: str) -> None:
         super().__init__(text)
@@ -76,5 +76,5 @@ def serve(ask: Ask, *, read_only: bool) -> None:
         async with stdio_server() as (received, sent):
             await server.run(received, sent, server.create_initialization_options())
 
-    logging.disable()  # lines of the SDK can have parts of memories
+    logging.disable()  # the SDK's log lines can contain memory text
     anyio.run(run, backend="trio")

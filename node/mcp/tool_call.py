@@ -1,4 +1,4 @@
-"""A call of a tool inside the node, and its answer."""
+"""The context and the result of one MCP tool call inside the node."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class ToolAnswer:
-    """The result of a tool: fields for programs, a text for people."""
+    """The result of a tool, as structured fields and as readable text."""
 
     fields: Mapping[str, Any]
     text: str
@@ -26,7 +26,7 @@ class ToolAnswer:
 
 @dataclass(frozen=True, slots=True)
 class ToolCall:
-    """One call of a tool: the caller, and the agent that the host's address names, if any."""
+    """One tool call: the caller's credential, and the agent named in the URL, if any."""
 
     services: Services
     authority: Authority
@@ -36,13 +36,13 @@ class ToolCall:
     """Bytes of the request."""
 
     async def run(self, operation: Operation[Any, Any], given: Mapping[str, Any]) -> Any:
-        """The result of an operation for these fields of its input."""
+        """Run an operation with these input fields as the caller; returns its result."""
         call = Call(self.services, self.authority, self.credential, operation)
         call.admit(size=self.size)
         named: dict[str, str] = {}
         if "agent_id" in operation.input_type.__dataclass_fields__:
             self._check_agent()
-            call.agent(self.agent)  # a read for an erased agent would only find nothing
+            call.agent(self.agent)  # raises for an erased agent, instead of an empty result
             named = {} if self.agent is None else {"agent_id": self.agent}
         return await call.run(parse(operation.input_type, {**given, **named}))
 

@@ -1,4 +1,4 @@
-"""The tools in the node: each calls operations, with the same checks and counters as HTTP.
+"""Handlers of the MCP tools: each calls operations, with the same checks and metrics as HTTP.
 
 Runs in trio. The answers have the fields of the HTTP API without those that are empty, and a text
 for people and for hosts that show no fields.
@@ -41,9 +41,9 @@ PAGE_TOKENS: Final = 8_000
 """Approximate maximum tokens per page of memories."""
 DAY_S: Final = 86_400
 MAX_ITEMS: Final = 100
-"""Memories of one call."""
+"""Maximum memories per `remember_many` call."""
 SIDES: Final = ("before", "after")
-"""Fields of a hit with the texts of its neighbours."""
+"""Fields of a hit that hold the texts of adjacent memories in its sequence."""
 SHOWN: Final = (
     *(
         "id",
@@ -67,7 +67,7 @@ SHOWN: Final = (
 async def answer(
     call: ToolCall, name: str, arguments: Mapping[str, Any], request_id: str
 ) -> ToolAnswer:
-    """The answer of a tool; an error is an answer with its code and text."""
+    """Run a tool; an error is returned as a failed answer with its code and message."""
     return await _or_error(call, request_id, partial(_run, call, name, arguments))
 
 
@@ -109,7 +109,7 @@ class CallRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def read_call(raw: bytes) -> CallRequest | None:
-    """The request in a body; None for any other."""
+    """Decode a `tools/call` request; None for any other body."""
     try:
         return msgspec.json.decode(raw, type=CallRequest)
     except (msgspec.DecodeError, RecursionError):
@@ -143,7 +143,7 @@ async def _run(call: ToolCall, name: str, arguments: Mapping[str, Any]) -> ToolA
 
 async def _remember(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     if "apply" in (given.get("facts") or ()):
-        raise InvalidInput("unknown field: facts.apply")  # a person decides
+        raise InvalidInput("unknown field: facts.apply")  # facts need human approval
     result: RememberResult | WithFacts = await call.run(REMEMBER, _draft(given))
     if isinstance(result, RememberResult):
         stored = _stored(call, result)
@@ -185,7 +185,7 @@ async def _forget(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
 
 
 def _draft(given: Mapping[str, Any]) -> dict[str, Any]:
-    """The input of `remember`: days instead of seconds."""
+    """The input of `remember`, with `ttl_days` converted to `ttl_seconds`."""
     draft = {name: value for name, value in given.items() if value is not None}
     days = whole(draft.pop("ttl_days", None))
     if days is None:
@@ -266,7 +266,7 @@ async def _list(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
 
 
 async def _status(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
-    """Readiness and rights; counts, peers and problems for those who may see them."""
+    """Readiness and permissions; counts, peers and problems need the `diagnostics` permission."""
     credential = call.credential
     reason: str | None = await call.run(READY, {})
     fields: dict[str, Any] = {"ready": reason is None, "role": credential.role}
@@ -345,7 +345,7 @@ def _numbered(memories: Iterable[Mapping[str, Any]]) -> list[str]:
 
 
 def _line(memory: Mapping[str, Any]) -> str:
-    """A memory with what a reader needs to judge it, and its id."""
+    """A memory as text: content, date, type, tags, speaker and id."""
     facts = [memory["created_at"][:10], memory["type"], *memory.get("tags", ())]
     if "claim" in memory:
         facts.insert(0, memory["claim"])

@@ -1,8 +1,8 @@
 """Vector search in PostgreSQL, for memories that are not in the in-memory index (hot graph).
 
-Up to 8,000 rows in a reader's scope are all compared. Above that only rows of the nearest clusters
-are read (IVF), up to a budget that follows the measured recall, and all rows that are in no known
-cluster yet.
+The search is exact up to 8,000 rows in a reader's scope. Above that it uses an inverted file (IVF):
+it reads the nearest clusters up to a row budget, and all rows that are in no known cluster yet.
+The budget adapts to recall@10, which self-tests measure against an exact search.
 """
 
 from __future__ import annotations
@@ -30,48 +30,48 @@ from storage.rows.memories import FoundRow
 log = logging.getLogger(__name__)
 
 EXACT_ROWS: Final = 8_000
-"""Rows that are compared without routing, which takes about as long."""
+"""Row count up to which the search is exact, since IVF would take about as long."""
 FIRST_BUDGET: Final = 8_192
-"""Rows that a search may read at first."""
+"""Initial row budget of a search."""
 BUDGET_ROWS: Final = 100_000
-"""Rows above which the budget follows their number, since a pass has few self-tests then."""
+"""Row count above which the budget scales with its square root, since few self-tests run then."""
 COUNTED_ROWS: Final = 32_000
-"""Up to so many rows are counted at every refresh, within milliseconds."""
+"""Row count up to which every `refresh` recounts the rows, which takes milliseconds."""
 MIN_BUDGET: Final = 128
 MAX_BUDGET: Final = 65_536
 MIN_RECALL: Final = 0.955
-"""Recall below which the budget grows. Real queries have a better one than the self-tests."""
+"""Recall below which the budget grows. Real queries reach a higher recall than self-tests."""
 HIGH_RECALL: Final = 0.97
 """Recall above which the budget shrinks by a fifth."""
 VERY_HIGH_RECALL: Final = 0.99
 """Recall above which the budget is halved."""
 OVERFETCH: Final = 2
-"""Nearest rows that are read for each hit, since some may be invisible."""
+"""Candidate rows read per requested hit, since some may be invisible to the reader."""
 MAX_TESTS: Final = 8
 MIN_TESTS: Final = 2
 MAX_TEST_ROWS: Final = 1_000_000
-"""Rows that the self-tests of one pass compare on average; above it some passes run none."""
+"""Rows that self-tests may compare per `measure` call, on average; with more, some run none."""
 AVERAGED_TESTS: Final = 32
 """Self-tests over which the recall is averaged."""
 TEST_HITS: Final = 10
-"""Hits of a self-test."""
+"""The k of a self-test's recall@k."""
 MANY_CLUSTERS: Final = 2_048
 """`ClusterRoutes.nearest` uses pivots for groups with at least this many clusters."""
 PROBED: Final = 16
-"""Pivots whose clusters `ClusterRoutes.nearest` compares."""
+"""Number of nearest pivots whose clusters `ClusterRoutes.nearest` compares (nprobe)."""
 PIVOT_ROUNDS: Final = 2
 """Iterations of k-means that move the pivots."""
 
 
 class ClusterRoutes:
-    """The centroids of the clusters of one model at one moment; immutable.
+    """An immutable snapshot of the cluster centroids of one embedding model.
 
     A group has the clusters of one project, or those of memories that are not shared. In a group of
     many clusters each belongs to the nearest of some pivots, as in an inverted file, so that
     `nearest` compares a few hundred centroids instead of all.
 
     `rows` counts the rows of each cluster, deleted ones included. Every search also reads the
-    `dirty` clusters, and the rows of clusters above `newest`, which are younger than this object.
+    `dirty` clusters (stale centroid), and those with an id above `newest`, which were added later.
     """
 
     def __init__(
@@ -122,7 +122,7 @@ class ClusterRoutes:
         return pivots, bounds
 
     def nearest(self, vectors: NDArray[np.float32], group: ProjectId | None) -> list[int] | None:
-        """The nearest cluster of a group for vectors of shape (n, dim); None while it has none.
+        """The nearest cluster of a group for each vector, shape (n, dim); None if it has none.
 
         With MANY_CLUSTERS or more, only the clusters of the PROBED nearest pivots are compared.
         """
@@ -139,7 +139,7 @@ class ClusterRoutes:
     def _around_pivots(
         self, vectors: NDArray[np.float32], pivots: NDArray[np.float32], bounds: NDArray[np.intp]
     ) -> NDArray[np.intp]:
-        """One product for each pivot, with all vectors that probe it."""
+        """The index of each vector's nearest centroid, with one matrix product per probed pivot."""
         probed = np.argpartition(-(vectors @ pivots.T), PROBED, axis=1)[:, :PROBED]
         scores = np.full(probed.shape, -np.inf, np.float32)
         places = np.full(probed.shape, bounds[0], np.intp)
@@ -176,7 +176,7 @@ class ClusterRoutes:
 
 
 class ColdTier:
-    """Cluster routes of one model, and the row budget of a search."""
+    """The IVF search of one embedding model: centroids, row counts and the row budget."""
 
     def __init__(self, exact_rows: int = EXACT_ROWS) -> None:
         self.routes = ClusterRoutes()
@@ -187,12 +187,12 @@ class ColdTier:
         self._agents: Counter[AgentId] = Counter()
         self._total = 0
         self._placed = 0
-        """Rows placed since all rows were counted."""
+        """Rows assigned to a cluster since the last full count."""
         self._known: dict[int, Cluster] = {}
         self._refreshing = trio.Lock()
         self._recalls: deque[float] = deque(maxlen=AVERAGED_TESTS)
         self._test_rows = 0
-        """Rows that self-tests may compare now."""
+        """Token bucket: rows that self-tests may still compare."""
 
     @property
     def measured_recall(self) -> float | None:
@@ -206,14 +206,14 @@ class ColdTier:
 
     @property
     def is_measured(self) -> bool:
-        """Whether the recall is known until rows change, so that no more self-tests are needed."""
+        """Whether no more self-tests are needed until rows change."""
         return self._total <= self.exact_rows or len(self._recalls) == AVERAGED_TESTS
 
     async def refresh(self, db: Database, model: str) -> None:
         """Read the clusters that changed.
 
-        Rows are counted again when half as many were placed since the last count, so that the cost
-        of a count follows the changes.
+        Above COUNTED_ROWS, rows are recounted only when those assigned since the last count exceed
+        half of the total, which amortises the cost.
         """
         async with self._refreshing:
             dirty = await self._read_clusters(db, model)
@@ -226,13 +226,13 @@ class ColdTier:
             )
 
     async def clusters(self, db: Database, model: str) -> list[Cluster]:
-        """The current clusters by id, without those that are to be computed again."""
+        """The current clusters in id order, without the dirty ones."""
         async with self._refreshing:
             await self._read_clusters(db, model)
             return list(self._known.values())
 
     async def _read_clusters(self, db: Database, model: str) -> list[int]:
-        """Update the known clusters; returns the ids of those that are to be computed again."""
+        """Update the known clusters; returns the ids of the dirty ones."""
         known = self._known
         clean, dirty = await db.read(cluster_rows.routing, model, known)
         for each in clean:
@@ -244,7 +244,7 @@ class ColdTier:
     def place(
         self, vector: NDArray[np.float32], group: ProjectId | None, agent_id: AgentId
     ) -> int | None:
-        """The cluster for a new row, which is counted; None while the group has no clusters."""
+        """Assign a new row to its nearest cluster and count it; None if the group has none."""
         return self.place_many([vector], group, agent_id)[0]
 
     def place_many(
@@ -259,11 +259,11 @@ class ColdTier:
         return clusters
 
     def count_rows(self, agents: Collection[AgentId] | None) -> int:
-        """About how many rows these agents have, resident or not; all agents for None."""
+        """Approximate row count of these agents (None: all), including rows in the hot graph."""
         return self._total if agents is None else sum(self._agents[each] for each in agents)
 
     def count_placed(self, clusters: Collection[int | None]) -> None:
-        """Count rows that got these clusters."""
+        """Count one new row for each entry of `clusters`."""
         self.rows.update(clusters)
         self._placed += len(clusters)
 
@@ -280,10 +280,10 @@ class ColdTier:
         superseded: bool = False,
         known: Collection[MemoryId] = (),
     ) -> list[FoundRow]:
-        """Up to `limit` visible rows by falling cosine, without those in `known`.
+        """Up to `limit` visible rows by descending cosine, without those in `known`.
 
-        All rows are compared for filters beyond agents, and when too few of the nearest are
-        visible.
+        Falls back to an exact search for filters other than `agents`, and when too few of the
+        nearest rows are visible.
         """
         if not filters.beyond_agents:
             found = await self._nearest(
@@ -307,7 +307,7 @@ class ColdTier:
         superseded: bool,
         known: Collection[MemoryId],
     ) -> list[FoundRow] | None:
-        """None when fewer than `limit` of the nearest rows are visible and others may be."""
+        """The nearest visible rows; None if fewer than `limit` were found but more may exist."""
         agents = readable_agents(reader, wanted)
         routes = self.routes
         clusters = self._clusters(routes, vector, reader, agents)
@@ -337,7 +337,7 @@ class ColdTier:
     ) -> float | None:
         """Run self-tests near stored vectors, adapt the budget, and return the mean recall at 10.
 
-        Each compares all rows, so an idle node runs fewer. None while all rows are compared anyway.
+        Each test scans all rows, so an idle node runs fewer. None while searches are exact.
         """
         if self._total <= self.exact_rows or not len(self.routes):
             self._recalls.clear()
@@ -372,8 +372,8 @@ class ColdTier:
             around = await self._routed(tx, vector, model)
             if not around:
                 continue
-            # A place without a memory: half as far from the stored vector as its tenth neighbour,
-            # in the opposite direction.
+            # Probe a point that is not a stored vector: half as far from this one as its tenth
+            # neighbour, in the opposite direction.
             probe = 1.5 * vector - 0.5 * around[-1]["vector"]
             probe /= max(float(np.linalg.norm(probe)), 1e-12)
             found = {each["memory_id"] for each in await self._routed(tx, probe, model)}
@@ -439,7 +439,7 @@ async def _among_all(
 
 
 def _best(rows: Sequence[Record]) -> list[FoundRow]:
-    """The rows by falling cosine, without those in `known`, whose id is NULL."""
+    """The rows by descending cosine, without those in `known`, whose id is NULL."""
     return _in_order(
         [
             FoundRow(memories.from_row(row), -float(row["distance"]))

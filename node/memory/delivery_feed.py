@@ -21,11 +21,11 @@ from storage.rows import deliveries
 PAGE: Final = 16
 """Deliveries that are read per batch."""
 PAGE_BYTES: Final = 1 << 20
-"""Bytes of contents after which a page ends."""
+"""Bytes of memory content after which a page ends."""
 POLL_S: Final = 5.0
-"""Mean seconds after which a feed reads the rows without a notification."""
+"""Mean polling interval in seconds when no notification arrives."""
 CHECK_S: Final = 2.0
-"""Most seconds after which a waiting feed checks again that its reader still has access."""
+"""Maximum seconds between checks that the reader of a waiting feed still has access."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +91,7 @@ class Feed:
     async def _wait(self, notified: trio.Event) -> None:
         """Wait for a notification, up to 1.5 POLL_S. Raises when the reader lost its access.
 
-        Times are random: feeds that were opened together would read together and delay all others.
+        Timeouts are jittered, so that feeds opened together do not poll at the same time.
         """
         until = trio.current_time() + POLL_S * random.uniform(0.5, 1.5)
         while not notified.is_set() and trio.current_time() < until:

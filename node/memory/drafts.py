@@ -39,15 +39,15 @@ from storage.rows.scopes import Epochs, ScopeKey
 from storage.words.terms import TextTerms, long_text_terms
 
 INLINE_CHARACTERS = 1 << 16
-"""Characters that are normalised on the loop, in 1 ms."""
+"""Maximum characters normalised on the event loop (1 ms); more go to a thread."""
 INLINE_DRAFTS = 32
-"""Drafts that are checked on the loop, in 2 ms."""
+"""Maximum drafts validated on the event loop (2 ms); more go to a thread."""
 MAX_TAG = 128
-"""Characters of a tag."""
+"""Maximum characters of a tag."""
 MAX_TAG_BYTES = 16 * 1024
-"""UTF-8 bytes of all tags of a memory, so that its diff fits a frame."""
+"""Maximum UTF-8 bytes of a memory's tags, so that its gossip announcement (diff) fits a frame."""
 MAX_LABEL = 256
-"""Characters of each label of a draft, like `who` or `source_id`."""
+"""Maximum characters of each label of a draft, such as `who` or `source_id`."""
 _LABELS: Final = {
     "who": "who",
     "scope_label": "scope",
@@ -59,14 +59,14 @@ _LABELS: Final = {
 """Labels of a draft with their names in requests."""
 _DRAFT_FIELDS: Final = ("type", "tags", "importance", "pinned", "metadata")
 SOURCE_FIELDS: Final = ("content", *_DRAFT_FIELDS)
-"""Fields that a new version of the source changes, unless they were changed in the memory."""
+"""Fields that a draft with a known source updates only if they changed in that source."""
 FIELD_DIGEST: Final = 8
 """Bytes of each field in `source_digest`."""
 
 
 @dataclass(frozen=True, slots=True)
 class Draft:
-    """A memory before it is stored; the fields mean what they mean in `Memory`."""
+    """A memory before it is stored; see `Memory` for the fields."""
 
     content: str
     agent_id: AgentId
@@ -91,7 +91,7 @@ class Draft:
     created_at: datetime | None = None
     """The time of the commit when None."""
     vector: NDArray[np.float32] | None = None
-    """Shape (dim,), from clients that embed themselves; the node embeds `content` when None."""
+    """Shape (dim,), if the client supplies the embedding; the node embeds `content` when None."""
     actor: str = "api"
     """The actor recorded in the history."""
     exported: ExportedMemory | None = None
@@ -102,7 +102,7 @@ class Draft:
 class PreparedDraft:
     """A valid draft with its normal form and its unit vector, float32 of shape (dim,).
 
-    An item of which nothing is searched has no vector.
+    A key-value item without indexed fields has no vector.
     """
 
     draft: Draft
@@ -118,7 +118,7 @@ class PreparedDraft:
 
     @property
     def request_digest(self) -> bytes | None:
-        """SHA-256 of the fields that a repeated request must have again; None without a key."""
+        """SHA-256 of the fields that a retry must repeat; None without an idempotency key."""
         draft = self.draft
         if draft.idempotency_key is None:
             return None
@@ -143,7 +143,7 @@ class PreparedDraft:
 
     @property
     def source_digest(self) -> bytes | None:
-        """8 bytes of SHA-256 for each of SOURCE_FIELDS; None without a source of its own."""
+        """8 bytes of SHA-256 for each of SOURCE_FIELDS; None for chunks, items or no source."""
         draft = self.draft
         if draft.source_id is None or draft.source_type in (CHUNK, ITEM):
             return None
@@ -152,7 +152,7 @@ class PreparedDraft:
 
     @property
     def stored_digest(self) -> bytes | None:
-        """The `source_digest` to store; an exported memory can have been changed since its own."""
+        """The source digest to store; an import keeps the exported one, which predates edits."""
         exported = self.draft.exported
         if exported is not None and exported.source is not None:
             return exported.source.digest
@@ -160,7 +160,7 @@ class PreparedDraft:
 
 
 def fields_of_source(last: bytes | None, now: bytes) -> set[str]:
-    """The fields that changed in a source since its last draft; all when that is unknown."""
+    """The SOURCE_FIELDS that differ between two source digests; all if `last` is None."""
     parts = range(0, len(now), FIELD_DIGEST)
     return {
         name
@@ -172,7 +172,7 @@ def fields_of_source(last: bytes | None, now: bytes) -> set[str]:
 async def prepare(
     context: MemoryContext, drafts: Sequence[Draft]
 ) -> tuple[dict[int, PreparedDraft], dict[int, InvalidInput]]:
-    """Prepared drafts and errors, both by position in rising order.
+    """Prepared drafts and errors, both keyed by position in ascending order.
 
     All texts without a vector are embedded in one call. Raises what the embedder raises.
     """
@@ -200,7 +200,7 @@ async def prepare(
 async def pop_suppressed(
     context: MemoryContext, contents: dict[int, NormalContent]
 ) -> dict[int, InvalidInput]:
-    """Remove erased texts that are still refused from `contents`; returns errors by position."""
+    """Drop texts on the erasure suppression list from `contents`; returns errors by position."""
     if not context.settings.suppresses:
         return {}
     refused = await context.db.read(
@@ -240,7 +240,7 @@ def check_all(
 def new_memory(
     context: MemoryContext, prepared: PreparedDraft, epochs: Epochs, now: datetime
 ) -> Memory:
-    """The row of a draft that is stored now, in these epochs of its agent and project."""
+    """Build the row of a draft; `epochs` are the erasure generations of its agent and project."""
     draft, content = prepared.draft, prepared.content
     is_announced = (
         draft.project_id is not None
@@ -347,7 +347,7 @@ def normal_content(context: MemoryContext, text: str) -> NormalContent:
 
 
 def normal_tags(tags: Sequence[str]) -> tuple[str, ...]:
-    """Tags in their stored form, each once in any case. Raises InvalidInput."""
+    """Tags in their stored form, deduplicated case-insensitively. Raises InvalidInput."""
     if len(tags) > MAX_TAGS:
         raise InvalidInput(f"tags: at most {MAX_TAGS}")
     found: dict[str, str] = {}

@@ -1,8 +1,8 @@
 """A cache of encoded hit records, for answers from the hot graph (in-memory vector index).
 
-Encoded records are cached by row of the hot graph. A record is dropped when the resident
-changes or is evicted; all are dropped when an agent or a project may have a new name. Answers are
-not cached.
+A resident is a memory in the hot graph; its record is cached by graph row. A record is dropped when
+the resident changes or is evicted; all are dropped when an agent or a project may have a new name.
+Answers are not cached.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ from storage.identity.access_list import AccessList
 from storage.model import Resident
 
 CACHE_BYTES: Final = 32 << 20
-"""Bytes of the row cache, including its overhead."""
+"""Capacity of the cache in bytes, including its overhead."""
 MAX_CACHED_RECORD: Final = 64 << 10
-"""Bytes of a cached record; longer ones are encoded for each answer."""
+"""Maximum bytes of a cached record; longer ones are encoded for each answer."""
 
 
 class EncodedAnswer(msgspec.Struct, frozen=True, eq=False):
@@ -75,8 +75,8 @@ class EncodedRecords:
     def answers(self, searches: Sequence[PreparedQuery]) -> list[EncodedAnswer]:
         """An answer for each search; call `count_accesses` after they were sent.
 
-        The searches have no filters beyond agents. Those with equal reader and limit share a call
-        of the graph.
+        The searches may filter by agent only. Those with the same reader and limit are batched
+        into one graph search.
         """
         self._drop_old_names()
         groups: dict[tuple[Rights, int], list[int]] = {}
@@ -117,7 +117,7 @@ class EncodedRecords:
     def _query(self, search: PreparedQuery) -> FastQuery:
         settings = self._context.settings
         least_cosine = -1.0
-        if settings.min_score > 0:  # a hit by meaning alone scores `alpha * cosine`
+        if settings.min_score > 0:  # a vector-only hit scores `alpha * cosine`
             least_cosine = settings.min_score / settings.alpha if settings.alpha else 2.0
         return FastQuery(
             k=search.wanted,
@@ -130,13 +130,13 @@ class EncodedRecords:
 
     def _records(self, found: FastHits) -> list[bytes]:
         if not found.missing:
-            return found.values  # type: ignore[return-value]  # each of them is there
+            return found.values  # type: ignore[return-value]  # no value is None
         encoded = self._encode_all(found.missing.values())
         made = dict(zip(found.missing, encoded, strict=True))
         return [made[at] if value is None else value for at, value in enumerate(found.values)]
 
     def records(self, residents: Sequence[Resident]) -> list[bytes]:
-        """Each record encoded."""
+        """The encoded record of each resident, from the cache where possible."""
         self._drop_old_names()
         kept = self._searcher.kept(residents)
         pairs = zip(residents, kept, strict=True)

@@ -1,7 +1,7 @@
 """Imported copies of memories, refused when the memory or its agent or project was deleted here.
 
-The id of a copy follows from those of the memory, the agent and its project, so that importing it
-again finds it, also after it was changed or deleted. The id in the file is not used itself, since a
+The id of a copy is derived from the ids of the memory, the agent and its project, so a repeated
+import finds it, even if changed or deleted. The id in the file is not used itself, since a
 file could contain that of another agent's memory.
 """
 
@@ -59,8 +59,8 @@ async def find_copies(
 ) -> dict[int, Memory | MnemeshError]:
     """The stored memory of each copy that exists, or the error for one that must not be imported.
 
-    By position; others are missing. The errors are ScopeErased and Tombstoned, for a memory that
-    was erased or deleted on this node.
+    Keyed by position; new copies have no entry. The errors are ScopeErased and Tombstoned, for a
+    memory that was erased or deleted on this node.
     """
     ids = {
         position: [copy.id] if scope is None else [copy.id, copy.copy_id(*scope)]
@@ -69,7 +69,7 @@ async def find_copies(
     every = [memory_id for pair in ids.values() for memory_id in pair]
     ended = await tombstones.of_memories(tx, every)
     rows = {row.id: row for row in await memories.by_ids(tx, every)}
-    # A peer's memory that was withdrawn and announced again is there.
+    # A peer's memory that was withdrawn and announced again is live, despite its history.
     live = {row.id for row in rows.values() if row.deleted_at is None}
     deleted = {
         one: whose for one, whose in (await history.deleted(tx, every)).items() if one not in live
@@ -81,9 +81,11 @@ async def find_copies(
         if any(scope in closed and epoch <= closed[scope] for scope, epoch in copy.epochs):
             found[position] = ScopeErased("the memory's agent or project was erased")
         elif any(
-            one in deleted and (one != copy.id or _is_of(copy, *deleted[one]))
+            one in deleted and (one != copy.id or _has_owner(copy, *deleted[one]))
             for one in ids[position]
-        ) or any(each[0] in ids[position] and _is_about(node, copy, each) for each in ended):
+        ) or any(
+            each[0] in ids[position] and _tombstone_applies(node, copy, each) for each in ended
+        ):
             found[position] = Tombstoned("the memory was deleted")
         elif whose is not None:
             here = [rows[each] for each in ids[position] if each in rows]
@@ -93,7 +95,7 @@ async def find_copies(
     return found
 
 
-def _is_of(copy: ExportedMemory, agent_id: AgentId, project_id: ProjectId | None) -> bool:
+def _has_owner(copy: ExportedMemory, agent_id: AgentId, project_id: ProjectId | None) -> bool:
     """Whether the export names this agent and project."""
     return all(
         scope.id == (project_id if scope.kind is ScopeKind.PROJECT else agent_id)
@@ -101,7 +103,7 @@ def _is_of(copy: ExportedMemory, agent_id: AgentId, project_id: ProjectId | None
     )
 
 
-def _is_about(
+def _tombstone_applies(
     node: LocalNode,
     copy: ExportedMemory,
     tombstone: tuple[MemoryId, Handle, ProjectId | None],

@@ -17,8 +17,8 @@ from storage.model import AgentId
 LONG_TEXT: Final = 1 << 16
 """Characters above which a text is stored through the queue."""
 PAUSE_FACTOR: Final = 4.0
-"""Pause of an agent after its long text, as a multiple of the time that this took. With 1 the 99th
-percentile of others over HTTP was 2.7 times that without long texts, with 4 it is 1.7 times."""
+"""Pause of an agent after storing a long text, as a multiple of the time that took. Long texts
+raised the p99 HTTP latency of other agents 2.7-fold with a factor of 1, and 1.7-fold with 4."""
 
 
 class CallerLocks:
@@ -36,7 +36,7 @@ class CallerLocks:
 
 
 class FairQueue:
-    """One task at a time: first come first served, with one of each agent in the queue.
+    """A FIFO queue that runs one task at a time and holds at most one task per agent.
 
     The next task of an agent waits for `pause` times as long as its last one took.
     """
@@ -44,7 +44,7 @@ class FairQueue:
     def __init__(self, pause: float = 0.0) -> None:
         self._pause = pause
         self._free_at: dict[AgentId, float] = {}
-        """When the next tasks of agents may begin."""
+        """Earliest start of each agent's next task, in seconds of the trio clock."""
         self._working = trio.Lock()
         self._agents = CallerLocks()
 
@@ -57,7 +57,7 @@ class FairQueue:
                 started = trio.current_time()
                 try:
                     yield
-                finally:  # a caller that gives up took the time, too
+                finally:  # failed and cancelled tasks are charged, too
                     ended = trio.current_time()
                     later = {each: at for each, at in self._free_at.items() if at > ended}
                     self._free_at = later | {agent_id: ended + self._pause * (ended - started)}

@@ -26,13 +26,13 @@ from storage.rows.knowledge import derived_memories, graphs
 from storage.rows.privacy import restrictions
 
 MAX_IDS = 500
-"""Memories per transaction."""
+"""Maximum memories per transaction."""
 
 
 class StateConflict(Conflict):
     """The state of a memory forbids the change.
 
-    `status` names the reason for programs, and never changes.
+    `status` is a stable, machine-readable reason code.
     """
 
     def __init__(self, status: str, message: str, live_id: MemoryId | None = None) -> None:
@@ -65,7 +65,7 @@ async def soft_delete(
     actor: str = "api",
     reason: str | None = None,
 ) -> list[MemoryId]:
-    """Delete 1 to 500 memories until `recover`; the ids that were live.
+    """Soft-delete 1 to 500 memories, which `recover` undoes; returns the ids that were live.
 
     Peers purge their copies at once. Raises NotFound as `forget` does, and NotHome.
     """
@@ -130,7 +130,7 @@ async def forget_matching(
 
 
 async def forget_all(context: MemoryContext, agent: AgentProfile, *, actor: str) -> int:
-    """`forget` for all memories of the agent, in any state; the count, held ones not counted."""
+    """`forget` all of the agent's memories; returns the count, without those under legal hold."""
     total, after = 0, b""
     while ids := await context.db.read(memory_lists.ids_of_agent, agent.id, MAX_IDS, after=after):
         done = await _forget_ids(context, agent, ids, actor, None, skip_missing=True)
@@ -159,7 +159,7 @@ async def _for_matching(
     *,
     deleted: bool,
 ) -> int:
-    """Call `delete` for all that match, until it deletes none of them; returns the total."""
+    """Call `delete` on pages of matches until a full scan deletes nothing; returns the total."""
     filters = checked_filters(agent, filters)
     total, before = 0, -1
     while total > before:
@@ -173,7 +173,7 @@ async def _for_matching(
 
 
 def checked_filters(agent: AgentProfile, filters: Filters) -> Filters:
-    """The filters, narrowed to the project that a confined agent is limited to.
+    """The filters, narrowed to the agent's project if its credential is confined to it.
 
     Raises InvalidInput without a filter.
     """
@@ -204,7 +204,7 @@ async def _forget_ids(
 
     async def work(tx: Tx) -> ForgetResult:
         is_known = agent.id in context.graph_owners
-        if is_known:  # before the rows, as every writer of the graph
+        if is_known:  # lock order: knowledge graph first, then memory rows
             await graphs.lock_all(tx, agent.id)
         rows = await _own_rows(tx, agent, ids)
         missing = [] if skip_missing else sorted(set(ids) - {row.id for row in rows})
@@ -254,10 +254,10 @@ async def _soft_delete_ids(
 async def missing(
     tx: Tx, context: MemoryContext, agent: AgentProfile, ids: Sequence[MemoryId]
 ) -> NotFound | NotHome:
-    """The error for ids that are no memories of the agent.
+    """The error for ids that the agent does not own.
 
-    NotHome when the agent can read one whose agent has another home, else NotFound, also for
-    memories of other agents.
+    NotHome if one is a readable memory of an agent on another node; otherwise NotFound, also for
+    memories of other local agents.
     """
     seen = await memory_lists.visible_by_ids(tx, ids, context.agents.reader(agent), context.now())
     if any(not context.node.keys.has_agent(row.agent_id) for row in seen):
@@ -266,7 +266,7 @@ async def missing(
 
 
 async def _own_rows(tx: Tx, agent: AgentProfile, ids: Sequence[MemoryId]) -> list[Memory]:
-    """Rows of the agent, locked, without restricted ones."""
+    """Lock the rows and return the agent's own, except those under a processing restriction."""
     rows = await memories.by_ids(tx, ids, lock=True)
     deleted = [row.id for row in rows if row.deleted_at]
     restricted = await restrictions.among(tx, deleted) if deleted else ()
@@ -310,8 +310,8 @@ async def _under_new_id(
 ) -> Memory:
     """The row of a deleted memory under a new id.
 
-    For memories that mnemesh deleted before schema version 6: a tombstone, which is final, made the
-    peers delete their copies.
+    Needed for memories soft-deleted before schema version 6: their replicas were removed with a
+    tombstone, which blocks the old id permanently.
     """
     new_id = make_memory_id(old.agent_id, context.node.random_bytes(8))
     new = replace(old, id=new_id, announced_at=None)

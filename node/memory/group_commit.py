@@ -13,7 +13,7 @@ from typing import Final, Generic, TypeVar
 import trio
 
 MAX_COMMIT_ITEMS: Final = 64
-"""Items of one commit; a larger submission is a commit of its own."""
+"""Maximum items per commit; a larger submission is a commit of its own."""
 
 I = TypeVar("I")  # noqa: E741 - an item
 C = TypeVar("C")
@@ -45,7 +45,7 @@ class _PendingCommit(Generic[I, R]):
 
 
 class GroupCommit(Generic[I, R]):
-    """One commit at a time for tasks of one trio run."""
+    """Batches submissions and runs one commit at a time; for the tasks of one trio event loop."""
 
     def __init__(self) -> None:
         self.commits = 0

@@ -1,7 +1,7 @@
 """Delivery of memories to the agents of this node.
 
-A memory that another agent announced, here or at a peer, is delivered to each local agent that may
-read it and whose interest vector is near enough. Its delivery row is part of the commit that stores
+A memory shared by another agent, local or remote, is delivered to each local agent that may read it
+and whose interest vector is similar enough. Its delivery row is part of the commit that stores
 the memory; subscribers are notified afterwards and read the rows.
 """
 
@@ -58,13 +58,13 @@ class LocalDelivery:
     def set_agents(self, agents: Iterable[LocalAgent], threshold_ppm: int) -> None:
         """Replace the possible recipients.
 
-        An agent gets memories whose vector has at least this cosine to its own, in millionths.
+        `threshold_ppm` is the minimum cosine between memory and interest vector, in millionths.
         """
         self._agents = tuple(sorted(agents, key=lambda agent: agent.reader.agent_id))
         self._threshold_ppm = threshold_ppm
 
     def recipients(self, memory: Memory, vector: Quantised) -> list[AgentId]:
-        """The agents that get a memory, by rising id."""
+        """The agents to deliver a memory to, in ascending id order."""
         if memory.kind is MemoryKind.AGENT:
             return []
         resident = Resident.of(memory, self._node.node_id)
@@ -79,10 +79,10 @@ class LocalDelivery:
         ]
 
     async def deliver(self, tx: Tx, batch: Sequence[Announced]) -> set[AgentId]:
-        """Write the delivery rows of memories that this transaction stored; their recipients.
+        """Write delivery rows for memories stored in this transaction; returns the recipients.
 
-        Call it last, since the recipients stay locked until the commit. They are locked by rising
-        id, so that two batches cannot deadlock. An agent that was erased or moved gets nothing.
+        Call it last, since the recipients stay locked until the commit. They are locked in id
+        order, so that two batches cannot deadlock. An agent that was erased or moved gets nothing.
         """
         by_memory = [(each, self.recipients(each.memory, from_q8(each.q8))) for each in batch]
         recipients = {agent_id for _, agents in by_memory for agent_id in agents}
@@ -130,5 +130,5 @@ class LocalDelivery:
             self.notify(self.recipients(row.memory, quantise(row.vector)))
 
     def next_delivery(self, agent_id: AgentId) -> trio.Event:
-        """Set at the next `notify` for the agent; take it before reading the rows."""
+        """An event that the agent's next `notify` sets; get it before reading the rows."""
         return self._waiting.setdefault(agent_id, trio.Event())

@@ -1,4 +1,4 @@
-"""The dependencies of the memory use cases."""
+"""The dependencies of the memory use cases, such as remember, recall and forget."""
 
 from __future__ import annotations
 
@@ -38,14 +38,14 @@ class MemoryContext:
 
     node: LocalNode
     now: Callable[[], datetime]
-    """The wall clock, aware, UTC."""
+    """The wall clock, as a timezone-aware UTC time."""
     db: Database
     residency: Residency
     queries: QueryBatcher
     cold: ColdTier
     embedder: Embedder
     query_embedder: Embedder
-    """The same model, for questions."""
+    """The same model, for search queries."""
     agents: AgentDirectory
     registry: AgentRegistry
     access: LiveAccess
@@ -53,18 +53,21 @@ class MemoryContext:
     settings: MemorySettings
     """A reload replaces the object."""
     walk_energy: Callable[[ProjectId, bytes], int]
-    """Energy of a new announcement in milli-units, by project and int8 vector; thread-safe."""
+    """Gossip forwarding budget of a new memory (milli-units), by project and int8 vector.
+
+    Thread-safe.
+    """
     notify_mesh: Callable[[], None]
     """Called after the commit of announcements or tombstones; never blocks."""
     commits: GroupCommit[Any, Any] = field(default_factory=GroupCommit)
     epochs: dict[ScopeKey, OpenEpochs] = field(default_factory=dict)
-    """Open epochs of the latest commits; see `drop_epochs`."""
+    """Cached erasure generations (epochs) of recently written scopes; see `drop_epochs`."""
     graph_owners: set[AgentId] = field(default_factory=set)
     """Agents that have, or had, a knowledge graph."""
     last_walks: dict[AgentId, WalkReport] = field(default_factory=dict)
-    """The last walk of each agent over its graph."""
+    """The last knowledge graph traversal of each agent."""
     modifications: FairQueue = field(default_factory=FairQueue)
-    """Held from the change of a row until the hot graph is updated."""
+    """Held from the change of a row until the hot graph (in-memory vector index) is updated."""
     long_texts: FairQueue = field(default_factory=partial(FairQueue, PAUSE_FACTOR))
     """Held while a long text is stored."""
     detections: trio.Lock = field(default_factory=trio.Lock)

@@ -40,12 +40,12 @@ from storage.rows.new_memories import NewMemory
 from storage.rows.scopes import Epochs, ExpectedEpoch, OpenEpochs, ScopeKey
 
 MAX_CONFLICTS = 4
-"""Inserts of one draft: it can conflict by source, by idempotency key and by text."""
+"""Maximum insert attempts per draft: it can conflict by source, by idempotency key and by text."""
 
 
 @dataclass(frozen=True, slots=True)
 class RememberResult:
-    """The stored row; `deduped` when the memory existed and was counted instead.
+    """The stored row; `deduped` if the memory already existed and nothing was inserted.
 
     `merged` are the fields that the call changed in it.
     """
@@ -79,9 +79,9 @@ class CommittedBatch:
 async def write_group(context: MemoryContext, batch: Sequence[PreparedDraft]) -> CommittedBatch:
     """Store drafts of independent callers.
 
-    Rows of the first statement stay when the transaction for the others fails; its error is then
-    the outcome of those others. Raises CommitUnknown and DatabaseUnavailable when nothing was
-    stored for certain, and NoSpace.
+    Rows of the autocommit statement stay if the fallback transaction fails; its error becomes the
+    outcome of the remaining drafts. Raises NoSpace, and CommitUnknown or DatabaseUnavailable if no
+    row is known to be stored.
     """
     context.db.check_space()
     try:
@@ -114,9 +114,9 @@ async def write_group(context: MemoryContext, batch: Sequence[PreparedDraft]) ->
 async def write_batch(
     context: MemoryContext, batch: Sequence[PreparedDraft], *, whole: bool = False
 ) -> CommittedBatch:
-    """Store drafts in one transaction; a refused draft is an error in its place.
+    """Store drafts in one transaction; the outcome of a rejected draft is its error.
 
-    With `whole` nothing is stored then, and the first error is raised.
+    With `whole` the batch is atomic: the first error is raised and nothing is stored.
     """
     context.db.check_space()
     try:
@@ -231,9 +231,9 @@ def _is_new(outcome: Outcome) -> TypeGuard[RememberResult]:
 async def _admit(
     tx: Tx, context: MemoryContext, batch: Sequence[PreparedDraft], usages: Usages, now: datetime
 ) -> tuple[dict[int, Outcome], dict[int, Memory]]:
-    """Outcomes of drafts that are refused or here as copies, and memories of the others.
+    """Outcomes of rejected or already imported drafts, and the rows to insert for the others.
 
-    Both by position. `usages` counts the memories for the quotas.
+    Both are keyed by position. The new rows are charged to the quotas in `usages`.
     """
     open_epochs: dict[ScopeKey, Epochs | MnemeshError] = {}
     outcomes = await _find_imported(tx, context, batch)
@@ -264,7 +264,7 @@ async def new_row(
 ) -> NewMemory:
     """A memory for `insert_rows`, counted for the quotas. Raises QuotaExceeded.
 
-    `epochs` are the open ones.
+    `epochs` are the current erasure generations of its agent and project.
     """
     memory = new_memory(context, prepared, epochs, now)
     await context.usages.add(tx, context.settings.quotas, memory, 1, size_of(memory))
@@ -309,7 +309,7 @@ async def _check(
 
 
 def _lock_order(batch: Sequence[PreparedDraft]) -> list[int]:
-    """Positions by what can conflict, so that two batches with the same texts cannot deadlock."""
+    """Positions sorted by unique key, so that two batches with the same texts cannot deadlock."""
 
     def key(position: int) -> str:
         draft = batch[position].draft
@@ -321,9 +321,9 @@ def _lock_order(batch: Sequence[PreparedDraft]) -> list[int]:
 async def _find_imported(
     tx: Tx, context: MemoryContext, batch: Sequence[PreparedDraft]
 ) -> dict[int, Outcome]:
-    """Outcomes of imported copies that are here, or were deleted here, by position.
+    """Outcomes, by position, of imported memories that exist or were deleted on this node.
 
-    Blocks tombstones and fences until the commit, so that none is missed.
+    Blocks new tombstones and erasure fences until the commit, so that none is missed.
     """
     copies = {
         position: (draft.draft.exported, draft.scope)
@@ -352,9 +352,9 @@ async def _check_writable(tx: Tx, context: MemoryContext, scope: ScopeKey) -> Ep
 async def _resolve_conflict(
     tx: Tx, context: MemoryContext, new: NewMemory, now: datetime, expired: list[MemoryId]
 ) -> Outcome:
-    """Count the live memory that equals a new one, or soft-delete an expired one and insert.
+    """Increment `seen_count` of a live duplicate, or soft-delete an expired one and insert.
 
-    A memory with the idempotency key of another request is a KeyReused.
+    Returns KeyReused if the idempotency key belongs to another request.
     """
     memory = new.memory
     for _ in range(MAX_CONFLICTS):
@@ -376,9 +376,9 @@ async def _resolve_conflict(
 async def _reused_key(
     tx: Tx, memory: Memory, digest: bytes | None, equal: Memory
 ) -> KeyReused | None:
-    """The error of a memory whose idempotency key belongs to another request than its own.
+    """KeyReused if `equal` was stored with the same idempotency key by a different request.
 
-    Where no digest of that request was kept, its text decides.
+    Compares request digests, or content hashes if no digest was stored.
     """
     if memory.idempotency_key is None or equal.idempotency_key != memory.idempotency_key:
         return None
@@ -465,7 +465,7 @@ def announcement(
     kind: DiffKind,
     now: datetime,
 ) -> DiffRow:
-    """The diff that announces a memory, signed with its agent's key.
+    """The gossip message (diff) that announces a memory, signed with its agent's key.
 
     Raises NotHome unless the agent belongs to this node.
     """

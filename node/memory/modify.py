@@ -109,7 +109,7 @@ class Changed:
 
     memory: Memory
     vector: NDArray[np.float32] | None
-    """None for a memory without one, which is never resident."""
+    """None for a memory without a vector, which is never in the hot graph (in-memory index)."""
     expired: Sequence[MemoryId] = ()
     recipients: set[AgentId] = field(default_factory=set)
 
@@ -268,7 +268,7 @@ def _replacement(old: Memory, draft: PreparedDraft, expires_at: datetime | None)
 
 
 def _newer(old: T | None, given: T | None, has_source: bool) -> T | None:
-    """The given value if it replaces the old one."""
+    """`given` if `old` is unset, or if a draft with a source changes it; otherwise None."""
     return given if old is None or (has_source and given != old) else None
 
 
@@ -361,8 +361,10 @@ async def publish_changes(context: MemoryContext, batch: Sequence[Changed]) -> N
 async def _modifiable(
     tx: Tx, context: MemoryContext, agent: AgentProfile, memory_id: MemoryId, changes: Changes
 ) -> Memory:
-    """The locked row. Raises NotFound, NotHome, and StateConflict for a superseded memory and for
-    the value of an item."""
+    """Lock and return a row that the agent may modify.
+
+    Raises NotFound, NotHome, and StateConflict for a superseded memory or a key-value item's value.
+    """
     rows = await memories.by_ids(tx, [memory_id], lock=True)
     row = rows[0] if rows else None
     if row is None or not agent.owns(row.agent_id, row.project_id):

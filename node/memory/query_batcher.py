@@ -1,4 +1,4 @@
-"""Concurrent queries of the vector index in memory share one call.
+"""Batches concurrent queries of the in-memory vector index into one call.
 
 A query after an idle time runs at once, in a fraction of a millisecond. Under load the first
 waiting task runs the queries of all. Large batches run in a worker thread, where the index uses all
@@ -22,9 +22,9 @@ from storage.hot.searcher import VectorQuery
 IDLE_GAP_S: Final = 0.001
 """Seconds without a query after which the next one is not batched."""
 INLINE_BATCH: Final = 8
-"""Most queries of a batch that runs in the event loop; hnswlib uses one core for so few."""
+"""Largest batch that runs on the event loop; hnswlib uses one core for so few queries."""
 BATCH_LIMIT: Final = 64
-"""Most queries of a batch; it bounds how long writers wait for the index's lock."""
+"""Maximum queries per batch; it bounds how long writers wait for the index's lock."""
 
 
 @dataclass(slots=True, eq=False)
@@ -35,7 +35,7 @@ class _PendingQuery:
 
 
 class QueryBatcher:
-    """Runs the queries of one index; for tasks of one trio run."""
+    """Runs the queries of one index; for the tasks of one trio event loop."""
 
     def __init__(self, graph: HotGraph) -> None:
         self._graph = graph

@@ -2,9 +2,9 @@
 
 Bytes are those of texts with their earlier versions, tags, metadata and labels.
 
-The used amounts are kept in memory and grow with each write. The rows are counted at the first
-write of a scope, and again when a write would exceed the quota: at most once a second, and for at
-most a twentieth of the time.
+Usage is cached and incremented by each write. Rows are counted at the first write of an agent or
+project, and again when a write would exceed the quota: at most once a second, and for at most 5 %
+of the time.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ from storage.rows import memories
 
 RECOUNT_S: Final = 1.0
 COUNTING_SHARE: Final = 20
-"""A count is repeated after 20 times as long as it took, at the earliest."""
+"""Minimum pause before a recount, as a multiple of the duration of the last count."""
 MAX_SCOPES: Final = 10_000
-"""Agents and projects whose usage is cached."""
+"""Maximum agents and projects whose usage is cached."""
 
 
 class QuotaExceeded(Forbidden):
@@ -41,7 +41,7 @@ class QuotaExceeded(Forbidden):
 
 
 def size_of(memory: Memory) -> int:
-    """The bytes of a memory that count for a quota, as `usage_of_agent` adds them up."""
+    """The bytes of a memory that count for a quota, as in the SQL query `usage_of_agent`."""
     labels = (
         *(memory.metadata, memory.who, memory.scope_label, memory.source_type, memory.source_id),
         *(memory.sequence, memory.idempotency_key),
@@ -59,11 +59,11 @@ class _Usage:
 
 @dataclass(slots=True)
 class Usages:
-    """The used amounts of agents and projects; for transactions of one loop."""
+    """Cached quota usage of agents and projects; for the transactions of one event loop."""
 
     _of: dict[Scope, _Usage] = field(default_factory=dict)
     _is_plan: bool = False
-    """What is added is never stored, so that rows are not counted again."""
+    """True for a dry run: additions are never stored, so a recount would lose them."""
 
     def amounts(self) -> dict[Scope, tuple[int, int]]:
         """The memories and bytes of each scope, as they are counted so far."""
@@ -71,7 +71,7 @@ class Usages:
 
     @classmethod
     def planned(cls, amounts: Mapping[Scope, tuple[int, int]]) -> Usages:
-        """Usages for memories that are not stored, which start from these amounts."""
+        """Usage counters for a dry run, starting from these amounts."""
         return cls({scope: _Usage(*used, 0.0, 0.0) for scope, used in amounts.items()}, True)
 
     async def add(self, tx: Tx, quotas: Quotas, memory: Memory, count: int, size: int) -> None:
@@ -104,7 +104,7 @@ class Usages:
             raise error
         used.memories += count
         used.bytes += size
-        # A count does not see what transactions under way have added.
+        # Defer the recount: it would miss the rows of uncommitted transactions.
         used.next_count_s = max(used.next_count_s, time.monotonic() + RECOUNT_S)
 
     async def _count(self, tx: Tx, scope: Scope, node_id: NodeId) -> _Usage:

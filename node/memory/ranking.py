@@ -1,4 +1,7 @@
-"""Fusion of cosines, word scores and the knowledge graph into one list. No IO."""
+"""Fuses cosines, full-text (word) scores and knowledge graph claims into one ranking. No IO.
+
+A sequence is an ordered set of memories, such as a conversation. A lift is the score boost that a
+memory gets from its neighbours in a sequence."""
 
 from __future__ import annotations
 
@@ -18,18 +21,17 @@ from storage.rows.full_text import WORD_POOL
 from storage.words.terms import text_terms
 
 LIFTS: Final = {1: 1.0, 2: 0.5}
-"""By the distance in a sequence: the share of the better neighbour's score that lifts a memory."""
+"""Weight of the better neighbour's score in a lift, by distance in the sequence."""
 BELOW_NEIGHBOUR: Final = 0.999
-"""A lifted memory stays below the neighbour that lifts it, so that an exact match is before its
-neighbours."""
+"""Cap on a lifted score, relative to the best neighbour's, so that an exact match ranks first."""
 BETWEEN_PARTS: Final = " / "
-"""Between entity, aspect, group and key in the path of a claim."""
+"""Separator of entity, aspect, group and key in the path of a claim."""
 LEAST_MATCH: Final = 0.2
-"""Match of a path below which it counts for nothing."""
+"""Minimum match between a query and a claim's path, 0 to 1; lower matches are ignored."""
 POOL_ROWS: Final = 125_000
-"""Rows above which WORD_POOL grows with the root of their number."""
+"""Row count above which `word_pool` grows with its square root."""
 SEARCHED: Final = 0.4
-"""Share of the places of an answer that are for hits of the searches, if there are as many."""
+"""Fraction of the results reserved for vector and full-text hits, if there are enough."""
 
 
 class Source(StrEnum):
@@ -51,9 +53,9 @@ class HitOrigin:
     home: NodeId
     """The node of its agent."""
     via: tuple[NodeId, ...] = ()
-    """The members that returned it; none for a hit that only this node found."""
+    """The peers that returned it; empty for a hit that only this node found."""
     verified: bool = True
-    """Whether its agent's signature was checked. A member may lack that of an old copy."""
+    """Whether its agent's signature was checked. A peer may lack it for an old replica."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,15 +66,14 @@ class RecallHit:
     score: float
     source: Source
     tier: str
-    """`hot` for a resident, `cold` for a row that was read, `mesh` for one that only members
-    have."""
+    """`hot`: in the in-memory index; `cold`: read from PostgreSQL; `mesh`: only at peers."""
     cosine: float
     words: float
     """Word score divided by the best one of the search, 0 to 1."""
     lift: float = 0.0
     """The part of the score that comes from neighbours in a sequence."""
     origin: HitOrigin | None = None
-    """In an answer over the mesh."""
+    """Set when the recall also queried peers."""
     claim: str = ""
     """Entity, aspect, group and key of a claim in the graph of the agent that asks."""
     around: tuple[Memory, ...] = ()
@@ -83,7 +84,7 @@ class Scored(NamedTuple):
     """One candidate in the fused list."""
 
     place: int
-    """Its place among the candidates."""
+    """Its index among the candidates."""
     score: float
     lift: float = 0.0
     """The part of the score that comes from neighbours in a sequence."""
@@ -102,11 +103,11 @@ def fuse(
     limit: int,
     positions: Mapping[int, SequencePosition] = MappingProxyType({}),
 ) -> list[Scored]:
-    """The best `limit` candidates by falling score.
+    """The best `limit` candidates by descending score.
 
     The score is `alpha * cosine + (1 - alpha) * words`, from arrays of shape (n,) with values of 0
-    to 1. Neighbours in a sequence raise it, see `lifts`; `positions` are by place among the
-    candidates. Scores below `min_score` are left out.
+    to 1. Neighbours in a sequence raise it, see `lifts`; `positions` is keyed by candidate
+    index. Scores below `min_score` are left out.
     """
     scores = alpha * cosines.astype(np.float64) + (1 - alpha) * words
     lifted = lifts(scores.tolist(), positions) if positions else {}
@@ -121,16 +122,16 @@ def fuse(
 
 
 def word_pool(rows: int) -> int:
-    """WORD_POOL for a search among so many rows."""
+    """Full-text candidates to rescore by cosine, per requested hit, for this row count."""
     return round(WORD_POOL * math.sqrt(max(rows / POOL_ROWS, 1)))
 
 
 def best_matches(
     cosines: NDArray[np.float32], ranks: NDArray[np.float32], alpha: float, count: int
 ) -> NDArray[np.intp]:
-    """The places of `count` matches of words, in their order; `ranks` fall.
+    """The ascending indexes of `count` full-text matches; `ranks` are descending BM25 scores.
 
-    Two thirds are the first, which neighbours may lift; the others those that `fuse` ranks best.
+    Two thirds are the best by BM25, which neighbours may lift; the rest the best by fused score.
     """
     scores = alpha * np.maximum(cosines, 0) + (1 - alpha) * ranks / ranks[0]
     scores[: 2 * count // 3] = np.inf
@@ -138,11 +139,11 @@ def best_matches(
 
 
 def lifts(scores: Sequence[float], positions: Mapping[int, SequencePosition]) -> dict[int, float]:
-    """What neighbours among the candidates add to the score of each memory of a sequence, by place.
+    """The score boost of each candidate from its neighbours in a sequence, by candidate index.
 
     Messages of a conversation have the topic of their neighbours. At each distance of `LIFTS` the
-    neighbour with the higher score counts. A score moves towards 1 by the sum as a share of what is
-    missing to 1, but stays below that of the best neighbour.
+    neighbour with the higher score counts. The boost is their weighted sum times `1 - score`,
+    capped so that the score stays below that of the best neighbour.
     """
     by_position = {position: scores[place] for place, position in positions.items()}
     found: dict[int, float] = {}
@@ -172,10 +173,10 @@ def source_of(cosine: float, words: float) -> Source:
 def path_matcher(
     words: Sequence[tuple[str, ...]], weights: Mapping[str, float]
 ) -> Callable[[str], float]:
-    """A function for the share of a question's words that are in a path, by their rarity.
+    """A function that returns the weighted fraction of the query's words in a claim's path.
 
-    `words` has the forms of each word, and `weights` the rarity of each form. The paths are those
-    of claims; the share is 0 for a text, whose path is empty.
+    `words` has the forms of each word, and `weights` the inverse document frequency of each form.
+    The fraction is 0 for a memory that is not a claim, since its path is empty.
     """
     rarity = [max(weights.get(term, 0.0) for term in forms) for forms in words]
     total = sum(rarity)

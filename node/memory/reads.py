@@ -1,4 +1,6 @@
-"""Reads of rows by id and by page, all under the visibility of the reading agent."""
+"""Reads memories by id and by page, limited to those that the reading agent may see.
+
+A cold memory is stored only in PostgreSQL; a resident one is also in the in-memory vector index."""
 
 from __future__ import annotations
 
@@ -53,8 +55,8 @@ async def page(
 ) -> tuple[list[Memory], bool]:
     """Up to `limit` memories in the order of `memory_lists.page`, and whether more follow.
 
-    `after` is the place of the last memory of the previous page. Raises InvalidInput for a limit
-    outside 1 to 200.
+    `after` is the sort key of the last memory of the previous page. Raises InvalidInput for a
+    limit outside 1 to 200.
     """
     if not 1 <= limit <= MAX_PAGE:
         raise InvalidInput(f"limit must be between 1 and {MAX_PAGE}")

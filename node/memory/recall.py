@@ -1,4 +1,7 @@
-"""Recall: searches by vector and by words, in memory and in PostgreSQL, ranked as one list."""
+"""Recall: hybrid vector and full-text search, in memory and in PostgreSQL, ranked as one list.
+
+A resident is a memory in the hot graph (in-memory vector index); a cold one is only in PostgreSQL.
+A walk is a traversal of the agent's knowledge graph."""
 
 from __future__ import annotations
 
@@ -46,9 +49,9 @@ from storage.rows.knowledge.graph_walk import WalkedClaim
 from storage.rows.memories import FoundRow
 
 OVERFETCH: Final = 3
-"""Candidates of each search for one hit of the answer."""
+"""Candidates that each search returns per requested hit."""
 SAME_TEXT: Final = 0.9999
-"""Least cosine of a memory whose text is the query; it gets the best word score."""
+"""Cosine from which a memory's text is taken to equal the query; it gets the best word score."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,11 +68,11 @@ class Stage:
 
 @dataclass(frozen=True, slots=True)
 class RecallResult:
-    """Hits by falling score. Stages do not count for equality."""
+    """Hits by descending score. `stages` is ignored in comparisons."""
 
     hits: tuple[RecallHit, ...]
     degraded: tuple[str, ...] = ()
-    """`search: reason` for each search that failed or was late."""
+    """`search: reason` for each search that failed or timed out."""
     weak: bool = False
     """Whether there are matches, all with a score below `min_score`."""
     walk: tuple[WalkedClaim, ...] = ()
@@ -130,7 +133,7 @@ async def recall(context: MemoryContext, query: RecallQuery) -> RecallResult:
         is_whole = not any(name.startswith("graph:") for name in found.degraded)
         context.last_walks[query.agent.id] = walk.report(context.now(), is_whole=is_whole)
     ranking = trio.current_time()
-    # Claims can replace any of the best hits, and a share of the answer is for the searches.
+    # Rank extra hits: claims can replace the best ones, and a share is reserved for search hits.
     ranked = 2 * query.limit if found.graph else query.limit
     hits = tuple(_rank(context, search, ranked, found))
     if found.graph:
@@ -166,7 +169,7 @@ async def recall_fast(
 ) -> list[RecallResult | MnemeshError]:
     """Hits of the vector search in the hot graph alone, for a batch of queries.
 
-    An invalid query is an error in its place. Raises what the embedder raises.
+    The result of an invalid query is its error. Raises what the embedder raises.
     """
     searches = await prepare_queries(context, queries)
     degraded = degraded_searches(context)
@@ -193,9 +196,9 @@ async def recall_fast(
 def recall_residents(
     context: MemoryContext, searches: Sequence[PreparedQuery]
 ) -> Iterator[RecallResult]:
-    """The answers of `recall` while `Residency.is_whole`, for queries without filters.
+    """`recall` from memory alone, for unfiltered queries; valid while `Residency.is_whole`.
 
-    Blocks for about 1 ms each. Counts no access.
+    Blocks for about 1 ms per query. Does not update access counts.
     """
     widened = [_widened(context, search) for search in searches]
     nearest = search_vectors_blocking(context, widened)
@@ -206,7 +209,7 @@ def recall_residents(
 
 
 def _widened(context: MemoryContext, search: PreparedQuery) -> PreparedQuery:
-    """The query with as many candidates as each search of a recall gives."""
+    """The query with `wanted` raised to the number of candidates per search."""
     wanted = max(search.wanted, context.settings.top_k) * OVERFETCH
     return msgspec.structs.replace(search, wanted=wanted)
 
@@ -220,7 +223,7 @@ def _vector_hit(alpha: float, hit: HotHit) -> RecallHit:
 async def search_only(
     context: MemoryContext, search: PreparedQuery, deadline_s: float
 ) -> list[RecallHit]:
-    """The hits of `recall` without the knowledge graph; counts no access and loads nothing."""
+    """The hits of `recall` without the knowledge graph, access counting or loading cold hits."""
     wide = _widened(context, search)
     found = await _search(context, wide, search.wanted, deadline_s)
     return list(_rank(context, wide, search.wanted, found))
@@ -286,7 +289,7 @@ async def _search(
             await walk.run(context)
             found.graph = walk.claims
 
-    by_vector = bool(search.vector.any())  # zeros for a question of a member with another model
+    by_vector = bool(search.vector.any())  # all zeros if a peer with another model sent the query
     in_memory: dict[str, Callable[[], Awaitable[None]]] = {"hot": hot} if by_vector else {}
     in_rows: dict[str, Callable[[], Awaitable[None]]] = {}
     if search.text or search.words:
@@ -339,7 +342,7 @@ def _metadata_lock(
 def _rank(
     context: MemoryContext, search: PreparedQuery, limit: int, found: _Found
 ) -> Iterator[RecallHit]:
-    """The best `limit` of all that was found, by falling score."""
+    """The best `limit` candidates of all searches, by descending score."""
     lookup = context.residency.graph.lookup
     candidates = _candidates(context, search, found)
     settings = context.settings
@@ -360,7 +363,7 @@ def _rank(
         for each in ranked
         if len(found.hot.labels) <= each.place < len(candidates.labels)
     }
-    if rough:  # found by words alone, with a cosine of int8 vectors until now
+    if rough:  # rescore full-text-only hits, whose cosines were estimated from int8 vectors
         for label, cosine in lookup.cosines(list(rough), search.vector):
             candidates.cosines[rough[label]] = max(cosine, 0.0)
         ranked = rank()
@@ -375,12 +378,12 @@ def _rank(
 
 
 class _Candidates(NamedTuple):
-    """Everything that was found, once: the nearest residents, other residents, and rows."""
+    """Distinct candidates, in order: vector hits, other residents, then database rows."""
 
     memories: Sequence[Resident | None]
-    """None for a resident that left meanwhile."""
+    """None for a resident that was removed from the hot graph meanwhile."""
     labels: Sequence[int]
-    """Of the residents."""
+    """Hot graph labels of the residents, which come first in `memories`."""
     cosines: NDArray[np.float32]
     words: NDArray[np.float32]
 
@@ -412,13 +415,13 @@ def _candidates(context: MemoryContext, search: PreparedQuery, found: _Found) ->
     scores = np.array(words, np.float32) * is_here
     best = scores.max(initial=0.0)
     nearness = np.maximum(np.array(cosines, np.float32), 0.0) * is_here
-    # The search by words prefers shorter texts, and may end before the one that was asked for.
+    # Full-text search prefers shorter texts, so it may miss the one that equals the query.
     scores[nearness >= SAME_TEXT] = best
     return _Candidates(memories, labels, nearness, scores / best if best > 0 else scores)
 
 
 def sequence_positions(memories: Iterable[Resident | None]) -> dict[int, SequencePosition]:
-    """The sequence positions of those memories that have one, by place among the candidates."""
+    """The sequence positions of those memories that have one, by candidate index."""
     return {
         at: (memory.agent_id, memory.details.sequence, memory.details.position)
         for at, memory in enumerate(memories)

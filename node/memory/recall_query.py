@@ -1,6 +1,7 @@
 """Recall queries: validated, embedded, and searched in the hot graph (in-memory vector index).
 
-Nothing here reads the database.
+Nothing here reads the database. A resident is a memory in the hot graph; an access mask caches
+which residents one reader may see.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ if TYPE_CHECKING:
 MAX_LIMIT = 50
 MAX_QUERY_CHARACTERS = 16 * 1024
 MAX_MASKS = 256
-"""Access masks that are cached; above it all are dropped."""
+"""Maximum cached access masks; the cache is cleared when it is full."""
 
 Rights: TypeAlias = tuple[Reader, bool, frozenset[AgentId]]
 """What an access mask depends on."""
@@ -50,11 +51,11 @@ class RecallQuery(msgspec.Struct, frozen=True, eq=False):
     vector: NDArray[np.float32] | None = None
     """Shape (dim,); the query is embedded when None."""
     deadline_s: float | None = None
-    """Seconds for the searches, at most those of the settings."""
+    """Timeout of the searches in seconds, capped by `recall_deadline_s` of the settings."""
     entities: tuple[bytes, ...] = ()
-    """Entities of the knowledge graph that the query is about, whatever it names."""
+    """Knowledge graph entities to start from, instead of those named in the query."""
     folder: str = ""
-    """Where the agent works; a project of the graph may be named after it."""
+    """The agent's working directory, matched against project names in the knowledge graph."""
 
 
 class PreparedQuery(msgspec.Struct, frozen=True, eq=False):
@@ -66,9 +67,9 @@ class PreparedQuery(msgspec.Struct, frozen=True, eq=False):
     filters: Filters
     superseded: bool
     text: str = ""
-    """What the search by words looks for."""
+    """The query text for full-text search."""
     words: tuple[tuple[str, ...], ...] = ()
-    """The terms of a member's question, instead of `text`."""
+    """The terms of a query from a peer, used instead of `text`."""
 
 
 def check_query(query: RecallQuery) -> str:
@@ -86,7 +87,7 @@ def check_query(query: RecallQuery) -> str:
 async def prepare_queries(
     context: MemoryContext, queries: Sequence[RecallQuery]
 ) -> list[PreparedQuery | MnemeshError]:
-    """Each query with its vector; an invalid query is an error in its place.
+    """Validate and embed queries; the result of an invalid query is its error.
 
     All queries without a vector are embedded in one call. Raises what the embedder raises.
     """
@@ -121,7 +122,7 @@ async def prepare_queries(
 
 
 async def embed_queries(context: MemoryContext, texts: Sequence[str]) -> NDArray[np.float32]:
-    """A vector for each question, spaced as memories are; raises what the embedder raises."""
+    """Embed queries, with whitespace normalised as in memories; propagates embedder errors."""
     if context.settings.collapse_storage_whitespace:
         texts = [collapse_space(text) for text in texts]
     return await context.query_embedder.embed(texts)
@@ -152,10 +153,10 @@ def degraded_searches(context: MemoryContext) -> tuple[str, ...]:
 
 
 async def search_hot(context: MemoryContext, search: PreparedQuery) -> list[HotHit]:
-    """Hits of one query by falling cosine, all visible to the reader.
+    """Hits of one query by descending cosine, all visible to the reader.
 
-    Concurrent searches share one call into the graph; a search with filters beyond agents runs in
-    its own thread, which ends soon after a cancelled caller.
+    Concurrent searches share one call into the graph; one with filters other than `agents` runs in
+    its own thread, which stops soon after the caller is cancelled.
     """
     query = vector_query(context, search)
     if not search.filters.beyond_agents:
@@ -183,7 +184,7 @@ def search_hot_blocking(
 ) -> list[GoodHits]:
     """Hits of each query from the hot graph, in one call. Blocking, for any thread.
 
-    The queries have no filters beyond agents. See `visible_hits`.
+    The queries may filter by agent only. See `visible_hits`.
     """
     graph = context.residency.graph
     return visible_hits(
@@ -215,9 +216,9 @@ def now_ms(context: MemoryContext) -> int:
 
 
 def vector_query(context: MemoryContext, search: PreparedQuery) -> VectorQuery:
-    """The search of the hot graph for a query.
+    """Build the hot graph query for a search.
 
-    It names the agents where the reader sees few residents: else each record would be judged.
+    If the reader sees few residents, it is limited to their agents, to avoid filtering each record.
     """
     agents = readable_agents(search.reader, search.filters.agents)
     if agents is None:
@@ -257,7 +258,7 @@ class SearchAbandoned(Exception):
 
 
 class AccessMasks:
-    """The masks of the latest readers, without filters beyond agents."""
+    """A cache of access masks by reader; of a query's filters, a mask covers only `agents`."""
 
     def __init__(self) -> None:
         self._masks: dict[Rights, AccessMask] = {}
@@ -275,5 +276,5 @@ class AccessMasks:
 
 
 def rights_of(search: PreparedQuery) -> Rights:
-    """What the mask of a query depends on."""
+    """The cache key of a query's access mask."""
     return search.reader, search.superseded, search.filters.agents

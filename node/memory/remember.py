@@ -50,18 +50,18 @@ from storage.words.terms import has_unspaced
 
 MAX_BATCH = 500
 LONG_BATCH = 1 << 20
-"""Characters of a batch above which it is queued, as a long text is."""
+"""Total characters above which a batch goes through the queue for long texts."""
 LONG_UNSPACED = 1 << 13
 """As LONG_TEXT, for scripts without spaces: nearly every character is a term of full-text search.
 60,000 of them take 2 s to store."""
 TURN: Final = "turn"
-"""The type of turns, and that of their source."""
+"""The default memory type, and the `source_type`, of a conversation message (turn)."""
 
 
 async def remember(context: MemoryContext, draft: Draft) -> RememberResult:
     """Store one memory, or add to the equal one that exists; see `merge`.
 
-    Calls that come while others commit share the next commit. Raises InvalidInput,
+    Calls that arrive during a commit share the next one. Raises InvalidInput,
     ContentTooLarge, ScopeErased, and what the embedder and the database raise.
     """
     (result,) = await remember_each(context, [draft])
@@ -99,7 +99,7 @@ def _has_long(drafts: Sequence[Draft]) -> bool:
 def long_text_lock(
     context: MemoryContext, drafts: Sequence[Draft]
 ) -> AbstractAsyncContextManager[None]:
-    """Held while drafts are stored: long texts wait for each other."""
+    """A lock that serialises the storing of long texts; a no-op for short ones."""
     return context.long_texts.take(drafts[0].agent_id) if _has_long(drafts) else nullcontext()
 
 
@@ -179,7 +179,7 @@ async def check_drafts(
 
 
 async def remember_batch(context: MemoryContext, drafts: Sequence[Draft]) -> list[Outcome]:
-    """Store up to 500 memories in one transaction; a refused draft is an error in its place.
+    """Store up to 500 memories in one transaction; a rejected draft's outcome is its error.
 
     Raises InvalidInput for a batch of another size, and what the embedder and the database raise;
     nothing is stored then.
@@ -208,7 +208,7 @@ class Chunked:
 async def remember_chunks(context: MemoryContext, draft: Draft, texts: Sequence[str]) -> Chunked:
     """Store a long text in up to 500 parts, all or none; each is a memory with its own vector.
 
-    `draft` has what the parts share; its content is not used. Equal texts in equal order are the
+    `draft` has the common fields; its content is not used. Equal texts in equal order are the
     same group, which is stored once. Raises InvalidInput and ContentTooLarge as `remember` does,
     and KeyReused.
     """
@@ -275,7 +275,7 @@ class Turn:
 class Conversation:
     """The stored turns in their order; `deduped` when all existed already.
 
-    The next turn of the `sequence` has the place `next_position`.
+    The next turn of the `sequence` gets `next_position`.
     """
 
     sequence: str
@@ -289,9 +289,9 @@ async def remember_conversation(
 ) -> Conversation:
     """Store up to 500 turns, all or none.
 
-    `draft` has what they share, and the place of the first one. A turn at a place of its sequence
-    that is taken replaces the text there, so that a repeated call changes nothing. Without a
-    `sequence` equal conversations are one. Raises InvalidInput, and as `remember` does.
+    `draft` has the common fields and the first position. A turn at an occupied position replaces
+    the text there, so the call is idempotent. Without a `sequence`, equal conversations are
+    deduplicated. Raises InvalidInput, and as `remember` does.
     """
     if not 1 <= len(turns) <= MAX_BATCH:
         raise InvalidInput(f"messages must have 1 to {MAX_BATCH} items")
@@ -329,14 +329,14 @@ async def remember_conversation(
 
 
 def _digest(value: object) -> str:
-    """A short name for any JSON value."""
+    """The truncated SHA-256 of a JSON value, as UUID text."""
     return id_text(sha256(json.dumps(value).encode()).digest()[:ID_BYTES])
 
 
 async def merge_equal(
     context: MemoryContext, drafts: Mapping[int, PreparedDraft], results: Mapping[int, object]
 ) -> dict[int, Outcome]:
-    """New results of drafts that found an equal memory, after `merge`."""
+    """`merge` each deduplicated draft into its stored memory; returns the new outcomes."""
     merged: dict[int, Outcome] = {}
     equal, source_digests = await _to_merge(context, drafts, results)
     for position, memory in equal.items():

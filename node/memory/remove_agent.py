@@ -28,7 +28,7 @@ class RemovedAgent:
 async def remove_agent(
     context: MemoryContext, agent: AgentProfile, *, purge: bool, actor: str = "api"
 ) -> RemovedAgent:
-    """Archive the agent's memories, or forget all of it with `purge`, and remove the agent.
+    """Remove an agent and archive its memories; `purge` forgets them and its knowledge graph.
 
     Can be repeated after an interruption. Includes memories that are being written meanwhile.
     Raises Conflict for the agent `default`, which owns memories written by the node itself.

@@ -1,6 +1,6 @@
-"""Keeps the hot graph, the vector index in RAM, equal to the rows of the database.
+"""Keeps the hot graph, the vector index in RAM, in sync with the rows of the database.
 
-Each change of memories is repeated here after its commit. A memory in the graph is resident, one
+Each change of memories is applied here after its commit. A memory in the graph is resident, one
 with only its row is cold. While any may be cold, recalls search the rows, too, and miss nothing.
 """
 
@@ -40,24 +40,24 @@ T = TypeVar("T")
 LOAD_PAGE = 2_000
 """Rows that are read per batch."""
 INLINE_ROWS = 4
-"""Most rows that are inserted in the event loop, into new slots, while no thread writes."""
+"""Maximum rows inserted on the event loop; only into new slots, and while no thread writes."""
 INLINE_CHARACTERS = 1 << 14
-"""Most characters of these rows, since their words are indexed, too."""
+"""Maximum total characters of these rows, since their words are indexed, too."""
 WORD_ROWS = 512
 """Residents of a snapshot whose words are indexed per batch."""
 MAX_WANTED = 1_000
-"""Cold memories that wait to become resident."""
+"""Maximum cold memories queued for loading."""
 LOADED_AT_ONCE = 32
 """Cold memories that one call of `load_wanted` loads; each takes up to 3 ms."""
 MAX_REMOVED = 20_000
-"""Removed ids, and erased scopes, that are kept, so that a late insertion brings nothing back."""
+"""Maximum removed ids, and erased scopes, kept so that a late insert cannot restore a memory."""
 
 
 class Residency:
     """The hot graph of one embedding model.
 
-    A memory that was hidden or forgotten is not inserted again, also not by an insertion that began
-    before.
+    A hidden (soft-deleted) or forgotten memory is not inserted again, even by an insert that was
+    already running.
     """
 
     def __init__(
@@ -70,20 +70,20 @@ class Residency:
     ) -> None:
         self.graph = graph
         self.digests = digests or OwnDigests()
-        """This node's digests for peers; notified of every change once in use."""
+        """Content summaries by which peers route queries; notified of every change once in use."""
         self.maps = MapCache()
         self._on_removal = on_removal
         """Called with memories that are being deleted, in the trio thread; must not block long."""
         self.model = model
         self._has_cold = False
         self._cold_marks = 0
-        """How often rows became cold, or may have."""
+        """Incremented whenever rows may have become cold, so that `load` can detect a race."""
         self.degraded: str | None = None
         """Why the graph is not filled yet; None when it is."""
         self.removing: Callable[[MemoryId], bool] | None = None
         """`was_removed` while a removal runs, else None; searches exclude what it names."""
         self.words = WordIndex(graph.lookup)
-        """The words of the residents."""
+        """The full-text index of the residents."""
         self._unindexed: NDArray[np.int64] | None = None
         self.forgotten_total = 0
         self.reloaded_total = 0
@@ -91,7 +91,7 @@ class Residency:
         self._node = node
         self._limiter = trio.CapacityLimiter(1)  # one thread inserts batches or removes
         self._few_limiter = trio.CapacityLimiter(1)
-        """Of the thread that inserts a few rows between the slices of the other one."""
+        """A second thread for small inserts, which run between the slices of a large batch."""
         self._removed: dict[MemoryId, None] = {}
         self._wanted: dict[MemoryId, None] = {}
         self._fences: dict[Scope, Hlc] = {}
@@ -110,12 +110,12 @@ class Residency:
 
     @property
     def can_fill(self) -> bool:
-        """Whether `load` may end the search of rows: some are cold, but none for lack of room."""
+        """Whether `load` may clear `has_cold`: rows are cold, but not for lack of capacity."""
         stats = self.graph.stats()
         return self.has_cold and not stats.evicted_total and stats.resident < stats.ceiling
 
     async def load(self, db: Database) -> int:
-        """Make rows resident, most accessed first, while the graph has room; number of residents.
+        """Load rows, most accessed first, until the graph is full; returns the resident count.
 
         May run while the node serves: records that are resident are newer and stay.
         """
@@ -143,11 +143,11 @@ class Residency:
 
     @property
     def is_whole(self) -> bool:
-        """Whether the residents and their words answer every recall."""
+        """Whether the in-memory indexes are complete, so that searches need no database."""
         return not self.has_cold and self.has_words
 
     def restore(self, image: Image) -> None:
-        """Fill graph and words; those not in the image are missing until the next `index_words`."""
+        """Restore both indexes from a snapshot; `index_words` later adds the words it lacks."""
         self.graph.restore(image)
         self.words.restore(image.words)
         missing = np.setdiff1d(
@@ -156,7 +156,7 @@ class Residency:
         self._unindexed = missing if len(missing) else None
 
     def index_words(self, check: Callable[[], object] = lambda: None) -> None:
-        """Index the residents of a snapshot, and do the merges that are due. For a worker thread.
+        """Index the words that a snapshot lacked, and run due segment merges. Blocking.
 
         `check` is called between steps and cancels by raising.
         """
@@ -189,7 +189,7 @@ class Residency:
     async def refresh(
         self, db: Database, ids: Sequence[MemoryId], *, only_changed: bool = False
     ) -> int:
-        """Insert memories as their rows are now and forget those without a row; number of rows.
+        """Reload memories from their rows and remove those without one; returns the row count.
 
         `only_changed` skips residents that equal their row; comparing is much cheaper than
         inserting.
@@ -216,8 +216,8 @@ class Residency:
     async def receive(self, db: Database, rows: Sequence[StoredMemory]) -> None:
         """Insert memories that peers sent, after the commit.
 
-        Versions of one memory may be committed in another order than this is called in, so a known
-        one is inserted as its row is now.
+        Calls may arrive out of commit order, so a memory that is already known is reloaded from
+        its current row.
         """
         known = [
             row.memory.id
@@ -250,7 +250,7 @@ class Residency:
             raise
 
     async def reload(self, db: Database, ids: Sequence[MemoryId]) -> int:
-        """Insert cold memories as their rows are now; returns their number."""
+        """Load cold memories from their current rows; returns their number."""
         wanted = [memory_id for memory_id in ids if memory_id not in self.graph]
         if not wanted:
             return 0
@@ -265,7 +265,7 @@ class Residency:
         _drop_oldest(self._wanted, MAX_WANTED)
 
     async def load_wanted(self, db: Database) -> None:
-        """Make some wanted memories resident, the last ones first; call it each second."""
+        """Load up to LOADED_AT_ONCE queued memories, last in first out; call it each second."""
         if self._wanted:
             ids = [self._wanted.popitem()[0] for _ in range(min(len(self._wanted), LOADED_AT_ONCE))]
             await self.reload(db, ids)
@@ -312,11 +312,11 @@ class Residency:
         _drop_oldest(self._fences, MAX_REMOVED)
 
     def restore_accesses(self, accesses: Mapping[MemoryId, int]) -> None:
-        """Add accesses again that `take_accesses` returned and that could not be written."""
+        """Put back access counts from `take_accesses` that could not be written."""
         self._accesses.update(accesses)
 
     def take_accesses(self) -> dict[MemoryId, int]:
-        """Accesses by memory since the last call."""
+        """Return and reset the access counts by memory."""
         taken, self._accesses = self._accesses, Counter()
         taken.update(self.graph.take_accesses())
         return dict(taken)
@@ -328,7 +328,7 @@ class Residency:
         return self.graph.evict(ids)
 
     def set_limits(self, settings: HotSettings) -> None:
-        """`HotGraph.set_limits`; what a lower ceiling evicts is cold."""
+        """`HotGraph.set_limits`; memories evicted by a lower ceiling become cold."""
         if self.graph.set_limits(settings).evicted:
             self.has_cold = True
 
@@ -424,7 +424,7 @@ class Residency:
             self.digests.stored(live, self._node.node_id)
 
     def _insert_now(self, rows: Sequence[StoredMemory], only_absent: bool) -> InsertReport:
-        """A `hide` or `forget` that begins after the check waits for the insertion."""
+        """Insert the rows that were not deleted; a later `hide` or `forget` waits for it."""
         live = [row for row in rows if not self._was_deleted(row.memory)]
         if not live:
             return InsertReport(0, 0, (), ())
@@ -449,7 +449,7 @@ class Residency:
         return report
 
     def forget_now(self, ids: Sequence[MemoryId]) -> None:
-        """`forget` in a worker thread, before the node serves."""
+        """The blocking part of `forget`; called directly only before the node serves."""
         self.graph.purge(ids, rebuild=False)
         self.words.erase(ids)
 

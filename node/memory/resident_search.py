@@ -1,6 +1,7 @@
 """Vector and full-text search of the hot graph (in-memory index), without the database.
 
-Works on the graph's integer labels; records of memories are read only for filters that need them.
+A resident is a memory in the graph. Searches work on the graph's integer labels, and read the
+records of residents only for filters that need them.
 """
 
 from __future__ import annotations
@@ -34,53 +35,53 @@ if TYPE_CHECKING:
     from node.memory.memory_context import MemoryContext
 
 GROWTH: Final = 8
-"""Factor by which a search takes more candidates when too few may be hits."""
+"""Factor by which a search increases its candidates when too few pass the filters."""
 IN_SEQUENCES: Final = 4
-"""Factor of more candidates where the best match has neighbours, since these lift weak matches."""
+"""Candidate multiplier if the best match is in a sequence, where neighbours boost weak matches."""
 
 Labels = NDArray[np.int64]
 Scores = NDArray[np.float32]
 
 
 class Near(NamedTuple):
-    """Residents by falling cosine; both of shape (n,)."""
+    """Residents by descending cosine; both arrays have shape (n,)."""
 
     labels: Labels = np.empty(0, np.int64)
     cosines: Scores = np.empty(0, np.float32)
 
 
 class Matches(NamedTuple):
-    """Residents by falling BM25 score, and the weight of each term that counts."""
+    """Residents by descending BM25 score, and the query terms with a positive weight."""
 
     labels: Labels = np.empty(0, np.int64)
     ranks: Scores = np.empty(0, np.float32)
     weights: Mapping[str, float] = {}
     words: Sequence[tuple[str, ...]] = ()
     shares: Sequence[float] = ()
-    """Of the reader's residents, with each term of each word."""
+    """For each term of `words`, the fraction of the reader's residents that contain it."""
 
 
 async def search_vectors(context: MemoryContext, search: PreparedQuery) -> Near:
     """The `wanted` nearest residents, all visible to the reader."""
-    found = None if context.residency.graph.is_busy else _by_class(context, [search])[0]
+    found = None if context.residency.graph.is_busy else _nearest_by_mask(context, [search])[0]
     return found or _near(context, await search_hot(context, search))
 
 
 def search_vectors_blocking(
     context: MemoryContext, searches: Sequence[PreparedQuery]
 ) -> Iterator[Near]:
-    """As `search_vectors`, for queries without filters beyond agents; on several threads."""
+    """As `search_vectors`, for queries that filter by agent only; on several threads."""
     graph = context.residency.graph
     for _, group in groupby(searches, lambda each: (rights_of(each), each.wanted)):
         alike = list(group)
-        for search, found in zip(alike, _by_class(context, alike), strict=True):
+        for search, found in zip(alike, _nearest_by_mask(context, alike), strict=True):
             yield found or _near(context, graph.search_many([vector_query(context, search)])[0])
 
 
-def _by_class(context: MemoryContext, alike: Sequence[PreparedQuery]) -> list[Near | None]:
-    """The nearest by access class, for queries that differ in text and vector alone.
+def _nearest_by_mask(context: MemoryContext, alike: Sequence[PreparedQuery]) -> list[Near | None]:
+    """The nearest residents, filtered by access mask; `alike` differ only in text and vector.
 
-    None when a filter needs the records of memories.
+    None for a query that needs filtering by record instead.
     """
     first = alike[0]
     if _needs_records(context, first):
@@ -116,10 +117,10 @@ def search_words_blocking(
     accept: ResidentFilter | None = None,
     given: Scores | None = None,
 ) -> Matches:
-    """About `wanted` best residents with words of the text, all visible to the reader.
+    """About `wanted` best full-text matches among the residents that the reader may see.
 
-    A filter is applied before the limit, however few memories pass it. No weights without words.
-    `given` as in `WordIndex.search`.
+    Filters apply before the limit, however few memories pass. The result is empty for a query
+    without words. `given` overrides the term weights, as in `WordIndex.search`.
     """
     words = search.words or query_words(search.text, context.residency.words.languages)
     if not words:
@@ -127,7 +128,7 @@ def search_words_blocking(
     residency, lookup = context.residency, context.residency.graph.lookup
     mask = context.masks.of(search)
     visible = lookup.count_visible(mask)
-    # Most readers see nearly all, and the few others among the best are left out below.
+    # Pre-filter only if the reader sees under half of the residents; `_passing` post-filters.
     allowed = None if 2 * visible >= len(lookup) else partial(lookup.readable, mask=mask)
     count = search.wanted * word_pool(visible)
     while True:
@@ -147,7 +148,7 @@ def search_words_blocking(
 def _kept(
     context: MemoryContext, search: PreparedQuery, labels: Labels, ranks: Scores
 ) -> NDArray[np.intp]:
-    """The places of the matches that become candidates."""
+    """The indexes of the matches that become candidates."""
     lookup = context.residency.graph.lookup
     (best,) = lookup.records(labels[:1])
     is_ordered = best is not None and best.details is not None and best.details.position is not None
@@ -159,10 +160,10 @@ def _kept(
 def with_row_counts(
     context: MemoryContext, search: PreparedQuery, found: Matches, counts: Mapping[str, int]
 ) -> Matches:
-    """The matches again, with the rarity that their words have among all rows of the reader.
+    """Repeat the search with document frequencies over all rows that the reader may see.
 
-    `counts` are those of `full_text.search`. Residents are a poor sample for a rare word; for
-    the others, which were not counted to the end, they are a good sample.
+    `counts` come from `full_text.search` and are exact for rare terms. For terms whose count
+    reached the cap, the frequency is extrapolated from the residents.
     """
     cap = context.settings.word_candidates
     total = context.cold.count_rows(readable_agents(search.reader, search.filters.agents))

@@ -25,7 +25,7 @@ async def soft_delete_rows(
 ) -> list[MemoryId]:
     """Soft-delete live rows of this node that this transaction has locked; returns their ids.
 
-    Raises NotHome when this node has no key to withdraw an announced one with.
+    Raises NotHome when this node has no key to sign the withdrawal of a shared memory.
     """
     version = node.clock.now()
     shared = [replace(row, hlc=version) for row in rows if row.is_shared]
@@ -39,8 +39,8 @@ async def expire_rows(
 ) -> list[MemoryId]:
     """`soft_delete_rows` for expired rows.
 
-    Copies of memories of other nodes are only hidden; each node does that by itself, at the time in
-    their announcement.
+    Replicas of other nodes' memories are hidden without a withdrawal: each node expires them
+    itself, at the time given in their announcement.
     """
     own: list[Memory] = []
     others: list[Memory] = []
@@ -58,7 +58,7 @@ async def supersede_rows(
     *,
     actor: str,
 ) -> None:
-    """Let memories replace live rows of this node that this transaction has locked.
+    """Mark live rows of this node, locked by this transaction, as superseded by `successors`.
 
     Raises NotHome as `soft_delete_rows`.
     """

@@ -1,4 +1,4 @@
-"""Operations on A2A tasks: store, read, list and cancel."""
+"""Operations on tasks of the Agent2Agent (A2A) protocol: store, read, list and cancel."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ class TaskListInput(Input):
 
 @dataclass(frozen=True, slots=True)
 class TaskPage:
-    """Tasks, last changed first, the number on all pages, and the cursor of the next page."""
+    """Tasks, most recently updated first, their total count, and the next page's cursor."""
 
     rows: list[StoredTask]
     total: int

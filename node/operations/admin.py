@@ -113,7 +113,7 @@ class MeshMembers:
     """The other nodes, and why memories are not exchanged with some."""
 
     members: list[MemberView]
-    nearness: dict[NodeId, dict[str, float]]  # see `GossipContext.nearness`
+    nearness: dict[NodeId, dict[str, float]]  # interest similarity; `GossipContext.nearness`
     quarantines: list[NodeProblem]
 
 

@@ -39,9 +39,9 @@ GROUPED: Final[Mapping[str, Any]] = {
         {"properties": {"read_policy": {"enum": ["isolated", "shared"]}}},
     ]
 }
-"""The read policy `group` needs a group, as a rule of JSON schema."""
+"""JSON Schema rule: the read policy `group` requires `policy_group`."""
 MAX_MOVED: Final = 1_000
-"""Memories of a moving agent in one request."""
+"""Maximum memories of a moving agent per request."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -118,7 +118,7 @@ class AdoptInput(Input):
 
 @dataclass(frozen=True, slots=True)
 class TakenAgent:
-    """The agent, None while only memories were stored, and how many were stored and refused."""
+    """The adopted agent (None if only memories were stored), and counts of its memories."""
 
     agent: AgentProfile | None
     stored: int = 0

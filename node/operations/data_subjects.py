@@ -198,7 +198,7 @@ async def _count_unknown(tx: Tx, ids: Sequence[MemoryId]) -> int:
 async def _ask_homes(
     call: Call, scope: Scope, ids: Sequence[MemoryId], given: EraseSelectionInput
 ) -> tuple[Consent, ...]:
-    """The consent of the nodes whose agents have some of the memories.
+    """Collect the consent of the other home nodes of the selected memories.
 
     A first round only asks for counts, so that no node consents while another is unreachable.
     Raises as `_consents`, and NotFound for a node that is not a member.

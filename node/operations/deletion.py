@@ -32,7 +32,7 @@ from storage.model import AgentProfile, Memory, MemoryId, MemoryKind
 MAX_COUNT: Final = 100_000
 """Maximum matches that a dry run counts."""
 MAX_CANDIDATES: Final = 10
-"""Hits for a `query`."""
+"""Maximum similar memories returned for a `query`."""
 
 
 @dataclass(slots=True, kw_only=True)

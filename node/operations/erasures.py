@@ -1,6 +1,6 @@
 """Certified erasure of an agent or project: start it, read its status and documents.
 
-A credential for one agent or project lists and reads only the erasures of that one.
+A scope is an agent or a project. A credential bound to a scope lists and reads only its erasures.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ ErasureCursor: TypeAlias = Annotated[
     tuple[datetime, str],
     converted(Annotated[str, described(pattern=f"^{_CURSOR.pattern}$")], _read_cursor),
 ]
-"""The cursor of a page of erasures: time of the request and id of the last one before it."""
+"""The cursor of a page of erasures: request time and id of the previous page's last erasure."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -182,7 +182,7 @@ async def erase_self(call: Call, given: EraseSelfInput) -> ErasureStatus:
     own, context = call.credential.bound, call.services.erasure
     if own is None or own.agent_id is None:
         raise AccessDenied("the operation needs a token for one agent")
-    await find_scope(call, given.scope)  # refuses all others
+    await find_scope(call, given.scope)  # raises for any scope but the token's agent
     agent = call.services.agents.get(own.id)
     if agent is None:  # erased, removed or moved: the token cannot start an erasure
         known = await context.db.read(_newest_erasure, call.services.local.handle(own))
@@ -196,7 +196,7 @@ async def erase_self(call: Call, given: EraseSelfInput) -> ErasureStatus:
     row = await context.db.read(erasures.get, found.erasure_id or "")
     requester = requests.requester_of(context.node, call.credential.actor)
     if row is None or row.requester != requester.hex():
-        raise ScopeErased()  # who asked, and on which ground, is for officers
+        raise ScopeErased()  # only officers may see another request's requester and legal basis
     return found
 
 
@@ -211,7 +211,7 @@ async def _newest_erasure(tx: Tx, agent: Handle) -> str:
 async def read_request(call: Call, given: RequestInput, scope: Scope) -> EraseRequest:
     """The erasure request for a scope, filled in from the registered data subject request.
 
-    Raises NotFound, AccessDenied, Conflict for one that was refused or whose identity is unchecked.
+    Raises NotFound, AccessDenied, and Conflict if it was refused or the identity is unverified.
     """
     request = EraseRequest(
         scope=scope,

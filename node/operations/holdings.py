@@ -45,7 +45,7 @@ class HeldRecords:
     """The stored data about an agent, read in one snapshot."""
 
     memories: HeldMemories = field(default_factory=HeldMemories)
-    records: tuple[tuple[str, int], ...] = ()  # (tier, rows with the agent's id)
+    records: tuple[tuple[str, int], ...] = ()  # (`pg.TABLE`, rows with the agent's id)
     erasures: Sequence[AgentErasure] = ()
 
 
@@ -89,7 +89,7 @@ async def report_agent(call: Call, given: AgentName) -> AgentHoldings:
 
 
 async def _read(tx: Tx, call: Call, scope: Scope, now: datetime) -> HeldRecords:
-    """Raises NotFound for an id that no table has."""
+    """Count the agent's rows and list its erasures. Raises NotFound if no table has its id."""
     if not await has_rows(tx, call.services.local, scope):
         raise NotFound("agent not found")
     counted = Counter[str]()

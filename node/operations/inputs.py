@@ -37,7 +37,7 @@ from storage.model import ID_FORM, LAST_POSITION, Hlc, MemoryId, NodeId, Visibil
 
 MAX_NAME: Final = 256  # characters
 MAX_SHOWN: Final = 64
-"""Characters of an unknown field's name in an error text."""
+"""Maximum characters of an unknown field's name in an error message."""
 MAX_VALUES: Final = 32  # of one filter
 MAX_OFFSET: Final = 100_000
 VECTOR: Final = "vector"
@@ -64,7 +64,7 @@ class Input:
     )
 
     RULES: ClassVar[Mapping[str, Any]] = {}
-    """Keywords of JSON schema for rules between fields, which the handler checks."""
+    """JSON Schema keywords that document cross-field rules; the handler enforces them."""
 
     @classmethod
     def __get_pydantic_json_schema__(
@@ -144,7 +144,7 @@ def _read_day(value: object) -> object:
 
 
 def whole(value: object) -> object:
-    """An integer for a number such as 2.0, since JSON has one kind of numbers."""
+    """Convert a float such as 2.0 to an integer, since JSON has a single number type."""
     return int(value) if isinstance(value, float) and value.is_integer() else value
 
 
@@ -236,7 +236,7 @@ def _read_version(text: str) -> Hlc:
 
 
 def _as_metadata(make: Callable[[dict[str, Any]], T]) -> Callable[[dict[str, Any]], T]:
-    """`make`, with its InvalidInput as the error of the field."""
+    """Wrap `make` so that its InvalidInput becomes a validation error of the field."""
 
     def read(value: dict[str, Any]) -> T:
         try:
@@ -248,7 +248,7 @@ def _as_metadata(make: Callable[[dict[str, Any]], T]) -> Callable[[dict[str, Any
 
 
 def _read_object(value: object) -> object:
-    """The object in a query string, which is JSON text."""
+    """Parse a JSON string, as given in a query string; other values pass through."""
     if not isinstance(value, str):
         return value
     try:
@@ -273,7 +273,7 @@ Lifetime: TypeAlias = Annotated[
     Annotated[float, described(type="integer", minimum=1, maximum=MAX_TTL_S)] | None,
     BeforeValidator(_read_ttl),
 ]
-"""Seconds; whole ones over HTTP."""
+"""A time to live in seconds; an integer over HTTP."""
 NAME_FORM: Final = rf"^(?!.*\.\.)(?=.*[^ ])[^/{UNPRINTABLE}]+$"
 TAG_FORM: Final = NAME_FORM.replace("[^/", "[^")
 """What `check_name` accepts, as patterns of JSON schema."""
@@ -318,8 +318,8 @@ Metadata: TypeAlias = Annotated[
         _as_metadata(metadata_text),
     ),
 ]
-"""A JSON object, as its text; see `storage/metadata.py`, which allows more levels than are
-described."""
+"""A JSON object, as its text; see `storage/metadata.py`, which allows deeper nesting than the
+schema describes."""
 _OPERAND: Final = {"type": ["string", "number"], "pattern": "^[^\x00]*$"}
 _CONDITION: Final = {
     "type": ["string", "number", "boolean", "null", "object"],
@@ -414,7 +414,7 @@ def _refuse_constant(name: str) -> object:
 
 
 def parse(kind: type[I], data: Mapping[str, Any], *, noun: str = "field") -> I:
-    """Validate `data`; errors call an unknown name a `noun`. Raises InvalidInput."""
+    """Validate `data`; an unknown name is reported as "unknown {noun}". Raises InvalidInput."""
     text: str | None = None
     try:
         found: I = adapter(kind).validate_python(data)

@@ -69,7 +69,7 @@ class LedgerReport:
     log_id: str
     size: int
     root: bytes
-    fault: str | None  # what is wrong, None for an intact one
+    fault: str | None  # description of the fault; None if the ledger is intact
     witnesses: dict[NodeId, int]  # size of the largest head that each node signed
     forks: list[ForkRow]
 

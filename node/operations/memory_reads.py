@@ -36,7 +36,7 @@ from storage.rows.history import Event, EventPlace
 
 MAX_DELIVERIES: Final = 200
 _CURSOR: Final = re.compile("[A-Za-z0-9_-]{43}")
-"""32 bytes in base64."""
+"""A memory cursor: 32 bytes in unpadded base64url."""
 _EVENT_CURSOR: Final = re.compile("([0-9]{1,17})-([0-9]{1,9})")
 _PLACE: Final = struct.Struct(">qq16s")
 
@@ -74,8 +74,8 @@ MemoryCursor: TypeAlias = Annotated[
     Place,
     converted(Annotated[_CursorText, described(pattern="^AA[A-Za-z0-9_-]{41}$")], read_cursor),
 ]
-"""A page cursor: the sort key of the previous page's last memory. It begins with zeros until the
-year 2112."""
+"""A page cursor: the sort key of the previous page's last memory. Its leading bits are zero (`AA`)
+until the year 2112."""
 EventCursor: TypeAlias = Annotated[
     EventPlace,
     converted(

@@ -120,7 +120,7 @@ class ProposalListInput(GraphInput):
 
 @dataclass(slots=True, kw_only=True)
 class ConflictListInput(GraphInput):
-    """The number of newest waiting operations that are compared."""
+    """The number of newest pending operations that are compared."""
 
     limit: Annotated[int, clamped(500, 1, 1_000)] = 500
 

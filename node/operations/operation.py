@@ -1,4 +1,4 @@
-"""An operation of the node, and a call of it, for HTTP and the agent port."""
+"""The definition of an API operation and the context of one call, for HTTP and the agent port."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ PRIORITY: Final = "recall"
 
 @dataclass(frozen=True, slots=True)
 class Operation(Generic[I, R]):
-    """An operation with its access rules; the handler's docstring has its summary."""
+    """An operation with its access rules; its summary comes from the handler's docstring."""
 
     name: str
     need: Need
@@ -49,8 +49,8 @@ class Operation(Generic[I, R]):
     counted: bool = False
     """Whether `mnemesh_memory_operations_total` counts its calls."""
     reach: Reach = "node"
-    """Whether a credential for one agent or project may call it: `within` for what belongs to
-    that, `exact` only for the agent or project itself."""
+    """Whether a credential bound to one agent or project may call it: `within` for anything that
+    belongs to that agent or project, `exact` only for the agent or project itself."""
     immediate: bool = False
     """Whether the handler never awaits anything, so that it may also run on the asyncio loop."""
 
@@ -77,8 +77,8 @@ class Call:
     def admit(self, calls: int = 1, size: int = 0) -> None:
         """Check access and rate limit, before the input is read.
 
-        `size` is that of the requests in bytes, as far as it is known. Raises Unavailable while the
-        node does not serve, AccessDenied, TooManyRequests.
+        `size` is the size of the requests in bytes, if known. Raises Unavailable while the node is
+        not ready, AccessDenied, TooManyRequests.
         """
         if self.operation.need != OPEN and self.services.not_ready is not None:
             raise Unavailable(self.services.not_ready)
@@ -107,7 +107,7 @@ class Call:
         return found
 
     def reader(self, name: str | None) -> AgentProfile:
-        """As `agent`, for reads: an agent without a row here, named by its UUID, is isolated."""
+        """As `agent`, for reads: also accepts the UUID of an unknown agent, which is isolated."""
         if name is None:
             if self.connection_agent is not None:
                 return self.connection_agent
@@ -136,10 +136,10 @@ class Call:
         CALLER.set(None if self.credential.claims is None else self.credential.actor)
 
     def current(self, agent_id: AgentId) -> AgentProfile:
-        """The present profile of an agent, for connections and long calls such as a subscription.
+        """The current profile of an agent, for connections and long calls such as a subscription.
 
-        Raises Unauthenticated when the credential is no longer valid, AccessDenied when it does not
-        reach the agent any more, NotFound when the agent is gone.
+        Raises Unauthenticated when the credential is no longer valid, AccessDenied when it no
+        longer covers the agent, NotFound when the agent is gone.
         """
         self.authority.check(self.credential)
         agent = self.services.agents.get(agent_id)
@@ -217,7 +217,7 @@ def project_label(services: Services, project_id: ProjectId | None) -> str | Non
 
 @contextmanager
 def count_call(services: Services, operation: str) -> Iterator[None]:
-    """Count the call in the body, with its duration and result."""
+    """Record the duration and result of the call that runs in the `with` block."""
     started = time.perf_counter()
     if operation == PRIORITY:
         services.local.foreground.until = started + RECALL_S

@@ -14,7 +14,7 @@ from storage.rows.maintenance import memory_jobs
 from storage.rows.maintenance.memory_jobs import DeadJob
 
 MAX_DEAD: Final = 20
-"""Dead jobs that the status lists."""
+"""Maximum permanently failed jobs that the status lists."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -43,7 +43,7 @@ class PipelineState:
     enabled: bool
     destructive: bool
     jobs: Mapping[str, int]
-    """By status."""
+    """Job counts by status."""
     dead: Sequence[DeadJob]
 
 

@@ -28,8 +28,8 @@ def _read_dimensions(value: object) -> object:
 class MapInput(OwnFilters):
     """A page of a map in two or three dimensions.
 
-    Filters choose points of the one map, which stay where they are. `q` is a text in any field, in
-    upper or lower case. With `others` the map also has what the agent may read of other agents.
+    Filters select points without changing their coordinates. `q` matches text in any field,
+    ignoring case. With `others` the map also includes readable memories of other agents.
     """
 
     agent_id: Name | None = None

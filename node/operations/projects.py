@@ -23,9 +23,11 @@ class ProjectInput(Input):
     name: Annotated[NewName, Field(max_length=MAX_NAME)]
 
 
-_BELOW: Final = "[0-9]{1,4}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]"
-ADDRESS_FORM: Final = rf"^$|^([^:\x00]*|\[[^\x00]*\]):0*({_BELOW})$"
-"""What `parse_address` accepts, or nothing, as a pattern of JSON schema."""
+_PORT_NUMBER: Final = (
+    "[0-9]{1,4}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]"
+)
+ADDRESS_FORM: Final = rf"^$|^([^:\x00]*|\[[^\x00]*\]):0*({_PORT_NUMBER})$"
+"""JSON Schema pattern for an address that `parse_address` accepts, or the empty string."""
 _KEY: Final = {"type": "string", "pattern": "^[0-9a-f]{64}$"}
 INVITATION_FORM: Final[Mapping[str, Any]] = {
     "v": {"const": 1},

@@ -80,7 +80,7 @@ async def ready(call: Call, given: Nothing) -> str | None:
 
 
 async def _database_fault(call: Call) -> str | None:
-    """Why the database takes no writes, without the names of servers."""
+    """Why the database does not accept writes, or None; never includes host names."""
     db = call.services.db
     with trio.move_on_after(PROBE_S):
         try:

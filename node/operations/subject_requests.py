@@ -54,7 +54,7 @@ _REFUSAL: Final = {
     "then": {"required": ["refusal_ground"], "properties": {"refusal_ground": {"type": "string"}}},
     "else": {"properties": {"refusal_ground": {"type": "null"}}},
 }
-"""Keywords of JSON schema: only some decisions have a ground."""
+"""JSON Schema rule: only the decisions `partly` and `refused` have a refusal ground."""
 Text = Annotated[StorableText, Field(min_length=1, max_length=1_000)]
 
 
@@ -116,7 +116,7 @@ class RequestFile:
 
     @property
     def is_erased(self) -> bool:
-        """Whether all erasures are closed: every node has answered or is named."""
+        """Whether all erasures are closed: the final status of every peer is signed."""
         return all(each.state == State.CLOSED for each in self.erasures)
 
 

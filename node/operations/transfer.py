@@ -210,7 +210,7 @@ async def _in_batches(
     lines: Mapping[int, ImportLine | InvalidInput],
     store: Callable[[list[Draft]], Awaitable[Sequence[Outcome]]],
 ) -> dict[int, Outcome]:
-    """The outcomes of `store` for lines by their number, in their order."""
+    """Pass the lines to `store` in batches; returns the outcomes by line number, in input order."""
     services = call.services
     numbers = list(lines)
     outcomes: dict[int, Outcome] = {}
@@ -224,8 +224,8 @@ async def _in_batches(
             for number, line in batch.items()
             if isinstance(line, ImportLine) and line.id is not None
         }
-        # Before agents are looked up, since those of erased memories are unknown. A credential for
-        # one agent or project does not learn whether others were erased, or exist.
+        # Checked before the agent lookup, which fails for erased agents. A credential bound to one
+        # agent or project must not learn whether others exist or were erased.
         if copies and call.credential.bound is None:
             found = await services.db.read(find_copies, services.local, copies)
             batch |= {at: each for at, each in found.items() if isinstance(each, MnemeshError)}
@@ -276,7 +276,7 @@ def _draft(call: Call, line: ImportLine) -> Draft:
 
 
 def _check_owner(call: Call, line: ImportLine) -> None:
-    """Raises Conflict unless the line's agent is here and the one that the line is imported to."""
+    """Raises Conflict unless the line's agent exists here and is the target of the import."""
     try:
         agent = call.agent(line.to_agent or line.agent_id)
     except NotFound:

@@ -43,9 +43,9 @@ async def list_decisions(
 async def settle(
     context: MemoryContext, agent: AgentProfile, memory_id: MemoryId, *, replaces: bool, actor: str
 ) -> Decided:
-    """Let a memory replace the earlier one of its decision, or make that one current again.
+    """Resolve a decision: supersede the earlier memory, or make it current again.
 
-    Idempotent. Raises NotFound without a decision, and Conflict when another memory replaced the
+    Idempotent. Raises NotFound without a decision, Conflict when another memory superseded the
     earlier one, and ScopeErased.
     """
     recipients: set[AgentId] = set()

@@ -1,7 +1,7 @@
-"""The worker of the pipeline: a job for each new memory, judged by `judgement`.
+"""The pipeline worker: one job per new memory compares it with earlier ones (`judgement.py`).
 
-Jobs are made from the history of memories, so storing one costs nothing more. A job that fails is
-tried again, and is dead after three attempts. While the pipeline is off, nothing is read.
+Jobs are derived from the history table, so they add no cost to a write. A failed job is retried,
+and marked dead after three attempts. While the pipeline is disabled, nothing is read.
 """
 
 from __future__ import annotations
@@ -34,26 +34,26 @@ log = logging.getLogger(__name__)
 ACTOR: Final = "pipeline"
 INTERVAL_S: Final = 1.0
 JOBS: Final = 100
-"""Memories that one pass judges."""
+"""Maximum memories judged per tick."""
 JOBS_BESIDE_WRITES: Final = 10
-"""Memories per pass under write load: when more than this many arrived since the last pass."""
+"""Memories per tick under write load, which is when more than this arrived since the last tick."""
 REST_BESIDE_WRITES: Final = 19
-"""Under write load, the pause as a multiple of the last pass's duration: a 5 % duty cycle."""
+"""Under write load, the pause as a multiple of the last tick's duration: a 5 % duty cycle."""
 LONGEST_REST_S: Final = 10.0
 ENQUEUED: Final = 2_000
-"""Jobs that one statement makes."""
+"""Maximum jobs created per statement."""
 ATTEMPTS: Final = 3
 NEAR: Final = 20
-"""Hits among which earlier memories of the same scope are looked for."""
+"""Nearest neighbours that are checked for earlier memories of the same scope."""
 COMMITTED: Final = timedelta(seconds=90)
-"""Lookback of occasional passes, which catch transactions that took up to a minute."""
+"""Lookback of a tick every WHOLE_EVERY, which catches transactions that took up to a minute."""
 WHOLE_EVERY: Final = timedelta(seconds=30)
 RECENT: Final = timedelta(seconds=5)
-"""Lookback of the other passes, from the previous pass."""
+"""Lookback of the other ticks, from the previous tick."""
 
 
 class Pipeline:
-    """The worker of one node."""
+    """The pipeline worker of one node."""
 
     def __init__(self, context: MemoryContext, settings: Callable[[], PipelineSection]) -> None:
         self._context = context
@@ -70,7 +70,7 @@ class Pipeline:
     async def tick(self) -> int:
         """Judge up to 100 memories, oldest first; returns the number of leased jobs.
 
-        Ends early when many writes begin, and after a failed job, which the next pass tries again.
+        Ends early under write load, and after a failed job, which the next tick retries.
         """
         self._interval_s = INTERVAL_S
         if not self._settings().enabled:
@@ -93,7 +93,7 @@ class Pipeline:
         return count
 
     async def _enqueue(self) -> int:
-        """Create jobs for new memories; returns how many were stored since the last pass."""
+        """Create jobs for new memories; returns how many were stored since the last tick."""
         db, now = self._context.db, self._context.now()
         if self._since is None:
             last = await db.read(memory_jobs.newest)
@@ -113,7 +113,7 @@ class Pipeline:
         return new
 
     async def _judge_all(self, leased: Sequence[LeasedJob]) -> bool:
-        """Whether a job failed."""
+        """Run the leased jobs; returns whether any failed."""
         context = self._context
         model = context.embedder.model_id
         found = await context.db.read(

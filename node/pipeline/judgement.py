@@ -19,7 +19,7 @@ COMPARED: Final = 5
 SHARED_WORDS: Final = 3
 """Minimum shared words for two texts to have the same topic."""
 NOT_JUDGED: Final = frozenset({ITEM, "ontology", "consolidation"})
-"""Source types of texts that are replaced by other rules, or were made by the node."""
+"""Source types that are skipped: other rules replace these texts, or the node generated them."""
 FILLER_WORDS: Final = NEGATIONS | {"now", "currently"}
 """Filler words that a correction may add to the text that it corrects."""
 _NUMBER: Final = re.compile(r"\d+(?:[.,:]\d+)*")
@@ -42,7 +42,7 @@ ADD: Final = Judgement("add")
 
 
 def is_judged(memory: Memory) -> bool:
-    """Whether a memory is a statement of its own, not a part of a conversation or a value."""
+    """Whether a memory is a live standalone statement, not part of a sequence or a store item."""
     return (
         memory.kind is MemoryKind.CELL
         and memory.deleted_at is None
@@ -54,7 +54,7 @@ def is_judged(memory: Memory) -> bool:
 
 
 def is_earlier(old: Memory, new: Memory) -> bool:
-    """Whether `old` is of the same agent, project, scope and readers, and was stored before."""
+    """Whether `old` has the same agent, project, scope and visibility, and was stored earlier."""
     return (
         is_judged(old)
         and old.first_hlc < new.first_hlc
@@ -64,7 +64,7 @@ def is_earlier(old: Memory, new: Memory) -> bool:
 
 
 def judge(new: Memory, near: Sequence[Memory]) -> Judgement:
-    """The decision about `new` by earlier memories, the nearest first."""
+    """The decision about `new`, given the earlier memories `near`, nearest first."""
     for old in near:
         if old.content_hash == new.content_hash:
             return Judgement("none", old, "the same text is stored already")
@@ -85,7 +85,7 @@ def judge(new: Memory, near: Sequence[Memory]) -> Judgement:
 
 
 def other_numbers(new: str, old: str) -> int:
-    """How many numbers differ; 1 for texts with different amounts of them."""
+    """How many numbers differ by position; 1 if one text contains more numbers than the other."""
     ours, theirs = _NUMBER.findall(new), _NUMBER.findall(old)
     if len(ours) != len(theirs):
         return 1

@@ -29,11 +29,11 @@ DEADLINE_S: Final = 300.0
 RETRY_S: Final = 30.0
 """Seconds after a failure in which a map is not tried again."""
 MAX_PLACED: Final = 20_000
-"""Memories of one map, the newest."""
+"""Maximum memories on one map; the newest are chosen."""
 READ_AT_ONCE: Final = 1_000
-"""Rows of one statement."""
+"""Rows read per statement."""
 MAX_WAITING: Final = 64
-"""Maps that wait to be made."""
+"""Maximum queued maps."""
 
 
 class MapFailed(Unavailable):
@@ -57,7 +57,7 @@ class MapMaker:
     def find(
         self, agent: AgentProfile, dimensions: int, *, first_page: bool, others: bool = False
     ) -> MemoryMap | None:
-        """The map of an agent's memories; None while it is made. Never waits.
+        """The map of an agent's memories; None while it is being computed. Never blocks.
 
         Later pages use the same map as the first, even if it is stale. Raises MapFailed, or
         Unavailable when the queue is full.
@@ -76,7 +76,7 @@ class MapMaker:
         return None
 
     async def run(self) -> None:
-        """Make the maps that are asked for until cancelled."""
+        """Compute the queued maps until cancelled."""
         while True:
             await self._due.wait()
             self._due = trio.Event()

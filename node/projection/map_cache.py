@@ -1,6 +1,6 @@
 """An in-memory cache of recent maps (projections of memories): ids and coordinates, no texts.
 
-A map that has a memory which is deleted, forgotten or withdrawn is dropped at once.
+A map is dropped at once when one of its memories is deleted, forgotten or withdrawn.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from storage.filters import visible
 from storage.model import Memory, MemoryId, Reader, Resident, id_text
 
 MAX_MAPS: Final = 32
-"""Maps that are kept, 0.7 MB each at most."""
+"""Maximum cached maps, of at most 0.7 MB each."""
 
 
 class MapKey(NamedTuple):
-    """Identifies a map: an agent whose rights change gets another one."""
+    """Identifies a map: the key changes when the agent's read permissions change."""
 
     reader: Reader
     dimensions: int
@@ -29,7 +29,7 @@ class MapKey(NamedTuple):
     """Whether it includes other agents' memories that the agent may read."""
 
     def shows(self, memory: Memory) -> bool:
-        """Whether a memory belongs on this map, unless it has expired."""
+        """Whether a memory belongs on this map, ignoring expiry."""
         if not self.others and memory.agent_id != self.reader.agent_id:
             return False
         return visible(Resident.of(memory, memory.origin_node), self.reader, 0)
@@ -49,7 +49,7 @@ class MemoryMap:
     """Total number of memories; only the newest 20,000 have coordinates."""
     read_at: datetime
     is_stale: bool = False
-    """Whether memories were stored or changed since."""
+    """Whether memories were stored or changed since `read_at`."""
     was_served: bool = False
     """Whether it was served. Each map is served at least once, even under constant writes."""
     known: frozenset[MemoryId] = field(init=False)
@@ -59,26 +59,26 @@ class MemoryMap:
 
 
 class MapCache:
-    """The last maps. Erasures read and drop them in threads of their own."""
+    """The most recent maps. Erasures read and drop them from worker threads."""
 
     def __init__(self) -> None:
         self._maps: dict[MapKey, MemoryMap] = {}
         self._removed: set[MemoryId] | None = None
         """Memories removed during the current computation; None if none is running."""
         self.in_use = False
-        """Whether there is a map, or will be soon; changes of memories matter only then."""
+        """Whether a map is cached or being computed; only then do memory changes matter."""
 
     def get(self, key: MapKey) -> MemoryMap | None:
-        """The last map of a key."""
+        """The cached map for a key, if any."""
         return self._maps.get(key)
 
     def begin(self) -> None:
-        """A map is being made; called before its memories are read."""
+        """Start tracking removals for a new map; call it before its memories are read."""
         self._removed = set()
         self.in_use = True
 
     def finish(self, key: MapKey, made: MemoryMap | None) -> bool:
-        """Keep a map; False, and nothing is kept, when one of its memories was removed."""
+        """Cache a map; returns False instead if it is None or one of its memories was removed."""
         removed, self._removed = self._removed or set(), None
         if made is None or not made.known.isdisjoint(removed):
             self.in_use = bool(self._maps)
@@ -90,7 +90,7 @@ class MapCache:
         return True
 
     def stored(self, memories: Iterable[Memory]) -> None:
-        """Memories were stored, changed or loaded.
+        """Mark maps as stale after memories were stored, changed or loaded.
 
         Only maps that contain or should contain them become stale. Recomputing any other map would
         reveal to its reader that unreadable memories were written.
@@ -103,7 +103,7 @@ class MapCache:
             )
 
     def removed(self, ids: Collection[MemoryId]) -> None:
-        """Drop the maps that have one of these memories."""
+        """Drop the maps that contain one of these memories."""
         if self._removed is not None:
             self._removed.update(ids)
         for key in self._holding(ids):
@@ -111,7 +111,7 @@ class MapCache:
         self.in_use = bool(self._maps) or self._removed is not None
 
     def holding(self, ids: Collection[MemoryId]) -> list[str]:
-        """The maps that have one of these memories, by agent and a hash of the key."""
+        """Names (agent id and key hash) of the maps that contain one of these memories."""
         return [f"{id_text(key.reader.agent_id)}:{hash(key):x}" for key in self._holding(ids)]
 
     def count(self, ids: Collection[MemoryId]) -> int:

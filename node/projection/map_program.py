@@ -23,8 +23,8 @@ Points: TypeAlias = NDArray[np.float32]
 
 FITTED = 5_000  # vectors used for fitting; the others are placed among them
 NEIGHBOURS = 15
-EDGES = 4  # of each point, to its nearest ones
-EXACT = 450  # points up to which equal distances keep their order
+EDGES = 4  # edges from each point to its nearest neighbours
+EXACT = 450  # up to this many points, ties in distance are broken by index
 BLOCK = 512  # points whose distances are computed at a time
 HALF = 210.0  # coordinates are from -210 to 210
 SEED = 42  # equal vectors give equal maps
@@ -47,7 +47,7 @@ def lay_out(vectors: Points, dimensions: int) -> tuple[Points, str]:
         return np.zeros((len(vectors), dimensions), np.float32), "none"
     fitted, others = vectors[:FITTED], vectors[FITTED:]
     try:
-        umap = import_module("umap")  # an extra
+        umap = import_module("umap")  # optional dependency
     except ImportError:
         return principal_components(vectors, fitted, dimensions), "pca"
     coordinates = fit(umap, fitted, dimensions)
@@ -70,7 +70,7 @@ def fit(umap: Any, vectors: Points, dimensions: int) -> Points:
         random_state=SEED,
         n_jobs=1,
         precomputed_knn=(near, distances, None),
-        force_approximation_algorithm=True,  # else it computes them again
+        force_approximation_algorithm=True,  # else UMAP recomputes the neighbours
     )
     coordinates: Points = reducer.fit_transform(vectors).astype(np.float32)
     return coordinates
@@ -116,7 +116,7 @@ def nearest(points: Points, others: Points, count: int) -> tuple[NDArray[np.int3
 
 
 def edges_of(coordinates: Points) -> NDArray[np.int32]:
-    """Pairs of each point and its four nearest, the lower number first, each once."""
+    """Pairs of each point and its four nearest, the lower index first, without duplicates."""
     count = min(EDGES + 1, len(coordinates))
     if count < 2:
         return np.empty((0, 2), np.int32)

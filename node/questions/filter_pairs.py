@@ -20,7 +20,7 @@ MICROSECOND: Final = timedelta(microseconds=1)
 
 
 def write_filters(filters: Filters) -> tuple[Pair, ...]:
-    """The conditions that the member checks, too.
+    """The filters as pairs, so that the queried member applies them too.
 
     All hits are of one project and visible to its members, so those two conditions are left out.
     """
@@ -48,7 +48,7 @@ def _pairs(filters: Filters) -> Iterator[Pair]:
 
 
 def read_filters(pairs: Iterable[Pair]) -> Filters:
-    """The filters of a peer's question. Raises InvalidInput, also for an unknown name."""
+    """Decode the filters of a peer's query. Raises InvalidInput, also for an unknown name."""
     given: defaultdict[str, list[str]] = defaultdict(list)
     for name, text in pairs:
         given[name].append(text)

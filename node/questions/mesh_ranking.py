@@ -24,15 +24,15 @@ from storage.model import MemoryId, NodeId, Resident
 
 @dataclass(frozen=True, slots=True, eq=False)
 class MeshRanking:
-    """All hits of an answer."""
+    """The local and remote hits of one mesh recall, merged and scored."""
 
     own: Mapping[MemoryId, RecallHit]
     """The hits of this node."""
     merged: Merged
     memories: Sequence[Resident]
-    """Those of `merged`, in its order."""
+    """The memories of `merged.hits`, in the same order."""
     scored: Sequence[Scored]
-    """By falling score."""
+    """Sorted by descending score."""
     contested: Collection[RemoteRecord]
     """Remote hits of which members sent different versions, or a newer one than the local row."""
 
@@ -62,7 +62,7 @@ class MeshRanking:
         return next((score for place, score, _ in self.scored if member in via[place]), 0.0)
 
     def hit(self, scored: Scored, home: NodeId) -> RecallHit:
-        """A hit as callers get it; `home` is the owning node, used for a local hit."""
+        """A hit as callers get it; `home` is the owning node, ignored for a remote hit."""
         place, score, lift = scored
         found, memory = self.merged.hits[place], self.memories[place]
         cosine, words = float(self.merged.cosines[place]), float(self.merged.words[place])
@@ -124,7 +124,7 @@ def rank(
     replies: Collection[MemberReply],
     weights: Mapping[str, float],
 ) -> MeshRanking:
-    """Rank what this node and members found; `weights` are those of the terms of the question."""
+    """Rank local and remote hits together; `weights` are the weights of the query terms."""
     settings = context.settings
     here = {hit.memory.id: hit for hit in own}
     merged = merge(

@@ -1,6 +1,7 @@
 """Recall over the mesh: the hits of this node and those of members, ranked as one list.
 
-Members are queried concurrently with the local search. Their hits are returned but not stored.
+Members (the other nodes of the agent's project) are chosen by their digests, which summarise their
+memories, and queried concurrently with the local search. Their hits are returned but not stored.
 Without remote hits the answer is the local one.
 """
 
@@ -54,7 +55,7 @@ SEND_PAUSE_S: Final = 0.001
 async def recall_mesh(
     context: MemoryContext, mesh: GossipContext, query: RecallQuery, *, auto: bool
 ) -> RecallResult:
-    """`recall`, and what members of the agent's project find; `RecallResult.mesh` names them.
+    """`recall` plus the hits of the project's members; `RecallResult.mesh` lists those queried.
 
     With `auto`, members are queried only if the third local hit is weak. Raises as `recall`; a
     member or network failure gives a partial answer, reported in `degraded`.
@@ -108,7 +109,7 @@ async def recall_mesh(
 
 
 def _project_to_ask(context: MemoryContext, search: PreparedQuery) -> ProjectId | None:
-    """The project whose members may have hits; None when all that the agent may see is here."""
+    """The project whose members may have hits; None when every possible hit is local."""
     reader, filters = search.reader, search.filters
     agents = readable_agents(reader, filters.agents)
     if (
@@ -139,7 +140,7 @@ async def _search_both(
     question: MeshQuestion,
     ends: float,
 ) -> tuple[RecallResult, MeshAnswer]:
-    """The local answer and that of the members, searched side by side."""
+    """Search locally and query the members concurrently; returns both answers."""
     found: list[RecallResult | MnemeshError] = []
 
     async def search_here() -> None:

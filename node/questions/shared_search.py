@@ -24,7 +24,7 @@ def member_of(project: ProjectId) -> Reader:
 
 
 async def search_shared(context: MemoryContext, asked: Ask) -> list[MemoryId]:
-    """The best memories for a question that members of its project may know, best first.
+    """The ids of the best hits that members of the query's project may read, best first.
 
     Changes nothing: no access is counted, nothing is loaded. Raises InvalidInput.
     """

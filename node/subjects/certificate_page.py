@@ -1,6 +1,6 @@
-"""A certificate of erasure as one page in plain words, to print or to send.
+"""Renders a certificate of erasure as one HTML page in plain language, to print or to send.
 
-All that it says comes from the signed documents; it has no contents of memories and no names.
+The page is derived only from the signed documents; it contains no memory texts and no names.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ def verified_page(files: Mapping[str, bytes]) -> bytes:
 def certificate_page(
     certificate: bytes, receipts: Iterable[bytes], closure: bytes | None, report: Report
 ) -> str:
-    """The page for a certificate; `report` is that of the verifier on all documents."""
+    """The page for a certificate; `report` is the verifier's result for all documents."""
     stated = _predicate(certificate)
     closed = _predicate(closure)["recipients"] if closure else ()
     answers = {one["node_id"]: ANSWERS[one["status"]] for one in closed}

@@ -31,11 +31,11 @@ from storage.rows import data_subjects, holdings
 from storage.rows.data_subjects import SearchedPart, SubjectMatch, SubjectTraces
 from storage.rows.holdings import HeldMemories
 
-MAX_WHOLE: Final = 50  # memories of a page with whole texts
+MAX_WHOLE: Final = 50  # maximum memories per page when full texts are requested
 MAX_TEXTS: Final = 4 << 20
-"""Characters of the whole texts of a page; one memory may have more."""
+"""Maximum characters of text per page; a page with a single memory may exceed it."""
 MAX_REPORTED: Final = 100_000
-"""Memories of a report."""
+"""Maximum memories in a report."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,12 +51,12 @@ class Conditions:
 
 @dataclass(frozen=True, slots=True)
 class SubjectPage:
-    """Memories and logged questions in id order."""
+    """Memories and logged queries in id order."""
 
     rows: list[SubjectMatch]
-    next: MemoryId | None  # the last one, if there may be more
-    names: dict[AgentId, str]  # of their agents, as far as the node knows them
-    other_projects: int = 0  # of the node, whose memories the search did not cover
+    next: MemoryId | None  # cursor: the last id, if there may be more
+    names: dict[AgentId, str]  # agent names, where this node knows them
+    other_projects: int = 0  # projects of the node that the search did not cover
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +74,7 @@ class SubjectHoldings:
 
 @dataclass(frozen=True, slots=True)
 class SubjectFinder:
-    """The searches of one node. `retention` returns how long each kind of data is kept."""
+    """Data subject searches on this node. `retention` returns the retention periods."""
 
     memory: MemoryContext
     recall_log: RecallLog
@@ -129,7 +129,7 @@ class SubjectFinder:
     async def answer(self, asked: SubjectAsk, within: Collection[ProjectId | None]) -> bytes:
         """The answer to an officer of another node: a SubjectPage or SubjectHoldings in msgpack.
 
-        It has what the agents of this node remember in the projects `within`; None: in no project.
+        Covers the memories of this node's agents in the projects `within`; None means no project.
         Raises as `search`.
         """
         given = Conditions(
@@ -175,7 +175,7 @@ async def _read(
 
 
 def _fitting(rows: Sequence[SubjectMatch]) -> list[SubjectMatch]:
-    """The first rows whose texts have MAX_TEXTS characters together, at least one."""
+    """The leading rows whose texts total at most MAX_TEXTS characters, but at least one row."""
     room = MAX_TEXTS
     kept: list[SubjectMatch] = []
     for row in rows:

@@ -33,7 +33,7 @@ UNREADABLE: Final = "its answer is not valid"
 
 @dataclass(frozen=True, slots=True)
 class Officer:
-    """The requester: the credential's pseudonym, and its project, if any."""
+    """A compliance officer who queries members: the credential's pseudonym and project, if any."""
 
     mesh: GossipContext
     requester: bytes

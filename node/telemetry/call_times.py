@@ -1,4 +1,4 @@
-"""How long the last calls of each operation took, in memory since the start."""
+"""Durations of the most recent calls of each operation, kept in memory."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from math import ceil
 from typing import Final, TypeAlias
 
 SAMPLES: Final = 1_000
-"""Durations that are kept of each operation."""
+"""Durations kept per operation."""
 
 
 @dataclass(frozen=True, slots=True)
 class CallTimes:
-    """Milliseconds of the last calls."""
+    """Latency statistics of the most recent calls, in milliseconds."""
 
     count: int
     mean: float
@@ -25,7 +25,7 @@ class CallTimes:
 
 
 Durations: TypeAlias = defaultdict[str, deque[float]]
-"""Seconds of the last calls by operation. Any thread may append some."""
+"""Durations in seconds of the most recent calls, by operation. Any thread may append."""
 
 
 def new_durations() -> Durations:
@@ -34,7 +34,7 @@ def new_durations() -> Durations:
 
 
 def call_times(durations: Durations) -> dict[str, CallTimes]:
-    """The times of each operation that was called."""
+    """Latency statistics for each operation that was called."""
     return {name: summary(each.copy()) for name, each in sorted({**durations}.items())}
 
 

@@ -1,9 +1,9 @@
-"""What a log line shows: ids, reasons, addresses and numbers, and never texts of memories.
+"""Log formatting and redaction: ids, reasons, addresses and numbers are shown, memory texts never.
 
-A line has the constant message of the call, the values that fill it, and named values:
+A line has the constant format string of the log call, its arguments, and structured fields:
 `log.info("peer admitted", extra={"data": {"peer": ..., "port": ...}})`. Numbers, ids, enums and
-errors are shown everywhere, other texts only under the names in DATA_KEYS. Of an error of a library
-the type and the error of the system are shown, because drivers quote their input in messages.
+errors are always shown, other strings only under the keys in DATA_KEYS. For a library's exception
+only the type and the OS error are shown, because drivers quote their input in messages.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ MAX_FRAMES: Final = 30
 """Innermost frames of a logged traceback."""
 MAX_TEXT: Final = 500  # characters
 MAX_ID: Final = 16
-"""Bytes of an id; secret keys are longer."""
+"""Maximum length in bytes of a binary value that is logged as an id; secret keys are longer."""
 OWN_LOGGERS: Final = ("node", "gossip", "erasure", "storage")
 
 DATA_KEYS: Final = frozenset(
@@ -35,7 +35,7 @@ DATA_KEYS: Final = frozenset(
         *("state", "step", "todo", "warning", "worker"),
     }
 )
-"""Names of texts that are logged: ids of peers and requests, never of agents."""
+"""Keys whose string values are logged. They may hold ids of peers and requests, never of agents."""
 _SENTENCES = frozenset({"path", "problem", "reason", "todo", "warning"})
 _TOKEN = re.compile(r"[\w.:/@#+\-\[\]]{1,128}", re.ASCII)
 _PLACEHOLDER = re.compile(r"%(?:\((\w+)\))?([-+ #0]*\d*(?:\.\d+)?[a-zA-Z])|%%")
@@ -73,7 +73,7 @@ def identity(record: logging.LogRecord) -> Hashable:
 
 
 class JsonLines(logging.Formatter):
-    """One JSON object on a line."""
+    """Formats each record as one line of JSON."""
 
     def format(self, record: logging.LogRecord) -> str:
         """See `describe`."""
@@ -154,7 +154,7 @@ def _data(values: object) -> dict[str, Any]:
 
 
 def _value(key: str, value: object) -> object:
-    """A value under its name; a text only under those of DATA_KEYS."""
+    """The loggable form of a field's value; strings are withheld unless the key is in DATA_KEYS."""
     shown = _filling(value)
     if shown != WITHHELD or key not in DATA_KEYS:
         return shown

@@ -1,4 +1,4 @@
-"""Log files and the log on standard error: levels, age, repeated lines.
+"""Logging to files and standard error: levels, rotation, and suppression of repeated lines.
 
 `log_lines.py` decides what a line shows.
 """
@@ -24,27 +24,27 @@ KEEP_DAYS: Final = 14
 MAX_FILES: Final = 50
 """Maximum number of files, whatever their age, so that logs take at most 500 MB."""
 MAX_REPEATS: Final = 1_000
-"""Different lines whose repetitions are counted at a time."""
+"""Maximum distinct lines whose repetitions are tracked."""
 MAX_RECENT: Final = 500
-"""Warnings and errors that telemetry shows."""
+"""Recent warnings and errors kept for the telemetry API."""
 REPEAT_S: Final = 60.0
-"""Seconds after which a line that repeats itself is written again, with its count."""
+"""Seconds after which a repeated line is written again, with its count."""
 
 
 @dataclass(frozen=True, slots=True)
 class LogSettings:
     """What is logged where."""
 
-    level: str = "info"  # least level: debug, info, warning or error
+    level: str = "info"  # minimum level: debug, info, warning or error
     format: str = "auto"  # on standard error: text, json, or text on a terminal only
     keep_days: int = KEEP_DAYS  # age at which a file is deleted
 
 
 class DailyFile(logging.Handler):
-    """Writes `daemon-YYYY-MM-DD.log` with mode 0600; a file of 10 MB gets a time suffix.
+    """Writes `daemon-YYYY-MM-DD.log` with mode 0600; at 10 MB it is rotated with a time suffix.
 
     Files older than `keep_days` are deleted. A failed write is reported on standard error, without
-    text.
+    the line's text.
     """
 
     def __init__(
@@ -108,7 +108,7 @@ class DailyFile(logging.Handler):
                 file.unlink(missing_ok=True)
 
     def _free_name(self, path: Path, now: datetime) -> Path:
-        """A suffix from the time, larger than those of the day, so that names sort by age."""
+        """The path for a rotated file; its time suffix exceeds all of that day, to sort by age."""
         suffixes = (old.name.split(".")[1] for old in path.parent.glob(f"{path.stem}.*.log"))
         newest = max((int(suffix) for suffix in suffixes if suffix.isdecimal()), default=-1)
         number = max(int(f"{now:%H%M%S}{now.microsecond // 1000:03d}"), newest + 1)
@@ -124,7 +124,7 @@ class _Console(logging.StreamHandler[TextIO]):
 class _Repeats:
     """The repetitions of one line since it was written."""
 
-    until: float  # monotonic time at which they are written
+    until: float  # monotonic time at which the count is logged
     count: int = 0
     last: logging.LogRecord | None = None
 
@@ -132,8 +132,8 @@ class _Repeats:
 class Repeats(logging.Handler):
     """Forwards lines to other handlers; a repeated line only once a minute, with its count.
 
-    Lines that differ only in numbers count as equal. Those with the id of a request differ by it,
-    and debug lines are always passed on.
+    Lines that differ only in numbers count as equal. Lines with different request ids do not, and
+    debug lines are always forwarded.
     """
 
     def __init__(
@@ -145,7 +145,7 @@ class Repeats(logging.Handler):
         self._seen: dict[Hashable, _Repeats] = {}  # in the order of `until`
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Pass a line on or count it, and write the counts that are due."""
+        """Forward a line or count it, and write the counts that are due."""
         now = self._clock()
         self._write_due(now)
         if record.levelno <= logging.DEBUG:
@@ -204,7 +204,7 @@ class RecentLines(logging.Handler):
 
 
 RECENT: Final = RecentLines()
-"""Those of this process."""
+"""The recent warnings and errors of this process."""
 
 
 QUIET: Final = ("a2a",)
@@ -220,7 +220,7 @@ def open_logs(
 ) -> Iterator[None]:
     """Log to files in `folder` and to `console` until the block ends.
 
-    Replaces the handlers of the root logger meanwhile. Libraries are logged from warning on.
+    Replaces the handlers of the root logger meanwhile. Libraries log only warnings and above.
     """
     settings = settings or LogSettings()
     targets: list[logging.Handler] = [RECENT]
@@ -257,7 +257,7 @@ def set_level(level: str) -> None:
 
 
 def report_failure(record: logging.LogRecord) -> None:
-    """Write on standard error that a line was lost, with the place of the log call."""
+    """Write on standard error that a line was lost, with the source location of the log call."""
     with suppress(OSError, ValueError):  # it is closed, so nothing is left to report to
         if sys.stderr is not None:
             sys.stderr.write(f"a log line of {record.module}:{record.lineno} was lost\n")

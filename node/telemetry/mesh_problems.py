@@ -1,6 +1,7 @@
 """What is wrong between this node and its peers: quarantine, addresses, clocks, refused records.
 
-The text of a problem with a peer is about that peer.
+A quarantined node exchanges no memories until it has received the deletions that it missed. The
+text of a problem with a `peer` is a predicate with that peer as its subject.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
     from node.services import Services
 
 FIRST_CONTACT: Final = timedelta(seconds=10)
-"""After the start, within which peers are expected to be reached."""
+"""Grace period after startup before unreachable peers are reported."""
 LATE: Final = timedelta(hours=1)
 """Age at which deletions without an acknowledgement are a problem."""
 REFUSED: Final = timedelta(days=1)
@@ -82,7 +83,7 @@ def stamp_problems(services: Services) -> Iterator[NodeProblem]:
 
 
 def link_problems(services: Services) -> Iterator[NodeProblem]:
-    """Members without contact, other models, and clocks that differ too much."""
+    """Unreachable members, mismatched embedding models, and clock skew."""
     mesh = services.mesh
     if services.local.wall() - services.started_at > FIRST_CONTACT:
         silent = [each for each in mesh.members() if each.status == PeerState.DEAD]
@@ -130,7 +131,7 @@ def _unreachable(services: Services, member: MemberView) -> NodeProblem:
 
 
 def address_problems(services: Services) -> Iterator[NodeProblem]:
-    """Projects whose members connect to another port than that of this node."""
+    """Projects whose members dial a different port than this node listens on."""
     mesh, own = services.mesh, services.local.node_id
     address = mesh.address()
     for project in mesh.access.current.projects.values():

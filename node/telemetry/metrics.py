@@ -1,4 +1,4 @@
-"""The Prometheus metrics of a node, in one dataclass for each part.
+"""The Prometheus metrics of a node, in one dataclass per subsystem.
 
 The annotation of a field declares its collector: kind, help text, label names, buckets. Label
 values come from small fixed sets, never from ids. Each node has its own registry, so that several
@@ -204,5 +204,5 @@ def _build(part: Callable[..., T], name: str, registry: CollectorRegistry) -> T:
 
 @cache
 def _declared(part: Callable[..., object]) -> dict[str, Any]:
-    """The annotations of a part, read once in a process."""
+    """The annotations of a metrics dataclass, cached per process."""
     return get_type_hints(part, include_extras=True)

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from node.services import Services
 
 MOST: Final = 20
-"""Problems of one kind that are listed."""
+"""Maximum problems listed per kind."""
 FULL_BYTES: Final = 64 << 20
 LOW_BYTES: Final = 10 << 30
 LOW_SHARE: Final = 0.05
@@ -71,7 +71,7 @@ def disk_problems(folder: Path) -> Iterator[NodeProblem]:
 
 
 async def database_problems(services: Services) -> AsyncIterator[NodeProblem]:
-    """A database that takes no writes, and erasures that are late."""
+    """A database that accepts no writes, and overdue erasures."""
     problem = _write_problem(services)
     if problem is not None:
         yield problem
@@ -90,7 +90,7 @@ async def database_problems(services: Services) -> AsyncIterator[NodeProblem]:
 
 
 async def ledger_problems(services: Services) -> AsyncIterator[NodeProblem]:
-    """Ledgers that contradict a head that their node signed before."""
+    """Forks: erasure ledgers that contradict a tree head that their node signed earlier."""
     forks = [one for one in await services.db.read(ledger.forks) if one.settled_at is None]
     known = await services.db.read(peers.all_peers) if forks else []
     nodes = {keyid(one.ledger_key): one.peer_id.hex() for one in known if one.ledger_key}
@@ -147,7 +147,7 @@ def graph_problems(services: Services) -> Iterator[NodeProblem]:
 
 
 def certificate_problems(services: Services) -> Iterator[NodeProblem]:
-    """Certificates that expire within 30 days: the node's own and that of HTTPS."""
+    """Certificates that expire within 30 days: the node certificate and the HTTPS one."""
     workspace = services.workspace
     files = {
         "certificate_expiring": (

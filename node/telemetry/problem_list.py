@@ -23,13 +23,13 @@ ORDER: Final = ("not_ready", "database", "no_space", "disk_full")
 
 
 class ProblemList:
-    """The present problems, and when each was first seen."""
+    """The current problems, and when each was first seen."""
 
     def __init__(self) -> None:
         self._known: dict[Key, NodeProblem] = {}
 
     async def check(self, services: Services) -> list[NodeProblem]:
-        """All problems now, those that cause others first. Logs new ones and those that ended."""
+        """All current problems, root causes first. Logs new and resolved ones."""
         now = services.local.wall()
         found = {_key(each): self._dated(each, now) for each in await _find(services)}
         for key, problem in found.items():
@@ -81,7 +81,7 @@ def _key(problem: NodeProblem) -> Key:
 
 
 def _logged(problem: NodeProblem) -> dict[str, str]:
-    """Without the name of the project, which an erasure removes everywhere."""
+    """The log fields of a problem; omits the project name, which an erasure must remove."""
     named = {"code": problem.code, "peer": problem.peer, "erasure": problem.erasure}
     shown = {name: value for name, value in named.items() if value is not None}
     return shown | {"problem": problem.text, "todo": problem.todo}

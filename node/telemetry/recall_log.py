@@ -21,9 +21,9 @@ from storage.rows.maintenance import logged_recalls
 from storage.rows.maintenance.logged_recalls import LoggedRecall
 
 MAX_WAITING: Final = 1_000
-"""Recalls that wait for the next write; the oldest are dropped above it."""
+"""Maximum recalls buffered for the next write; beyond it the oldest are dropped."""
 MAX_QUERY: Final = 2_000
-"""Characters of a question that are kept."""
+"""Maximum characters stored of a query."""
 
 
 class RecallLog:
@@ -44,7 +44,7 @@ class RecallLog:
         self._waiting: deque[LoggedRecall] = deque(maxlen=MAX_WAITING)
 
     def add(self, agent: AgentProfile, query: str, found: RecallResult, seconds: float) -> None:
-        """Log a recall with a question; never blocks."""
+        """Buffer a recall, unless it has no query text; never blocks."""
         if not query:
             return
         self._waiting.append(

@@ -1,1 +1,1 @@
-"""Periodic work of a node, and the re-embedding of a stopped one."""
+"""Periodic background workers, and the offline re-embedding of a stopped node."""

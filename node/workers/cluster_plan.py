@@ -17,7 +17,7 @@ Floats = NDArray[np.float32]
 Places = NDArray[np.intp]
 
 CLUSTER_SIZE: Final = 64
-"""Members of a new cluster."""
+"""Target number of members of a new cluster."""
 MAX_CLUSTER_SIZE: Final = 2 * CLUSTER_SIZE
 """Members above which a cluster is split."""
 ROUNDS: Final = 6
@@ -25,11 +25,11 @@ ROUNDS: Final = 6
 BLOCK: Final = 4_096
 """Vectors that are compared with all centroids per batch."""
 PER_PARENT: Final = 8
-"""Clusters under one of the level above."""
+"""Target number of child clusters per parent cluster."""
 
 
 def units(vectors: Floats) -> Floats:
-    """Rows scaled to length 1; a row of zeros stays, since a centroid can be one."""
+    """Rows scaled to length 1; a zero row, which a centroid can be, stays zero."""
     lengths = np.linalg.norm(vectors, axis=1, keepdims=True)
     scaled: Floats = (vectors / np.maximum(lengths, 1e-12)).astype(np.float32)
     return scaled
@@ -67,8 +67,8 @@ def parts(vectors: Floats, count: int, seed: int = 0) -> Places:
 def plan_placing(vectors: Floats, centroids: Floats) -> tuple[Places, int]:
     """The cluster of each vector, shape (n,), and the number of new clusters.
 
-    Indexes from `len(centroids)` on are new clusters, which are made when there are many vectors
-    for the existing ones.
+    Indexes from `len(centroids)` on are new clusters, which are created when there is no cluster or
+    at least MAX_CLUSTER_SIZE vectors per existing one.
     """
     existing = len(centroids)
     if len(vectors) >= MAX_CLUSTER_SIZE * max(existing, 1) or not existing:

@@ -1,8 +1,9 @@
-"""Consolidation: clusters of near memories, and summary texts for the clusters of a project.
+"""Consolidation: clusters of similar memories, and summary texts for the clusters of a project.
 
-A pass does a bounded part of each step, in small transactions, with the arithmetic in a thread. A
-trigger marks a cluster dirty when a member leaves it, so its centroid and text are computed again.
-Summaries are never announced: they route searches and describe the node's interests.
+Each run (`Pass`) does a bounded part of every step, in small transactions, with the arithmetic in a
+thread. A trigger marks a cluster dirty when a member leaves it, so that its centroid and text are
+recomputed. Summaries are never sent to peers: they route searches and describe the node's
+interests. A beacon is the summary of a parent cluster that was unchanged for 24 h.
 """
 
 from __future__ import annotations
@@ -43,45 +44,45 @@ log = logging.getLogger(__name__)
 
 INTERVAL_S: Final = 60.0
 MAX_PLACED: Final = 20_000
-"""Rows without a cluster that one pass assigns."""
+"""Maximum unclustered rows assigned per run."""
 ROWS_PER_COMMIT: Final = 500
-"""Rows that one transaction changes."""
+"""Rows assigned per transaction."""
 MAX_SPLITS: Final = 1_000
-"""Clusters that one pass splits."""
+"""Maximum clusters split per run."""
 SPLITS_PER_MOVE: Final = 32
 """Clusters that are split before the rows around them are moved."""
 SPLIT_NEIGHBOURS: Final = 6
 """Clusters around a new part whose rows may move."""
 REFINE_CLUSTERS: Final = 400
-"""Clusters with a new centroid whose members one pass compares with other centroids."""
+"""Maximum clusters with a new centroid whose members are compared with other centroids per run."""
 REFINE_NEIGHBOURS: Final = 32
-"""Centroids that they are compared with."""
+"""Nearest centroids that those members are compared with."""
 MIN_GAIN: Final = 0.01
-"""Least gain in cosine for which a member moves."""
+"""Minimum gain in cosine similarity for a member to move."""
 MIN_MOVES: Final = 3
-"""Least members that leave a cluster together, since its summary text is deleted then."""
+"""Minimum members that leave a cluster together, since a move deletes the cluster's summary."""
 TEXTS_PER_STEP: Final = 200
-"""Summary texts that one step writes."""
+"""Maximum summary texts written per step."""
 PARENT_CANDIDATES: Final = 2_000
-"""Clusters without a parent that one pass groups."""
+"""Maximum parentless clusters grouped per run."""
 STABLE: Final = timedelta(hours=24)
 """Age without a change after which a summary becomes a beacon."""
 DRIFT: Final = 0.25
-"""Share by which a cluster grows or shrinks until it gets a new centroid."""
+"""Relative change in size beyond which a cluster's centroid is recomputed."""
 MAX_DRIFTED: Final = 2_000
-"""Clusters that get a new centroid in one pass."""
+"""Maximum centroids recomputed per run because of DRIFT."""
 MAX_DIRTY: Final = 5_000
-"""Dirty clusters that one step computes again."""
+"""Maximum dirty clusters recomputed per step."""
 SOURCE: Final = "consolidation"
 """Source type and author of summary texts."""
 
 
 @dataclass(frozen=True, slots=True)
 class Pass:
-    """Counts of one pass."""
+    """Counts of one consolidation run."""
 
     recomputed: int = 0
-    """Dirty clusters that were computed again."""
+    """Dirty clusters that were recomputed."""
     placed: int = 0
     """Rows that got a cluster."""
     split: int = 0
@@ -115,7 +116,7 @@ class Consolidation:
         self._metrics = metrics
         self._rng = random.Random(int.from_bytes(node.random_bytes(8), "big"))
         self._whole: dict[int, int] = {}
-        """Members of each cluster when it could not be split, since their vectors are equal."""
+        """Size of each cluster when a split last failed because its vectors were all equal."""
         self._refined = (node.wall(), 0)
         self._one_pass = trio.Lock()
         self._limiter = trio.CapacityLimiter(1)
@@ -131,7 +132,7 @@ class Consolidation:
         )
 
     async def tick(self) -> Pass:
-        """Run one pass."""
+        """Run every step once."""
         async with self._one_pass:
             recomputed = await self._recompute_dirty()
             placed = await self._place()
@@ -405,10 +406,10 @@ async def _insert_parts(
 async def _move_members(
     tx: Tx, model: str, moves: Sequence[tuple[MemoryId, int, int]], *, recentre: bool
 ) -> int:
-    """Move rows between clean clusters; returns the count. Those that they leave become dirty.
+    """Move rows between clean clusters; returns the count. Source clusters become dirty.
 
-    Without `recentre` the others keep their centroid until DRIFT, as after new memories. A new one
-    has their members refined again, which spreads over all clusters.
+    Without `recentre` the target clusters keep their centroids until DRIFT is exceeded, as after
+    inserts. A new centroid has its members refined again, which would cascade over all clusters.
     """
     if not moves:
         return 0
@@ -473,7 +474,7 @@ class _Neighbours:
         }
 
     def of(self, cluster: Cluster, count: int) -> dict[int, Cluster]:
-        """A cluster and the `count` nearest ones, of which it is one, by id."""
+        """The `count` nearest clusters by id, including the cluster itself."""
         group = self._groups[cluster.project_id]
         distances = -(self._units[cluster.project_id] @ cluster.centroid)
         places = np.argpartition(distances, min(count, len(group) - 1))[:count].tolist()
@@ -481,7 +482,7 @@ class _Neighbours:
 
 
 def _regions(splits: Sequence[Sequence[int]], by_id: Mapping[int, Cluster]) -> list[list[Cluster]]:
-    """The parts of each split that exist, with their neighbours."""
+    """For each split, the parts that still exist and their neighbouring clusters."""
     neighbours = _Neighbours(by_id.values())
     regions = []
     for parts in splits:

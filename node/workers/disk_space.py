@@ -1,7 +1,7 @@
 """Refuses new memories when the disk is nearly full.
 
 PostgreSQL stops when it has no space for its write-ahead log, and does not start again without it.
-The space that is left is for deletions, which write to that log, too.
+The remaining space is reserved for deletions, which write to that log, too.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ MARGIN_BYTES: Final = 16 << 20
 async def check_free_space(db: Database, folder: Path | None) -> None:
     """Set or clear the database's fault `no_space`.
 
-    `folder` is that of the embedded server; None for another one, whose errors report a full disk.
-    The fault is cleared when 8 MB can be written. Raises NoSpace until then.
+    `folder` is the embedded server's data folder; None for an external server, whose errors report
+    a full disk. The fault is cleared when 8 MB can be written. Raises NoSpace until then.
     """
     has_fault = db.fault is not None and db.fault.code == NoSpace.code
     if folder is not None:

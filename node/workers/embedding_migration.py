@@ -26,9 +26,9 @@ from storage.rows.maintenance.reembed_rows import ReembedProgress
 BATCH: Final = 256
 """Texts that are embedded in one call."""
 SAMPLE_ROWS: Final = 256
-"""Memories that are embedded for the estimate and not stored."""
+"""Memories embedded for the estimate; their vectors are discarded."""
 ROW_BYTES: Final = 220
-"""Bytes of a stored vector without its components."""
+"""Overhead in bytes of a stored vector, excluding its components."""
 ROW_S: Final = 0.0005
 """Seconds to store a vector."""
 LOG_SHARE: Final = 1.5
@@ -51,7 +51,7 @@ class Estimate:
     rows: int
     """Memories that lack a new vector."""
     done: int
-    """Memories that have one from an earlier run."""
+    """Memories that have a new vector from an earlier run."""
     characters: int
     seconds: float
     bytes: int
@@ -76,8 +76,8 @@ class Step:
 async def estimate(db: Database, embedder: Embedder, folder: Path | None) -> Estimate | None:
     """The cost, measured on up to 256 memories; None when all have a vector of the model.
 
-    `folder` is that of an embedded database. Raises Conflict when vectors of more than two models
-    are stored.
+    `folder` is the embedded server's data folder, if any. Raises Conflict when vectors of more than
+    two models are stored.
     """
     old = await _old_model(db, embedder.model_id)
     if old is None:

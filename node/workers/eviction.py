@@ -1,8 +1,8 @@
 """Eviction of idle memories from the hot graph (in-memory vector index); their rows stay.
 
-The same pass removes expired memories, which searches would have to skip until retention deletes
-them, rebuilds an index with too many dead slots, and adds accesses to the counts in the rows: a
-restart loads the most recalled memories first.
+Each tick also removes expired memories, which searches would have to skip until retention deletes
+them, rebuilds an index with too many dead slots, and flushes access counts to the rows, so that a
+restart loads the most recalled memories first. The ceiling is the graph's maximum size.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ from storage.rows import memories
 
 INTERVAL_S: Final = 60.0
 INLINE_RESIDENTS: Final = 2_000
-"""Memories in the graph up to which the plan is made on the event loop, in less than 1 ms."""
+"""Graph size up to which eviction runs on the event loop, where planning takes less than 1 ms."""
 
 
 class Eviction:
-    """The worker of one hot graph."""
+    """The eviction worker of one hot graph."""
 
     def __init__(
         self,
@@ -40,7 +40,7 @@ class Eviction:
         self._wall = wall
         self._metrics = metrics
         self._last_ms = wall_ms(wall)
-        """The wall clock at the last pass, or at the start, which loads no expired memories."""
+        """Wall clock in ms at the last tick, or at startup, which loads no expired memories."""
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Call `tick` every minute, and within 5 s of a lower ceiling, until cancelled."""
@@ -51,9 +51,9 @@ class Eviction:
         return 1.0 if stats.resident > stats.ceiling else INTERVAL_S
 
     async def tick(self) -> int:
-        """Evict down to the ceiling and one batch of idle memories; returns the number of these.
+        """Evict down to the ceiling, then one batch of idle memories; returns that batch's size.
 
-        Then writes accesses, and rebuilds the index if needed.
+        Also flushes access counts, and rebuilds the index if needed.
         """
         started = trio.current_time()
         if len(self._residency.graph) <= INLINE_RESIDENTS:

@@ -11,20 +11,20 @@ from storage.hot.rebuild import trim_heap
 
 INTERVAL_S: Final = 5.0
 NEW_PAGES: Final = 2_048
-"""Page faults of the process after which a trim is due: 8 MiB. An idle node does none."""
+"""Minor page faults (8 MiB) after which a trim is due, so an idle node never trims."""
 
 
 class HeapTrim:
-    """The worker of one process."""
+    """The heap trimming worker; one per process."""
 
     def __init__(self) -> None:
         self._faults = _page_faults()
         self._grew = False
 
     async def tick(self) -> bool:
-        """Trim the heap in a thread if that is due, in some ms; returns whether it was.
+        """Trim the heap in a thread if due, which takes milliseconds; returns whether it did.
 
-        It is due after growth, and once more: a burst frees most when it ends.
+        A trim is due after growth and on the next tick, since a burst frees most when it ends.
         """
         grew_before, self._grew = self._grew, _page_faults() - self._faults >= NEW_PAGES
         if not (self._grew or grew_before):

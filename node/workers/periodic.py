@@ -27,9 +27,9 @@ async def every(
 ) -> None:
     """Run `work` every `interval()` seconds, from start to start, until cancelled.
 
-    The first pass starts after `first_after` seconds, by default after one interval. An error is
-    logged, `on_failure` is called, and the next pass comes at its time. After a pass that took
-    longer than the interval the next one starts at once; missed passes are skipped.
+    The first run starts after `first_after` seconds, by default after one interval. An error is
+    logged, `on_failure` is called, and the schedule continues. After a run that took longer than
+    the interval the next one starts at once; missed runs are skipped.
     """
     task_status.started()
     started = trio.current_time()
@@ -45,7 +45,7 @@ async def every(
             log.warning("a pass failed: %s", error, extra={"data": {"worker": name}})
             _count(on_failure)
         except Exception:
-            # One failed pass must not end the worker.
+            # One failed run must not end the worker.
             log.exception("a pass failed", extra={"data": {"worker": name}})
             _count(on_failure)
         await _pause(started, interval)

@@ -40,7 +40,7 @@ SOFT_DELETED: Final = "soft_deleted"
 GRAPH_LINKS: Final = "graph_links"
 TASKS: Final = "tasks"
 OF_DELETED: Final = (GRAPH_LINKS, EMBEDDINGS, SOFT_DELETED)
-"""Steps about soft-deleted memories; each needs those before it."""
+"""Steps about soft-deleted memories; each depends on the preceding ones."""
 LIFECYCLE: Final = (
     EXPIRED,
     TASKS,
@@ -108,7 +108,7 @@ CATEGORIES: Final = {
     "hashes of erased texts": "suppressed_texts",
     "requests of persons, holds": "registers",
 }
-"""The step that deletes each category of `settings.retention_periods`, after those it needs."""
+"""The final step that deletes each category of `settings.retention_periods`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,7 +130,7 @@ class Cutoffs:
 
 
 def cutoffs(settings: RetentionSettings, now: datetime) -> Cutoffs:
-    """`now` less the time to live of each kind."""
+    """`now` minus the TTL of each kind of row."""
 
     def ago(ms: int) -> datetime:
         return now - timedelta(milliseconds=ms)
@@ -154,7 +154,7 @@ def cutoffs(settings: RetentionSettings, now: datetime) -> Cutoffs:
 def steps_due(
     settings: RetentionSettings, now: datetime, last_lifecycle: datetime | None
 ) -> tuple[str, ...]:
-    """Steps about the mesh; all steps once `lifecycle_interval_ms` has passed."""
+    """The MESH steps, or all steps once `lifecycle_interval_ms` has passed."""
     interval = timedelta(milliseconds=settings.lifecycle_interval_ms)
     if last_lifecycle is None or now - last_lifecycle >= interval:
         return ALL
@@ -180,9 +180,9 @@ class StepState:
     step: str
     due: int
     held: int
-    """Under a legal hold, of a scope that is being erased, or needed by other nodes."""
+    """Rows under a legal hold, of an agent or project being erased, or needed by other nodes."""
     last_run: datetime | None
-    """None: not since the start of the node."""
+    """None if the step has not succeeded since startup."""
     next_run: datetime
 
 
@@ -191,10 +191,10 @@ class RetentionReport:
     """The result of one run."""
 
     removed: dict[str, int] = field(default_factory=dict)
-    """Rows by step."""
+    """Removed rows by step."""
     failed: list[str] = field(default_factory=list)
     deferred: int = 0
-    """Due rows that a hold keeps."""
+    """Expired rows that a legal hold retains."""
 
     def as_dict(self) -> dict[str, object]:
         """The answer of a manual sweep, also logged."""
@@ -226,7 +226,7 @@ class Retention:
         self._one_run = trio.Lock()
         self._due_ids: list[MemoryId] = []
         self._unlinked: list[bytes] = []
-        """Entities that texts do not name any more."""
+        """Entities whose links to purged memories were removed in this run."""
         self._steps: dict[str, Callable[[Cutoffs], Awaitable[int]]] = {
             EXPIRED: self._expire,
             TASKS: self._drop_tasks,
@@ -263,10 +263,10 @@ class Retention:
         )
 
     async def tick(self) -> dict[str, object]:
-        """Run the steps that are due; the report.
+        """Run the steps that are due; returns the report.
 
-        None run while the clock is ahead of most peers' and not synchronised, since it would end
-        all times to live.
+        No step runs while the clock is unsynchronised and ahead of most peers', since rows would
+        expire too early.
         """
         now = self._last_tick = self._node.wall()
         is_ahead = await self._db.read(node_state.get, node_state.CLOCK_AHEAD)
@@ -276,7 +276,7 @@ class Retention:
         return await self._work(steps_due(self._settings(), now, self._last_lifecycle), now)
 
     async def sweep(self) -> dict[str, object]:
-        """Run all steps now; the report."""
+        """Run all steps now; returns the report."""
         return await self._work(ALL, self._node.wall())
 
     async def states(self) -> dict[str, StepState]:
@@ -295,9 +295,9 @@ class Retention:
         }
 
     async def check_reload(self, old: Config, new: Config) -> list[str]:
-        """Problems of a shorter time for deletions or deliveries while a member lacks an older one.
+        """Errors for a retention period lowered below the age of an unacknowledged deletion.
 
-        That member may still have the memory, and is found by these rows.
+        A member may still have that memory, and tombstone and delivery rows identify the member.
         """
         kept = ("tomb_min_retention_d", "delivery_retention_d")
         lowered = [
@@ -399,7 +399,7 @@ class Retention:
         return await expire_rows(tx, self._node, expired, actor="retention")
 
     async def _drop_tasks(self, at: Cutoffs) -> int:
-        """Delete finished tasks from the graph; their claims are deleted as memories are."""
+        """Delete finished tasks from the graph; their claims are soft-deleted like memories."""
         count, hidden = await self._db.transact(self._delete_tasks, at.now, self._limit)
         with trio.CancelScope(shield=True):
             await self._residency.hide(hidden)
@@ -418,12 +418,12 @@ class Retention:
         return len(due), hidden
 
     async def _drop_a2a_tasks(self, at: Cutoffs) -> int:
-        """Delete old tasks of other agents; idle ones are ended first."""
+        """Delete old A2A (Agent2Agent protocol) tasks; idle ones are ended first."""
         await self._run(retention.end_idle_a2a_tasks, at.now)
         return await self._run(retention.drop_a2a_tasks, at.a2a_tasks)
 
     async def _drop_leaves(self, at: Cutoffs) -> int:
-        """Destroy leaves and leaf keys of old erasures; the number of erasures.
+        """Destroy Merkle leaves and leaf keys of old erasures; returns the number of erasures.
 
         A key without leaves, as after a crash or a repeated request, is found by its file.
         """

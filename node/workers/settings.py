@@ -16,9 +16,9 @@ class RetentionSettings:
     """How long rows are kept after they are no longer needed, in milliseconds, by kind."""
 
     interval_ms: int = HOUR_MS
-    """Between two runs of the steps that remove rows of the gossip protocol."""
+    """Interval of the steps that remove rows of the gossip protocol."""
     lifecycle_interval_ms: int = 6 * HOUR_MS
-    """Between two runs of all steps."""
+    """Interval of a run of all steps."""
     soft_deleted_ttl_ms: int = 30 * DAY_MS
     history_ttl_ms: int = 180 * DAY_MS
     completed_job_ttl_ms: int = 14 * DAY_MS
@@ -31,11 +31,11 @@ class RetentionSettings:
     tombstone_ttl_ms: int = 90 * DAY_MS
     outbox_ttl_ms: int = 7 * DAY_MS
     batch_limit: int = 500
-    """Rows that one step removes in one run."""
+    """Maximum rows that a step removes per run."""
 
 
 def retention_periods(config: Config) -> list[dict[str, str]]:
-    """How long each category of data is kept and what for, as a record of processing states it.
+    """The retention period and purpose of each data category, for a GDPR record of processing.
 
     Each has `category`, `purpose`, `kept`, `note` and the key in agent.yaml (`rule`).
     """

@@ -1,7 +1,8 @@
 """Snapshots of the hot graph (in-memory vector index): loading at startup, and scheduling.
 
-A snapshot is only a cache of the rows. It records the database state of 25 s earlier, so every
-commit that it may lack counts as a later change. A forked child writes it.
+A snapshot is only a cache of the rows. Its stamp (a position in the database's history) is at least
+25 s old, so every commit that it may lack counts as a later change. A forked child writes it.
+Residents are the memories in the graph.
 """
 
 from __future__ import annotations
@@ -41,22 +42,22 @@ TICK_S: Final = 30.0
 MAX_COMMIT_LAG_S: Final = 25.0
 """Seconds within which every commit reaches the graph; a younger stamp is not used."""
 BUSY_INTERVAL_S: Final = 60.0
-"""Least seconds between two snapshots, after many changes or a forget."""
+"""Minimum seconds between two snapshots, after many changes or a forget."""
 MAX_INTERVAL_S: Final = 900.0
 """Seconds after which any change makes a snapshot due."""
 CHANGES: Final = 1_000
-"""Changes after which the short interval applies; while more come, a tenth of the residents."""
+"""Changes after which BUSY_INTERVAL_S applies; during writes, at least a tenth of the residents."""
 MAX_SHARE: Final = 0.05
-"""Share of the time in which snapshots are written, unless MAX_INTERVAL_S have passed."""
+"""Maximum fraction of time spent writing snapshots, unless MAX_INTERVAL_S has passed."""
 STOP_S: Final = 4.0
 """Seconds for the snapshot at a graceful stop; a graph that takes longer gets none."""
 MAX_RELOADED: Final = 10_000
-"""Rows that a start reads before the node serves; `run` reads the others."""
+"""Maximum rows read at startup before the node serves; `run` reads the rest."""
 RELOAD_S: Final = 2.0
 """Seconds after which a start from a snapshot leaves the other changed rows to `run`."""
 RETRY_S: Final = 5.0
 PAGE: Final = 2_000
-"""Changed rows that the start reads per batch."""
+"""Changed rows read per batch at startup."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,17 +107,17 @@ class Snapshots:
         self._metrics = metrics
         self._stamps: deque[tuple[float, SnapshotStamp]] = deque()
         self._changed: Sequence[MemoryId] = ()
-        """Rows that `run` has still to make resident again."""
+        """Changed rows that `run` has yet to reload into the graph."""
         self._mark = _Mark(0, 0, 0.0)
         self._is_missing = False
         self._ticked = 0
-        """Changes of the graph at the last `tick`."""
+        """The graph's change counter at the last `tick`."""
 
     async def load(self) -> Start:
         """Fill the empty graph at the start of the node.
 
-        Without a file up to 10,000 rows fill it now. If there are more, or a file is refused, `run`
-        fills it while the node serves, and recalls search the rows until then.
+        Without a snapshot, up to 10,000 rows are loaded now. With more rows or a refused snapshot,
+        `run` fills the graph while the node serves, and recalls search the rows until then.
         """
         stamp = await self._stamp()
         self.start = await self._start(stamp)
@@ -151,7 +152,7 @@ class Snapshots:
     async def tick(self) -> bool:
         """Fill the graph if it can hold more rows, and write a snapshot if one is due.
 
-        Returns whether it was.
+        Returns whether a snapshot was written.
         """
         await self._fill()
         await self._stamp()
@@ -168,7 +169,7 @@ class Snapshots:
         return await trio.to_thread.run_sync(partial(self.write_now, check=check))
 
     async def last_write(self) -> None:
-        """Write changes at a graceful stop, when nothing else writes any more.
+        """Write a final snapshot at a graceful stop, after all writers have ended.
 
         Every commit is in the graph then, so the next start has no rows to read again.
         """
@@ -189,7 +190,7 @@ class Snapshots:
     ) -> SnapshotReport:
         """Write a snapshot; for a worker thread.
 
-        Without `stamp` the newest one counts that is 25 s old. `check` is called while the child
+        `stamp` defaults to the newest that is at least 25 s old. `check` is called while the child
         writes. Raises SnapshotFailed, and what `check` raises.
         """
         mark = self._now()
@@ -214,13 +215,13 @@ class Snapshots:
     def drop(self, names: Collection[str]) -> None:
         """Delete files of the folder; the next `tick` writes a new one. For a worker thread.
 
-        A node that crashes before reads its rows at the start.
+        After a crash before that, the next start loads the graph from the rows.
         """
         self.folder.remove(sorted(names))
         self._is_missing = True
 
     def status(self) -> dict[str, object]:
-        """The graph's start and the newest snapshot, for the status page."""
+        """How the graph was loaded, and the newest snapshot, for the status page."""
         return {
             "degraded": self._residency.degraded,
             "started_from": self.start.source if self.start else None,
@@ -281,7 +282,7 @@ class Snapshots:
         return Start(len(graph), "snapshot", gone=len(gone), reloaded=len(changed))
 
     async def _reload_changed(self) -> None:
-        """Make the rows resident that `_restore` left; recalls search the rows until then."""
+        """Reload the changed rows that `_restore` deferred; recalls search the rows until then."""
         if self._changed:
             log.info("%d rows changed since the snapshot and are read again", len(self._changed))
         while self._changed:
@@ -298,7 +299,7 @@ class Snapshots:
         return stamp
 
     def _settled_stamp(self) -> SnapshotStamp:
-        """The newest stamp that is 25 s old; the one of the start if none is."""
+        """The newest stamp that is at least 25 s old, else the stamp taken at startup."""
         until = time.monotonic() - MAX_COMMIT_LAG_S
         while len(self._stamps) > 1 and self._stamps[1][0] <= until:
             self._stamps.popleft()
@@ -341,7 +342,7 @@ class Snapshots:
 
 
 def check_stamp(stamp: SnapshotStamp, present: SnapshotStamp) -> None:
-    """Raises SnapshotRefused when the database cannot name the changes since the stamp."""
+    """Raises SnapshotRefused when the database is another cluster or older than the stamp."""
     if stamp.system != present.system:
         raise SnapshotRefused("foreign: of another database cluster")
     for name in ("xid", "recv_seq", "ledger_seq", "hlc"):

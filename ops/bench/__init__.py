@@ -1,1 +1,1 @@
-"""Benchmarks, each next to another program on the same data in the same run."""
+"""Benchmarks, each compared with a baseline on the same data in the same run."""

@@ -36,12 +36,12 @@ NAMES: Final = {
     "cold": "a corpus ten times the ceiling next to a pgvector HNSW index (about six minutes)",
 }
 MODULES: Final = {"import": "import_files", "ask-nodes": "ask_nodes", "million": "million.growth"}
-"""Modules of benchmarks that have another name."""
+"""Module names that differ from the name of their benchmark."""
 WIDTH: Final = 120  # columns of the output
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run the benchmark; the exit code."""
+    """Run the benchmark; returns the exit code."""
     listed = "\n".join(f"  {name:10} {what}" for name, what in NAMES.items())
     parser = argparse.ArgumentParser(
         prog="ops/dev bench",

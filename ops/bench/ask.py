@@ -1,7 +1,8 @@
-"""Questions to the members of a simulated mesh, next to one store with all memories.
+"""Recall quality of a simulated mesh, compared with a single store that has all memories.
 
-Each question is asked by a node that does not have the answer. The shares are those of the one
-store, whose ranking is the node's own. `--size` sets the number of texts.
+Each query is sent by a node that does not have the answer. It chooses the members to ask by their
+digests (summaries of their memories). Results are relative to the single store, which ranks as a
+node does. `--size` sets the number of texts.
 """
 
 from __future__ import annotations
@@ -42,11 +43,11 @@ from ops.corpus import load_default, question
 SIZES: Final = (12, 50, 200)
 QUESTIONS: Final = 300
 HARD_QUESTIONS: Final = 900
-"""One store answers less than half of the hard ones, so that more are needed for the same error."""
+"""The single store answers under half of the hard queries, so the same error margin needs more."""
 LEARNED: Final = 200
-"""Questions before those that are counted, in the mesh with a lying member."""
+"""Uncounted warm-up queries, from which a mesh learns to distrust a lying member."""
 WANTED: Final = 0.45
-"""Cosine to an interest of a node from which on it has a copy."""
+"""Minimum cosine between a text and a node's interest for that node to hold a replica."""
 BUILT: Final = 450
 """Memories of the digest whose build is timed."""
 
@@ -56,7 +57,7 @@ Placement = Literal["by subject", "random", "one has half", "each its own"]
 
 @dataclass(frozen=True, slots=True)
 class AskTask:
-    """A task with the vectors of its questions, and the answers of one store."""
+    """A retrieval task with its query vectors, and the results of the single store."""
 
     name: str
     library: Library
@@ -64,22 +65,22 @@ class AskTask:
     asked: Sequence[tuple[int, str]]
     vectors: Vectors
     alone: Ranks
-    """Ranks of the answers in one store."""
+    """Ranks of the correct answers in the single store."""
 
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What a mesh gave, as shares of one store."""
+    """The results of a mesh; recall@5 and nDCG@10 are relative to the single store."""
 
     within_5: float
     ndcg_10: float
-    asked: float  # members of a question
+    asked: float  # mean members asked per query
     late_ms: float  # 95th percentile, with round trips of 5 to 80 ms
     digest_kib: tuple[float, float]  # median and largest
 
 
 def run(console: Console, size: int = 10_000) -> int:
-    """The benchmark; the exit code."""
+    """Run the benchmark; returns the exit code."""
     result = Result("ask")
     asked: dict[str, float] = {}
     table = Table(header_style="bold", title="Shares of one store", title_justify="left")
@@ -136,7 +137,7 @@ def run(console: Console, size: int = 10_000) -> int:
 
 
 def tasks(embedder: BundledEmbedder, size: int) -> tuple[AskTask, AskTask, AskTask]:
-    """Docstrings by a question without some words, by changed words, by their first sentence."""
+    """Three tasks that find docstrings: by dropped words, changed words, and the first sentence."""
     every = load_default()
     documents = every[:: -(-len(every) // size)]
     texts = [document.text for document in documents]
@@ -161,7 +162,7 @@ def tasks(embedder: BundledEmbedder, size: int) -> tuple[AskTask, AskTask, AskTa
 
 
 def talks(embedder: BundledEmbedder) -> AskTask:
-    """Turns of conversations by a question; the subject is the speaker."""
+    """The task of finding a conversation turn by a question; its subject is the speaker."""
     task = conversations()
     library = Library(task.texts, embed(embedder, task.texts), task.order)
     speakers = [text.partition(": ")[0] for text in task.texts]
@@ -190,7 +191,7 @@ def _task(
 def ask_all(
     task: AskTask, nodes: int, placement: Placement, *, silent: float = 0.0, liars: int = 0
 ) -> Outcome:
-    """Ask a mesh the questions of a task; with liars, first those by which it learns."""
+    """Run the queries of a task on a mesh; with liars, the warm-up queries run first."""
     rng = random.Random(0)
     own, held, profiles = place(task, nodes, placement, rng)
     lying = frozenset(range(nodes - liars, nodes))
@@ -222,10 +223,10 @@ def ask_all(
 def place(
     task: AskTask, nodes: int, placement: Placement, rng: random.Random
 ) -> tuple[list[NDArray[np.int64]], list[Held], dict[bytes, Profile]]:
-    """The own texts of each node, those that it has, and the profiles of nodes that have copies.
+    """Distribute the texts; returns each node's own texts, all it holds, and interest profiles.
 
-    A node has 1 to 4 subjects, the home of a text is one of the nodes of its subject, and others
-    have a copy if they want it. At random, each text has any home and no copy.
+    A node has 1 to 4 subjects. A text is owned by a node with its subject, and replicated to nodes
+    with a similar interest. With placement `random`, any node owns it and there are no replicas.
     """
     subjects = sorted(set(task.subjects))
     keepers: dict[str, list[int]] = {subject: [] for subject in subjects}
@@ -255,7 +256,7 @@ def place(
 
 
 def _interests(task: AskTask, places: NDArray[np.int64]) -> Vectors:
-    """The means of the texts of the largest subjects."""
+    """The mean vectors of the subjects with the most texts among `places`."""
     by_subject: dict[str, list[int]] = {}
     for each in places.tolist():
         by_subject.setdefault(task.subjects[each], []).append(each)
@@ -271,7 +272,7 @@ def profile(node: int, directions: Vectors) -> Profile:
 
 
 def time_build(library: Library) -> tuple[float, float]:
-    """Milliseconds and KiB of a digest; the best of five."""
+    """Milliseconds to build a digest, best of five, and its size in KiB."""
     places = random.Random(0).sample(range(len(library.texts)), min(BUILT, len(library.texts)))
     times = []
     for _ in range(5):
@@ -282,7 +283,7 @@ def time_build(library: Library) -> tuple[float, float]:
 
 
 def time_choice(task: AskTask) -> float:
-    """Milliseconds of a choice among 200 full digests; the median of questions, each best of 3."""
+    """Milliseconds to choose among 200 full digests; median over queries, best of 3 each."""
     rng, known = random.Random(0), KnownDigests()
     members = [node_id(node) for node in range(200)]
     count = min(BUILT // 2, len(task.library.texts))

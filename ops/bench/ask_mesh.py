@@ -1,7 +1,7 @@
-"""Simulated nodes that ask each other, with the cores of `gossip` and the ranking of a node.
+"""Simulated nodes that query each other, using `gossip.cores` and the ranking of a real node.
 
-All texts are in one word index and one matrix. A node is the set of those that it has, and the
-index counts only these, so each search answers as that of a node with them alone.
+All texts share one word index and one matrix; a text's `place` is its row. A node is a mask over
+the texts, and the index counts only those, so a search behaves as on a node with only these texts.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ MODEL: Final = "bundled"
 ALPHA: Final = 0.5
 TOP: Final = 10
 CANDIDATES: Final = MemorySettings().top_k * OVERFETCH
-"""Hits of each search of a node, of which its answer is made."""
+"""Candidates that a node takes from its vector search and from its word search."""
 DEADLINE_MS: Final = 1_000
 ROUND_TRIP_MS: Final = (5, 80)
 
@@ -54,8 +54,8 @@ Held = NDArray[np.bool_]
 """Which texts a node has; shape (n,)."""
 
 
-class _AllStay:
-    """The residents of the index: every text, by its place + 1."""
+class _AllLive:
+    """Stands in for the hot graph: every text is live, and its label is its row + 1."""
 
     def __init__(self, size: int) -> None:
         self._size = size
@@ -84,7 +84,7 @@ class Library:
         self.positions: Mapping[int, SequencePosition] = {
             place: (b"", talk, position) for place, (talk, position) in enumerate(order)
         }
-        self.words = WordIndex(_AllStay(len(texts)))  # type: ignore[arg-type]
+        self.words = WordIndex(_AllLive(len(texts)))  # type: ignore[arg-type]
         self.words.add(
             [Document(at + 1, at.to_bytes(16, "big"), text) for at, text in enumerate(texts)]
         )
@@ -92,12 +92,12 @@ class Library:
             pass
 
     def digest(self, places: Iterable[int], node: int, max_bytes: int = DIGEST_BYTES) -> bytes:
-        """The digest of a node whose own memories these texts are."""
+        """The digest (summary for choosing members) of a node that owns these texts."""
         rows = [DigestRow(self.vectors[place], self.texts[place]) for place in places]
         return build(rows, DigestHead(node_id(node), PROJECT, MODEL, 1), KEY, max_bytes)
 
     def question(self, text: str, vector: NDArray[np.float32]) -> Question:
-        """A question as the choice of members gets it."""
+        """A query in the form that `KnownDigests.choose` takes."""
         words = tuple(query_words(text, self.words.languages))
         return Question(PROJECT, KEY, MODEL, vector, words)
 
@@ -117,7 +117,7 @@ class Library:
     def fused(
         self, places: Sequence[int], cosines: NDArray[np.float32], words: NDArray[np.float32]
     ) -> list[Found]:
-        """The first 10 of these candidates."""
+        """The top 10 of these candidates by fused vector and word score."""
         positions = {
             at: self.positions[place] for at, place in enumerate(places) if place in self.positions
         }
@@ -146,8 +146,8 @@ class SimulatedMesh:
     """Nodes with their own texts and copies of others."""
 
     library: Library
-    own: Sequence[NDArray[np.int64]]  # the texts whose home each node is
-    held: Sequence[Held]  # own ones and copies
+    own: Sequence[NDArray[np.int64]]  # the texts that each node owns
+    held: Sequence[Held]  # owned texts and replicas
     profiles: Mapping[bytes, Profile]
     silent: float = 0.0  # share of the questions that a member does not answer
     liars: frozenset[int] = frozenset()
@@ -159,7 +159,7 @@ class SimulatedMesh:
     _now_ms: int = 0
 
     def __post_init__(self) -> None:
-        """Make the digest of each node known."""
+        """Build each node's digest and add it to `known`."""
         for node, places in enumerate(self.own):
             is_liar = node in self.liars
             described = np.arange(len(self.library.texts)) if is_liar else places
@@ -169,7 +169,7 @@ class SimulatedMesh:
                 self.digest_bytes.append(len(body))
 
     def ask(self, asker: int, text: str, vector: NDArray[np.float32]) -> Answer:
-        """The answer of a node and of the members that it asks."""
+        """Run a query on a node and the members that it chooses; returns the merged answer."""
         question = self.library.question(text, vector)
         others = [node_id(node) for node in range(len(self.own)) if node != asker]
         choice = self.known.choose(question, others, ALPHA, ASKED, self.profiles)
@@ -198,7 +198,7 @@ class SimulatedMesh:
     def _wave(
         self, choice: MemberChoice, text: str, vector: NDArray[np.float32]
     ) -> tuple[Finish, int]:
-        """Run one wave over a network with round trips of 5 to 80 ms."""
+        """Run one scatter-gather round over a simulated network with round trips of 5 to 80 ms."""
         wave = AskWave(choice, DEADLINE_MS, self._round_trips)
         started, numbers = self._now_ms, count()
         events: list[tuple[int, int, AskEvent]] = [(started, next(numbers), Begin())]

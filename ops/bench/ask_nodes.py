@@ -1,7 +1,8 @@
-"""Questions to 12 nodes on this machine, next to one store with all their memories.
+"""Mesh recalls on 12 real nodes on this machine, compared with a single store of all memories.
 
-No node has copies, so each question needs the right members. Then members lie, refuse or hang, and
-the answers must not be late. `--size` sets the number of memories of all nodes.
+No node has replicas, so each query must reach the right members. Then members refuse, lie or hang,
+and the answers must still meet their deadline. `--size` sets the total number of memories. Stolen
+time is CPU steal time, in which the host ran other virtual machines.
 """
 
 from __future__ import annotations
@@ -38,22 +39,22 @@ from ops.mesh.setup import join
 NODES: Final = 12
 QUESTIONS: Final = 200
 TIMED: Final = 40
-"""Questions of each of three nodes whose time counts, with and without members."""
+"""Timed queries on each of three nodes, both local and over the mesh."""
 PAUSE_S: Final = 0.05
 LATE: Final = 15
-"""Questions while members do not help."""
+"""Queries per failure mode: members refuse, lie or hang."""
 DEADLINE_MS: Final = 400
 START_S: Final = 180.0
 LYING: Final = (sys.executable, "-m", "ops.bench.lying_node", "up")
 NOTING: Final = (sys.executable, "-m", "ops.bench.noting_node", "up")
 IDLE_S: Final = 10.0
-"""Time without questions."""
+"""Seconds without queries, in which no query messages may be sent."""
 VOID_S: Final = 2.0
-"""Time in which a forgotten memory leaves all digests."""
+"""Seconds within which a forget must invalidate the owner's digest on all other nodes."""
 
 
 def run(console: Console, size: int = 1_200) -> int:
-    """The benchmark; the exit code."""
+    """Run the benchmark; returns the exit code."""
     result = Result("ask-nodes")
     dropped, changed, _ = tasks(load_bundled(), size)
     rng = random.Random(0)
@@ -115,7 +116,7 @@ def running(root: Path) -> Iterator[list[Node]]:
 
 
 def start(nodes: Sequence[Node]) -> None:
-    """Start nodes side by side."""
+    """Start nodes concurrently."""
     for node in nodes:
         node.spawn()
     with ThreadPoolExecutor(len(nodes) or 1) as pool:
@@ -144,7 +145,7 @@ def compare(
     result: Result,
     least: float,
 ) -> None:
-    """Ask for memories of other nodes; the ranks next to those in one store."""
+    """Query for memories of other nodes, and compare the ranks with the single store."""
     got: Ranks = []
     asked: list[int] = []
     for answer, text in task.asked[:QUESTIONS]:
@@ -161,9 +162,9 @@ def compare(
 
 
 def measure_times(task: AskTask, nodes: Sequence[Node], result: Result) -> None:
-    """The same questions to three nodes, with and without members, without stolen time.
+    """Time the same queries on three nodes, local and over the mesh, excluding stolen time.
 
-    Slower than the 10 questions a second that a member answers.
+    Paced below a member's rate limit of 10 queries per second.
     """
     times: dict[str, list[float]] = {"local": [], "mesh": []}
     stolen = StolenTime()
@@ -179,7 +180,7 @@ def measure_times(task: AskTask, nodes: Sequence[Node], result: Result) -> None:
 
 
 def measure_digests(task: AskTask, nodes: Sequence[Node], result: Result) -> None:
-    """What moves while nobody asks, and what is left of a memory that its agent forgets."""
+    """Check that an idle mesh sends no query messages, and that a forgotten memory disappears."""
     hits = (hit for _, text in task.asked for hit in hits_of(nodes[0], text))
     wanted = next(hit for hit in hits if hit["home"] != nodes[0].node_id)
     for node in nodes:
@@ -204,7 +205,7 @@ def measure_digests(task: AskTask, nodes: Sequence[Node], result: Result) -> Non
 
 
 def hits_of(node: Node, text: str) -> list[dict[str, Any]]:
-    """What a node and members find."""
+    """The hits of a mesh recall on a node."""
     found: list[dict[str, Any]] = node.api.post(RECALL, question_to_mesh(text))["results"]
     return found
 
@@ -217,7 +218,7 @@ def time_of(node: Node, body: dict[str, Any], stolen: StolenTime) -> float:
 
 
 def lateness_of(node: Node, body: dict[str, Any], stolen: StolenTime) -> float:
-    """Seconds from the deadline of a recall to its answer in which the node had a processor."""
+    """Seconds by which a recall misses its deadline, excluding time that the node had no CPU."""
     assert node.process is not None
     with ThreadPoolExecutor(1) as pool:
         asked = pool.submit(over_http, node.api, RECALL, [body], 1)
@@ -229,7 +230,7 @@ def lateness_of(node: Node, body: dict[str, Any], stolen: StolenTime) -> float:
 
 
 def measure_deadlines(task: AskTask, nodes: Sequence[Node], result: Result) -> None:
-    """How late answers are while all other nodes refuse; then the last three lie, and hang."""
+    """Measure deadline overruns while all other nodes refuse, then while three lie, then hang."""
     asker, *others = nodes
     bodies = [question_to_mesh(text, deadline_ms=DEADLINE_MS) for _, text in task.asked[:LATE]]
 

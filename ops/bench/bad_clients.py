@@ -1,4 +1,4 @@
-"""Clients that break the protocols or take too much; see `main` for the arguments.
+"""Clients that violate the protocols or hog resources; see `main` for the arguments.
 
 `faults` are 100 clients that each repeat one fault: they send nothing, garbage, a part of a message
 or too much, do not read, or disconnect early. `crowd` are 700 silent connections, 600 subscriptions
@@ -39,21 +39,21 @@ WRITERS: Final = 3  # clients that store without a pause
 TEXT_BYTES: Final = 1_000_000
 BLOCK: Final = 64 * 1024  # bytes
 LOWEST: Final = 19
-"""The lowest priority of a process."""
+"""The nice value of the lowest process priority."""
 HUGE: Final = 10_000_000_000  # bytes that a header claims
 _GONE: Final = (trio.BrokenResourceError, trio.ClosedResourceError, OSError, ssl.SSLError)
 
 Connect = Callable[[], Awaitable[trio.abc.Stream]]
 Fault = Callable[[trio.abc.Stream], Coroutine[Any, Any, None]]
 AdmittedFault = Callable[[trio.abc.Stream, str], Coroutine[Any, Any, None]]
-"""A fault behind the authentication."""
+"""A fault that needs a valid token."""
 
 
 @dataclass(frozen=True, slots=True)
 class Addresses:
     """The listeners of the node: a unix socket, and loopback ports for TLS and HTTP.
 
-    `token` gets the clients past the authentication, `tenant` is that of one agent.
+    `token` gets the clients past the authentication, `tenant` is a token bound to one agent.
     """
 
     path: str
@@ -66,11 +66,11 @@ class Addresses:
         return await trio.open_unix_socket(self.path)
 
     async def tls_port_only(self) -> trio.abc.Stream:
-        """Without a handshake."""
+        """Connect to the TLS port without a handshake."""
         return await trio.open_tcp_stream("127.0.0.1", self.tls_port)
 
     async def tls(self) -> trio.abc.Stream:
-        """With one."""
+        """Connect to the TLS port and complete the handshake."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
@@ -91,7 +91,7 @@ async def silent(stream: trio.abc.Stream) -> None:
 
 
 async def vanish(stream: trio.abc.Stream) -> None:
-    """Connect and leave."""
+    """Connect and disconnect within 0.2 s."""
     await trio.sleep(random.uniform(0.0, 0.2))
 
 
@@ -238,7 +238,7 @@ def faults(addresses: Addresses) -> list[tuple[str, Connect, Fault]]:
 
 
 def crowd(addresses: Addresses) -> list[tuple[str, Connect, Fault]]:
-    """The clients that take too much, all of one token."""
+    """The clients that hog resources; those that authenticate share one token."""
     watcher, writer = (_with_token(each, addresses.tenant) for each in (watch, write))
     return [
         *[("http silent", addresses.web, silent)] * SILENT,
@@ -309,10 +309,10 @@ async def _serve_commands(addresses: Addresses) -> None:
 
 
 def give_way(pid: int) -> None:
-    """Leave the processors to all others, as if a process were on another machine.
+    """Give a process the lowest CPU priority, to approximate running it on another machine.
 
-    Linux shares processors between sessions first (autogroup), where the priority of a process
-    counts within its own session alone, so that of the session is lowered, too.
+    Linux divides CPU time between sessions first (autogroup), and a nice value counts only within
+    its session, so the session's priority is lowered too.
     """
     os.setpriority(os.PRIO_PROCESS, pid, LOWEST)
     group = Path(f"/proc/{pid}/autogroup")

@@ -27,9 +27,9 @@ def on_a_node(
     console: Console,
     **sections: Any,
 ) -> int:
-    """Run `measure` on a new node and print the result; the exit code.
+    """Run `measure` on a new node and print the result; returns the exit code.
 
-    `peer` is the program to which the node is compared, for the title of its columns.
+    `peer` names the baseline that the node is compared with, for the column titles.
     """
     root = Path(tempfile.mkdtemp(prefix="mnb-"))
     root.chmod(0o755)
@@ -57,7 +57,7 @@ def on_a_node(
 
 
 def resident_mib(node: Node) -> float:
-    """Memory of the node's process now, without its PostgreSQL."""
+    """The current RSS of the node's process in MiB, excluding its PostgreSQL."""
     assert node.process is not None
     pages = int(Path(f"/proc/{node.process.pid}/statm").read_text(encoding="ascii").split()[1])
     return pages * resource.getpagesize() / 2**20

@@ -36,7 +36,7 @@ class Chroma:
         self._name = made.name
 
     def fill(self, vectors: Vectors, content: Callable[[int], str]) -> float:
-        """Add all vectors with their texts; seconds."""
+        """Add all vectors with their texts; returns the seconds taken."""
         collection = self._connect().get_collection(self._name)
         begun = time.perf_counter()
         for start in range(0, len(vectors), BATCH):
@@ -80,7 +80,7 @@ class Chroma:
 def open_chroma(folder: Path, ef: int) -> Iterator[Chroma]:
     """A server on a free loopback port with an empty collection. Raises PeerMissing.
 
-    A search has `ef` candidates.
+    `ef` is the HNSW parameter `ef_search`.
     """
     if importlib.util.find_spec("chromadb") is None:
         raise PeerMissing("the package chromadb is not installed")

@@ -1,4 +1,4 @@
-"""Replaces half of the hot graph 20 times: recall, memory and file size must stay.
+"""Replaces half of the hot graph 20 times: recall@10, RSS and snapshot size must stay stable.
 
 Of the removed memories 5 % are forgotten, which overwrites their slots, the others evicted. At the
 end the recall is compared with that of a new graph of the same memories.
@@ -23,14 +23,14 @@ from storage.hot.snapshot import SnapshotFolder, SnapshotOwner, SnapshotStamp
 ROUNDS: Final = 20  # in each, half of the vectors are replaced
 QUERIES: Final = 1_000
 FORGOTTEN: Final = 0.05  # share of the removed vectors that is forgotten, not evicted
-RECALL: Final = 0.97  # least recall@10, to that of a new graph
-FLAT: Final = 1.05  # most growth of memory and file, last round to third
+RECALL: Final = 0.97  # minimum recall@10, relative to a newly built graph
+FLAT: Final = 1.05  # maximum RSS and snapshot size of the last round, relative to the third
 SETTLED: Final = 3
 """The round that later ones are compared with."""
 
 
 def run(console: Console, size: int = SIZE) -> int:
-    """Measure; the exit code."""
+    """Run the benchmark; returns the exit code."""
     result = Result("churn")
     folder = Path(tempfile.mkdtemp(prefix="mnb-"))
     try:

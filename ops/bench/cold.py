@@ -1,7 +1,8 @@
 """Recall and latency when 90 % of the memories are only in PostgreSQL, compared with pgvector HNSW.
 
 The node runs in this process. The HNSW index is in the same server, is searched over the same
-connections, and is tuned to the recall of the node before the two are timed.
+connections, and is tuned to the recall of the node before the two are timed. The node finds these
+cold rows through clusters; the row budget is the number of rows that one search compares.
 """
 
 from __future__ import annotations
@@ -43,19 +44,19 @@ from storage.rows import memories
 from storage.settings import DatabaseSettings
 
 TIMES: Final = 10
-"""Memories for each one that fits into the hot graph."""
+"""Corpus size as a multiple of the hot graph's capacity."""
 QUESTIONS: Final = 300
 BATCH: Final = 500
 ADDED_AT_ONCE: Final = 20
 EFS: Final = (10, 15, 20, 30, 40, 60, 80, 100, 150, 200, 300, 400, 600, 800)
-"""Values of `hnsw.ef_search`, of which the first with the recall of the node is timed."""
-PASSES: Final = 60  # of the clustering worker, at the most
-TESTS: Final = 80  # of the recall, by which the row budget adapts
+"""Values of `hnsw.ef_search`, of which the first that reaches the node's recall is timed."""
+PASSES: Final = 60  # maximum runs of the clustering worker
+TESTS: Final = 80  # maximum recall self-tests, from which the row budget adapts
 QUIET: Final = 6  # tests without a change, after which the budget is settled
 
 
 def run(console: Console, size: int = SIZE) -> int:
-    """The benchmark with its node, up to `size` memories; the exit code."""
+    """Run the benchmark on a new node, up to `size` memories; returns the exit code."""
     root = Path(tempfile.mkdtemp(prefix="mnb-"))
     root.chmod(0o755)
     result = Result("cold")
@@ -161,7 +162,7 @@ class _Bench:
     async def _recall(
         self, agent: AgentProfile, questions: Vectors, truths: Sequence[set[int]]
     ) -> float:
-        """Recall at 10 of whole recalls."""
+        """recall@10 of complete recall calls, over hot and cold memories."""
         found = 0
         for vector, truth in zip(questions, truths, strict=True):
             self.node.memory.residency.has_cold = True
@@ -265,7 +266,7 @@ class _Bench:
         return mine, theirs, whole
 
     async def _adding(self, agent: AgentProfile, extra: Vectors) -> None:
-        """Time to insert a vector into the table of the cold tier, and into that with HNSW."""
+        """Time to insert a vector into the table of the cold tier, and into the HNSW table."""
         context = self.node.memory
         done = await remember_batch(
             context,

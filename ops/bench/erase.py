@@ -1,10 +1,10 @@
-"""Erasures on three nodes: their cost next to a plain DELETE, and what others notice meanwhile.
+"""Erasures on three nodes: their cost compared with a plain DELETE, and recall latency meanwhile.
 
 The plain DELETE removes the same rows on the same three nodes at once, from copies of the tables
 with the same indexes, without triggers and foreign keys, 500 memories in each durable transaction.
 `--size` is the number of memories of the erased agent. A second agent of that size has no copies,
-so that its node erases while the others leave it the cores. At the end single memories are erased
-beside ten times as many.
+so that only its node erases and the others stay idle. Finally, agents with a single memory are
+erased on a node with ten times `--size` memories.
 """
 
 from __future__ import annotations
@@ -48,29 +48,29 @@ from storage.postgres.embedded import PORT
 
 SIZE: Final = 10_000
 DIMENSION: Final = 256
-BATCH: Final = 250  # memories of a request
-DELETED: Final = 500  # memories of a transaction of the plain DELETE
-DELETES: Final = 3  # runs of it, of which the median counts
+BATCH: Final = 250  # memories per request
+DELETED: Final = 500  # memories per transaction of the plain DELETE
+DELETES: Final = 3  # runs of the plain DELETE, of which the median counts
 ROUNDS: Final = 40  # erasures of small agents
 ROUND_SIZE: Final = 25  # memories of a small agent
 SETTLED: Final = 10
-"""The round whose memory that of the last one is compared with."""
+"""The baseline round for the RSS of the last round."""
 RESIDENTS: Final = 10
-"""Memories beside a single erased one, as a multiple of the size."""
+"""Memories on the node when a single one is erased, as a multiple of `--size`."""
 ONE_S: Final = 1.0
 SINGLES: Final = 5  # erasures of one memory, of which the median counts
-QUIET_S: Final = 10.0  # of recalls without an erasure
+QUIET_S: Final = 10.0  # duration of the baseline recalls, without an erasure
 POLL_S: Final = (0.05, 0.5)
-"""Least and most seconds between requests for the state, which is a tenth of the time so far."""
+"""Bounds in seconds of the polling interval, which is a tenth of the elapsed time."""
 REMOVAL: Final = ("sealed", "tombstoned")
 """States of the erasure in which it writes tombstones and deletes rows."""
 PAUSE_S: Final = 0.05  # between recalls
 IDLE_S, IDLE_SHARE = 2.0, 0.1
 """Nodes are idle when each takes at most this share of a core for so many seconds."""
 TIMEOUT_S: Final = 180.0
-"""For links and for one small erasure."""
+"""Timeout in seconds for one small erasure."""
 IDLE_TIMEOUT_S: Final = 1_800.0
-"""For what nodes do after 100,000 new memories, which is not measured here."""
+"""Timeout in seconds for a large erasure, and for the background work after 100,000 inserts."""
 RECALL: Final = "/api/memory/recall"
 STAYING, LEAVING, ALONE, CROWD = "staying", "leaving", "alone", "crowd"
 SPIN: Final = "import os\nwhile os.getppid() == {parent}: sum(range(100_000))"
@@ -101,7 +101,7 @@ TABLES: Final = {
 
 
 def run(console: Console, size: int = SIZE) -> int:
-    """The benchmark with its nodes; the exit code."""
+    """Run the benchmark on new nodes; returns the exit code."""
     result = Result("erase")
     root = Path(tempfile.mkdtemp(prefix="mnb-"))
     root.chmod(0o755)
@@ -143,7 +143,7 @@ def running(root: Path, size: int) -> Iterator[list[Node]]:
 
 
 def _measure_mesh(size: int, nodes: Sequence[Node], result: Result, console: Console) -> list[str]:
-    """Erase an agent on all nodes; returns the texts, those that stay last."""
+    """Erase an agent on all nodes; returns all texts, with the remaining agent's last."""
     home = nodes[0]
     texts, vectors = notes(2 * size), synthetic.corpus(2 * size, DIMENSION)
     console.print(f"{size:,} memories of an agent, and their copies on two other nodes ...")
@@ -234,7 +234,7 @@ def _measure_small(size: int, nodes: Sequence[Node], result: Result, console: Co
 
 @contextmanager
 def busy_processes(count: int) -> Iterator[None]:
-    """Processes that only compute: what shared cores cost a recall without any erasure."""
+    """Run busy loops, as a control for the cost of CPU contention without an erasure."""
     with ExitStack() as stack:
         for _ in range(count):
             command = [sys.executable, "-c", SPIN.format(parent=os.getpid())]
@@ -244,7 +244,7 @@ def busy_processes(count: int) -> Iterator[None]:
 
 
 def erase_small(node: Node, number: int) -> float:
-    """Erase a new agent with some memories; MiB of the node's process after the closure."""
+    """Erase a new agent with some memories; returns the node's RSS in MiB afterwards."""
     name = f"small {number}"
     node.api.post("/api/agents", {"name": name, "project": PROJECT})
     texts = [f"{name} has note {each}" for each in range(ROUND_SIZE)]
@@ -262,7 +262,7 @@ def erase_single(node: Node, number: int) -> float:
 
 
 def erase(node: Node, agent: str, timeout_s: float = TIMEOUT_S) -> float:
-    """Erase an agent and wait until all nodes signed; the seconds."""
+    """Erase an agent and wait until all nodes have confirmed it; returns the seconds."""
     begun = time.monotonic()
     started = node.api.post("/api/erasures", {"scope": {"kind": "agent", "id": agent}})
     path = f"/api/erasures/{started['erasure_id']}"
@@ -275,7 +275,7 @@ def erase(node: Node, agent: str, timeout_s: float = TIMEOUT_S) -> float:
 
 
 def await_idle(nodes: Sequence[Node]) -> None:
-    """Wait until the nodes are out of quarantine and have done what follows after writes."""
+    """Wait until the nodes are out of quarantine and have finished their background work."""
 
     def idle() -> bool:
         before = [cpu_s(node) for node in nodes]
@@ -308,7 +308,7 @@ def store(
 
 
 async def copy_rows(home: Node, other: Node) -> None:
-    """Give another node the rows of shared memories, faster than gossip does; it must restart."""
+    """Copy the memory rows to another node, faster than gossip; that node must then restart."""
     source, target = await connect(home), await connect(other)
     for table in ("memories", "embeddings", "diffs", "memory_history"):
         columns = [
@@ -326,7 +326,7 @@ async def copy_rows(home: Node, other: Node) -> None:
 
 
 async def note_copies(home: Node, others: Sequence[Node]) -> None:
-    """Tell the home that the others have all shared memories, so that it sends none again."""
+    """Record on the origin node that the others hold all shared memories, so none is resent."""
     connection = await connect(home)
     await connection.execute(WALKED)
     for node in others:
@@ -340,7 +340,7 @@ async def connect(node: Node) -> asyncpg.Connection[asyncpg.Record]:
 
 
 async def delete_plainly(nodes: Sequence[Node]) -> tuple[float, float]:
-    """Delete copies of the rows of the agent on all nodes; the seconds, and those of CPU."""
+    """Delete copies of the agent's rows on all nodes; returns wall and CPU seconds."""
     for node in nodes:
         await allow_tables(node.workspace / "memory" / "pg")
     connections = [await connect(node) for node in nodes]

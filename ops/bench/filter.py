@@ -1,7 +1,7 @@
-"""Filtered searches of the hot graph next to a comparison with all vectors that pass.
+"""Filtered searches of the hot graph, compared with brute force over the matching vectors.
 
-The filters pass 100, 10, 1 and 0.1 % of the residents: by agent, as in a recall, and for
-information by a condition that is checked for each candidate.
+The filters match 100, 10, 1 and 0.1 % of the memories in the graph. They select by agent, as in a
+recall, and (reported without a limit) by a predicate that is checked for each candidate.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from storage.model import Resident
 
 QUERIES: Final = 300
 SHARES: Final = {"100 %": 1.0, "10 %": 0.1, "1 %": 0.01, "0.1 %": 0.001}
-RECALL: Final = 0.95  # least recall@10
-SLOWER: Final = 5.0  # most time of a filtered search, to an unfiltered one
+RECALL: Final = 0.95  # minimum recall@10
+SLOWER: Final = 5.0  # maximum p95 of a filtered search, relative to an unfiltered one
 
 
 def run(console: Console, size: int = SIZE) -> int:
-    """Measure; the exit code."""
+    """Run the benchmark; returns the exit code."""
     result = Result("filter")
     console.print(f"{size:,} x {DIM} residents of agents with 0.1, 1 and 10 % of them ...")
     vectors = hot_graphs.make_vectors(size)

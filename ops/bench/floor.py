@@ -1,4 +1,4 @@
-"""What the hot graph adds to hnswlib: time of a search, searches on two threads, memory.
+"""The hot graph's overhead over plain hnswlib: latency, throughput on two threads, memory.
 
 Both have the same vectors, parameters and candidates, and run alternately. Memory is measured in
 two other processes, each of which builds one of them.
@@ -28,13 +28,13 @@ from storage.hot.settings import HotSettings
 QUERIES: Final = 2_000
 ROUNDS: Final = 5
 BATCH: Final = 64
-SLOWER: Final = 1.3  # most time of a search, to hnswlib's
-RATE: Final = 0.8  # least searches a second on two threads, to hnswlib's
-LARGER: Final = 1.5  # most memory, to hnswlib's
+SLOWER: Final = 1.3  # maximum median search time, relative to hnswlib
+RATE: Final = 0.8  # minimum searches per second on two threads, relative to hnswlib
+LARGER: Final = 1.5  # maximum memory, relative to hnswlib
 
 
 def run(console: Console, size: int = SIZE) -> int:
-    """Measure; the exit code."""
+    """Run the benchmark; returns the exit code."""
     result = Result("floor")
     console.print(f"{size:,} x {DIM} vectors; building both ...")
     vectors = hot_graphs.make_vectors(size)
@@ -69,7 +69,7 @@ def run(console: Console, size: int = SIZE) -> int:
 
 
 def build_plain(vectors: Vectors) -> tuple[hnswlib.Index, float]:
-    """hnswlib alone with the parameters of the graph; rows a second on two threads."""
+    """A plain hnswlib index with the graph's parameters, and inserts per second on two threads."""
     settings = HotSettings()
     index = hnswlib.Index(space="ip", dim=DIM)
     index.init_index(
@@ -136,9 +136,9 @@ def _child(what: str, size: int) -> str:
 
 
 def _weigh(what: str, size: int) -> None:
-    """Print the bytes of a memory, and those of its text, with the allocator set as in a node.
+    """Print the bytes used per memory and per text, with the allocator set as in a node.
 
-    What libraries allocate at first, and what the allocator keeps free, is not counted.
+    Initial allocations of libraries and the allocator's free pages are not counted.
     """
     return_large_allocations()
     hot_graphs.fill(hot_graphs.make_graph(), range(1_000), hot_graphs.make_vectors(1_000))
@@ -159,7 +159,7 @@ def _weigh(what: str, size: int) -> None:
 
 
 def _grown(before_mib: float) -> float:
-    """Bytes that this process holds more than before."""
+    """The growth of this process's RSS since `before_mib`, in bytes."""
     ctypes.CDLL(None).malloc_trim(0)
     return (hot_graphs.resident_mib() - before_mib) * 2**20
 

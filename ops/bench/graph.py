@@ -1,9 +1,9 @@
 """The knowledge graph of one agent: rates of changes, latencies of reads, and recalls with it.
 
-An entity has five claims in two aspects and two links; ten memories name it. Recalls are measured
-with and without the graph, on the same node and questions. Then other agents get graphs, one for 50
-memories, which must slow down neither changes nor reads. Last, the list and the numbers of a graph
-with six times the entities and ten times the links, without texts, are read.
+An entity has five claims in two aspects and two links; ten memories mention it. Recalls are
+measured with and without the graph, on the same node and questions. Then other agents get graphs,
+one per 50 memories, which must slow down neither changes nor reads. Finally, the entity list and
+statistics are read from a graph with 6 times the entities and 10 times the links, without texts.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ SELECT decode(md5(id || int4send(n)), 'hex'), (SELECT max(graph_id) FROM graphs)
 FROM entity_dependencies, generate_series(0, 9) n;
 ANALYZE entities, entity_dependencies;
 """
-"""Copies of the first graph's entities and links in the last; operations would take minutes."""
+"""Copies the first graph's entities and links into the last one; the API would take minutes."""
 WORDS: Final = [
     "amber",
     "birch",
@@ -67,7 +67,7 @@ WORDS: Final = [
 
 
 def run(console: Console, size: int = 100_000) -> int:
-    """The benchmark with its node; the exit code."""
+    """Run the benchmark on a new node; returns the exit code."""
     return on_a_node("graph", "without", 2 * size, partial(_measure, size), console)
 
 
@@ -164,7 +164,7 @@ def _claims(entities: int) -> Iterator[dict[str, Any]]:
 
 
 def _apply(node: Node, operations: Sequence[dict[str, Any]]) -> Timing:
-    """Apply operations in batches; a rate counts single ones."""
+    """Apply operations in batches; the timing's rate counts operations, not batches."""
     starts = range(0, len(operations), BATCH)
     bodies = [{"operations": operations[start : start + BATCH]} for start in starts]
     timing = over_http(node.api, APPLY, bodies, 1)
@@ -186,7 +186,7 @@ def _get(node: Node, path: str, **query: str) -> Any:
 
 
 def _timed(ask: Callable[[int], object], count: int) -> Timing:
-    """Ask about some numbers below a count, one after the other."""
+    """Time sequential calls of `ask` with up to ASKED numbers below `count`."""
     latencies = []
     for number in range(min(count, ASKED)):
         begun = time.perf_counter()
@@ -196,10 +196,10 @@ def _timed(ask: Callable[[int], object], count: int) -> Timing:
 
 
 def _recalls(node: Node, entities: int) -> Timing:
-    """Questions that name an entity, four at once.
+    """Time recalls that mention an entity, four concurrently.
 
-    A first quarter does not count: PostgreSQL plans the first five executions of a statement on
-    each connection.
+    A quarter of them runs first as warm-up: PostgreSQL replans the first five executions of a
+    statement on each connection.
     """
     asked = [f"what do we know about {name(n * 13 % entities)}?" for n in range(ASKED)]
     bodies = [{"query": text} for text in asked]
@@ -208,7 +208,7 @@ def _recalls(node: Node, entities: int) -> Timing:
 
 
 def _walks(node: Node, entities: int) -> Timing:
-    """How long recalls, one after the other, walk over the graph."""
+    """The durations of the graph traversal stage in sequential recalls."""
     latencies = []
     for number in range(ASKED // 2):
         query = {"query": f"what do we know about {name(number * 17 % entities)}?"}

@@ -1,8 +1,8 @@
 """Latency of good clients with and without 100 clients that break the protocols.
 
 One client recalls over the agent port and one over HTTP, at fixed rates. Rounds with and without
-the clients of `ops/bench/bad_clients.py` alternate; the median of the ratios of their 99th
-percentiles is judged. Memory and open descriptors of the node come from /proc.
+the clients of `ops/bench/bad_clients.py` alternate; the limit applies to the median ratio of the
+99th percentiles. Memory and open descriptors of the node come from /proc.
 """
 
 from __future__ import annotations
@@ -39,26 +39,26 @@ from ops.mesh.nodes import ROOT, Node, free_port
 
 TOTAL: Final = 5_000  # memories
 ROUNDS: Final = 24
-SECONDS: Final = 2.5  # of a round
+SECONDS: Final = 2.5  # duration of a round
 SETTLE_S: Final = 1.0
 PORT_EVERY_S: Final = 1 / 100
 HTTP_EVERY_S: Final = 1 / 50
 LOAD_S: Final = 30.0
 """Duration of the first and last load; longer than the timeouts of stalled connections."""
 CLOSING_S: Final = 60.0
-SLOWER: Final = 1.5  # most 99th percentile, with bad clients to without
-GROWTH: Final = 1.05  # most memory, after the last round to after the first
+SLOWER: Final = 1.5  # maximum p99 with bad clients, relative to without
+GROWTH: Final = 1.05  # maximum RSS under the last load, relative to the first
 CROWD_ROUNDS: Final = 8
 CROWD_SETTLE_S: Final = 5.0
-CROWD_SLOWER: Final = 2.0  # the same beside clients of one token that take too much
-CROWD_GROWTH: Final = 1.2  # most memory, after them to before
+CROWD_SLOWER: Final = 2.0  # as SLOWER, with clients that hog resources (the crowd)
+CROWD_GROWTH: Final = 1.2  # maximum RSS after the crowd, relative to before
 HEALTH_EVERY_S: Final = 0.1
 HEALTH_S: Final = 5.0
-"""Seconds for an answer about the health."""
+"""Timeout in seconds for `/health`."""
 
 
 def run(console: Console, size: int = TOTAL) -> int:
-    """The benchmark with its node; the exit code."""
+    """Run the benchmark on a new node; returns the exit code."""
     port = free_port()
     return on_a_node(
         "hostile",
@@ -117,7 +117,7 @@ def _crowd(
     result: Result,
     console: Console,
 ) -> None:
-    """Rounds with and without the clients that take too much, all of one token."""
+    """Rounds with and without the clients that hog resources."""
     before = resident_mb(node)
     rounds: dict[bool, list[Round]] = {True: [], False: []}
     for number in range(CROWD_ROUNDS):
@@ -143,7 +143,7 @@ def _crowd(
 
 
 class Round:
-    """Latencies and failures of the good clients in one round, without stolen time."""
+    """Latencies and failures of the good clients in one round, excluding CPU steal time."""
 
     def __init__(self) -> None:
         self.stolen = StolenTime()
@@ -215,7 +215,7 @@ async def _ask_port(client: Client, vector: Vectors) -> None:
 
 
 async def _check_health(node: Node, _: Vectors) -> None:
-    """Ask for the health over a new connection. Raises HttpFailed."""
+    """Request `/health` over a new connection. Raises HttpFailed."""
     place = urlsplit(node.api.url)
     with trio.fail_after(HEALTH_S):
         stream = await trio.open_tcp_stream(place.hostname or "", place.port or 80)
@@ -232,7 +232,7 @@ async def _paced(
     latencies: list[float],
     found: Round,
 ) -> None:
-    """Send requests at fixed times; latencies count from these, so that delays add up."""
+    """Send requests on a fixed schedule; latency counts from the due time, so delays add up."""
     begun = time.perf_counter()
     for number in range(math.ceil(SECONDS / every_s)):
         due = begun + number * every_s

@@ -79,7 +79,7 @@ def make_graph(ceiling: int = 1_000_000) -> HotGraph:
 
 
 def fill(graph: HotGraph, numbers: range, vectors: Vectors, agents: int = 1) -> float:
-    """Insert memories with their vectors; memories per second."""
+    """Insert memories with their vectors; returns inserts per second."""
     begun = time.perf_counter()
     for start in range(0, len(numbers), 1_000):
         part = numbers[start : start + 1_000]
@@ -90,7 +90,7 @@ def fill(graph: HotGraph, numbers: range, vectors: Vectors, agents: int = 1) -> 
 
 
 def nearest(vectors: Vectors, queries: Vectors, k: int = TOP) -> list[set[int]]:
-    """Rows of the k best of each query by comparison with all."""
+    """The row indexes of the k nearest vectors of each query, by brute force."""
     found: list[set[int]] = []
     k = min(k, len(vectors) - 1)
     for start in range(0, len(queries), 100):
@@ -100,6 +100,6 @@ def nearest(vectors: Vectors, queries: Vectors, k: int = TOP) -> list[set[int]]:
 
 
 def resident_mib() -> float:
-    """Memory of this process now, in MiB."""
+    """The current RSS of this process, in MiB."""
     pages = int(Path("/proc/self/statm").read_text(encoding="ascii").split()[1])
     return pages * resource.getpagesize() / 2**20

@@ -56,7 +56,7 @@ _WORD: Final = re.compile(r"\w+")
 
 @dataclass(slots=True)
 class FusedSql:
-    """The table behind its pool."""
+    """Hybrid searches of the benchmark table over a connection pool."""
 
     pool: Any
 

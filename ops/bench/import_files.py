@@ -1,8 +1,8 @@
-"""`mnemesh import` of real documents, next to batches of the same texts over the agent port.
+"""`mnemesh import` of real documents, compared with batches of the same texts over the agent port.
 
 The documents are the language reference of Python, its docstrings and the descriptions of the
-installed packages, or the folders given. There are limits for the rate, for texts that their own
-words do not find, and for torn code blocks.
+installed packages, or the folders given. Limits apply to the rate, to texts that a search for their
+own content does not find, and to code blocks that were split.
 """
 
 from __future__ import annotations
@@ -35,20 +35,20 @@ from ops.corpus import docstrings_of
 from ops.mesh.nodes import Node, NodeFailed
 from ops.subjects import SUBJECTS
 
-TURNS: Final = 3  # each stores all texts both ways
+TURNS: Final = 3  # rounds; each stores all texts both ways
 BATCH: Final = 100
 IN_FLIGHT: Final = 2  # requests
 ASKED: Final = 1_000
-"""Texts that are asked for, at equal distances among all."""
+"""Texts that are searched for, sampled at even intervals."""
 TRIES: Final = 3
-"""Times that a text is asked for whose searches run out of time."""
+"""Attempts per text while its recall hits the deadline."""
 SHOWN: Final = 5  # examples of each fault
 IMPORT_S: Final = 900.0
 """Seconds that an import may take."""
 
 
 def run(console: Console, folders: Sequence[str] = ()) -> int:
-    """The benchmark with its node; the exit code."""
+    """Run the benchmark on a new node; returns the exit code."""
     return on_a_node("import", "agent port", 100_000, partial(_measure, folders), console)
 
 
@@ -98,7 +98,7 @@ def write_documents(folder: Path) -> Path:
 
 
 def code_blocks(sources: Iterable[Path]) -> Iterator[str]:
-    """The fenced blocks outside of lists and quotes in Markdown that are to stay whole."""
+    """The top-level fenced code blocks of Markdown files that are short enough to stay whole."""
     for file in (file for source in sources for file in source.rglob("*.md")):
         text = SourceFile(file).read()
         lines = text.split("\n")
@@ -110,7 +110,7 @@ def code_blocks(sources: Iterable[Path]) -> Iterator[str]:
 
 
 async def _store(node: Node, agent: str, items: Sequence[dict[str, Any]]) -> float:
-    """Store the texts in batches; the seconds."""
+    """Store the texts in batches; returns the seconds taken."""
     node.command("agent", "add", agent)
     drafts = [
         MemoryDraft(one["content"], source_type="file", source_id=one["source_id"]) for one in items
@@ -122,7 +122,7 @@ async def _store(node: Node, agent: str, items: Sequence[dict[str, Any]]) -> flo
 
 
 def _import(node: Node, agent: str, sources: Sequence[Path]) -> float:
-    """Import the files; the seconds from the start of the command to its end."""
+    """Import the files; returns the seconds that the command took."""
     node.command("agent", "add", agent)
     names = [str(source) for source in sources]
     begun = time.perf_counter()
@@ -138,7 +138,7 @@ def _contents(node: Node, agent: str) -> list[str]:
 
 
 async def _not_found(node: Node, agent: str, items: Sequence[dict[str, Any]]) -> list[str]:
-    """Sources of texts that are not among the 10 hits for a question of their own words."""
+    """Sources of texts that are not among the 10 hits of a search for their own content."""
     missing: list[str] = []
     async with open_client(node.workspace, agent=agent, token=node.token) as client:
 

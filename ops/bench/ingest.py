@@ -1,7 +1,7 @@
 """Remember over the agent port, singly and in batches, compared with pgvector and PostgresStore.
 
-All get the vectors with the texts and commit durably, into an HNSW index that contains 40,000
-vectors before. They run alternately, 5 times each; limits apply to the median of the ratios.
+All get the vectors with the texts and commit durably, into an HNSW index preloaded with 40,000
+vectors. They run alternately, 5 times each; limits apply to the median of the ratios.
 Programs that are not installed are left out, with a note.
 """
 
@@ -32,9 +32,9 @@ from ops.mesh.nodes import Node
 TOTAL: Final = 12_000  # memories
 BASE: Final = 40_000
 """Memories stored before the measurement."""
-TURNS: Final = 5  # in each, every program stores once
+TURNS: Final = 5  # rounds; in each, every program stores once
 SHARES: Final = {1: 1 / 8, 16: 1 / 2}
-"""Shares of a turn stored by 1 and by 16 writers; the rest is stored in batches."""
+"""Fractions of a round stored by 1 and by 16 writers; the rest is stored in batches."""
 BATCH: Final = 100
 
 Row = tuple[str, Vectors]
@@ -42,7 +42,7 @@ Side = Callable[[Sequence[Row]], Timing]
 
 
 def run(console: Console, size: int = TOTAL) -> int:
-    """The benchmark with its node; the exit code."""
+    """Run the benchmark on a new node; returns the exit code."""
     return on_a_node("ingest", "pgvector", BASE + size, partial(_measure, size), console)
 
 
@@ -86,7 +86,7 @@ def _measure(size: int, node: Node, result: Result, console: Console) -> None:
 
 
 def parts_of(count: int, start: int) -> dict[int, range]:
-    """The memories of a turn that 1 writer, 16 writers and batches store."""
+    """Split a round's memories by number of writers: 1, 16, and 0 for batches."""
     first = start + int(count * SHARES[1])
     second = first + int(count * SHARES[16])
     return {1: range(start, first), 16: range(first, second), 0: range(second, start + count)}
@@ -120,7 +120,7 @@ def _own_batches(node: Node, rows: Sequence[Row]) -> Timing:
 
 @contextmanager
 def _pgvector(sockets: Path, vectors: Vectors) -> Iterator[dict[str, Side]]:
-    """A table with the base, and functions that store into it."""
+    """A pgvector table preloaded with BASE vectors; yields the functions that store into it."""
 
     async def singles(plain: PlainTable, tasks: int, rows: Sequence[Row]) -> Timing:
         async def add(row: Row) -> None:

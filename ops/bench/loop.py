@@ -30,18 +30,18 @@ from storage.hot.settings import HotSettings
 from storage.hot.snapshot import SnapshotFolder, SnapshotOwner, SnapshotStamp
 
 SECONDS: Final = 20.0
-"""Of each kind of write."""
+"""Duration in seconds of the measurement for each kind of write."""
 QUIET_S: Final = 5.0
 P999_MS: Final = 20.0
 MAX_MS: Final = 100.0
 BATCH: Final = 50
 NEW: Final = 20_000  # vectors inserted meanwhile
 IDLE: Final = 2**62
-"""A time at which every memory is idle."""
+"""A timestamp in ms so late that every memory counts as idle."""
 
 
 def run(console: Console, size: int = SIZE, seconds: float = SECONDS) -> int:
-    """Measure; the exit code."""
+    """Run the benchmark; returns the exit code."""
     result = Result("loop")
     folder = Path(tempfile.mkdtemp(prefix="mnb-"))
     try:
@@ -100,7 +100,7 @@ def _measure(console: Console, size: int, seconds: float, folder: Path, result: 
 async def _watched(
     graph: HotGraph, queries: Vectors, step: Callable[[], Awaitable[object]], seconds: float
 ) -> tuple[list[float], int]:
-    """The delays of the sleeping task, and how often `step` ended."""
+    """The delays of the sleeping task, and how often `step` completed."""
     delays: list[float] = []
     turns = 0
     batcher = QueryBatcher(graph)
@@ -124,7 +124,7 @@ async def _watched(
 
 
 async def _ingest(graph: HotGraph, vectors: Vectors) -> None:
-    """Four memories one by one, and a batch; on the loop or in a thread as `Residency` does."""
+    """Insert four single memories and a batch, on the loop or in a thread as `Residency` does."""
     start = time.time_ns()
     at = start % (len(vectors) - BATCH)
     numbers = range(start, start + BATCH)
@@ -143,7 +143,7 @@ async def _ingest(graph: HotGraph, vectors: Vectors) -> None:
 
 
 def _evict(graph: HotGraph, vectors: Vectors) -> None:
-    """Replace one batch of residents by others."""
+    """Evict one batch of memories and insert as many new ones."""
     left = graph.evict(graph.plan_eviction(IDLE))
     numbers = range(start := time.time_ns(), start + left)
     graph.insert([hot_graphs.make_resident(n) for n in numbers], vectors[:left])

@@ -1,4 +1,4 @@
-"""`python -m ops.bench.lying_node up`: a node that answers questions late, and with false texts."""
+"""`python -m ops.bench.lying_node up`: a node that answers mesh queries late, with forged hits."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from gossip.wire.messages import Ask, Tell
 from node.cli.main import main
 
 LATEST_MS = 10
-"""How long before the end of its time a question is answered."""
+"""Milliseconds before a query's deadline at which it is answered."""
 
 
 async def lie(mesh: GossipContext, channel: PeerChannel, asked: Ask) -> Tell:

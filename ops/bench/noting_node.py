@@ -1,4 +1,4 @@
-"""`python -m ops.bench.noting_node up`: a node that notes the messages about questions it gets."""
+"""`python -m ops.bench.noting_node up`: a node that logs the mesh query messages it receives."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from node.cli.main import main
 from ops.mesh.nodes import Node
 
 FILE = "questions.txt"
-"""In the workspace: wall clock in seconds and kind of each message."""
+"""The log file in the workspace; a line has the Unix time and the type of a message."""
 
 take = QuestionExchange.take
 
@@ -27,7 +27,7 @@ class Note(NamedTuple):
 
 
 def notes_since(node: Node, seconds: float) -> list[Note]:
-    """What a node has noted since a time."""
+    """The messages that a node has logged since a Unix time."""
     lines = (node.workspace / FILE).read_text(encoding="ascii").splitlines()
     found = [Note(float(time), kind) for time, kind in map(str.split, lines)]
     return [each for each in found if each.seconds > seconds]

@@ -1,4 +1,4 @@
-"""The same recalls by the client on asyncio, and by text over MCP and HTTP."""
+"""Part of the recall benchmark: the asyncio client, and text queries over MCP and HTTP."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from ops.mesh.nodes import Node
 
 TASKS: Final = 16  # in parallel
 TURNS: Final = 10
-"""MCP and HTTP take turns, since the load of the machine changes."""
+"""Rounds in which MCP and HTTP alternate, since the machine's load varies."""
 PER_TURN: Final = 40  # recalls
 MCP_HEADERS: Final = {"Accept": "application/json", "MCP-Protocol-Version": "2025-11-25"}
 
 
 def measure(node: Node, asked: Vectors, trio_timing: Timing, limit: int, result: Result) -> None:
-    """Add a row and a limit for each; `trio_timing` is that of the trio client with 16 tasks."""
+    """Add these clients' results; `trio_timing` is the baseline, the trio client with 16 tasks."""
     on_asyncio = asyncio.run(_on_asyncio(node, asked, limit))
     result.compare("agent port, asyncio", TASKS, on_asyncio, None)
     share = on_asyncio.rate / trio_timing.rate

@@ -26,14 +26,14 @@ from ops.mesh.nodes import Node
 BATCH: Final = 250
 TEXTS: Final = 2_000
 OPENED: Final = 5
-"""Times that the first view is opened, and pages that are open during recalls."""
+"""How often the first view is opened, and how many pages are open during recalls."""
 ROUNDS: Final = 4
-"""Of recalls without pages and with them."""
+"""Rounds of recalls, each run without and with open pages."""
 RECALLS: Final = 1_200
-"""Of a round, which so lasts the 5 s after which each page asks the node again."""
+"""Recalls per round, enough to span the pages' polling interval of 5 s."""
 SETTLE_S: Final = 3.0
 FEW: Final = "few"
-"""An agent whose map is there at once."""
+"""An agent with so few memories that its map is ready at once."""
 VIEWS: Final = ("now", "recall?q=harbour", "graph", f"map?agent={FEW}", "mesh", "erasures")
 CHANGES: Final = 17 * len(VIEWS)
 FRAME: Final = "() => new Promise((done) => requestAnimationFrame(() => setTimeout(done)))"
@@ -47,7 +47,7 @@ BLOCKS: Final = """() => {
 
 
 def run(console: Console, size: int = 10_000) -> int:
-    """The benchmark with its node; the exit code. `size` is the number of entities."""
+    """Run the benchmark on a new node; returns the exit code. `size` is the number of entities."""
     return on_a_node("page", "no page open", TEXTS, partial(_measure, size), console)
 
 
@@ -77,7 +77,7 @@ async def _remember(client: Client) -> None:
 
 
 def _links(size: int) -> Iterator[dict[str, Any]]:
-    """Two links from each entity, most of them within its hundred."""
+    """Two links from each entity, mostly within its block of 100 entities."""
     chance = random.Random(1)
     for number in range(size):
         hundred = range(number // 100 * 100, min(number // 100 * 100 + 100, size))
@@ -88,7 +88,7 @@ def _links(size: int) -> Iterator[dict[str, Any]]:
 
 
 def _open(browser: Browser, node: Node) -> tuple[Page, float]:
-    """The page without anything in its cache, and the seconds until it shows the node's state."""
+    """Open the page with an empty cache; returns it and the seconds until it shows the status."""
     key = (node.workspace / ".daemon" / "credential").read_text("ascii").strip()
     page = browser.new_context(viewport={"width": 1280, "height": 800}).new_page()
     begun = time.perf_counter()
@@ -113,7 +113,7 @@ def _first_view(browser: Browser, node: Node, result: Result) -> None:
 
 
 def _graph(browser: Browser, node: Node, size: int, result: Result) -> None:
-    """The whole graph until it is drawn and has answered a key."""
+    """Time the whole graph until it is drawn and has responded to a key press."""
     page, _ = _open(browser, node)
     page.evaluate(BLOCKS)
     begun = time.perf_counter()
@@ -138,7 +138,7 @@ def _memory(browser: Browser, node: Node, result: Result) -> None:
     devtools.send("Performance.enable")
 
     def change_views(count: int) -> float:
-        """The MiB of the tab after some changes."""
+        """Switch views `count` times; returns the tab's JavaScript heap in MiB."""
         for number in range(count):
             _show(page, VIEWS[number % len(VIEWS)])
             page.locator("h1").wait_for()  # a handle would keep the view in memory
@@ -158,7 +158,7 @@ def _memory(browser: Browser, node: Node, result: Result) -> None:
 
 
 def _recalls(browser: Browser, node: Node, result: Result) -> None:
-    """Recalls in rounds, without pages and with them, so that both have the same other load."""
+    """Time recalls with and without open pages, alternating so that background load is equal."""
     questions = [{"query": f"which ship is in note {n}?"} for n in range(RECALLS)]
     timings: dict[bool, list[Timing]] = {False: [], True: []}
     for number in range(2 * ROUNDS):
@@ -184,7 +184,7 @@ def _recalls(browser: Browser, node: Node, result: Result) -> None:
 
 
 def _give_way() -> None:
-    """Let the browser have what the node leaves: its users have machines of their own."""
+    """Give the browser the lowest CPU priority, since in practice it runs on another machine."""
     for process in psutil.Process().children(recursive=True):
         with suppress(psutil.NoSuchProcess, ProcessLookupError, FileNotFoundError):
             if process.name().startswith("chrom"):

@@ -22,7 +22,7 @@ from storage.postgres.embedded import PORT
 
 NAME: Final = "bench_plain"
 EF_SEARCH: Final = 64
-"""Candidates of a search, unless `set_ef` changes them."""
+"""The value of `hnsw.ef_search`, unless `set_ef` changes it."""
 _TABLE = """
 CREATE TABLE texts (
     id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
@@ -43,7 +43,7 @@ _SEARCH = "SELECT id, content, embedding <#> $1 AS score FROM texts ORDER BY 3 L
 
 @dataclass(slots=True)
 class PlainTable:
-    """The table behind its pool."""
+    """Inserts and searches on the pgvector table over a connection pool."""
 
     pool: Any
 
@@ -66,7 +66,7 @@ class PlainTable:
             await connection.execute(_INDEX)
 
     async def set_ef(self, ef: int) -> None:
-        """Set the candidates of each search, on new connections."""
+        """Set `hnsw.ef_search`, and renew the connections so that it applies."""
         await self.pool.execute(f"ALTER DATABASE {NAME} SET hnsw.ef_search = {ef}")
         await self.pool.expire_connections()
 

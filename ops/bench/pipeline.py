@@ -1,6 +1,7 @@
 """Batches of new memories on two nodes at the same time, one with the pipeline and one without.
 
-Both meet the same other load, and the rests of the pipeline count as they come.
+The pipeline compares each new memory with earlier ones. Both nodes see the same background load,
+and the pipeline throttles itself as in production.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ WORDS = [one + two for one in PARTS for two in PARTS]
 
 
 def run(console: Console, size: int = 50_000) -> int:
-    """The benchmark with its node; the exit code."""
+    """Run the benchmark on a new node; returns the exit code."""
     return on_a_node(
         "pipeline", "off", size, partial(_measure, size), console, pipeline={"enabled": True}
     )
@@ -62,7 +63,7 @@ def _measure(size: int, node: Node, result: Result, console: Console) -> None:
         "on_by_off", "rate with the pipeline by that without", on.rate / off.rate, ">=", 0.9
     )
     console.print("the queue is judged ...")
-    time.sleep(12)  # a pass beside writes is followed by a rest
+    time.sleep(12)  # the pipeline pauses after a run under write load
     begun, done = time.perf_counter(), _judged(node)
     time.sleep(10)
     judged = (_judged(node) - done) / (time.perf_counter() - begun)
@@ -86,7 +87,7 @@ def _store(size: int, ended: threading.Event, node: Node) -> Timing:
 
 
 def _text(number: int) -> str:
-    """Eight words; one text in a hundred says the same as another with a new number."""
+    """Eight words; one text in a hundred is a fixed sentence with a new number."""
     if number % 100 == 99:
         return f"The {WORDS[number // 100 % len(WORDS)]} of the harbour has room for {number} ships"
     return " ".join(random.Random(number).choices(WORDS, k=8))

@@ -39,7 +39,7 @@ class GraphStore:
         asyncio.run(_fill(self._sockets, texts, vectors))
 
     def batch(self, texts: Sequence[tuple[int, str]], size: int) -> Timing:
-        """Store in batches of a size."""
+        """Store texts in batches of `size`; returns the timing."""
         latencies = []
         begun = time.perf_counter()
         for start in range(0, len(texts), size):
@@ -67,7 +67,7 @@ def open_graph_store(
 def open_postgres_store(
     sockets: Path, vectors: Vectors, content: Callable[[int], str]
 ) -> Iterator[tuple[Any, Callable[..., Any]]]:
-    """The store itself, and the operation that puts. Raises PeerMissing."""
+    """A PostgresStore and LangGraph's `PutOp` class. Raises PeerMissing."""
     postgres = _package("langgraph.store.postgres")
     base = importlib.import_module("langgraph.store.base")
     known = _known(vectors, content)
@@ -85,7 +85,7 @@ def open_postgres_store(
 async def open_asyncio_store(
     sockets: Path, vectors: Vectors, content: Callable[[int], str]
 ) -> AsyncIterator[Any]:
-    """The same store for asyncio, which puts what comes together in one batch."""
+    """The same store for asyncio, which batches concurrent puts."""
     postgres = _package("langgraph.store.postgres")
     known = _known(vectors, content)
 

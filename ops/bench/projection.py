@@ -1,6 +1,6 @@
-"""A map of memories: its first answer, its duration, and `/health` meanwhile.
+"""A 2D projection (map) of memories: first response, compute time, `/health` latency meanwhile.
 
-With the extra `projection` the method is UMAP, which is in the packages of the benchmarks.
+With the extra `projection` the method is UMAP, which the benchmark dependencies include.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ PLACE = "/api/embeddings/projection"
 
 
 def run(console: Console, size: int = 5_000) -> int:
-    """The benchmark with its node; the exit code."""
+    """Run the benchmark on a new node; returns the exit code."""
     return on_a_node("projection", "-", size, partial(_measure, size), console)
 
 
@@ -66,7 +66,7 @@ async def _remember(size: int, client: Client) -> None:
 
 
 def _wait(node: Node) -> tuple[dict[str, Any], Timing]:
-    """The map as soon as it is ready, and the answers of `/health` until then."""
+    """The map as soon as it is ready, and the latencies of `/health` until then."""
     latencies: list[float] = []
     begun = time.perf_counter()
     while (found := node.api.get(PLACE))["status"] != "ready":

@@ -39,11 +39,11 @@ TOP: Final = 10  # hits of a recall
 BATCH: Final = 250
 ASKED: Final = {1: 2_000, 16: 20_000}  # queries by number of clients
 WARMING: Final = 200
-"""Queries before the measured ones."""
-CHROMA_ASKED: Final = {1: 100, 16: 600}  # the same for one turn of Chroma
+"""Warm-up queries before the measured ones."""
+CHROMA_ASKED: Final = {1: 100, 16: 600}  # the same for one round of Chroma
 CHECKED: Final = 1_000  # recalls that are compared with an exact search
 EFS: Final = (48, 64, 72, 80, 96, 128)
-"""Values of `hnsw.ef_search`, of which the first with the recall of the node is timed."""
+"""Values of `hnsw.ef_search`, of which the first that reaches the node's recall is timed."""
 RECALL: Final = "/api/memory/recall"
 TURNS: Final = 5
 LIMITS: Final = (
@@ -53,14 +53,14 @@ LIMITS: Final = (
     ("port", 16, "chroma", 15),
     ("http", 16, "chroma", 4),
 )
-"""The least rate of an interface with so many clients, as a multiple of another program's."""
+"""(interface, clients, baseline, minimum rate as a multiple of the baseline's)."""
 
 Search = Callable[[Vectors, int], Timing]
 """Runs queries with a number of clients."""
 
 
 def run(console: Console, size: int = TOTAL) -> int:
-    """The benchmark with its node; the exit code."""
+    """Run the benchmark on a new node; returns the exit code."""
     return on_a_node("recall", "pgvector", size, partial(_measure, size), console)
 
 
@@ -109,7 +109,7 @@ def _measure(size: int, node: Node, result: Result, console: Console) -> None:
 
 
 def fill(node: Node, vectors: Vectors) -> float:
-    """Store all vectors with a text each; seconds that it took."""
+    """Store all vectors with a text each; returns the seconds taken."""
     drafts = [
         MemoryDraft(content(place), vector=vector.astype("<f4").tobytes())
         for place, vector in enumerate(vectors)
@@ -170,7 +170,7 @@ def _pgvector(
 
 @contextmanager
 def filled_table(sockets: Path, vectors: Vectors) -> Iterator[tuple[asyncio.Runner, PlainTable]]:
-    """A table of pgvector with what `fill` stores, and the event loop of its pool."""
+    """The event loop of a pool, and a pgvector table with the same data that `fill` stores."""
     with asyncio.Runner() as runner:
         table = open_plain(sockets, DIMENSION, 16)
         plain = runner.run(table.__aenter__())
@@ -189,7 +189,7 @@ async def _plain_quality(plain: PlainTable, asked: Vectors, wanted: Sequence[set
 
 
 def _quality(node: Node, vectors: Vectors, asked: Vectors, result: Result) -> float:
-    """Share of the truly nearest memories that the node finds."""
+    """The node's recall@10 against an exact search."""
     wanted = synthetic.nearest(vectors, asked, TOP)
 
     async def ask(client: Client) -> int:
@@ -205,7 +205,7 @@ def _quality(node: Node, vectors: Vectors, asked: Vectors, result: Result) -> fl
 
 
 def _floor(vectors: Vectors, asked: Vectors, result: Result) -> None:
-    """hnswlib alone, one question at a time: no protocol, no visibility, no text."""
+    """Measure plain hnswlib, one query at a time: no protocol, no visibility, no text."""
     index = hnswlib.Index(space="ip", dim=DIMENSION)
     index.init_index(max_elements=len(vectors), M=HotSettings().m, ef_construction=100)
     index.add_items(vectors, np.arange(len(vectors)), num_threads=2)

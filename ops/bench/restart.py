@@ -1,7 +1,7 @@
-"""Time to load the hot graph from its snapshot, compared with the rows in PostgreSQL.
+"""Time to load the hot graph from its snapshot, compared with loading it from PostgreSQL.
 
 Then a process that writes snapshots is killed 20 times at random times. After each kill the next
-load must use a complete file or the rows, and contain exactly the live rows. At last a whole node
+load must use a complete file or the rows, and contain exactly the live rows. Finally a whole node
 with 50,000 memories starts and idles, compared with an empty one.
 """
 
@@ -47,19 +47,19 @@ from storage.settings import DatabaseSettings, EmbeddedSettings
 
 MODEL: Final = "bench@256#0000"
 MIN_GAIN: Final = 10.0
-"""A start from the rows takes at least so many times as long as one from the snapshot."""
+"""Minimum load time from the rows, relative to loading the snapshot."""
 KILLS: Final = 20
 MAX_WRITE_S: Final = 30.0
 TICK_S: Final = 0.002
 NODE_SIZE: Final = 50_000  # memories
 MAX_SLOWDOWN: Final = 3.0
-"""A start with all memories takes at most so many times as long as one without any."""
+"""Maximum startup time with all memories, relative to an empty node."""
 MAX_IDLE_CPU: Final = 0.02
-"""Share of a core."""
+"""Maximum CPU use of an idle node, as a fraction of a core."""
 STARTS: Final = 3
 BATCH: Final = 500
 SETTLE_S: Final = 300.0
-"""Seconds for the work that new memories make: clusters and a snapshot."""
+"""Seconds to wait for the background work after the inserts: clustering and a snapshot."""
 IDLE_S: Final = 60.0
 _ROWS: Final = """
 INSERT INTO memories (id, kind, agent_id, content, normalized_content, created_at, updated_at,
@@ -73,7 +73,7 @@ INSERT INTO embeddings (memory_id, agent_id, model, vector) VALUES ($1, $2, $3, 
 
 
 def run(console: Console, size: int = SIZE) -> int:
-    """Measure; the exit code."""
+    """Run the benchmark; returns the exit code."""
     root = Path(tempfile.mkdtemp(prefix="mnb-"))
     root.chmod(0o755)
     result = Result("restart")
@@ -87,8 +87,7 @@ def run(console: Console, size: int = SIZE) -> int:
 
 
 def measure_node(root: Path, result: Result, console: Console) -> None:
-    """Start time and idle CPU of a node with 50,000 memories; the processes of its PostgreSQL
-    count."""
+    """Measure startup time and idle CPU of a node with 50,000 memories, PostgreSQL included."""
     console.print(f"a node with {NODE_SIZE:,} memories ...")
     node = Node("R", root / "R", root / "R.log", 0, {"network": {"port": 0}})
     node.write_config()
@@ -225,7 +224,7 @@ def _write_for_ever(root: Path) -> None:
 
 
 async def _start(root: Path, db: Database, node: LocalNode) -> tuple[Snapshots, float, float]:
-    """Load a graph: its worker, the seconds, and the longest delay of the loop in ms."""
+    """Load a graph; returns its worker, the seconds taken, and the longest loop delay in ms."""
     residency = Residency(hot_graphs.make_graph(), node, MODEL)
     snapshots = Snapshots(residency, db, node, _folder(root, node))
     late = [0.0]
@@ -248,7 +247,7 @@ async def _start(root: Path, db: Database, node: LocalNode) -> tuple[Snapshots, 
 
 
 async def _differ(db: Database, snapshots: Snapshots) -> int:
-    """Live rows that are not resident with their text, and residents without a live row."""
+    """The number of memories that differ between the graph and the live rows, by id or text."""
     residency = snapshots._residency
     there = {each.id: each.content for each in residency.graph.residents()}
     present = await db.read(resident_rows.live_ids, MODEL, datetime.now(UTC))

@@ -19,8 +19,8 @@ class Timing:
     """Measured operations of several clients."""
 
     latencies: tuple[float, ...]  # seconds of each operation
-    seconds: float  # from the first to the last
-    per: float = 1  # memories of one operation
+    seconds: float  # elapsed time of all operations
+    per: float = 1  # memories per operation
 
     @property
     def rate(self) -> float:
@@ -35,13 +35,13 @@ class Timing:
 
 @dataclass(slots=True)
 class Turns:
-    """The timings of one program."""
+    """The timings of one program, one for each round of a comparison."""
 
     timings: list[Timing] = field(default_factory=list)
 
     @property
     def whole(self) -> Timing:
-        """All turns as one timing."""
+        """All rounds merged into one timing."""
         return Timing(
             tuple(each for timing in self.timings for each in timing.latencies),
             sum(timing.seconds for timing in self.timings),
@@ -49,16 +49,16 @@ class Turns:
         )
 
     def by(self, other: Turns) -> float:
-        """The median ratio of the rates."""
+        """The median over all rounds of this program's rate divided by the rate of `other`."""
         pairs = zip(self.timings, other.timings, strict=True)
         return statistics.median(own.rate / peer.rate for own, peer in pairs)
 
 
 @dataclass(slots=True)
 class Result:
-    """The result of a benchmark. `rows` have a name, clients, a timing, and that of the peer.
+    """The result of a benchmark. The peer is the program to which the node is compared.
 
-    The peer is the program to which the node is compared.
+    A row is (operation, number of clients, timing of the node, timing of the peer).
     """
 
     name: str
@@ -76,7 +76,7 @@ class Result:
         self.checks.append(Check(name, what, value, relation, limit))
 
     def compare(self, name: str, clients: int, own: Timing, peer: Timing | None) -> None:
-        """Add a timing, and that of the peer on the same data."""
+        """Add the timings of the node and of the peer for one operation on the same data."""
         self.rows.append((name, clients, own, peer))
         key = f"{name.replace(' ', '_').replace(',', '')}_{clients}"
         self.figures[f"{key}_per_s"] = round(own.rate, 1)

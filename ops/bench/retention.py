@@ -1,8 +1,8 @@
-"""Recalls and remembers of one client during passes of retention, and between them.
+"""Latency of one client's recalls and remembers during retention sweeps, and between them.
 
-Of `--size` memories, 500 expire before each pass, the default of `batch_limit`. The pass hides
-them, and purges those of the pass before with their vectors and 500 events. Then the client makes
-as many requests again without one. What a pass leaves for later, such as a vacuum, slows both.
+Of `--size` memories, 500 (the default `batch_limit`) expire before each sweep. The sweep
+soft-deletes them, and purges those of the previous sweep with their vectors and 500 history events.
+Then the client makes as many requests without a sweep. Deferred work, such as a vacuum, slows both.
 """
 
 from __future__ import annotations
@@ -27,18 +27,18 @@ from ops.bench.result import Result, Timing
 from ops.mesh.nodes import Node
 
 SIZE: Final = 9_000
-LIVE: Final = 2_000  # memories that stay
-BATCH: Final = 250  # memories of a request
-DUE: Final = RetentionSettings().batch_limit  # rows of a step in a pass
-WARM_UP: Final = 10  # rounds before each pass, which are not measured
-SAMPLES: Final = 1_000  # of each request during passes, for its p99
-SLOWER: Final = 1.5
+LIVE: Final = 2_000  # memories that never expire
+BATCH: Final = 250  # memories per request
+DUE: Final = RetentionSettings().batch_limit  # rows per step of a sweep
+WARM_UP: Final = 10  # unmeasured rounds before each sweep
+SAMPLES: Final = 1_000  # minimum rounds during sweeps, enough for a p99
+SLOWER: Final = 1.5  # maximum ratio of the latencies with and without a sweep
 STEPS: Final = ("memoriesExpired", "embeddingsPurged", "softDeletedPurged", "historyPurged")
 
 
 @dataclass(slots=True)
 class Rounds:
-    """Seconds of each request; a round is a recall by text and a remember."""
+    """Latency of each request in seconds; a round is a recall by text and a remember."""
 
     recall: list[float] = field(default_factory=list)
     remember: list[float] = field(default_factory=list)
@@ -59,7 +59,7 @@ class Rounds:
 
 
 def run(console: Console, size: int = SIZE) -> int:
-    """The benchmark with its node; the exit code."""
+    """Run the benchmark on a new node; returns the exit code."""
     return on_a_node(
         "retention",
         "no pass",
@@ -75,7 +75,7 @@ def _measure(size: int, node: Node, result: Result, console: Console) -> None:
     passes = max(1, size // DUE - 1)
     texts = notes(LIVE + (passes + 1) * DUE)
     console.print(f"{LIVE:,} memories that stay, and {passes} passes ...")
-    during, without, removed = drive(node.workspace, partial(_take_turns, node, texts))
+    during, without, removed = drive(node.workspace, partial(_measure_sweeps, node, texts))
     result.figures |= {"passes": passes, **removed}
     quiet = without.timings()
     for name, timing in during.timings().items():
@@ -95,10 +95,10 @@ async def _store(client: Client, texts: Sequence[str], ttl_ms: int | None = None
     await in_flight(client.remember_batch, groups, 2)
 
 
-async def _take_turns(
+async def _measure_sweeps(
     node: Node, stored: Sequence[str], client: Client
 ) -> tuple[Rounds, Rounds, Counter[str]]:
-    """The rounds during passes, those without, and the removed rows by step."""
+    """Measure rounds during sweeps and between them; also returns the removed rows by step."""
     texts = (f"again {n}, {stored[n % LIVE]}" for n in count())
     during, without, removed = Rounds(), Rounds(), Counter[str]()
     post = partial(node.api.post, "/api/repair/retention-sweep")
@@ -109,7 +109,7 @@ async def _take_turns(
 
     await _store(client, stored[:LIVE])
     await _store(client, stored[LIVE : LIVE + DUE], ttl_ms=1)
-    await trio.to_thread.run_sync(post)  # it has nothing to purge yet
+    await trio.to_thread.run_sync(post)  # the first sweep has nothing to purge yet
     for start in range(LIVE + DUE, len(stored), DUE):
         await _store(client, stored[start : start + DUE], ttl_ms=1)
         for _ in range(WARM_UP):

@@ -1,7 +1,7 @@
 """One real node: how fast it stores and answers over HTTP, starts and stops.
 
 A pgvector table in the same PostgreSQL server, with the same texts and vectors, is the comparison.
-The node also does HTTP, deduplication, history, full text and read policies, which is included.
+The node's times include HTTP, deduplication, history, full-text indexing and read policies.
 """
 
 from __future__ import annotations
@@ -31,8 +31,8 @@ SINGLES: Final = {1: 200, 8: 800}  # memories stored one by one, by number of cl
 BATCHES: Final = {1: 1_000, 8: 2_000}  # memories stored in batches
 QUESTIONS: Final = {1: 300, 8: 1_200}
 BATCH: Final = 50
-TOP: Final = 10  # hits of a recall
-CHECKED: Final = 100  # pairs of memories
+TOP: Final = 10  # hits per recall
+CHECKED: Final = 100  # query vectors for recall@10, each between two memories
 READY_S: Final = 3.0
 STOP_S: Final = 3.0
 REMEMBER: Final = "/api/memory/remember"
@@ -42,7 +42,7 @@ Vectors = NDArray[np.float32]
 
 
 def run(console: Console) -> int:
-    """The benchmark with its node; the exit code."""
+    """Run the benchmark on a new node; returns the exit code."""
     root = Path(tempfile.mkdtemp(prefix="mnb-"))
     root.chmod(0o755)
     config = {"network": {"port": 0}, "eviction": {"ceiling": 2 * TOTAL}}
@@ -163,7 +163,7 @@ def _storing(plain: PlainTable, embedder: BundledEmbedder) -> Callable[[Sequence
 
 
 async def _embedded(embedder: BundledEmbedder, text: str) -> Vectors:
-    """One text, in this thread: the model is a table and takes a tenth of a millisecond."""
+    """Embed one text in this thread; the model is a lookup table and takes 0.1 ms."""
     row = embedder._encode([text])[0]
     return np.asarray(row / np.linalg.norm(row), dtype=np.float32)
 
@@ -189,7 +189,7 @@ async def _quality(plain: PlainTable, texts: Sequence[str], vectors: Vectors) ->
 
 
 def probes(vectors: Vectors) -> list[Vectors]:
-    """Query vectors between two memories, always the same."""
+    """Deterministic query vectors, each halfway between two memories."""
     rng = np.random.default_rng(7)
     picked = rng.choice(len(vectors), size=(CHECKED, 2))
     mixed = vectors[picked[:, 0]] + vectors[picked[:, 1]]
@@ -197,7 +197,7 @@ def probes(vectors: Vectors) -> list[Vectors]:
 
 
 def nearest(texts: Sequence[str], vectors: Vectors, vector: Vectors) -> set[str]:
-    """The texts of the 10 nearest vectors, by comparison with all."""
+    """The texts of the 10 nearest vectors, by exhaustive search."""
     return {texts[place] for place in np.argsort(-(vectors @ vector))[:TOP]}
 
 
@@ -209,13 +209,13 @@ def make_texts(count: int) -> list[str]:
 
 
 def questions(count: int) -> list[str]:
-    """Questions about texts of the corpus, always the same."""
+    """Deterministic questions about texts of the corpus."""
     documents = load_default()
     return [question(documents[(place * 37) % len(documents)]) for place in range(count)]
 
 
 def batches(groups: Sequence[Sequence[str]]) -> list[dict[str, Any]]:
-    """Bodies of the batch route."""
+    """Request bodies for the batch remember route."""
     return [{"memories": [{"content": text} for text in group]} for group in groups]
 
 

@@ -1,8 +1,8 @@
-"""Items through the store of LangGraph, compared with its PostgresStore and InMemoryStore.
+"""Speed of the LangGraph store adapter, compared with LangGraph's PostgresStore and InMemoryStore.
 
 All stores get the same calls on the same values in one run: from one thread, and puts also from 16
-tasks of an event loop. The node embeds the texts; the others look their vectors up, which costs
-nothing.
+tasks of an event loop. The node embeds the texts; the other stores look up precomputed vectors,
+at no cost.
 """
 
 from __future__ import annotations
@@ -31,26 +31,26 @@ from ops.mesh.nodes import Node
 
 TOTAL: Final = 10_000
 USERS: Final = 100
-BATCH: Final = 100
+BATCH: Final = 100  # items per batch
 AGAIN: Final = 10
 """Batches that are put again."""
-ASKED: Final = 500
+ASKED: Final = 500  # gets, and searches
 SINGLE: Final = 200
-"""Items that are put one by one, first anew and then again."""
+"""Items that are put one by one, first as inserts and then as updates."""
 TASKS: Final = 16
 AT_ONCE: Final = 1_600
-"""Items that tasks put at the same time."""
+"""Items that the concurrent tasks put in total."""
 
 Row = tuple[tuple[str, ...], str, dict[str, Any]]
 
 
 def run(console: Console, size: int = TOTAL) -> int:
-    """The benchmark with its node; the exit code."""
+    """Run the benchmark on a new node; returns the exit code."""
     return on_a_node("store", "PostgresStore", 2 * size, partial(_measure, size), console)
 
 
 def _row(place: int) -> Row:
-    """An item: each user has a namespace."""
+    """The item with this index, in the namespace of its user."""
     value = {"text": content(place), "subject": place % 997, "open": place % 2 == 0}
     return ("users", f"user {place % USERS}", "notes"), f"note {place}", value
 
@@ -87,13 +87,13 @@ def _measure(size: int, node: Node, result: Result, console: Console) -> None:
     with peer_server(node.workspace.parent) as sockets:
         console.print(f"{size:,} items in PostgresStore ...")
         with open_postgres_store(sockets, vectors, content) as (store, _):
-            taken["PostgresStore"] = _use(store, size)
+            taken["PostgresStore"] = _time_operations(store, size)
         at_once = asyncio.run(by_postgres_store(sockets))
     console.print("the same in InMemoryStore ...")
-    taken["InMemoryStore"] = _use(InMemoryStore(index=index), size)
+    taken["InMemoryStore"] = _time_operations(InMemoryStore(index=index), size)
     console.print("the same on the node ...")
     with MnemeshStore(node.workspace, fields=["text"]) as store:
-        own = taken["mnemesh"] = _use(store, size)
+        own = taken["mnemesh"] = _time_operations(store, size)
     result.compare("put", TASKS, asyncio.run(by_node()), at_once)
     for name, timing in own.items():
         result.compare(name, 1, timing, taken["PostgresStore"][name])
@@ -130,8 +130,8 @@ def _texts(size: int) -> list[str]:
     return [content(number * 7 % size) for number in range(ASKED)]
 
 
-def _use(store: Any, size: int) -> dict[str, Timing]:
-    """Fill a store and ask it."""
+def _time_operations(store: Any, size: int) -> dict[str, Timing]:
+    """Fill a store and query it; returns the timing of each operation."""
     rows = [_row(place) for place in range(size)]
     groups = [rows[first : first + BATCH] for first in range(0, size, BATCH)]
     extra = [_row(size + number) for number in range(SINGLE)]
@@ -169,7 +169,7 @@ async def _put_at_once(store: Any, size: int) -> Timing:
 
 
 def _timed(call: Callable[..., Any], arguments: Sequence[tuple[Any, ...]], per: int = 1) -> Timing:
-    """Call with each of the arguments, one after the other."""
+    """Time `call` with each tuple of arguments, sequentially; `per` is the items per call."""
     latencies = []
     begun = time.perf_counter()
     for given in arguments:

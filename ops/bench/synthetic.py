@@ -24,7 +24,7 @@ def corpus(count: int, dimension: int) -> Vectors:
     rng = np.random.default_rng(SEED)
     subjects = rng.standard_normal((SUBJECTS, dimension))
     spread = rng.standard_normal((SPREAD, dimension)) / np.sqrt(SPREAD)
-    sizes = 1 / np.arange(1, SUBJECTS + 1)  # Zipf's law: the n-th largest has an n-th of the first
+    sizes = 1 / np.arange(1, SUBJECTS + 1)  # Zipf's law: the n-th cluster is 1/n of the largest
     owner = rng.choice(SUBJECTS, size=count, p=sizes / sizes.sum())
     rows = subjects[owner] + 1.5 * rng.standard_normal((count, SPREAD)) @ spread
     rows += 0.1 * rng.standard_normal((count, dimension))
@@ -40,7 +40,7 @@ def questions(vectors: Vectors, count: int) -> Vectors:
 
 
 def nearest(vectors: Vectors, asked: Vectors, top: int) -> list[set[int]]:
-    """Rows of the `top` nearest vectors of each query, by comparison with all."""
+    """Rows of the `top` nearest vectors of each query, by exhaustive search."""
     found = []
     for start in range(0, len(asked), 64):
         scores = asked[start : start + 64] @ vectors.T

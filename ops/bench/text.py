@@ -1,8 +1,8 @@
-"""Quality of recall on three tasks next to BM25, and its speed next to one hybrid SQL statement.
+"""Recall quality on three tasks compared with BM25, and speed compared with hybrid search in SQL.
 
-The SQL statement combines pgvector and full text. Each task belongs to an agent of its own; the
-turns of conversations are stored with and without their order, and then asked about again with
-their speakers and answers in the knowledge graph.
+The SQL statement combines pgvector and full-text search. Each set of texts belongs to its own
+agent. Conversation turns are stored with and without their order, and are queried again after
+their speakers and answers were added to the knowledge graph.
 """
 
 from __future__ import annotations
@@ -46,16 +46,16 @@ from ops.mesh.nodes import Node
 
 TIMED: Final = 1_500  # recalls
 EMBEDDED: Final = 500
-"""Texts by which the speed of the model is measured, its loading included."""
+"""Texts that are embedded to measure the model's speed, including its load time."""
 BATCH: Final = 200
 OPERATIONS: Final = "/api/ontology/operations/batch"
 TIMEOUT_S: Final = 10.0
 
 
 def run(console: Console, size: int = 1_784, folders: Sequence[str] = ()) -> int:
-    """The benchmark with its node; the exit code.
+    """Run the benchmark on a new node; returns the exit code.
 
-    With the folder of an ONNX model the node uses that, and is not compared with SQL.
+    If `folders` names an ONNX model, the node uses that model and is not compared with SQL.
     """
     measure = partial(_measure, size, Path(folders[0]) if folders else None)
     model = {"provider": "onnx", "model": folders[0]} if folders else {}
@@ -98,7 +98,7 @@ def _measure(size: int, model: Path | None, node: Node, result: Result, console:
         best = max(scores["bm25s"], scores["meaning"])
         pairs.append((found["both"], max(found["bm25s"], found["meaning"], key=ndcg)))
         result.check(f"{key}_both", "the better of BM25 and meaning", scores["both"], ">=", best)
-    del pairs[2]  # the turns without their order are those of the last task
+    del pairs[2]  # "without order" has the same texts and questions as the last task
     gain = sum(ndcg(own) - ndcg(other) for own, other in pairs) / len(pairs)
     result.check("mean_gain", "over the better of BM25 and meaning", gain, ">=", 0.02)
     result.check("least_gain", "lower end of its 95 % interval", least_gain(pairs), ">=", 0.001)
@@ -107,9 +107,11 @@ def _measure(size: int, model: Path | None, node: Node, result: Result, console:
 
 
 def _speed(node: Node, task: TextTask, result: Result) -> Ranks:
-    """Compare the speed with that of one SQL statement; the ranks of its answers."""
+    """Compare the speed with that of one SQL statement; returns the ranks by that statement."""
     port = drive(node.workspace, partial(_timed, task.asked), "docs")
-    bodies = [{"query": text, "limit": TOP, "agent_id": "docs"} for _, text in _many(task.asked)]
+    bodies = [
+        {"query": text, "limit": TOP, "agent_id": "docs"} for _, text in _repeated(task.asked)
+    ]
     over = over_http(node.api, "/api/memory/recall", bodies, 16)
     embedder = load_bundled()
     with peer_server(node.workspace.parent) as sockets:
@@ -124,7 +126,7 @@ def _speed(node: Node, task: TextTask, result: Result) -> Ranks:
 
 
 def _ask_all(node: Node, task: TextTask, agent: str, console: Console) -> dict[str, Ranks]:
-    """Ranks by BM25, by meaning and by both; stores the texts for an agent that is new."""
+    """Ranks by BM25, vector search and hybrid search; first stores the texts for a new agent."""
     console.print(f"{task.name}: {len(task.texts):,} texts, {len(task.asked)} questions ...")
     if agent not in {each["name"] for each in node.api.get("/api/agents")["agents"]}:
         node.api.post("/api/agents", {"name": agent})
@@ -177,7 +179,7 @@ async def _store(task: TextTask, client: Client) -> None:
 async def _ranks(
     task: TextTask, fast: bool, client: Client, answers: Mapping[str, int] = MappingProxyType({})
 ) -> Ranks:
-    """The first rank of each text, or of the claim in `answers` that says the same."""
+    """For each question, the best rank of its text or of the equivalent claim in `answers`."""
     ranks: Ranks = []
     for place, text in task.asked:
         answer = await client.recall(text, limit=TOP, fast=fast)
@@ -186,7 +188,7 @@ async def _ranks(
     return ranks
 
 
-def _many(asked: Sequence[tuple[int, str]]) -> list[tuple[int, str]]:
+def _repeated(asked: Sequence[tuple[int, str]]) -> list[tuple[int, str]]:
     return (list(asked) * (TIMED // len(asked) + 1))[:TIMED]
 
 
@@ -195,11 +197,11 @@ async def _timed(asked: Sequence[tuple[int, str]], client: Client) -> Timing:
         await client.recall(question[1], limit=TOP)
 
     await in_flight(ask, list(asked)[:100], 16)
-    return await in_flight(ask, _many(asked), 16)
+    return await in_flight(ask, _repeated(asked), 16)
 
 
 def _words_alone(node: Node) -> None:
-    """Reload the node with weight 0 for vectors, and wait for it."""
+    """Reload the node with weight 0 for vectors, and wait up to 10 s until that applies."""
     node.write_config({"search": {"alpha": 0.0, "min_score": 0.0}})
     node.reload_config()
     deadline = time.monotonic() + TIMEOUT_S
@@ -231,4 +233,4 @@ async def _sql(
             await search(question)
 
         ranks = [rank_of(place, await search((place, text))) for place, text in asked]
-        return ranks, await by_tasks(timed, _many(asked), 16)
+        return ranks, await by_tasks(timed, _repeated(asked), 16)

@@ -1,7 +1,7 @@
 """Tasks for text search: texts, and questions of which each has one right answer among them.
 
-Docstrings by their first sentence; the same by some of their words, half of them in another form;
-turns of conversations by a question about them, often in the words of their neighbours.
+The tasks: find a docstring by its first sentence; find it by some of its words, half of them
+inflected; find a conversation turn by a question, which often uses words of the adjacent turns.
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ from ops.conversations import make_conversations
 from ops.corpus import load_default
 
 QUESTIONS: Final = 500
-LONGEST: Final = 600  # characters of a question
+LONGEST: Final = 600  # maximum characters of a text
 PAIRS: Final = 20
 """Pairs of speakers, whose turns are 3,360 texts."""
-TOP: Final = 10  # hits of a question
+TOP: Final = 10  # hits per question
 _SENTENCE: Final = re.compile(r"(?<=[.!?])\s+")
 _WORD: Final = re.compile(r"[a-z][a-z']+")
 _ENDING: Final = re.compile(r"(?:ing|ed|es|s|e)$")
@@ -36,7 +36,7 @@ Ranks = list[int | None]
 
 @dataclass(frozen=True, slots=True)
 class TextTask:
-    """Texts, and questions with the place of their answer."""
+    """Texts, and questions as (index of the answering text, question)."""
 
     name: str
     texts: Sequence[str]
@@ -44,11 +44,11 @@ class TextTask:
     order: Sequence[tuple[str, int]] = ()
     """Sequence and position of each text, where they have an order."""
     claims: Mapping[int, tuple[str, str, str, str]] = field(default_factory=dict)
-    """Answers as entity, aspect, key and value, by the place of the text that says them."""
+    """Answers as entity, aspect, key and value, by the index of the text that states them."""
 
 
 def docstrings(size: int, questions: int = QUESTIONS) -> TextTask:
-    """The rest of a docstring by its first sentence."""
+    """The task of finding the rest of a docstring by its first sentence."""
     found: dict[str, str] = {}
     for document in load_default():
         first, rest = divided(document.text)
@@ -56,7 +56,7 @@ def docstrings(size: int, questions: int = QUESTIONS) -> TextTask:
             found.setdefault(rest, first)
     texts = list(found)[:size]
     asked = [(n, found[text]) for n, text in enumerate(texts)]
-    return TextTask("docstrings", texts, _some(asked, questions))
+    return TextTask("docstrings", texts, _sample_evenly(asked, questions))
 
 
 def divided(text: str) -> tuple[str, str]:
@@ -68,24 +68,26 @@ def divided(text: str) -> tuple[str, str]:
 
 
 def changed_words(texts: Sequence[str]) -> TextTask:
-    """The same texts by some of their words, half of them in another form."""
-    return TextTask("changed words", texts, _some([(n, changed(t)) for n, t in enumerate(texts)]))
+    """The task of finding texts by some of their words, half of them with another suffix."""
+    return TextTask(
+        "changed words", texts, _sample_evenly([(n, changed(t)) for n, t in enumerate(texts)])
+    )
 
 
 def conversations() -> TextTask:
-    """Turns of conversations by a question about them."""
+    """The task of finding conversation turns by a question about them."""
     turns, questions = make_conversations(PAIRS)
     return TextTask(
         "conversations",
         [f"{turn.speaker}: {turn.text}" for turn in turns],
-        _some([(question.evidence, question.text) for question in questions]),
+        _sample_evenly([(question.evidence, question.text) for question in questions]),
         [(turn.talk, turn.position) for turn in turns],
         {question.evidence: question.claim for question in questions},
     )
 
 
 def changed(text: str) -> str:
-    """A third of the first words of a text, half of them in another form."""
+    """A third of the first words of a text, half of them with another suffix."""
     rng = random.Random(text)
     first = _WORD.findall(text.lower())[:45]
     words = [word for word in first if rng.random() < 0.35] or first
@@ -98,8 +100,8 @@ def changed(text: str) -> str:
 
 
 def bm25(task: TextTask) -> Ranks:
-    """Ranks by BM25 with English stems and without stop words, as of the library bm25s."""
-    bm25s = importlib.import_module("bm25s")  # in the environment of the benchmarks alone
+    """Ranks by BM25 with English stems and without stop words, computed by the library bm25s."""
+    bm25s = importlib.import_module("bm25s")  # installed only in the benchmark environment
 
     def terms(texts: list[str]) -> object:
         return bm25s.tokenize(
@@ -115,7 +117,7 @@ def bm25(task: TextTask) -> Ranks:
 
 
 def rank_of(place: int, hits: Sequence[int]) -> int | None:
-    """The rank of a place among the hits, from 1."""
+    """The rank of a text's index among the hits, from 1; None if it is absent."""
     return hits.index(place) + 1 if place in hits else None
 
 
@@ -141,5 +143,7 @@ def within(ranks: Ranks, top: int) -> float:
     return sum(rank is not None and rank <= top for rank in ranks) / len(ranks)
 
 
-def _some(questions: list[tuple[int, str]], most: int = QUESTIONS) -> list[tuple[int, str]]:
+def _sample_evenly(
+    questions: list[tuple[int, str]], most: int = QUESTIONS
+) -> list[tuple[int, str]]:
     return questions[:: max(1, len(questions) // most)][:most]

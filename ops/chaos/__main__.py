@@ -25,7 +25,7 @@ from ops.mesh.nodes import create_nodes
 
 NODES: Final = range(2, 8)
 CEILING: Final = 500
-"""Memories in the hot graph of a node; a run of 120 s writes more."""
+"""Maximum memories in a node's hot graph (in-memory index); a run of 120 s writes more."""
 
 
 def parse(arguments: Sequence[str]) -> argparse.Namespace:
@@ -48,7 +48,7 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run the nodes, writers and faults; the exit code."""
+    """Run the nodes, writers and faults; returns the exit code."""
     options = parse(sys.argv[1:] if arguments is None else arguments)
     seed = secrets.randbelow(1 << 32) if options.seed is None else options.seed
     names = string.ascii_uppercase[: options.nodes]
@@ -60,7 +60,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     root.chmod(0o755)
     nodes = create_nodes(root, names, CEILING)
     for node in nodes:
-        node.config["gossip"]["tau"] = -1  # every memory of its projects is wanted
+        node.config["gossip"]["tau"] = -1  # no similarity threshold: accept all memories
         node.write_config()
     mesh = MeshRun(root, nodes, [], console, CEILING)
     console.print(

@@ -1,4 +1,4 @@
-"""Carries out planned calls: writers use the client, visiting agents the command line."""
+"""Executes planned calls: writers use the Python client, short-lived guest agents the CLI."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from ops.chaos.journal import Act, Call, Journal, Result
 from ops.mesh.nodes import Node, NodeFailed
 
 TIMEOUT_S: Final = 60.0
-"""How long a call is repeated while its node is down."""
+"""How long a call is retried while its node is down."""
 RETRY_S: Final = 0.3
 ERASED: Final = (0, 2)
 """Exit codes of `erase`: complete, and certified with pending items."""
@@ -30,7 +30,7 @@ class Caller:
         self.agent = agent
         self.project = project
         self.journal = journal
-        self.ids: dict[str, str] = {}  # of the acknowledged memories by key
+        self.ids: dict[str, str] = {}  # ids of the acknowledged memories, by key
 
     def open(self) -> BlockingClient:
         """A client that waits for the node while it is down."""
@@ -84,7 +84,7 @@ class Caller:
         private: bool = False,
         ids: Sequence[str] = (),
     ) -> None:
-        """Add a call that ends now."""
+        """Add a call that has just ended to the journal."""
         self.journal.add(
             Call(
                 act=act,
@@ -104,7 +104,7 @@ class Caller:
 def command(
     node: Node, *arguments: str, good: Sequence[int] = (0,)
 ) -> subprocess.CompletedProcess[str]:
-    """Run a command, again while it fails, for up to 60 s; the last attempt."""
+    """Run a command, retrying for up to 60 s while it fails; returns the last attempt."""
     deadline = time.monotonic() + TIMEOUT_S
     while True:
         done = node.command(*arguments, timeout=2 * TIMEOUT_S)
@@ -114,12 +114,12 @@ def command(
 
 
 def result_of(error: ClientError) -> Result:
-    """Whether a failed call certainly had no effect."""
+    """`refused` if the failed call certainly had no effect, else `unknown`."""
     return "refused" if isinstance(error, Refused) and not error.retryable else "unknown"
 
 
 def write(caller: Caller, seed: int, stopping: threading.Event) -> None:
-    """Carry out the steps of a writer until the run stops."""
+    """Execute the steps of a writer until the run stops."""
     with caller.open() as client:
         for step in plan.steps(seed, caller.agent):
             if stopping.wait(step.pause):
@@ -131,7 +131,7 @@ def write(caller: Caller, seed: int, stopping: threading.Event) -> None:
 
 
 def receive(node: Node, seed: int, journal: Journal, stopping: threading.Event) -> None:
-    """Carry out the visits of a node until the run stops."""
+    """Run the guest agents of a node (see `plan.Visit`), one at a time, until the run stops."""
     for visit in plan.visits(seed, node.name):
         if stopping.is_set():
             return
@@ -148,7 +148,7 @@ def receive(node: Node, seed: int, journal: Journal, stopping: threading.Event) 
 
 
 def add_agent(node: Node, agent: str, project: str) -> str:
-    """Create an agent that reads all memories of its project; its id."""
+    """Create an agent that reads all memories of its project; returns its id."""
     done = command(
         node,
         *("agent", "add", agent, "--project", project),
@@ -172,7 +172,7 @@ def import_texts(guest: Caller, keys: Sequence[str]) -> None:
 
 
 def erase(guest: Caller, agent_id: str) -> None:
-    """Erase an agent while it goes on to remember."""
+    """Erase an agent while it keeps writing memories."""
     began = guest.journal.now()
     given = ("erase", "agent", agent_id, "--yes", "--json", "--timeout", str(TIMEOUT_S))
     with ThreadPoolExecutor(max_workers=1) as pool, guest.open() as client:

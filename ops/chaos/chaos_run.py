@@ -24,7 +24,7 @@ from ops.mesh.nodes import Node
 SETTLE_S: Final = 60.0
 POLL_S: Final = 1.0
 PROBES: Final = 50
-"""Ended memories that are recalled by their own text on each node."""
+"""Forgotten or erased memories that are recalled by their own text on each node."""
 SHOWN: Final = 20
 """Violations that are printed; the JSON report has all."""
 
@@ -68,7 +68,7 @@ def add_agents(node: Node, writers: Sequence[tuple[str, str, str]]) -> None:
 def write_through(
     mesh: MeshRun, callers: Sequence[Caller], seed: int, seconds: float
 ) -> list[Outage]:
-    """Run writers, visits and faults for so long; the faults as they happened."""
+    """Run writers, guest agents and faults for `seconds`; returns the outages that occurred."""
     journal, stopping = callers[0].journal, mesh.stopping
     faults = plan.faults(seed, [node.name for node in mesh.nodes])
     with ThreadPoolExecutor(max_workers=len(callers) + len(mesh.nodes) + 1) as pool:
@@ -108,7 +108,7 @@ def settle(
     members: Mapping[str, Sequence[str]],
     agents: Mapping[str, Sequence[str]],
 ) -> list[Violation]:
-    """The violations that remain after 60 s, or appear when ended memories are recalled."""
+    """The violations that remain after 60 s, or appear when deleted memories are recalled."""
 
     def look(recalled: Mapping[str, Mapping[str, frozenset[str]]]) -> list[Violation]:
         found = mesh.each(lambda node: states.listed(node, agents[node.name]))

@@ -1,10 +1,10 @@
 """Compares the calls of a run with what each node returns afterwards. No IO.
 
-For each memory the calls leave one of three states. *Live*: its remember was acknowledged and no
-call that ends it took effect. *Ended*: a forget was acknowledged that began after the remember was
-acknowledged, or an erasure of its agent was. *Open*: a call without an answer decides. A live
-memory is on all nodes of its project, or on its own node if it is private; an ended one is on none;
-an open one is on all of these nodes or on none.
+The calls put each memory in one of three states. *Live*: its remember was acknowledged and no call
+that deletes it took effect. *Ended*: a forget that began after the remember's acknowledgement, or
+an erasure of its agent, was acknowledged. *Open*: the outcome depends on an unanswered call. A live
+memory must be on all nodes of its project, or only on its own node if it is private; an ended one
+on none; an open one on all of these nodes or on none.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ class Memory:
 
     @property
     def ended(self) -> bool:
-        """Whether it must be gone."""
+        """Whether the memory must be absent from all nodes."""
         written = self.remember
         return any(
             end.result == "done"
@@ -77,7 +77,7 @@ class Memory:
 
     @property
     def live(self) -> bool:
-        """Whether it must be readable."""
+        """Whether the memory must be readable."""
         return self.remember.result == "done" and all(end.result == "refused" for end in self.ends)
 
 

@@ -1,4 +1,4 @@
-"""Carries out the planned faults on the processes of the nodes."""
+"""Injects the planned faults into the node processes."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class Outage:
 def inflict(
     nodes: Sequence[Node], faults: Iterable[Fault], journal: Journal, stopping: threading.Event
 ) -> list[Outage]:
-    """Carry out one fault after the other until the run stops; all nodes run afterwards.
+    """Inject faults one at a time until the run stops; all nodes run afterwards.
 
     Raises NodeFailed when a node does not start or stop.
     """
@@ -43,7 +43,7 @@ def inflict(
 
 
 def damage(node: Node, fault: Fault, journal: Journal, stopping: threading.Event) -> Outage:
-    """Carry out a fault on one node, which is shorter when the run stops."""
+    """Inject a fault into one node; the outage ends early when the run stops."""
     began = journal.now()
     if fault.damage == "pause":
         assert node.process is not None

@@ -26,10 +26,10 @@ GAP_S: Final = (1.0, 5.0)
 """Shortest and longest time that all nodes run between two faults."""
 DOWN_S: Final = (0.0, 3.0)
 PAUSED_S: Final = (1.0, 8.0)
-"""Pauses above 5 s count as a clock jump, which starts a quarantine."""
+"""A node treats a pause above 5 s as a clock jump, and quarantines itself."""
 CALL_GAP_S: Final = (0.0, 0.4)
 BATCH: Final = 8  # memories of the largest batch
-GUEST_TEXTS: Final = 15  # memories of a visiting agent
+GUEST_TEXTS: Final = 15  # memories that a guest agent imports
 WORDS: Final = (
     "anchor basil candle dune ember falcon garlic harbour island jasmine kettle lantern meadow "
     "nettle orchard pepper quarry river saddle timber umbrella valley willow yarrow copper glacier "
@@ -41,7 +41,7 @@ WORDS: Final = (
 class Fault:
     """A planned fault."""
 
-    after: float  # seconds since all nodes run
+    after: float  # seconds to wait once all nodes are running
     damage: Damage
     nodes: tuple[str, ...]
     seconds: float  # how long the nodes are down or paused
@@ -59,7 +59,7 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class Visit:
-    """An agent that imports memories and is then erased, forgets them, or stays."""
+    """A guest agent that imports memories and is then erased, forgets them, or stays."""
 
     agent: str
     keys: tuple[str, ...]  # of the imported memories
@@ -73,7 +73,7 @@ def members(names: Sequence[str]) -> Mapping[str, tuple[str, ...]]:
 
 
 def writers(names: Sequence[str]) -> list[tuple[str, str, str]]:
-    """Agent, node and project of each writer: one a node and project."""
+    """Agent, node and project of each writer: one per node and project."""
     return [
         (f"{project}-{node}", node, project)
         for project, nodes in members(names).items()
@@ -82,7 +82,7 @@ def writers(names: Sequence[str]) -> list[tuple[str, str, str]]:
 
 
 def faults(seed: int, names: Sequence[str]) -> Iterator[Fault]:
-    """The faults of a run, without end."""
+    """An endless sequence of the faults of a run."""
     rng = random.Random(f"faults {seed}")
     deck: list[tuple[Damage, bool]] = []
     while True:
@@ -94,7 +94,7 @@ def faults(seed: int, names: Sequence[str]) -> Iterator[Fault]:
 
 
 def steps(seed: int, agent: str) -> Iterator[Step]:
-    """The calls of a writer, without end: a third forget, a tenth are private."""
+    """An endless sequence of a writer's calls: a third are forgets, a tenth are private."""
     rng = random.Random(f"steps {seed} {agent}")
     number = count(1)
     while True:
@@ -104,7 +104,7 @@ def steps(seed: int, agent: str) -> Iterator[Step]:
 
 
 def visits(seed: int, node: str) -> Iterator[Visit]:
-    """The visiting agents of a node, without end; each ending occurs among three."""
+    """An endless sequence of a node's guest agents; each group of three has every ending."""
     rng = random.Random(f"visits {seed} {node}")
     endings: list[Ending] = []
     for number in count(1):

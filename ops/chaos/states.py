@@ -34,7 +34,7 @@ def listed(node: Node, agents: Iterable[str]) -> NodeState:
 
 
 def recalled(node: Node, agents: Iterable[str], keys: Sequence[str]) -> dict[str, frozenset[str]]:
-    """Ids of those of these memories that an agent finds by their own text."""
+    """Ids by key of the memories in `keys` that an agent finds by recalling their text."""
     copies: dict[str, frozenset[str]] = {}
     for agent in agents:
         with BlockingClient(node.workspace, agent=agent, token=node.token) as client:

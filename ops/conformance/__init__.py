@@ -1,1 +1,1 @@
-"""Conformance tests that the makers of a protocol publish, against a real node."""
+"""Runs the upstream conformance tests of protocols and frameworks against a real node."""

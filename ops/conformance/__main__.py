@@ -1,4 +1,4 @@
-"""`python -m ops.conformance SUITE`: tests of the makers of a protocol against a node."""
+"""`python -m ops.conformance SUITE`: runs an upstream test suite against a node."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ SUITES: Final[Mapping[str, Callable[..., int]]] = {
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run a suite; its exit code, or 2 when it cannot run."""
+    """Run a suite; returns its exit code, or 2 when it cannot run."""
     parser = argparse.ArgumentParser(
         prog="ops/dev conformance",
         description=DESCRIPTION,

@@ -1,4 +1,4 @@
-"""A plugin of pytest that gives the kit of A2A the credential of a node, and names exceptions."""
+"""A pytest plugin for the A2A (Agent2Agent) test kit: authentication and expected failures."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark the exceptions, and correct one requirement of the kit.
+    """Mark the expected failures, and correct one requirement of the kit.
 
     CORE-SEND-003 demands ContentTypeNotSupportedError but lacks `expected_error`, so that the kit
     takes this error as a failure.

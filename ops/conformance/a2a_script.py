@@ -1,8 +1,8 @@
-"""`mnemesh` with the scripted agent that the compatibility kit of A2A expects; for the kit alone.
+"""Runs `mnemesh` with the scripted agent that the A2A (Agent2Agent) compatibility kit expects.
 
-The kit names the answer that it wants by the id of a message. Credentials, limits, bindings, stored
-tasks, streams and errors are those of any node. Scripted are the parts of five answers, and a task
-that waits for input, which no skill has: a `watch` stands in for it.
+The kit selects the expected answer by the message id. Credentials, limits, bindings, stored tasks,
+streams and errors are those of any node. Only the parts of five answers are scripted, and a task
+that waits for input: no skill does that, so a `watch` task simulates it.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ ARTIFACTS: Final = {
     "tck-artifact-file": types.Part(raw=b"tck", **FILE),
     "tck-artifact-data": new_data_part({"key": "value", "count": 42}),
 }
-"""Parts by the beginning of a message's id; the first match counts."""
+"""Parts by prefix of the message id; the first match counts."""
 
 
 class ScriptedTasks(NodeTasks):
@@ -59,7 +59,7 @@ class ScriptedTasks(NodeTasks):
     async def _continue(
         self, params: types.SendMessageRequest, context: ServerCallContext
     ) -> types.Task:
-        """An open task takes further messages; one that is to complete it cancels the `watch`."""
+        """Handle a further message for a task; `tck-complete-task` cancels its `watch`."""
         task = await self.on_get_task(types.GetTaskRequest(id=params.message.task_id), context)
         if task.status.state != types.TASK_STATE_WORKING:
             return await super().on_message_send(params, context)

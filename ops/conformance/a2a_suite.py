@@ -1,4 +1,4 @@
-"""The compatibility kit of A2A against both bindings of a node."""
+"""Runs the A2A (Agent2Agent) compatibility kit against the JSON-RPC and HTTP+JSON bindings."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ SCRIPTED: Final = (sys.executable, "-m", "ops.conformance.a2a_script", "up")
 
 
 def run_suite(folder: Path, kit: Path) -> int:
-    """The exit code of the kit in a folder, against a fresh node with a scripted agent."""
+    """Run the kit against a fresh node with a scripted agent; returns its exit code."""
     python = make_environment(folder, PACKAGES)
     with fresh_node(folder, SCRIPTED) as node:
         chosen = [f"--sut-host={node.api.url}", "--transport=jsonrpc,http_json", "-rfxXs"]

@@ -1,4 +1,4 @@
-"""The conformance suite of MCP against the `/mcp` of a node."""
+"""Runs the Model Context Protocol (MCP) conformance suite against a node's `/mcp` endpoint."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from ops.mesh.nodes import Node, await_exit
 HERE: Final = Path(__file__).parent
 SUITE: Final = "@modelcontextprotocol/conformance@0.1.16"
 CLIENT: Final = "undici@7.30.5"
-"""The HTTP client that `authorize.mjs` gives the token."""
+"""The HTTP client to which `authorize.mjs` adds the token."""
 OLDEST_NODE_JS: Final = 22
 
 
@@ -29,7 +29,7 @@ def check_tools() -> None:
 
 
 def run_suite(folder: Path) -> int:
-    """The exit code of the suite against a fresh node.
+    """Run the suite against a fresh node; returns its exit code.
 
     Raises FileNotFoundError when Node.js or npm is missing or too old.
     """

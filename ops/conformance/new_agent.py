@@ -1,4 +1,4 @@
-"""Agents for the plugins: each test has the items of a new one."""
+"""Creates agents for the pytest plugins, so that each test starts with an empty store."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ NUMBERS: Final = itertools.count()
 
 
 def make_agent(kind: str) -> str:
-    """The name of a new agent on the node of the environment."""
+    """Create an agent on the node at `MNEMESH_WORKSPACE`; returns its name."""
     daemon = Path(os.environ["MNEMESH_WORKSPACE"]) / ".daemon"
     url, credential = (
         (daemon / name).read_text(encoding="ascii").strip() for name in ("http", "credential")

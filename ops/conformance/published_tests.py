@@ -1,6 +1,6 @@
-"""Tests out of source distributions of other libraries, in an environment of their own.
+"""Runs tests from the source distributions of other libraries, in a separate virtual environment.
 
-Nothing of them is kept. A plugin of pytest puts an adapter in the place of what they test.
+The downloads are not kept. A pytest plugin replaces the class under test by a mnemesh adapter.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ CONSTRAINTS: Final = tuple(ROOT / name for name in ("constraints.txt", "ops/tool
 def make_environment(
     folder: Path, packages: Sequence[str], constraints: Sequence[Path] = ()
 ) -> Path:
-    """The interpreter of a new environment with these packages."""
+    """Create a virtual environment with these packages; returns its interpreter."""
     uv, python = str(Path(sys.executable).with_name("uv")), folder / "env" / "bin" / "python"
     make = [uv, "venv", "--quiet", "--python", sys.executable, str(folder / "env")]
     subprocess.run(make, check=True)
@@ -35,7 +35,7 @@ def make_environment(
 
 
 def fetch_tests(source: str, folder: Path) -> Path:
-    """The folder `tests` of a source distribution, such as `langgraph-checkpoint==4.4.1`."""
+    """Download a source distribution, given as `name==version`; returns its folder `tests`."""
     place = folder / source.partition("==")[0]
     command = [sys.executable, "-m", "pip", "download", "--quiet", "--dest", str(place), source]
     command += ["--no-deps", "--no-binary=:all:", "--no-build-isolation"]
@@ -62,7 +62,7 @@ def fresh_node(folder: Path, program: Sequence[str] = UP) -> Iterator[Node]:
 
 
 def run_tests(python: Path, folder: Path, tests: Sequence[str], node: Node, plugin: str) -> int:
-    """The exit code of pytest in a folder."""
+    """Run pytest in `folder`; returns its exit code."""
     options = ["-q", "-rxX", "--tb=short", "-p", plugin]
     options += ["-o", "asyncio_default_fixture_loop_scope=function"]
     options += ["-o", "asyncio_mode=auto", "-p", "no:cacheprovider", "-c", os.devnull]

@@ -1,6 +1,6 @@
-"""A plugin of pytest that puts sessions on a node in the place of the SDK's own.
+"""A pytest plugin that replaces the OpenAI Agents SDK's SQLiteSession by sessions on a node.
 
-Those of one file have the entries of one new agent. The node is that of the environment.
+Sessions with the same database file share one new agent. `MNEMESH_WORKSPACE` names the node.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class Clients:
 
 FILES: Final[dict[object, Clients]] = {}
 IN_MEMORY: Final = itertools.count()
-"""Names in place of files."""
+"""Keys in FILES for in-memory databases, which have no path."""
 
 
 class NodeSession(MnemeshSession):
@@ -72,13 +72,13 @@ class NodeSession(MnemeshSession):
 
 
 def pytest_collectstart(collector: pytest.Collector) -> None:
-    """Replace the session in a module."""
+    """Replace SQLiteSession in a test module."""
     if isinstance(collector, pytest.Module):
         collector.obj.SQLiteSession = NodeSession
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Leave out tests of other things."""
+    """Deselect the tests in OF_SQLITE."""
     left_out = [each for each in items if any(fnmatch(each.name, one) for one in OF_SQLITE)]
     config.hook.pytest_deselected(items=left_out)
     items[:] = [each for each in items if each not in left_out]

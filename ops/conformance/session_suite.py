@@ -13,7 +13,7 @@ FILES: Final = ("tests/memory/test_session.py", "tests/memory/test_session_limit
 
 
 def run_suite(folder: Path) -> int:
-    """The exit code of the tests against a fresh node."""
+    """Run the tests against a fresh node; returns their exit code."""
     python = make_environment(folder, PACKAGES)
     tests = fetch_tests(SOURCE, folder)
     with fresh_node(folder) as node:

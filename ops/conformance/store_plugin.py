@@ -1,6 +1,6 @@
-"""A plugin of pytest that puts the store of a node in the place of LangGraph's own stores.
+"""A pytest plugin that replaces LangGraph's own stores by the store of a node.
 
-Each store has the items of a new agent. The node is that of the environment.
+Each store uses a new agent. `MNEMESH_WORKSPACE` names the node.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ OF_OTHERS: Final = (
     "test_namespace_match_pattern",
     "test_nonnull_migrations",
 )
-"""Tests that use no store, but functions of LangGraph."""
+"""Tests of LangGraph's own functions, which use no store."""
 
 EXCEPTIONS: Final[Mapping[str, str]] = {
     "test_omit_expired_*": "changes rows of its own tables",
@@ -97,7 +97,7 @@ def pytest_collectstart(collector: pytest.Collector) -> None:
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Leave out tests of other things and repetitions, and mark the exceptions."""
+    """Deselect OF_OTHERS and redundant parametrisations, and mark the expected failures."""
     left_out = [each for each in items if _matches(each, OF_OTHERS) or _is_repetition(each)]
     config.hook.pytest_deselected(items=left_out)
     items[:] = [each for each in items if each not in left_out]
@@ -112,7 +112,7 @@ def _matches(item: pytest.Item, patterns: Sequence[str]) -> bool:
 
 
 def _is_repetition(item: pytest.Item) -> bool:
-    """Whether it differs from another test by a kind of vectors that a node does not have."""
+    """Whether a test is a variant for a vector type or distance that a node does not have."""
     params = getattr(item, "callspec", None) and item.callspec.params  # type: ignore[attr-defined]
     kinds = {str(each) for value in (params or {}).values() for each in _parts(value)}
     return bool(kinds & {"halfvec", "l2", "inner_product"})

@@ -39,11 +39,11 @@ VECTOR_TYPES = ["vector"]
 def fake_embeddings():
     return CharacterEmbeddings(dims=500)
 """
-"""In place of the one that clears a database."""
+"""Replaces the upstream conftest.py, which clears a database."""
 
 
 def run_suite(folder: Path) -> int:
-    """The exit code of the tests against a fresh node."""
+    """Run the tests against a fresh node; returns their highest exit code."""
     python = make_environment(folder, PACKAGES, CONSTRAINTS)
     codes = []
     with fresh_node(folder) as node:

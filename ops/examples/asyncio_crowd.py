@@ -1,6 +1,6 @@
 """Agents on asyncio share a connection: `python -m ops.examples.asyncio_crowd [WORKSPACE]`.
 
-A conversation is stored as it came from a chat model; then all questions are asked at once.
+A conversation is stored as it came from a chat model; then all questions run concurrently.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Concurrent recalls on one connection: `python -m ops.examples.concurrent [WORKSPACE]`.
 
-The node searches for recalls that arrive together in one batch.
+The node batches recalls that arrive together into one search.
 """
 
 from __future__ import annotations

@@ -17,7 +17,7 @@ from node.client import open_client
 async def main(
     agent: str, position: Path, workspace: str | None = None, count: int | None = None
 ) -> None:
-    """Print memories as they arrive, without end or until `count`."""
+    """Print memories as they arrive, forever or until `count` were printed."""
     path = trio.Path(position)
     after = int(await path.read_text()) if await path.exists() else 0
     async with (

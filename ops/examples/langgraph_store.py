@@ -1,7 +1,7 @@
-"""An agent of LangGraph with its store on a node: `python -m ops.examples.langgraph_store`.
+"""A LangGraph agent with its store on a node: `python -m ops.examples.langgraph_store`.
 
 Its tool finds what other agents of the project remembered, also on other nodes. The answers are
-kept in the store, so that a question that comes again is not asked again. The model is a script.
+kept in the store, so that a repeated question needs no model call. The model is a scripted fake.
 """
 
 from __future__ import annotations
@@ -60,14 +60,14 @@ def build(model: BaseChatModel, client: BlockingClient, store: BaseStore) -> Any
 
 
 def script() -> BaseChatModel:
-    """A model that calls the tool, then answers: once."""
+    """A fake model that calls the tool and then answers; usable for one question."""
     call = ToolCall(name="recall", args={"question": QUESTION}, id="1")
     messages = [AIMessage("", tool_calls=[call]), AIMessage("At seven, from the old quay.")]
     return GenericFakeChatModel(messages=iter(messages))
 
 
 def main(workspace: str | Path | None = None, agent: str | None = None) -> list[str]:
-    """Ask twice; the texts of all messages. The second answer comes from the store."""
+    """Ask twice; returns the texts of all messages. The second answer comes from the store."""
     with (
         BlockingClient(workspace, agent=agent) as client,
         MnemeshStore(workspace, agent=agent) as store,

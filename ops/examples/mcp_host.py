@@ -1,4 +1,4 @@
-"""A program that hosts a model uses the memory's tools: `python -m ops.examples.mcp_host`.
+"""A Model Context Protocol host calls the node's tools: `python -m ops.examples.mcp_host`.
 
 It starts `mnemesh mcp` as Claude or Cursor do, here with fixed calls in place of a model.
 """
@@ -14,7 +14,7 @@ from mcp.client.stdio import StdioServerParameters, stdio_client
 
 
 async def main(environment: Mapping[str, str] | None = None) -> str:
-    """Store a fact with one tool and find it with another; the text that a model would read."""
+    """Store a fact with one tool and find it with another; returns the text for the model."""
     server = StdioServerParameters(
         command=sys.executable,
         args=["-m", "node.cli.main", "mcp"],

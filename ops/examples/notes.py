@@ -8,7 +8,7 @@ from node.client import BlockingClient, filters
 
 
 def main(workspace: str | None = None) -> list[str]:
-    """Store three notes and recall two of them; their texts."""
+    """Store three notes and recall two of them; returns their texts."""
     with BlockingClient(workspace) as client:
         client.remember("The deploy runs on Fridays at noon", tags=["ops"], importance=0.8)
         client.remember("Alice prefers tea to coffee", tags=["people"])

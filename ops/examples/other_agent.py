@@ -1,4 +1,4 @@
-"""An agent of another maker uses the memory over A2A: `python -m ops.examples.other_agent`.
+"""A third-party agent uses a node over A2A (Agent2Agent): `python -m ops.examples.other_agent`.
 
 The client of the A2A SDK (`pip install a2a-sdk httpx`) needs nothing of mnemesh but an address and
 a token.
@@ -18,7 +18,7 @@ from a2a.types import Message, Role, SendMessageRequest
 
 
 async def main(url: str, token: str) -> str:
-    """Store a fact, and find it by a question; the text of the best match."""
+    """Store a fact, and find it by a question; returns the text of the best match."""
     async with httpx.AsyncClient(headers={"Authorization": f"Bearer {token}"}) as http:
         client = await ClientFactory(ClientConfig(httpx_client=http)).create_from_url(url)
         await ask(client, skill="remember", content="The old bridge is closed in May")

@@ -22,7 +22,7 @@ from ops.mesh.mesh_run import PROJECT, MeshRun, NotInTime
 from ops.mesh.nodes import NodeFailed, await_exit, create_nodes
 from ops.mesh.writers import NAMES, FeedError, Writer, assign
 
-CEILING = 800  # most memories in a hot graph, so that some become cold
+CEILING = 800  # maximum memories in a node's in-memory index, so that some are evicted
 WIDTH = 120  # columns of the output
 FAULTS = (ApiError, Unreachable, NodeFailed, NotInTime, FeedError, EvidenceFault)
 
@@ -57,7 +57,7 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run the mesh; the exit code."""
+    """Run the mesh; returns the exit code."""
     options = parse(sys.argv[1:] if arguments is None else arguments)
     console = Console()
     if not console.is_terminal:
@@ -149,7 +149,7 @@ def stop_nodes(mesh: MeshRun) -> None:
 
 
 def ceiling_for(writers: Sequence[Writer]) -> int:
-    """A ceiling below the texts of each node, so that each node must evict."""
+    """A hot graph size limit below each node's number of texts, so that each node must evict."""
     own = [
         sum(len(writer.documents) for writer in writers if writer.node == name) for name in NAMES
     ]

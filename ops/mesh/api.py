@@ -7,7 +7,7 @@ from typing import Any
 
 import httpx
 
-BATCH = 50  # memories
+BATCH = 50  # memories per request
 
 
 class ApiError(Exception):
@@ -60,7 +60,7 @@ class Api:
         return self._call("POST", path, json=dict(body or {}))
 
     def remember(self, agent: str, project: str | None, content: str) -> dict[str, Any]:
-        """Store one memory; the row, with `deduped`."""
+        """Store one memory; returns its row, with `deduped`."""
         body = {"agent_id": agent, "content": content}
         row: dict[str, Any] = self.post(
             "/api/memory/remember", body | ({"project": project} if project else {})
@@ -70,7 +70,7 @@ class Api:
     def remember_batch(
         self, agent: str, project: str | None, contents: Sequence[str]
     ) -> list[dict[str, Any]]:
-        """Store many at once; one result for each, in order."""
+        """Store memories in one request; returns one result for each, in order."""
         body: dict[str, Any] = {
             "agent_id": agent,
             "memories": [{"content": content} for content in contents],

@@ -1,4 +1,4 @@
-"""Checks of questions over the mesh: how much more they find than the node's own store."""
+"""Checks of recalls that also query peers: how much more they find than local recalls."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from ops.mesh.writers import Written
 QUESTIONS: Final = 90
 TOP: Final = 5
 LEAST_SHARE: Final = 0.95
-"""Of what one store with all memories finds."""
+"""Minimum hits, as a share of those of a single node that stores all memories."""
 
 
 def check_questions(mesh: MeshRun, rng: random.Random) -> None:
-    """Ask about memories of all nodes, each at another node than the one that wrote it."""
+    """Ask about memories of all nodes, each on a node other than the one that wrote it."""
     with mesh.phase("Questions go to the members that can answer them"):
         every = sorted(mesh.ledger.of(), key=lambda each: each.id)
         asked = [
@@ -70,7 +70,7 @@ def finds(node: Node, agent: str, written: Written, reach: str = "local") -> boo
 
 @contextmanager
 def one_store(mesh: MeshRun, every: Sequence[Written]) -> Iterator[Node]:
-    """A node of its own with all memories, to compare with."""
+    """A separate node that stores all memories, as the baseline."""
     (node,) = create_nodes(mesh.root, "S", 2 * len(every))
     node.start()
     try:

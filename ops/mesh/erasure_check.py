@@ -1,7 +1,8 @@
 """Erases one agent of the mesh, verifies the documents offline, and searches for residue.
 
-Uses the commands `mnemesh erase`, `certificate` and `verify`. The search covers the answers, tables
-and files of all nodes.
+Uses `mnemesh erase`, `mnemesh certificate` and the offline verifier. The documents are the signed
+certificate, the peers' receipts and the closure (the final status of all peers). The search covers
+the API responses, tables and files of all nodes.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ from ops.mesh.writers import Written
 ERASE_S: Final = 120.0
 PROBES: Final = 15  # memories that are searched for afterwards
 TOLERATED: Final = frozenset({"physical", "backup", "closure", "witness"})
-"""Pending items that end with time, maintenance or another witness."""
+"""Accepted pending items of the verifier; time, maintenance or another witness resolves them."""
 DONE: Final = (0, 2)
 """Exit codes of `erase`: complete, and certified with pending items."""
 MARKS: Final = ("tombstones", "outbox", "holders")
@@ -49,7 +50,7 @@ class Erased:
 
     @property
     def removed(self) -> int:
-        """Records removed, over all tiers of the certificate."""
+        """Records removed, over all tiers (storage locations) of the certificate."""
         return sum(int(tier["removed"]) for tier in self.statement["tiers"].values())
 
 
@@ -142,7 +143,7 @@ def run_erase(node: Node, agent_id: str) -> Erased:
 
 
 def certificate_of(node: Node, erasure_id: str) -> bytes:
-    """The certificate's envelope."""
+    """The certificate in its signed JSON envelope."""
     return node.api.raw(f"/api/erasures/{erasure_id}/certificate")
 
 
@@ -153,7 +154,7 @@ def receipts(node: Node, erasure_id: str) -> int:
 
 
 def verify(mesh: MeshRun, home: Node, erasure_id: str) -> None:
-    """Export the documents and run `mnemesh verify` on them."""
+    """Export the documents and run the offline verifier on them."""
     folder = mesh.root / "evidence"
     exported = home.command("certificate", erasure_id, "-o", str(folder))
     if exported.returncode != 0:
@@ -234,7 +235,7 @@ def tampered(folder: Path) -> int:
 
 
 def repeat(mesh: MeshRun, home: Node, agent_id: str, first: Erased) -> None:
-    """Erase again: the same certificate, and no record removed."""
+    """Erase again, and check that the certificate is the same and no record is removed."""
     wanted = ("erase", "agent", agent_id, "--yes", "--json", "--wait", "certified")
     done = home.command(*wanted, timeout=ERASE_S)
     if done.returncode not in DONE:
@@ -270,7 +271,7 @@ def residue(
     probes: Sequence[Written],
     vectors: Sequence[Sequence[float]],
 ) -> None:
-    """Search the answers, tables and files of all nodes for the erased agent."""
+    """Search the API responses, tables and files of all nodes for the erased agent."""
     home = mesh.node("A")
     raw = evidence.raw(agent_id)
     ids = {each.id for each in own}

@@ -63,7 +63,7 @@ def raw(memory_id: str) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class Announcement:
-    """A diff on the node that signed it."""
+    """A diff (the signed announcement of a memory) on the node that signed it."""
 
     diff_id: bytes
     memory_id: bytes
@@ -93,7 +93,7 @@ def held(node: Node) -> set[bytes]:
 
 
 def profiles(nodes: Sequence[Node]) -> dict[str, Profile]:
-    """The newest profile of each node that its peers received, by name."""
+    """The newest interest profile of each node that its peers received, by node name."""
     newest: dict[bytes, Profile] = {}
     for node in nodes:
         for row in query(node, "SELECT body FROM profiles"):
@@ -107,13 +107,13 @@ def profiles(nodes: Sequence[Node]) -> dict[str, Profile]:
 
 @dataclass(frozen=True, slots=True)
 class Spread:
-    """Distribution of the announcements, compared with the present profiles."""
+    """Distribution of the announcements, compared with the nodes' current interest profiles."""
 
     diffs: int
     wanted: int  # (announcement, node) pairs where the node's profile matches
     arrived: int  # of these, pairs where the node has the memory
     unwanted: int  # copies on nodes whose profile does not match
-    sends: int  # copies sent by walks and by repair
+    sends: int  # copies sent by walks (push gossip) and by repair (anti-entropy)
     served: int  # of these, by repair
     useful: int  # sends to nodes whose profile matches
 

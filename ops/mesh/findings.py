@@ -78,7 +78,7 @@ class Findings:
         limit: float | bool,
         look_at: str = "",
     ) -> bool:
-        """Add a figure with a limit; whether it is within it."""
+        """Add a figure with a limit; returns whether the value is within the limit."""
         self.note(name, value)
         check = Check(name, what, value, relation, limit, look_at)
         self.checks.append(check)
@@ -100,7 +100,7 @@ class Findings:
 
 
 def shown(value: Any) -> str:
-    """A value with separators and fixed decimals."""
+    """Format a value with thousands separators and fixed decimals."""
     if isinstance(value, bool):
         return "yes" if value else "no"
     if isinstance(value, float):

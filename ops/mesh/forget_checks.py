@@ -116,7 +116,7 @@ def residues_of(mesh: MeshRun, node: Node, gone: Sequence[Written]) -> list[evid
 
 
 def check_reload(mesh: MeshRun) -> None:
-    """A changed retention applies on SIGHUP; an invalid file changes nothing."""
+    """Check that SIGHUP applies a changed retention, and that an invalid file changes nothing."""
     with mesh.phase("SIGHUP applies a changed file and rejects an invalid one"):
         node = mesh.node("B")
         agent = mesh.writers_of(node)[0].name
@@ -150,7 +150,7 @@ def check_reload(mesh: MeshRun) -> None:
 
 
 def reload_config(mesh: MeshRun, node: Node, status: str, change: dict[str, Any] | str) -> bool:
-    """Change the file and send SIGHUP; True when the node has counted a reload with this status."""
+    """Change the file, send SIGHUP, and wait for a reload with this status. Raises NotInTime."""
     name = "mnemesh_reload_reloads_total"
     before = counter(node.api.text("/metrics"), name, status=status)
     if isinstance(change, str):
@@ -167,7 +167,7 @@ def reload_config(mesh: MeshRun, node: Node, status: str, change: dict[str, Any]
 
 
 def recover(node: Node, agent: str, memory_id: str) -> str:
-    """Recover a memory: `live`, or the status of the refusal."""
+    """Recover a soft-deleted memory; returns `live`, or the status of the refusal."""
     try:
         node.api.post("/api/memory/recover", {"agent_id": agent, "id": memory_id})
     except ApiError as error:

@@ -35,13 +35,13 @@ class NotInTime(Exception):
 
 @dataclass(slots=True)
 class MeshRun:
-    """One run."""
+    """The state of one run. Residents are the memories in a node's hot graph (in-memory index)."""
 
     root: Path  # folder of workspaces and logs
     nodes: list[Node]
     writers: list[Writer]
     console: Console
-    ceiling: int  # memories in the hot graph of a node
+    ceiling: int  # maximum residents of a node
     ledger: Ledger = field(default_factory=Ledger)
     findings: Findings = field(default_factory=Findings)
     resident_max: int = 0  # highest number of residents seen on a node
@@ -91,7 +91,7 @@ class MeshRun:
         self.resident_max = max(self.resident_max, residents)
 
     def each(self, work: Callable[[Node], T], nodes: Sequence[Node] | None = None) -> list[T]:
-        """Run `work` on all nodes in parallel; the results in their order.
+        """Run `work` on all nodes in parallel; returns the results in node order.
 
         `stopping` is set when the run is interrupted; long work must check it.
         """

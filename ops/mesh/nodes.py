@@ -154,7 +154,7 @@ class Node:
             )
 
     def wait_ready(self, timeout: float = START_S) -> float:
-        """Wait until the node serves; the seconds. Raises NodeFailed."""
+        """Wait until the node serves; returns the seconds waited. Raises NodeFailed."""
         begun = time.monotonic()
         url_file = self.workspace / ".daemon" / "http"
         while time.monotonic() - begun < timeout:
@@ -177,16 +177,16 @@ class Node:
         raise NodeFailed(f"node {self.name} was not ready after {timeout:.0f} s, see {self.log}")
 
     def start(self) -> float:
-        """Start the node; the seconds until it serves."""
+        """Start the node; returns the seconds until it serves."""
         begun = time.monotonic()
         self.spawn()
         self.wait_ready()
         return time.monotonic() - begun
 
     def stop(self) -> float:
-        """Send SIGTERM and wait; the seconds.
+        """Send SIGTERM and wait for the exit; returns the seconds waited.
 
-        Raises NodeFailed after 20 s, and kills the node.
+        After 20 s, kills the node and raises NodeFailed.
         """
         begun = time.monotonic()
         if self._finish(signal.SIGTERM, STOP_S):
@@ -249,7 +249,7 @@ def create_nodes(root: Path, names: str, ceiling: int) -> list[Node]:
 
 
 def processes_below(root: Path) -> list[int]:
-    """Ids of processes with a working folder in `root` or an argument with it; needs /proc."""
+    """Ids of processes that run in `root` or name it in their command line; needs /proc."""
     found = []
     here = str(root.resolve())
     for entry in Path("/proc").glob("[0-9]*"):
@@ -266,7 +266,7 @@ def processes_below(root: Path) -> list[int]:
 
 
 def await_exit(root: Path, timeout: float = 10.0) -> list[int]:
-    """Wait up to `timeout` seconds for the processes of `root` to exit; those that remain."""
+    """Wait up to `timeout` seconds for the processes of `root` to exit; returns those left."""
     deadline = time.monotonic() + timeout
     while (left := processes_below(root)) and time.monotonic() < deadline:
         time.sleep(POLL_S * 2)

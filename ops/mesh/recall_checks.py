@@ -1,4 +1,8 @@
-"""Checks of gossip and recall: which nodes received which memories, and whether they are found."""
+"""Checks of gossip and recall: which nodes received which memories, and whether they are found.
+
+A memory is resident (hot) while it is in the node's in-memory index, and cold when it is only in
+PostgreSQL. A walk forwards a memory from peer to peer; repair fetches what walks missed.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +28,7 @@ UNCHANGED: Final = 3
 PER_AGENT: Final = 12  # recalls
 ACROSS: Final = 30  # recalls of memories of another node
 RELOADED: Final = 5  # cold hits that are recalled again
-TOP: Final = 5  # hits of a recall
+TOP: Final = 5  # hits per recall
 
 
 def check_gossip(mesh: MeshRun) -> None:
@@ -102,7 +106,7 @@ def wait_for_gossip(mesh: MeshRun) -> tuple[Spread, Spread]:
 
 
 def check_own_recall(mesh: MeshRun, rng: random.Random) -> None:
-    """Recall memories on the node where they were written, in their own words and shortened."""
+    """Recall memories on the node where they were written, by their text and by a shortened one."""
     with mesh.phase("Agents recall their own memories"):
         asked = [written for writer in mesh.writers for written in sample(mesh, writer.name, rng)]
         found = half = cold = returned = 0
@@ -131,7 +135,7 @@ def check_own_recall(mesh: MeshRun, rng: random.Random) -> None:
 
 
 def becomes_hot(mesh: MeshRun, written: Written) -> bool:
-    """Whether a cold hit is resident within 5 s; a worker loads them each second."""
+    """Whether a cold hit is resident within 5 s; a worker loads cold hits each second."""
     for _ in range(10):
         time.sleep(0.5)
         hits = mesh.home_of(written).api.recall(written.agent, written.document.text, TOP)

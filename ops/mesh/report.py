@@ -75,7 +75,7 @@ def show_nodes(console: Console, nodes: list[Node], project: str) -> None:
 
 
 def _finite(value: object) -> object:
-    """The same with None for NaN and infinity, which JSON does not have."""
+    """The value with NaN and infinity, which JSON lacks, replaced by None."""
     if isinstance(value, dict):
         return {key: _finite(part) for key, part in value.items()}
     if isinstance(value, list):

@@ -36,8 +36,7 @@ def build_mesh(mesh: MeshRun) -> None:
 
 
 def create_project(nodes: Sequence[Node], name: str) -> None:
-    """Create a project on the first node and join the others, with a restart if their mesh
-    changes."""
+    """Create a project on the first node and join the others, restarting any that change mesh."""
     first, *others = nodes
     first.api.post("/api/projects", {"name": name})
     for node in others:
@@ -62,7 +61,7 @@ def linked(mesh: MeshRun) -> bool:
 
 
 def add_agents(mesh: MeshRun, node: Node) -> None:
-    """Create the agents of a node, which like its own read all global memories of the project."""
+    """Create a node's default agent and writers; all read the project's global memories."""
     node.api.post("/api/agents", {"name": OWN_AGENT, "project": PROJECT})
     for writer in mesh.writers_of(node):
         agent = node.api.post(

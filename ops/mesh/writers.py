@@ -152,7 +152,7 @@ def write_until_killed(
     enough: threading.Event,
     after: int,
 ) -> int:
-    """Store texts one by one until the node stops; the number of acknowledged ones.
+    """Store texts one by one until the node stops; returns the number acknowledged.
 
     `enough` is set after `after` acknowledgements, and at the end.
     """
@@ -165,7 +165,7 @@ def write_until_killed(
             if acknowledged == after:
                 enough.set()
     except (Unreachable, ApiError, RuntimeError):
-        # The connection broke or the client was closed: what follows was not acknowledged.
+        # The connection broke or the client was closed: the remaining texts were not acknowledged.
         return acknowledged
     finally:
         enough.set()
@@ -173,5 +173,5 @@ def write_until_killed(
 
 
 def missing_memories(node: Node, written: Sequence[Written]) -> list[Written]:
-    """The memories of these that the node no longer has."""
+    """The memories in `written` that the node no longer has."""
     return [each for each in written if not node.api.has(each.agent, each.id)]

@@ -17,7 +17,7 @@ from ops.mesh.setup import LINK_S, linked
 from ops.mesh.writers import Writer, missing_memories, write_batches, write_until_killed
 
 FIRST: Final = 30
-"""Texts that each agent writes first; enough for its position in gossip."""
+"""Texts that each agent writes first; enough to establish its interests for gossip."""
 KILL_AFTER: Final = 20
 """Acknowledged writes after which a node is killed, while more are under way."""
 
@@ -56,7 +56,7 @@ def write_first_texts(mesh: MeshRun, node: Node) -> None:
 
 
 def kill_while_writing(mesh: MeshRun, node: Node) -> int:
-    """Kill a node while a client writes, and start it again; the number of acknowledged writes."""
+    """Kill a node while a client writes, and restart it; returns the acknowledged write count."""
     writer = mesh.writers_of(node)[0]
     enough = threading.Event()
     with ThreadPoolExecutor(max_workers=1) as pool:
@@ -115,7 +115,7 @@ def write_all(mesh: MeshRun) -> None:
 
 
 def write_rest(mesh: MeshRun, node: Node, progress: Progress, bar: TaskID) -> None:
-    """Write the other texts of a node, in batches of its agents in turn."""
+    """Write the remaining texts of a node in batches, round-robin over its agents."""
     known = {(each.agent, each.document.text) for each in mesh.ledger.of(node=node.name)}
     left = {writer.name: remaining(writer, known) for writer in mesh.writers_of(node)}
     progress.update(bar, total=sum(map(len, left.values())))

@@ -18,7 +18,7 @@ from ops.trace.calls import CALLS, Prepare, TracedCall
 from ops.trace.events import FunctionCall, path_of, value_path
 
 TRACED = 5
-"""Equal calls, of which the median by files and function calls is shown."""
+"""Number of traced requests; the median by files, then function calls, is shown."""
 DONE_S = 20.0
 QUIET_S = 0.2
 """Seconds without a function call after which the work for a request is over."""
@@ -75,7 +75,7 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Trace and print; the exit code."""
+    """Trace and print; returns the exit code."""
     options = parse(sys.argv[1:] if arguments is None else arguments)
     try:
         calls = trace(options.name)
@@ -96,7 +96,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def trace(name: str) -> list[FunctionCall]:
-    """What a fresh node calls for one request. Raises what the node and its API raise."""
+    """The function calls of a fresh node for one request; errors of node and API propagate."""
     with tempfile.TemporaryDirectory(prefix="mnt-", ignore_cleanup_errors=True) as folder:
         root = Path(folder)
         root.chmod(0o755)
@@ -127,7 +127,7 @@ def _size(calls: list[FunctionCall]) -> tuple[int, int]:
 def record(recorder: Connection, call: TracedCall) -> list[FunctionCall]:
     """Send a request and get the node's function calls for it. Raises NotInTime.
 
-    They are few when a timer of the node takes up the work before the request wakes its task.
+    Calls are missing when a timer of the node starts the work before the request wakes its task.
     """
     recorder.send(call.values)
     recorder.recv()

@@ -19,38 +19,38 @@ class TracedCall(NamedTuple):
     """The text, question or id that the request is about, in each of its forms."""
     send: Callable[[], Any]
     done: Callable[[Any], bool] = bool
-    """Whether the node did what the answer of `send` promises; asked until it is true."""
+    """Whether the node did what the answer of `send` promises; polled until it is true."""
 
 
 def remember(api: Api, client: BlockingClient, number: int) -> TracedCall:
-    """A new text over HTTP."""
+    """Prepare a remember of a new text over HTTP."""
     text = f"{TEXT}, number {number}"
     return TracedCall((text,), lambda: api.post("/api/memory/remember", {"content": text}))
 
 
 def recall(api: Api, client: BlockingClient, number: int) -> TracedCall:
-    """A question over HTTP that one memory answers."""
+    """Prepare a recall over HTTP that one memory answers."""
     api.post("/api/memory/remember", {"content": TEXT})
     question = f"When does kettle number {number} boil?"
     return TracedCall((question,), lambda: api.post("/api/memory/recall", {"query": question}))
 
 
 def fast(api: Api, client: BlockingClient, number: int) -> TracedCall:
-    """A question over the agent port that one memory answers, from residents alone."""
+    """Prepare a recall over the agent port that searches only the in-memory index."""
     api.post("/api/memory/remember", {"content": TEXT})
     question = f"When does kettle number {number} boil?"
     return TracedCall((question,), lambda: client.recall(question, fast=True))
 
 
 def forget(api: Api, client: BlockingClient, number: int) -> TracedCall:
-    """The id of a memory over HTTP."""
+    """Prepare a forget of one memory over HTTP."""
     memory_id = remember(api, client, number).send()["id"]
     body = {"id": memory_id}
     return TracedCall(_forms(memory_id), lambda: api.post("/api/memory/forget", body))
 
 
 def erase(api: Api, client: BlockingClient, number: int) -> TracedCall:
-    """The id of an agent with one memory over HTTP, up to the certificate."""
+    """Prepare the erasure of an agent with one memory over HTTP, up to the certificate."""
     agent_id = api.post("/api/agents", {"name": f"agent-{number}"})["id"]
     api.remember(agent_id, None, TEXT)
     body = {"scope": {"kind": "agent", "id": agent_id}}
@@ -67,7 +67,7 @@ def _forms(given: str) -> tuple[str, bytes]:
 
 
 Prepare = Callable[[Api, BlockingClient, int], TracedCall]
-"""Stores what a call needs and returns the call; the number makes its text a new one."""
+"""Stores what a call needs and returns the call; the number makes its text unique."""
 
 CALLS: dict[str, Prepare] = {
     call.__name__: call for call in (remember, recall, fast, forget, erase)

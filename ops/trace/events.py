@@ -41,8 +41,8 @@ def path_of(calls: Iterable[FunctionCall]) -> CallPath:
     A call enters a file when its caller is in another one. Entries of one thread into the same
     file in a row are one entry, so a loop over calls of one other file counts once. `returns` is
     the number of entries into files that were entered before. The return of a function to its
-    caller is no entry. Threads are compared with themselves alone, so the figure does not depend
-    on how they take turns.
+    caller is no entry. Each thread is tracked separately, so the figure does not depend on how
+    threads interleave.
     """
     files: Counter[str] = Counter()
     latest: dict[int, str] = {}
@@ -58,6 +58,8 @@ def path_of(calls: Iterable[FunctionCall]) -> CallPath:
 
 
 def value_path(calls: Iterable[FunctionCall]) -> CallPath:
-    """The files that get the value itself. `returns` counts how often it comes back to one of them,
-    whichever thread or function passes it on."""
+    """The path through the files that receive the traced value as an argument.
+
+    `returns` counts how often the value re-enters one of them, from any thread or function.
+    """
     return path_of(call._replace(thread=0, caller=None) for call in calls if call.value)

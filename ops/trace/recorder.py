@@ -1,7 +1,7 @@
 """Runs `mnemesh` under a profile hook: `python -m ops.trace.recorder SOCKET ARGS ...`.
 
 The hook does nothing until a client of SOCKET sends the values to look for. From then on it records
-every function call into a file of the repository, until the client asks for the record.
+every function call into a file of the repository, until the client fetches the recording.
 """
 
 from __future__ import annotations
@@ -34,17 +34,17 @@ WIDTH: Final = 64
 LOOPS: Final = ("MainThread", "asyncio")
 """Threads of the event loops, trio's and asyncio's; all others are workers."""
 LONGEST_S: Final = 20.0
-"""Seconds after which a record ends although the node still works."""
+"""Seconds after which a recording ends even if the node is still working."""
 
 _upkeep: ContextVar[bool] = ContextVar("upkeep", default=False)
-"""Whether a task does the node's own work; worker threads and the asyncio loop inherit it."""
+"""Whether a task is upkeep and not recorded; worker threads and the asyncio loop inherit it."""
 
 
 class Recorder(trio.abc.Instrument):
-    """The hook with its record.
+    """The profile hook and the calls that it recorded.
 
-    Tasks that run when a record starts are upkeep, like timers and service loops, until a task of
-    the traced request wakes them. Those that wait for a client's bytes are not.
+    Tasks that exist when a recording starts, such as timers and service loops, are ignored as
+    upkeep until a task of the traced request wakes them. Tasks that wait on a socket are recorded.
     """
 
     def __init__(self) -> None:
@@ -60,7 +60,7 @@ class Recorder(trio.abc.Instrument):
         sys.setprofile(self._profile)
 
     def start(self, values: Collection[str | bytes]) -> None:
-        """Begin a record; for any thread but the main one."""
+        """Begin a recording; call it from any thread but the main one."""
         self._calls = []
         self._next = values
         self._armed.clear()
@@ -68,7 +68,7 @@ class Recorder(trio.abc.Instrument):
         self._armed.wait()
 
     def take(self, quiet_s: float) -> list[FunctionCall]:
-        """End the record once no call came for `quiet_s`; its function calls in order of time."""
+        """End the recording after `quiet_s` without a call; returns the calls in order of time."""
         deadline = time.monotonic() + LONGEST_S
         known = -1
         while known != len(self._calls) and time.monotonic() < deadline:
@@ -90,7 +90,7 @@ class Recorder(trio.abc.Instrument):
             task.context.run(_upkeep.set, False)
 
     def _arm(self, number: int, frame: FrameType | None) -> None:
-        """Runs in the trio thread, so no task moves on meanwhile."""
+        """Runs in the trio thread, so no task advances meanwhile."""
         running = _running()
         for task in _tasks(trio.lowlevel.current_root_task()):
             if task is running:
@@ -131,9 +131,9 @@ def own_file(name: str) -> str | None:
 
 @cache
 def _first(code: CodeType) -> int:
-    """Offset at which a call begins; -1 for modules, lambdas and comprehensions.
+    """Bytecode offset at which a call begins; -1 for modules, lambdas and comprehensions.
 
-    A coroutine or generator that goes on does so at a later one.
+    A coroutine or generator resumes at a later offset.
     """
     if code.co_name.startswith("<"):
         return -1
@@ -188,7 +188,7 @@ def _running() -> trio.lowlevel.Task | None:
 
 
 def serve(recorder: Recorder, address: str) -> None:
-    """Answer one client after the other: a list of values starts a record, a number takes it."""
+    """Serve one client at a time: a list of values starts a recording, a number fetches it."""
     with Listener(address, "AF_UNIX") as listener:
         while True:
             with listener.accept() as client:

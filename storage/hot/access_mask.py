@@ -1,7 +1,8 @@
 """Which memories of the hot graph one reader may see, by access class.
 
-The read rights of a reader are evaluated once for each class and kept in a mask, so that a search
-reads one byte for each neighbour instead of its record.
+An access class groups memories with the same agent, project, kind and visibility. A reader's rights
+are evaluated once per class and kept in a mask, so that a search reads one byte for each neighbour
+instead of its record.
 
 The hot graph is the in-memory HNSW index; a resident is a memory in it.
 """
@@ -38,7 +39,7 @@ class AccessMask:
         self._mask: NDArray[np.int8] = np.zeros(0, np.int8)
 
     def of(self, classes: AccessClasses) -> NDArray[np.int8]:
-        """HIDDEN, VISIBLE or UNTIL_EXPIRY by the number of the class; reads new classes first."""
+        """HIDDEN, VISIBLE or UNTIL_EXPIRY by class number; evaluates new classes first."""
         if self._epoch != classes.epoch:
             self._epoch, self._seen = classes.epoch, 0
         if self._seen < len(classes.added):

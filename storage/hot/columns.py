@@ -8,7 +8,7 @@ Heat scores recency and frequency by forward decay (Cormode, Shkapenyuk, Srivast
 of the sum is kept. The order of two memories changes only by accesses, so nothing is recomputed as
 time passes.
 
-Int8 codes keep each vector with one scale a row, in a quarter of the bytes of float32. An exact
+Int8 codes store each vector with one scale per row, in a quarter of the bytes of float32. An exact
 search compares the query with them, and then the best candidates with their float32 vectors from
 the HNSW index, where reading many vectors is slow. This is symmetric scalar quantisation: a
 component is its code times the scale of the row, off by at most half a scale.
@@ -38,7 +38,8 @@ MAX_CODE: Final = 127  # largest int8 component
 BLOCK_BYTES: Final = 480 << 10
 """Size of the float32 codes that an exact search compares while the lock is held.
 
-A node maps larger arrays anew each time (`run.MAPPED_BYTES`), which takes longer than the search.
+A larger array needs a new mmap each time (MAPPED_BYTES in `node/run.py`), which takes longer than
+the search.
 """
 SIGMAS: Final = 6.0
 """Standard deviations of a cosine's rounding error that `max_error` covers. The errors of the
@@ -63,7 +64,7 @@ _NO_SCALES: Final = np.empty(0, np.float32)
 
 
 def label_of(serial: int, row: int) -> int:
-    """The label of a write."""
+    """The hnswlib label for a write's serial number and row."""
     return serial << ROW_BITS | row
 
 
@@ -256,7 +257,7 @@ class LazyPages:
             self._map.madvise(mmap.MADV_DONTNEED, start, stop - start)
 
     def grow(self, size: int) -> None:
-        """Add zeroed bytes. Linux moves the pages; elsewhere, or beside an array, it copies."""
+        """Add zeroed bytes. Linux remaps the pages; copies elsewhere or while a view exists."""
         try:
             self._map.resize(size)
         except (SystemError, BufferError):
@@ -272,8 +273,8 @@ def _mapped(size: int) -> mmap.mmap:
 def max_error(query: NDArray[np.float32]) -> float:
     """Largest error of an approximate cosine to this query, in scales of the row.
 
-    Half a scale in every component; with many components SIGMAS standard deviations of the sum,
-    which one row in 500 million exceeds.
+    The smaller of the worst case (half a scale in every component) and SIGMAS standard deviations
+    of the summed error, which one row in 500 million exceeds.
     """
     worst = 0.5 * float(np.abs(query).sum())
     return min(worst, SIGMAS / math.sqrt(12) * float(np.linalg.norm(query)))

@@ -1,10 +1,10 @@
 """Searches that return encoded records, for thousands of queries a second.
 
 Rights are checked by access class and the bytes come from a cache by row, so that a search reads
-a record only when its bytes are not cached: ten hits would otherwise cost 100 cache misses of the
-processor.
+a record only when its bytes are not cached: ten hits would otherwise cost 100 CPU cache misses.
 
-A resident is a memory loaded into the in-memory index.
+A resident is a memory loaded into the in-memory index. An access class groups residents that the
+same readers may see.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from storage.hot.state import FEW_CANDIDATES, GraphState
 from storage.model import Resident
 
 ENTRY_BYTES: Final = 200
-"""Bytes of a cache entry beside its value: dictionary entry, row number, object header."""
+"""Overhead in bytes of a cache entry: dictionary entry, row number, object header."""
 NO_ROW: Final = ROW_MASK + 1
 SPARE_NEIGHBOURS: Final = 2
 """Neighbours beyond `k` that are checked first when any agent's memories may be hits."""
@@ -63,9 +63,9 @@ class FastHits:
 
 
 class RowCache:
-    """Bytes by row, at most `limit` with ENTRY_BYTES each; the oldest eighth is dropped above it.
+    """Encoded records by row, limited to `limit` bytes including ENTRY_BYTES per entry.
 
-    Not thread-safe: guarded by the graph's lock.
+    Above the limit the oldest eighth is dropped. Not thread-safe: guarded by the graph's lock.
     """
 
     def __init__(self, limit: int) -> None:
@@ -160,13 +160,13 @@ class FastSearcher:
         )
 
     def count_accesses(self, labels: NDArray[np.int64], now_ms: int) -> None:
-        """Count one access for each label, repeated ones too; labels that left are ignored."""
+        """Count one access for each label, repeated ones too; removed labels are ignored."""
         state = self._state
         with state.lock:
             state.residents.touch_labels(labels, now_ms, state.settings.half_life_ms)
 
     def keep(self, encoded: Iterable[tuple[Resident, bytes]]) -> None:
-        """Cache encoded records; those that changed or left since they were read are skipped."""
+        """Cache encoded records; skips those changed or removed since they were read."""
         with self._state.lock:
             for resident, value in encoded:
                 row = self._row_of(resident)
@@ -193,7 +193,7 @@ class FastSearcher:
     def _passing(
         self, labels: NDArray[np.int64], query: FastQuery
     ) -> tuple[NDArray[np.bool_], int]:
-        """Which neighbours may be hits, of shape (n, width), and the fewest of one vector."""
+        """A mask (n, width) of the neighbours that may be hits, and its lowest count per query."""
         state = self._state
         entries = state.rows.table.take(labels & ROW_MASK, mode="clip")
         mask = query.mask.of(state.residents.classes).take(entries["class"], mode="clip")
@@ -208,7 +208,7 @@ class FastSearcher:
         record_at = state.residents.record_at
         for vector, place in zip(*np.nonzero(unsure), strict=True):
             record = record_at(int(labels[vector, place]) & ROW_MASK)
-            passed[vector, place] = record is not None and _stays(record, query)
+            passed[vector, place] = record is not None and _is_still_valid(record, query)
         return passed, int(passed.sum(axis=1).min())
 
     def _missing(self, rows: list[int], values: list[bytes | None]) -> dict[int, Resident]:
@@ -221,7 +221,7 @@ class FastSearcher:
         return {position: record for position, record in records.items() if record is not None}
 
 
-def _stays(record: Resident, query: FastQuery) -> bool:
+def _is_still_valid(record: Resident, query: FastQuery) -> bool:
     if record.expires_ms is not None and record.expires_ms <= query.now_ms:
         return False
     return query.is_removed is None or not query.is_removed(record.id)

@@ -20,7 +20,7 @@ from typing import Final, NoReturn
 
 from storage.errors import MnemeshError
 
-NICENESS: Final = 10  # added to that of the node
+NICENESS: Final = 10  # added to the parent's nice value
 POLL_S: Final = 0.01
 MAX_REASON: Final = 200  # bytes
 _PR_SET_PDEATHSIG: Final = 1

@@ -31,9 +31,9 @@ from storage.model import Resident
 
 MAX_DIM: Final = 8_192
 CHECK_ROWS: Final = 32
-"""Rows checked in one hold of the lock, 0.2 ms."""
+"""Rows checked per lock acquisition, 0.2 ms."""
 LISTED_ROWS: Final = 2_048
-"""Records listed in one hold of the lock, less than 1 ms."""
+"""Records listed per lock acquisition, less than 1 ms."""
 
 
 class HotGraph:
@@ -118,7 +118,7 @@ class HotGraph:
         return found
 
     def stats(self) -> HotStats:
-        """Current counts and sizes, without the lock: they may be one slice of a write apart."""
+        """Counts and sizes, read without the lock: they may disagree by one slice of a write."""
         state = self._state
         live = len(state.residents)
         return HotStats(
@@ -145,7 +145,7 @@ class HotGraph:
         return FastSearcher(self._state, cache_bytes)
 
     def take_accesses(self) -> dict[bytes, int]:
-        """Accesses by memory id since the last call, of memories that are not resident too."""
+        """Accesses by memory id since the last call, including those of non-residents."""
         with self._state.lock:
             return self._state.residents.take_accesses()
 
@@ -188,7 +188,7 @@ class HotGraph:
         """The number of deleted slots that still have the bytes of one of these vectors.
 
         `vectors` has them by memory id; slots of other memories with an equal vector do not count.
-        Reads all slots, not the lists that a purge works from. For a worker thread, as `faulty`.
+        Reads all slots, independently of a purge's bookkeeping. For a worker thread, as `faulty`.
         """
         state = self._state
         wanted = {
@@ -214,7 +214,7 @@ class HotGraph:
         return labels[~self.lookup.are_live(labels)]
 
     def in_child(self, work: Callable[[Image], None]) -> forked_child.Child:
-        """Call `work` with an image of this moment in a forked child.
+        """Call `work` in a forked child, with a point-in-time image of the graph.
 
         The lock is held for the fork only. Raises OSError when the fork fails.
         """

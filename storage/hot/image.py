@@ -1,6 +1,6 @@
 """A hot graph as plain arrays, for the snapshot file.
 
-Contains no vector of a memory that left the graph: the dead slots of the index are zeroed.
+Contains no vector of a removed memory: the dead (marked deleted) slots of the index are zeroed.
 
 The hot graph is the in-memory HNSW index; a resident is a memory in it.
 """
@@ -47,7 +47,7 @@ GATHER_ROWS: Final = 2_048
 CHUNK_RESIDENTS: Final = 8_192
 """Residents that are encoded or decoded per batch, with the GIL held for 10 ms."""
 FEW_IDS: Final = 8
-"""Up to so many ids are searched for in the bytes of a chunk, which is faster than decoding it."""
+"""Up to this many ids are searched for in the bytes of a chunk, which is faster than decoding."""
 
 
 class Owned(msgspec.Struct, frozen=True, gc=False, array_like=True):
@@ -64,7 +64,7 @@ _ENCODER: Final = msgspec.msgpack.Encoder()
 _DECODER: Final = msgspec.msgpack.Decoder(list[Resident])
 _OWNED_DECODER: Final = msgspec.msgpack.Decoder(list[Owned])
 _FRAMING: Final = msgspec.msgpack.Decoder(msgspec.Raw)
-"""Checks that bytes are one MessagePack value, without making its objects."""
+"""Checks that bytes are one MessagePack value, without building Python objects."""
 
 Column = NDArray[Any]
 
@@ -88,10 +88,10 @@ class Image:
     index: dict[str, Any]
     """The state that hnswlib pickles: scalars by name, and the arrays of INDEX_COLUMNS."""
     words: SavedWords = field(default_factory=SavedWords)
-    """The words of the residents, as far as they were indexed."""
+    """The full-text index of the residents, as far as they were indexed."""
 
     def check(self, dim: int, settings: HotSettings) -> None:
-        """Raise BadImage unless a graph of this dimension fits."""
+        """Raise BadImage unless the image is consistent and fits this dimension and settings."""
         state, count = self.index, len(self.residents)
         if state["dim"] != dim or state["space"] != "ip":
             raise BadImage("the image is of another vector space")
@@ -114,7 +114,7 @@ class Image:
 
 
 def zero_dead_slots(state: dict[str, Any]) -> dict[str, Any]:
-    """The state of an index after its dead vectors were overwritten, in place."""
+    """Zero the vectors of the dead slots in an index's state, in place; returns the state."""
     elements = _elements(state)
     dead = (elements[:, _FLAG_BYTE] & _DELETED) == 1
     elements[dead, _vector_part(state)] = 0
@@ -219,7 +219,7 @@ def residents_of(columns: Mapping[str, Column]) -> Iterator[Resident]:
 def has_any(chunk: bytes, ids: Set[bytes]) -> bool:
     """Whether a chunk has a resident whose id, agent or project is among `ids`. Raises BadImage."""
     if len(ids) <= FEW_IDS and not any(each in chunk for each in ids):
-        _decoded(chunk, _FRAMING)  # damage may have covered an id and left its text
+        _decoded(chunk, _FRAMING)  # corruption may have destroyed an id but not its text
         return False
     residents = _decoded(chunk, _OWNED_DECODER)
     owners = map(attrgetter("id", "agent_id", "project_id"), residents)

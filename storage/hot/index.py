@@ -21,7 +21,7 @@ from storage.hot.settings import HotSettings
 
 POINTER_AND_LOCK_BYTES: Final = 48
 DOUBLED_UNTIL: Final = 1 << 16
-"""Slots from which on the capacity grows by an eighth: an unused slot takes 50 bytes."""
+"""The capacity doubles below this many slots, then grows by 1/8: an unused slot takes 50 bytes."""
 _ONE: Final = np.float32(1)
 _FLOAT32: Final = np.dtype(np.float32)
 UNIT_TOLERANCE: Final = 1e-5
@@ -41,7 +41,7 @@ class LabelIndex:
     """Vectors by label, in slots; the capacity grows up to `limit` slots.
 
     A deleted vector leaves a dead slot. `mark_deleted` keeps the bytes of its vector, `erase`
-    overwrites them with zeros. An insert takes new slots; only at the limit it reuses dead ones,
+    overwrites them with zeros. An insert takes new slots; it reuses dead ones only at the limit,
     which costs ten times as much, because hnswlib links the neighbours of the old vector again.
     hnswlib does not report which dead slot an insert reused, so a remembered label is checked
     against the index when it is read. Labels rise and are never used twice. hnswlib crashes when it
@@ -186,9 +186,9 @@ class LabelIndex:
     ) -> tuple[NDArray[np.int64], NDArray[np.float32]] | None:
         """Labels and cosines of up to `count` neighbours of each query, best first.
 
-        Queries have the shape (n, dim), both results (n, count). hnswlib uses several threads from
-        four queries a thread on. None when fewer than `count` are reachable from the entry point:
-        the caller then compares all vectors.
+        Queries have the shape (n, dim), both results (n, count). hnswlib uses several threads only
+        above four queries per thread. None when fewer than `count` are reachable from the entry
+        point: the caller then compares all vectors.
         """
         count = min(count, self.live)
         if count == 0:
@@ -214,7 +214,7 @@ class LabelIndex:
     def vectors(self, labels: Sequence[int]) -> NDArray[np.float32]:
         """Copies of the vectors of live labels, of shape (n, dim).
 
-        Holds the GIL for 6 µs a vector. Raises IndexFault for a label that is not live.
+        Holds the GIL for 6 µs per vector. Raises IndexFault for a label that is not live.
         """
         if not labels:
             return np.empty((0, self._dim), np.float32)

@@ -3,7 +3,8 @@
 Such an index stores the label of each memory. Labels are never reused: a removed memory has none,
 and a changed vector gets a new one.
 
-A resident is a memory loaded into the in-memory index.
+A resident is a memory loaded into the in-memory index. An access class groups residents that the
+same readers may see.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from storage.hot.state import FEW_CANDIDATES, GraphState
 from storage.model import AgentId, Resident
 
 BLOCK: Final = 1 << 16
-"""Labels that are compared in one hold of the lock."""
+"""Labels compared per lock acquisition."""
 
 EF_FACTOR: Final = 1.5
 """Factor on `ef` for a full recall, whose other steps take longer anyway. It finds 97 instead
@@ -53,7 +54,7 @@ class ResidentLookup:
             return self._state.rows.live_labels()
 
     def records(self, labels: Labels) -> list[Resident | None]:
-        """The record of each label; None for one that left."""
+        """The record of each label; None for a removed one."""
         with self._state.lock:
             return self._state.residents.records(labels)
 
@@ -91,7 +92,7 @@ class ResidentLookup:
         return passed
 
     def _seen(self, labels: Labels, mask: AccessMask) -> NDArray[np.int8]:
-        """The value of each label's class in the mask; HIDDEN for one that left."""
+        """The value of each label's class in the mask; HIDDEN for a removed label."""
         entries = self._state.rows.table.take(labels & ROW_MASK, mode="clip")
         seen: NDArray[np.int8] = mask.of(self._state.residents.classes).take(
             entries["class"], mode="clip"
@@ -108,7 +109,7 @@ class ResidentLookup:
             )
 
     def agents(self, mask: AccessMask) -> frozenset[AgentId] | None:
-        """The agents with residents that the reader may see; None where these are at least half."""
+        """The agents with residents that the reader may see; None if at least half are visible."""
         classes = self._state.residents.classes
         with self._state.lock:
             seen = zip(classes.by_number, classes.counts, mask.of(classes).tolist(), strict=False)
@@ -120,9 +121,10 @@ class ResidentLookup:
     def nearest(
         self, units: NDArray[np.float32], count: int, mask: AccessMask, now_ms: int
     ) -> list[tuple[Labels, NDArray[np.float32]] | None]:
-        """For unit vectors of shape (n, dim): labels and cosines of the visible among the nearest.
+        """Labels and cosines of the visible neighbours of each unit vector, of shape (n, dim).
 
-        None where a search by records is needed, because less than half of `count` are visible.
+        None for a vector with less than half of its `count` neighbours visible, which needs
+        `Searcher`.
         """
         state = self._state
         with state.lock:
@@ -139,7 +141,7 @@ class ResidentLookup:
         ]
 
     def near_cosines(self, labels: Labels, unit: NDArray[np.float32]) -> NDArray[np.float32]:
-        """Cosines to a unit vector by int8 codes, off by less than 0.01; any for one that left."""
+        """Cosines to a unit vector by int8 codes, within 0.01; undefined for removed labels."""
         rows = self._state.rows
         with self._state.lock:
             found, _ = rows.codes.cosines(unit, np.minimum(labels & ROW_MASK, rows.capacity - 1))

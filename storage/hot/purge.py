@@ -1,6 +1,7 @@
 """Purges of a hot graph: erased memories leave no bytes in it.
 
-The hot graph is the in-memory HNSW index.
+The hot graph is the in-memory HNSW index; a resident is a memory in it. A dead slot is marked
+deleted in hnswlib, but still contains its vector.
 """
 
 from __future__ import annotations
@@ -17,9 +18,9 @@ from storage.hot.writer import Writer, parts_of
 INSERTED: Final = 16
 """Vectors that a rebuild inserts in the time that overwriting one slot takes."""
 FEW_SLOTS: Final = 64
-"""Slots that are overwritten however small the graph is."""
+"""Up to this many slots, overwriting is preferred to a rebuild, however small the graph is."""
 REPLAY_S: Final = 0.005
-"""Seconds between polls of a rebuild that has a removed vector."""
+"""Seconds between polls while a running rebuild may still hold a removed vector."""
 
 
 class Purger:
@@ -38,7 +39,7 @@ class Purger:
         With `rebuild` the other residents move to a new index in shuffled order: that also drops
         the links that hnswlib made because of the removed vectors. Without it the slots are
         overwritten, unless a rebuild takes less time. `check` cancels a rebuild by raising. Raises
-        IndexFault too; idempotent, so call it again then.
+        IndexFault too; idempotent, so the caller can retry.
         """
         state = self._state
         slots: dict[bytes, int] = {}

@@ -1,4 +1,4 @@
-"""Rebuilds of the index: after many deletions, and for an erasure.
+"""Rebuilds of the in-memory HNSW index: after many deletions, and for an erasure.
 
 Searches and writes continue meanwhile. The last writes are replayed with the locks held.
 """
@@ -20,7 +20,10 @@ from storage.hot.shadow_index import ShadowIndex
 from storage.hot.state import START_CAPACITY, GraphState
 
 ERASED_SHARE: Final = 0.05
-"""Searches do not pass through the zeroed slots of a snapshot: with many of them recall falls."""
+"""Share of dead (deleted) slots that triggers a rebuild after a snapshot was loaded.
+
+Searches do not pass through the zeroed slots of a snapshot: with many of them recall falls.
+"""
 RELEASED_ROWS: Final = 512
 """Adjacent free rows whose memory is returned together: five pages of their table."""
 
@@ -33,7 +36,7 @@ class Rebuilder:
 
     def __init__(self, state: GraphState) -> None:
         self._state = state
-        self._one = threading.Lock()
+        self._rebuild_lock = threading.Lock()
 
     def needs_rebuild(self) -> bool:
         """Whether too many slots are dead."""
@@ -51,10 +54,10 @@ class Rebuilder:
         """Build a new index from the residents, in shuffled order, and serve from it.
 
         Takes 0.4 ms for each resident. `check` is called every few ms and cancels by raising.
-        Returns the answer of `is_due`, which is asked once, after a running rebuild has ended.
+        `is_due` is called once, after any running rebuild; if false, returns False without work.
         Raises IndexFault too; the old index then still serves.
         """
-        with self._one:
+        with self._rebuild_lock:
             if not is_due():
                 return False
             self._rebuild(check)

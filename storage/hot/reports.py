@@ -28,7 +28,7 @@ class InsertReport:
     updated: int
     evicted: tuple[bytes, ...]
     refused: tuple[bytes, ...]
-    """Memories of an exempt kind beyond half of the ceiling."""
+    """Memories of never-evicted kinds, refused because these kinds fill half of the ceiling."""
     labels: Mapping[bytes, int] = field(default_factory=dict)
     """The label of each memory that was written, by its id; see `ResidentLookup`."""
 
@@ -60,6 +60,7 @@ class HotStats:
 
     resident: int
     ceiling: int
+    """Maximum number of residents."""
     dead: int
     """Slots of the index without a live vector."""
     exempt: int

@@ -34,7 +34,7 @@ OBJECT_BYTES: Final = 328
 """Bytes of a record without its text, its id and their entries in the tables here; measured."""
 
 FEW_LABELS: Final = 32
-"""Up to so many labels are looked up one by one, which costs fewer cache misses than arrays."""
+"""Up to this many labels are looked up one by one, which costs fewer cache misses than arrays."""
 
 LONG_TEXT: Final = 1 << 16
 """Characters above which a text is long."""
@@ -44,7 +44,7 @@ SPARE_ENTRIES: Final = 1_024
 _EPOCHS: Final = itertools.count(1)
 
 PLANNED_DIVISOR: Final = 64
-"""An eviction plan names at least one resident in so many."""
+"""An eviction plan covers at least 1/64 of the residents."""
 _NO_PLAN: Final = np.empty(0, np.int64), np.empty(0, np.float64)
 
 
@@ -83,7 +83,7 @@ class AccessClass(NamedTuple):
 def _key(
     memory: Resident,
 ) -> tuple[MemoryKind, AgentId, ProjectId | None, Visibility, bool, bool]:
-    """The fields of an access class, which is equal to this tuple and takes longer to make."""
+    """A memory's access class as a plain tuple, which compares equal and is faster to build."""
     details = memory.details
     return (
         memory.kind,
@@ -96,7 +96,7 @@ def _key(
 
 
 class AccessClasses:
-    """The classes of all memories in the graph, by number; that of an empty class is reused.
+    """The classes of all memories in the graph, by number; numbers of empty classes are reused.
 
     `added` lists the numbers in the order in which they got a class. When it is compacted, `epoch`
     changes, and masks are computed again. Not thread-safe: guarded by the graph's lock.
@@ -123,7 +123,7 @@ class AccessClasses:
         return number
 
     def remove(self, number: int) -> None:
-        """Count one resident less in the class of this number."""
+        """Decrement the count of a class; frees its number at zero."""
         self.counts[number] -= 1
         if not self.counts[number]:
             access_class = self.by_number[number]
@@ -230,7 +230,7 @@ class Residents:
     def restore(self, residents: Sequence[Resident], labels: NDArray[np.int64]) -> None:
         """Add memories to an empty table, in the rows that their labels contain.
 
-        The first of each access class is linked as a new one, the others with it at once.
+        The first memory of each access class is indexed individually, the others in bulk.
         """
         table = self.rows
         table.restore(labels)
@@ -284,7 +284,7 @@ class Residents:
         self._other_accesses.update(each for each in rows if isinstance(each, bytes))
 
     def touch_labels(self, labels: NDArray[np.int64], now_ms: int, half_life_ms: int) -> None:
-        """Count one access for each label, repeated ones too; labels that left are ignored."""
+        """Count one access for each label, repeated ones too; removed labels are ignored."""
         self._touch_rows(labels[self.rows.are_live(labels)] & ROW_MASK, now_ms, half_life_ms)
 
     def _touch_rows(self, touched: NDArray[np.intp], now_ms: int, half_life_ms: int) -> None:
@@ -295,7 +295,7 @@ class Residents:
         rows.accesses[touched] += counts.astype(np.uint32)
 
     def take_accesses(self) -> dict[bytes, int]:
-        """Accesses by memory id since the last call, of memories that left too."""
+        """Accesses by memory id since the last call, including those of non-residents."""
         accesses = self.rows.accesses[: self.rows.used]
         rows = np.flatnonzero(accesses)
         taken, self._other_accesses = self._other_accesses, Counter()
@@ -309,7 +309,7 @@ class Residents:
     def coldest(self, count: int) -> list[bytes]:
         """Ids of up to `count` evictable residents, coldest first; the caller removes them.
 
-        A plan looks at all rows, so it is made for many evictions at once.
+        Planning scans all rows, so one plan serves many evictions.
         """
         found = self._take_planned(count)
         if len(found) < count:
@@ -331,7 +331,7 @@ class Residents:
         self._planned = rows.labels[chosen], rows.heat[chosen]
 
     def _take_planned(self, count: int) -> NDArray[np.int64]:
-        """Take the next labels of the plan that are as cold as they were."""
+        """Take the next labels of the plan that are still evictable and whose heat is unchanged."""
         labels, heats = self._planned
         rows = labels & ROW_MASK
         still = self.rows.are_live(labels) & (self.rows.heat[rows] == heats)
@@ -353,7 +353,7 @@ class Residents:
         return [record.id for record in self.records(labels) if record is not None]
 
     def records(self, labels: NDArray[np.int64]) -> list[Resident | None]:
-        """The record of each label of shape (n,); None for a label that left."""
+        """The record of each label of shape (n,); None for a removed label."""
         if len(labels) <= FEW_LABELS:
             label_at, records = self.rows.labels.item, self._records
             return [

@@ -26,7 +26,7 @@ from storage.model import Resident
 
 MAX_K: Final = 1_000
 EXACT_ROWS: Final = 32
-"""Vectors read from the index in one hold of the lock, 0.2 ms."""
+"""Vectors read from the index per lock acquisition, 0.2 ms."""
 CANDIDATES_PER_K: Final = 4
 SPARE_CANDIDATES: Final = 256
 """An exact search compares at most CANDIDATES_PER_K * k + SPARE_CANDIDATES vectors."""
@@ -67,7 +67,7 @@ class VectorQuery(msgspec.Struct, frozen=True, eq=False):
 class Searcher:
     """Searches of one graph. Thread-safe.
 
-    Takes the lock for each step of a search; residents that leave between two steps are skipped.
+    Takes the lock for each step of a search; residents removed between two steps are skipped.
     """
 
     def __init__(self, state: GraphState) -> None:
@@ -81,7 +81,7 @@ class Searcher:
         agents: frozenset[bytes] | None = None,
         accept: Accept | None = None,
     ) -> list[HotHit]:
-        """Up to `k` residents by falling cosine; see `VectorQuery`.
+        """Up to `k` residents by descending cosine; see `VectorQuery`.
 
         Fewer only when fewer pass. Raises InvalidInput for a bad vector or `k`.
         """
@@ -103,9 +103,9 @@ class Searcher:
         return self._fetch_more(query, unit, _next_counts(counts, len(hits), k))
 
     def search_many(self, queries: Sequence[VectorQuery]) -> list[list[HotHit]]:
-        """The hits of each query as of `search`, with one call of hnswlib for similar queries.
+        """The hits of each query, as from `search`, with one call of hnswlib for similar queries.
 
-        hnswlib uses the `threads` of the settings from four queries a thread on. Raises
+        hnswlib uses the `threads` of the settings only above four queries per thread. Raises
         InvalidInput before any search.
         """
         for query in queries:
@@ -208,7 +208,7 @@ class Searcher:
     def _fetch_more(
         self, query: VectorQuery, unit: NDArray[np.float32], counts: Sequence[int]
     ) -> list[HotHit]:
-        """The hits among ever more neighbours until enough pass; after the last count exactly."""
+        """Fetch more neighbours until `k` pass; falls back to an exact search after `counts`."""
         while counts:
             with self._state.lock:
                 found = self._nearest(unit, counts[0])
@@ -237,14 +237,14 @@ class Searcher:
             elif cosine - error > best[0]:
                 heapq.heapreplace(best, cosine - error)
         hits = self._compare_vectors(candidates, unit, query.k)
-        if is_cut and len(hits) < query.k:  # some candidates left: others may take their place
+        if is_cut and len(hits) < query.k:  # candidates were removed meanwhile: search again
             return self._exact(query, unit)
         return hits
 
     def _compare_codes(
         self, agents: frozenset[bytes] | None, unit: NDArray[np.float32]
     ) -> tuple[NDArray[np.int64], NDArray[np.float32], NDArray[np.float32]]:
-        """`Rows.compare` for all residents of these agents, BLOCK_BYTES in one hold of the lock."""
+        """`Rows.compare` for all residents of these agents, BLOCK_BYTES per lock acquisition."""
         state = self._state
         block = max(1, BLOCK_BYTES // (4 * state.dim))
         with state.lock:
@@ -268,7 +268,7 @@ class Searcher:
         cosines: NDArray[np.float32],
         errors: NDArray[np.float32],
     ) -> Iterator[tuple[int, float, float]]:
-        """Label, cosine and error of the residents that pass, by falling cosine + error."""
+        """Label, cosine and error of the residents that pass, by descending cosine + error."""
         for block in descending(cosines + errors, max(2 * query.k, SORTED_FIRST)):
             with self._state.lock:
                 records = self._state.residents.records(labels[block])
@@ -295,7 +295,7 @@ class Searcher:
 
 
 def descending(scores: NDArray[np.float32], first: int) -> Iterator[NDArray[np.intp]]:
-    """Positions by falling score, in blocks; the first block needs no full sort."""
+    """Positions by descending score, in blocks; the first block needs no full sort."""
     positions = np.arange(len(scores))
     if len(scores) > 4 * first:
         head = np.argpartition(-scores, first)[:first]
@@ -342,7 +342,7 @@ def _first_passing(
 
 
 def _next_counts(counts: Sequence[int], passed: int, k: int) -> Sequence[int]:
-    """The counts left after the first, from the one that suffices at the share that passed.
+    """The fetch counts still to try, without those too small at the pass rate of the first.
 
     Empty when twice the last count would not suffice.
     """

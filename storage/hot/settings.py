@@ -1,6 +1,6 @@
 """Limits and HNSW parameters of the hot graph.
 
-The hot graph is the in-memory HNSW index.
+The hot graph is the in-memory HNSW index; a resident is a memory in it.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ class HotSettings:
     """Settings of one graph. Raises InvalidInput that names the field."""
 
     ceiling: int = 1_000_000
-    """Most residents."""
+    """Maximum number of residents."""
     idle_ms: int | None = None
     """Residents without an access for this long are evicted below the ceiling, too; None: never."""
     half_life_ms: int = DAY_MS
@@ -31,19 +31,19 @@ class HotSettings:
     m: int = 20
     """Links of a node in HNSW (M), twice as many on the lowest layer."""
     ef_construction: int = 100
-    """Candidates of an insert."""
+    """Size of the HNSW candidate list of an insert."""
     ef: int = 60
-    """Candidates of a search among up to 40,000 residents; more of them get more candidates."""
+    """Size of the HNSW candidate list of a search; scaled up above 40,000 residents."""
     batch: int = 500
-    """Most residents in one eviction plan."""
+    """Maximum residents in one eviction plan."""
     exact_limit: int = 4_000
     """A search over at most this many residents compares them all."""
     dead_share: float = 1 / 3
-    """Share of dead slots above which the index is rebuilt."""
+    """Share of dead (deleted) slots above which the index is rebuilt."""
     threads: int = 2
-    """Threads of one call of hnswlib, which uses one for up to 4 vectors a thread."""
+    """Threads of one call of hnswlib, which uses one for up to 4 vectors per thread."""
     seed: int = 100
-    """Seed of the layers that HNSW draws."""
+    """Seed of HNSW's random level assignment."""
 
     def __post_init__(self) -> None:
         for name in ("ceiling", "idle_ms", "half_life_ms", "ef_construction", "ef", "batch"):

@@ -1,6 +1,6 @@
 """The index that a rebuild fills while the old one serves, with a journal of the writes meanwhile.
 
-Deletions leave bytes behind and lower recall and speed, which only a rebuild restores.
+Deletions from an HNSW index leave bytes behind and lower recall and speed until it is rebuilt.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from storage.hot.index import LabelIndex
 BUILD_ROWS: Final = 128
 """Rows of one insertion into the new index."""
 READ_ROWS: Final = 64
-"""Vectors read from the serving index in one hold of the lock, less than 1 ms."""
+"""Vectors read from the serving index per lock acquisition, less than 1 ms."""
 SMALL_JOURNAL: Final = 16
 """Writes that `catch_up` may replay while writers wait."""
 ROUNDS: Final = 32
@@ -44,14 +44,14 @@ class ShadowIndex:
         self._added: list[int] = []
         self._removed: dict[int, bytes] = {}
         self._removed_ids: dict[bytes, int] = {}
-        """The label that each removed memory had last, until the new index lacks it, too."""
+        """The last label of each removed memory, until its removal has been replayed."""
 
     def note_added(self, labels: Sequence[int]) -> None:
-        """Labels were added to the serving index."""
+        """Journal labels that were added to the serving index."""
         self._added += labels
 
     def note_removed(self, label: int, memory_id: bytes) -> None:
-        """A label was deleted from the serving index."""
+        """Journal a label that was deleted from the serving index."""
         self._removed[label] = memory_id
         self._removed_ids[memory_id] = label
 

@@ -3,10 +3,10 @@
     magic (8) | length of the header (4) | header | columns | SHA-256 of all before (32)
 
 The header is a canonical map with the owner, the stamp, and names and sizes in bytes of the
-columns. The file is replaced atomically. It is a cache: a file with any fault is refused, and the
+columns. The file is replaced atomically. It is a cache: a file with any defect is refused, and the
 graph is filled from PostgreSQL.
 
-The hot graph is the in-memory HNSW index.
+The hot graph is the in-memory HNSW index; a resident is a memory in it.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ MAX_HEADER: Final = 1 << 16  # bytes
 CHUNK: Final = 4 << 20
 """Bytes that are read or written per batch."""
 SYNCED: Final = 16 * CHUNK
-"""Bytes after which a file is flushed, so that a commit on the same disk waits for no more."""
+"""Bytes between calls of fdatasync, which bounds the delay of a commit on the same disk."""
 TIMEOUT_S: Final = 300.0
 _ROWS: Final[dict[str, np.dtype[Any]]] = {
     "labels": np.dtype("<i8"),
@@ -97,11 +97,11 @@ class SnapshotStamp:
     xid: int
     """The oldest transaction that was still running."""
     recv_seq: int
-    """The newest tombstone or fence."""
+    """Sequence number of the newest tombstone or fence (erasure of an agent or project)."""
     ledger_seq: int
-    """The newest ledger entry."""
+    """Sequence number of the newest entry of the erasure ledger."""
     hlc: int
-    """The newest clock stamp."""
+    """The newest timestamp of the hybrid logical clock."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,7 +130,7 @@ class SnapshotFolder:
         self.path = folder / NAME
         self._folder = folder
         self._owner = owner
-        self._one = threading.Lock()
+        self._lock = threading.Lock()
 
     def write(
         self,
@@ -146,7 +146,7 @@ class SnapshotFolder:
         never replaces the file. Afterwards the folder has no other file. `check` is called every
         10 ms and cancels by raising. Raises SnapshotFailed, also after `timeout_s`.
         """
-        with self._one:
+        with self._lock:
             begun = time.monotonic()
             fresh = self._folder / NEW_FILE
             try:
@@ -172,18 +172,18 @@ class SnapshotFolder:
 
     def read(self) -> tuple[Image, SnapshotStamp] | None:
         """The image in the file, None without a file. Raises SnapshotRefused."""
-        with self._one:
+        with self._lock:
             return read_image(self.path, self._owner)
 
     def set_aside(self) -> None:
         """Rename a refused file, for inspection; the next write deletes it."""
-        with self._one, contextlib.suppress(FileNotFoundError):
+        with self._lock, contextlib.suppress(FileNotFoundError):
             self.path.replace(self._folder / REFUSED)
             sync_folder(self._folder)
 
     def drop_remains(self) -> None:
-        """Delete the unfinished file of a crash."""
-        with self._one:
+        """Delete the unfinished file that a crash left behind."""
+        with self._lock:
             (self._folder / NEW_FILE).unlink(missing_ok=True)
 
     def generations(self) -> list[str]:
@@ -192,13 +192,13 @@ class SnapshotFolder:
 
     def holders_of(self, ids: Set[bytes]) -> list[str]:
         """Files with a memory whose id, agent or project is among `ids`, and unreadable files."""
-        with self._one:
+        with self._lock:
             return [n for n in self.generations() if _holds(self._folder / n, ids)]
 
     def remove(self, names: Iterator[str] | list[str]) -> int:
         """Delete files of the folder; returns the number that existed. Raises OSError."""
         removed = 0
-        with self._one:
+        with self._lock:
             for name in names:
                 path = self._folder / Path(name).name
                 if path.exists():
@@ -280,7 +280,7 @@ def read_image(path: Path, owner: SnapshotOwner) -> tuple[Image, SnapshotStamp] 
 
 
 def check_file(path: Path) -> int | None:
-    """The number of residents in a file that is whole, None without a file.
+    """The number of residents in a file with a valid checksum, None without a file.
 
     Raises SnapshotRefused. Reads all of it, 4 MiB at a time.
     """
@@ -388,7 +388,7 @@ def _peek(path: Path) -> tuple[dict[str, Any], int]:
 
 
 def _holds(path: Path, ids: Set[bytes]) -> bool:
-    """Whether a file has such a memory, by its records; true for an unreadable file."""
+    """Whether a file has a memory whose id, agent or project is in `ids`; True if unreadable."""
     try:
         with _opened(path) as file:
             return file is not None and any(has_any(each, ids) for each in _record_chunks(file))

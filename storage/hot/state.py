@@ -33,15 +33,15 @@ FETCH_MARGIN: Final = 1.5
 FEW_CANDIDATES: Final = 256
 """Candidates in a graph of up to `exact_limit` residents, which find nearly all neighbours."""
 EF_RESIDENTS: Final = 40_000
-"""Residents up to which a search has as many candidates as `settings.ef` says."""
+"""Number of residents up to which a search uses `settings.ef` unscaled."""
 EF_POWER: Final = 2 / 3
-"""With the square root, recall@10 among a million was between .957 and .970 from build to build."""
+"""Exponent of that scaling. With 1/2, recall@10 in a million was 0.957 to 0.970 across builds."""
 MAX_LONG_CHARACTERS: Final = 8 << 20
-"""Characters of all long texts together, so that a few writers of such texts cannot fill RAM."""
+"""Maximum total characters of resident texts above LONG_TEXT, so that they cannot fill RAM."""
 
 
 class FairLock:
-    """A lock that waiting threads get in turn; a context manager, not re-entrant.
+    """A lock that does not starve waiting threads; a context manager, not re-entrant.
 
     With `threading.Lock` a thread that releases and takes the lock in a loop wins every time. Here
     the waiting thread holds `_queue`, and the next one queues behind it.
@@ -92,14 +92,14 @@ class GraphState:
         self.has_erased_slots = False
         """Whether the dead slots came zeroed from a snapshot."""
         self.row_listeners: list[Callable[[int], None]] = []
-        """Called with the row of each record that leaves, under the lock."""
+        """Called with the row of each removed record, under the lock."""
         self.searches = self.changes = self.inserted = self.evicted = self.rebuilds = 0
         self.next_serial = 1
         """Serial number of the next label."""
 
     @property
     def ef(self) -> int:
-        """Candidates of a search; they rise with the residents to keep the recall."""
+        """The `ef` of a search; it grows with the number of residents to maintain recall."""
         more = len(self.residents) / EF_RESIDENTS
         return self.settings.ef if more <= 1 else round(self.settings.ef * more**EF_POWER)
 

@@ -2,7 +2,8 @@
 
 Each write holds the graph's lock for only a few rows at a time, so that searches run in between.
 
-The hot graph is the in-memory HNSW index; a resident is a memory in it.
+The hot graph is the in-memory HNSW index; a resident is a memory in it. The ceiling is the maximum
+number of residents. A dead slot is marked deleted in hnswlib, but still contains its vector.
 """
 
 from __future__ import annotations
@@ -26,18 +27,18 @@ from storage.hot.state import GraphState
 from storage.model import EXEMPT_KINDS, Resident
 
 REMOVE_ROWS: Final = 64
-"""Rows removed in one hold of the lock, about 1 ms."""
+"""Rows removed per lock acquisition, about 1 ms."""
 SPARE_DIVISOR: Final = 1_024
-"""At the ceiling 1/1024 of it is evicted in advance, so that not every insert has to evict."""
+"""A full graph evicts 1/1024 of its ceiling in advance, so that not every insert has to evict."""
 MAX_SLICE: Final = 64
-"""Rows written in one hold of the lock."""
+"""Maximum rows of a slice: the rows written per lock acquisition."""
 MIN_INSERTED: Final = 16
-"""Least rows for new slots while no search runs. hnswlib uses one thread for 8 and fewer, and a
-hold that waits for the GIL takes as long with one row."""
+"""Minimum rows of a slice into new slots while no search runs. hnswlib uses one thread for 8 rows
+or fewer, and a slice that waits for the GIL takes just as long with one row."""
 IDLE_S: Final = 0.004
-"""Seconds of a hold while no search runs."""
+"""Target seconds of holding the lock while no search runs."""
 BUSY_S: Final = 0.001
-"""Seconds of a hold while searches run."""
+"""Target seconds of holding the lock while searches run."""
 
 _Batch: TypeAlias = Sequence[tuple[Resident, NDArray[np.float32]]]
 
@@ -98,7 +99,7 @@ class Writer:
         A resident with the same id is replaced, or kept with `only_absent`; of an id given twice
         the last one counts. Above the ceiling the coldest are evicted. New residents of
         EXEMPT_KINDS are refused while these fill half of the ceiling, and an older version of a
-        refused one is removed. Takes 0.3 ms a memory, and 3 ms when it reuses slots. Raises
+        refused one is removed. Takes 0.3 ms per memory, and 3 ms when it reuses slots. Raises
         InvalidInput before any change, and IndexFault, after which part of the batch is missing.
         """
         state = self._state
@@ -122,7 +123,7 @@ class Writer:
         )
 
     def reuses_slots(self) -> bool:
-        """Whether the next insert reuses a dead slot: 3 ms a memory instead of 0.3 ms."""
+        """Whether the next insert reuses a dead slot: 3 ms per memory instead of 0.3 ms."""
         return not self._state.index.has_slots(1)
 
     def plan_eviction(self, now_ms: int) -> list[bytes]:
@@ -149,7 +150,7 @@ class Writer:
             return state.residents.ids(labels[rows])
 
     def evict(self, ids: Iterable[bytes]) -> int:
-        """Remove residents, except those of EXEMPT_KINDS; the number removed.
+        """Remove residents, except those of EXEMPT_KINDS; returns the number removed.
 
         Their vectors stay in dead slots, as after `hide`.
         """
@@ -191,10 +192,10 @@ class Writer:
         return hidden
 
     def forget(self, ids: Iterable[bytes]) -> int:
-        """`hide`, and overwrite the vectors, also those in dead slots; the number that had any.
+        """`hide` the memories and overwrite their vectors, including those in dead slots.
 
-        A running rebuild overwrites its copies before it serves. Raises IndexFault; idempotent,
-        so call it again then.
+        Returns the number of memories that had a vector. A running rebuild overwrites its copies
+        before it serves. Raises IndexFault; idempotent, so the caller can retry.
         """
         state = self._state
         chosen = list(dict.fromkeys(ids))
@@ -292,5 +293,5 @@ class Writer:
 
 
 def parts_of(ids: Iterable[bytes]) -> Iterator[Sequence[bytes]]:
-    """The ids in groups for one hold of the lock each; background work pauses between them."""
+    """The ids in groups, one per lock acquisition; background work pauses between them."""
     return slices(list(ids), REMOVE_ROWS)

@@ -4,7 +4,8 @@ A project's access list is signed by the project key and contains the certificat
 agent's card names its home node. `AccessList` is immutable; a new one is built when a list or a
 card changes. `record_verification.py` uses it to decide which keys may sign a record.
 
-An agent's home is the node that hosts it.
+An agent's home is the node that hosts it. A card is the signed record of an agent's public key and
+home. An epoch is a generation of a project: an erasure ends it, and a reopen starts the next.
 """
 
 from __future__ import annotations
@@ -98,7 +99,7 @@ class ProjectAccess:
     acl_wire: bytes
     digest: bytes  # record id of the access list, under the project key's signature
     nodes: Mapping[NodeId, NodeEntry]
-    cards: Mapping[AgentId, Card]  # the newest of each agent, also those of removed homes
+    cards: Mapping[AgentId, Card]  # the newest of each agent, even if its home node was removed
     cards_by_handle: Mapping[Handle, Card]
 
     @property
@@ -107,7 +108,7 @@ class ProjectAccess:
         return 1 if self.acl.epoch is UNSET else self.acl.epoch
 
     def has_home(self, agent_id: AgentId) -> bool:
-        """Whether the newest card of an agent names a member; only such an agent announces."""
+        """Whether the newest card of an agent names a member node, as needed to share memories."""
         card = self.cards.get(agent_id)
         return card is not None and card.home_node in self.nodes
 

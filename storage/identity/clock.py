@@ -19,9 +19,9 @@ COUNTER_BITS = 16
 COUNTER_MASK = (1 << COUNTER_BITS) - 1
 MAX_MILLIS = 1 << 47  # since 1970, in the year 6429
 DRIFT_MS = 5_000
-"""How far a timestamp may be ahead of the wall clock to be accepted."""
+"""Milliseconds that a timestamp may be ahead of the wall clock and still be accepted."""
 PARK_MS = 60_000
-"""How far it may be ahead to be accepted later; beyond that the sender's clock is wrong."""
+"""Up to this far ahead, a timestamp can be accepted later; beyond, the sender's clock is wrong."""
 _TIME_ERROR = 5  # of ntp_adjtime(3): the clock is not synchronised
 
 

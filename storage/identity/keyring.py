@@ -3,7 +3,9 @@
 Every read checks owner and mode. Writes go to a temporary file, which is synced and renamed, so
 that a crash leaves the old key or the new one. Keys are in no database backup, log or frame.
 
-A scope is an agent or a project.
+A scope is an agent or a project; its handle is a keyed hash of its id. The ledger is the node's
+append-only Merkle log of erasures. A leaf key is the HMAC key of the record hashes in one erasure
+certificate.
 """
 
 from __future__ import annotations
@@ -173,9 +175,9 @@ class KeyStore:
         return (self.folder / "node.key").exists() and not (self.folder / "node.crt").exists()
 
     def restore_certificate(self, known: Iterable[bytes]) -> None:
-        """Write the lost certificate, which is among those that peers know (DER).
+        """Restore the node's lost certificate from `known`, the certificates (DER) that peers know.
 
-        Without it, or when it has expired, the node gets a new one.
+        If it is not among them, or has expired, a new one is created.
         """
         key, now = self._signing_key(self.folder / "node.key", create=False), datetime.now(UTC)
         own = (
@@ -205,7 +207,7 @@ class KeyStore:
         return self._signing_key(self.folder / "witness.key", create=True)
 
     def operator_key(self) -> Ed25519PrivateKey:
-        """Signs fences of agents whose key is on another node."""
+        """Signs deletions as an operator that the access list of a project names."""
         return self._signing_key(self.folder / "operator.key", create=True)
 
     def create_agent(self) -> AgentId:
@@ -239,7 +241,7 @@ class KeyStore:
         return self._signing_key(path, create=False) if path.exists() else None
 
     def agent_ids(self) -> list[AgentId]:
-        """Agents with a key here, by the name of its file."""
+        """Ids of the agents with a key here, read from the file names."""
         return sorted(bytes.fromhex(path.stem) for path in (self.folder / "agents").glob("*.key"))
 
     def has_agent(self, agent_id: AgentId) -> bool:
@@ -249,7 +251,7 @@ class KeyStore:
     def remove_agent(self, agent_id: AgentId) -> bool:
         """Delete an agent's key, as part of its erasure; False without one.
 
-        Deletes also unfinished files that a crash left of it.
+        Also deletes temporary files of the key that a crash left behind.
         """
         files = list((self.folder / "agents").glob(f"*{agent_id.hex()}*"))
         for file in files:

@@ -5,7 +5,8 @@ agent's id is the hash of its key, so that key signs for the agent in each proje
 project sign for the memories in it, but cannot erase an agent.
 
 A fence is a signed record that blocks writes of erased data. A withdrawal revokes the sharing of a
-memory. An agent's home is the node that hosts it. A card is a signed record of public keys.
+memory. An agent's home is the node that hosts it. A card is a signed record of an agent's public
+key and home. A diff is one signed version of a memory.
 """
 
 from __future__ import annotations
@@ -70,8 +71,9 @@ def verify_record(
 def open_card(wire: bytes, access: AccessList, handle_key: bytes) -> Card:
     """The agent card in `wire`, signed by the agent's key and by its home.
 
-    The home is a member of the project, or was: its key is not known any more then, and the agent's
-    signature proves that it has no other home. Raises Unverifiable, BadSignature, InvalidRecord.
+    The home must be a current or former member of the project. The key of a former member is no
+    longer known, so only the agent's signature is checked, which proves that the agent has no other
+    home. Raises Unverifiable, BadSignature, InvalidRecord.
     """
     by_home = records.parse_signed(wire, max_bytes=MAX_CARD)
     by_agent = records.decode(by_home.b, SignedRecord)
@@ -118,8 +120,8 @@ def _checked_name(name: str) -> str:
 def _verify_diff(diff: DiffBody | WithdrawalBody, signed: SignedRecord, access: AccessList) -> None:
     """Check that the agent signed the record, on its home, for a memory id derived from its own.
 
-    What an earlier home signed before the move stays valid, and withdrawals also after the home was
-    removed.
+    Records from an earlier home stay valid if they predate the agent's move. Withdrawals stay valid
+    even after the home was removed from the project.
     """
     project = access.projects.get(diff.project)
     card = project.cards.get(diff.agent) if project else None

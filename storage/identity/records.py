@@ -7,7 +7,7 @@ original bytes are stored and forwarded. Which key may sign a record is decided 
 Access lists are in `access_list.py`; frames between peers are encoded in `gossip/wire/codec.py`.
 
 A walk forwards a memory from peer to peer, within a budget called energy. An agent's home is the
-node that hosts it.
+node that hosts it. An epoch is a generation of an agent or project, which an erasure ends.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ MAX_ITEMS = 4096
 """Items of a list or map in a record."""
 MAX_DEPTH = 8  # nested arrays and maps
 MAX_SELECTED = 2_000
-"""Memories of one selection; their tombstones have 0.7 MB."""
+"""Maximum memories in one erasure of selected memories; their tombstones take 0.7 MB."""
 
 
 class InvalidRecord(InvalidInput):
@@ -183,7 +183,7 @@ class TombstoneBody(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     target: Id16  # the deleted memory
     mkind: Literal["cell", "l1", "l2", "beacon", "agent"]  # kind of the memory
     cause: Literal["forget", "supersede", "erase"]
-    """`erase`: a notice follows, at which members count and remove their copies."""
+    """`erase`: an erasure notice follows, on which members count and remove their copies."""
     route_ref: Id16 | None = None  # reserved
 
 
@@ -193,14 +193,14 @@ class FenceBody(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     `scope_handle` is a keyed hash of its id. Content with an epoch up to `epoch_floor` or a
     timestamp up to `hlc_floor` is refused permanently. The fence of an agent contains the key that
     verifies it, since the agent's card is erased, and the signature of its home, so that a member
-    cannot fill the tables of others with fences of agents that never existed.
+    cannot fill other nodes' tables with fences of agents that never existed.
     """
 
     v: Literal[1] = 1
     kind: Literal["fence"] = "fence"
     scope_kind: Literal["agent", "project"]
     scope_handle: Digest32
-    projects: Annotated[tuple[Id16, ...], Meta(max_length=64)]  # whose members get the fence
+    projects: Annotated[tuple[Id16, ...], Meta(max_length=64)]  # their members receive the fence
     key: Digest32 | None = None  # public key of the agent; None for a project
     home_sig: Signature | None = None  # of the node `origin` over `scope_handle`; see `key`
     epoch_floor: Annotated[int, Meta(ge=1, le=2**31 - 1)]  # epochs up to it are refused
@@ -284,7 +284,7 @@ T = TypeVar("T")
 
 
 def or_unset(value: T | None) -> T | UnsetType:
-    """The value of an optional field that is left out when it is missing."""
+    """`value`, or UNSET for None, so that the field is omitted from the record."""
     return UNSET if value is None else value
 
 
@@ -305,7 +305,7 @@ def encode(record: msgspec.Struct) -> bytes:
 
 
 def decode(data: bytes, kind: type[R], *, max_bytes: int = MAX_BYTES) -> R:
-    """The record in canonical bytes, each `Stamp8` in it a valid timestamp.
+    """Decode a record from canonical bytes, and check that each `Stamp8` is a valid timestamp.
 
     Raises InvalidRecord, NonCanonical.
     """
@@ -350,7 +350,7 @@ def decode_deletion(body: bytes) -> TombstoneBody | WithdrawalBody | FenceBody:
 def open_fence(
     wire: bytes,
 ) -> tuple[FenceBody | SelectionFence, SignedRecord, tuple[bytes, ...]]:
-    """A fence, its signed record, and the tombstones that come with one of a selection.
+    """A fence, its signed record, and the tombstones that accompany a `SelectionFence`.
 
     Raises InvalidRecord, NonCanonical.
     """

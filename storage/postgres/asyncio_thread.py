@@ -39,7 +39,7 @@ class AsyncioThreadClosed(Unavailable):
 
 
 class _Waiter:
-    """A trio task that waits for a result of the loop; used in the trio thread alone."""
+    """A trio task that waits for a result of the loop; used only in the trio thread."""
 
     def __init__(self) -> None:
         self.token = trio.lowlevel.current_trio_token()
@@ -96,14 +96,14 @@ class AsyncioThread:
         self._lock = threading.Lock()
         self._closing = False
         self._ended = False
-        """Whether the loop takes no calls any more; those under way may still end."""
+        """Whether the loop refuses new calls; calls in flight may still finish."""
         self._dead = False
         """Whether the thread has ended and all callers are released."""
         self._error: BaseException | None = None
         self._calls: set[_Waiter] = set()
         self._watchers: set[_Waiter] = set()
         self._inbound: set[_Inbound] = set()
-        self._home: tuple[trio.lowlevel.TrioToken, trio.Nursery] | None = None
+        self._binding: tuple[trio.lowlevel.TrioToken, trio.Nursery] | None = None
         self._thread = threading.Thread(target=self._run, name="asyncio", daemon=True)
 
     # -- start and stop -----------------------------------------------------------------------
@@ -137,15 +137,15 @@ class AsyncioThread:
 
         A test session shares one asyncio thread and binds it in the trio run of each test.
         """
-        self._home = (token, nursery)
+        self._binding = (token, nursery)
 
     def unbind(self) -> None:
         """Remove the binding; `to_trio` raises AsyncioThreadClosed until the next `bind`."""
-        self._home = None
+        self._binding = None
 
     @property
     def open_calls(self) -> int:
-        """The number of calls under way in both directions."""
+        """The number of calls in flight in both directions."""
         with self._lock:
             return len(self._calls) + len(self._inbound)
 
@@ -157,7 +157,7 @@ class AsyncioThread:
             if not self._dead:
                 self._watchers.add(waiter)
         if waiter not in self._watchers:
-            waiter.wake_soon(self._verdict())
+            waiter.wake_soon(self._exit_outcome())
 
         def abort(raise_cancel: Callable[[], Any]) -> trio.lowlevel.Abort:
             waiter.settled = True
@@ -230,10 +230,10 @@ class AsyncioThread:
         ends.
         """
         loop = asyncio.get_running_loop()
-        home = self._home
-        if home is None or self._closing:
+        binding = self._binding
+        if binding is None or self._closing:
             raise AsyncioThreadClosed
-        token, nursery = home
+        token, nursery = binding
         future: asyncio.Future[T] = loop.create_future()
         inbound = _Inbound(future)
 
@@ -309,14 +309,14 @@ class AsyncioThread:
             self._stop.set()
 
     def _fail_inbound(self) -> None:
-        home, self._home = self._home, None
+        binding, self._binding = self._binding, None
         with self._lock:
             present = list(self._inbound)
         for inbound in present:
             inbound.settle(outcome.Error(AsyncioThreadClosed()))
-            if home is not None:
+            if binding is not None:
                 with contextlib.suppress(trio.RunFinishedError):
-                    home[0].run_sync_soon(inbound.scope.cancel)
+                    binding[0].run_sync_soon(inbound.scope.cancel)
 
     def _release_all(self) -> None:
         with self._lock:
@@ -328,9 +328,9 @@ class AsyncioThread:
         for waiter in calls:
             waiter.wake_soon(None)
         for waiter in watchers:
-            waiter.wake_soon(self._verdict())
+            waiter.wake_soon(self._exit_outcome())
 
-    def _verdict(self) -> outcome.Maybe[None]:
+    def _exit_outcome(self) -> outcome.Maybe[None]:
         if self._closing:
             return outcome.Value(None)
         closed = AsyncioThreadClosed("the asyncio loop ended unexpectedly")

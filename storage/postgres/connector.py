@@ -1,7 +1,7 @@
 """Connections to the PostgreSQL server that accepts writes.
 
 `database.dsn` may name several hosts, as in libpq: the members of one cluster with streaming
-replication. All are dialled at the same time, because one that is gone would take the whole
+replication. All are dialled at the same time, because an unreachable one takes the whole
 time-out, and the first that accepts writes is used. A failure names each host with its reason.
 """
 
@@ -29,9 +29,9 @@ Target = str | Mapping[str, Any]
 
 DEFAULT_PORT: Final = 5432
 SILENCE_S: Final = 5
-"""Seconds without an answer of the server's machine after which its connections are closed."""
+"""Seconds without a TCP response from the server's host after which its connections are closed."""
 MAX_REASON: Final = 200
-"""Characters of a server's message."""
+"""Maximum characters quoted from a server's message."""
 
 _HOST = re.compile(r"(\[[^]]+\]|[^:]*)(?::(\d+))?")
 
@@ -61,7 +61,7 @@ class Server:
 
 
 def servers(target: Target) -> list[Server]:
-    """The servers that a target or the environment names; none: those of asyncpg's default.
+    """The servers that a target or the environment names; empty for asyncpg's default.
 
     Raises ValueError.
     """
@@ -213,14 +213,14 @@ def _session_settings(settings: DatabaseSettings) -> dict[str, str]:
 async def connect(target: Target, settings: DatabaseSettings) -> asyncpg.Connection:
     """A single connection, in the asyncio thread; waits for a server that is starting.
 
-    Raises StartRefused with one line without a password, also behind a pooler that gives a server
-    session to several clients.
+    Raises StartRefused, also behind a pooler that shares a server session between clients. The
+    message is one line and contains no password.
     """
     clock = asyncio.get_running_loop()
     deadline = clock.time() + settings.connect_retry_s
     while True:
         try:
-            return await _whole_session(target, settings)
+            return await _dedicated_session(target, settings)
         except NotConnected as error:
             refusal, is_over = error.reason, not error.is_transient or clock.time() >= deadline
         if is_over:
@@ -228,9 +228,9 @@ async def connect(target: Target, settings: DatabaseSettings) -> asyncpg.Connect
         await asyncio.sleep(0.1)
 
 
-async def _whole_session(target: Target, settings: DatabaseSettings) -> asyncpg.Connection:
+async def _dedicated_session(target: Target, settings: DatabaseSettings) -> asyncpg.Connection:
     """A connection with a server session of its own. Raises NotConnected."""
-    # Statements without a name do not collide behind a pooler.
+    # Unnamed prepared statements do not collide behind a pooler.
     connection = await dial(target, settings, statement_cache_size=0)
     places = ", ".join(map(str, servers(target))) or "database.dsn"
     reason = (
@@ -251,7 +251,7 @@ async def _whole_session(target: Target, settings: DatabaseSettings) -> asyncpg.
 
 
 async def _is_shared(first: asyncpg.Connection, target: Target, settings: DatabaseSettings) -> bool:
-    """Whether two connections use one server session in turn, or one uses several."""
+    """Whether a pooler shares one backend between two connections, or gives one several."""
     second = None
     try:
         if await _backend(first) == first.get_server_pid():

@@ -2,11 +2,11 @@
 
 A new data folder is built under a temporary name and renamed when it is complete, so that an
 interrupted build is not taken for a database. The node connects as the role `mnemesh`, which is no
-superuser and owns the database only until `owner_role` transfers it. pg_hba.conf admits one
+superuser and owns the database only until `owner_role.py` transfers it. pg_hba.conf admits one
 operating-system user, that of the node, by peer authentication; it is rewritten at each start.
 
-A server that runs as another account must reach the data folder although the folders above it are
-closed to that account. The node opens the data folder and the server inherits the descriptor, as
+A server that runs as another account must reach the data folder although that account may not enter
+the parent folders. The node opens the data folder and the server inherits the descriptor, as
 /proc/self/fd/N.
 """
 
@@ -190,7 +190,7 @@ def _run(command: list[str], folder: ServerFolder, account: Account, stdin: str 
 
 
 def write_access_rules(data_dir: Path, *others: str) -> None:
-    """Admit the node's user as ROLE and `others`, over the socket, and no other connection."""
+    """Write pg_hba.conf and pg_ident.conf: only the node's user, locally, as ROLE or `others`."""
     folder = data_dir.stat()
     user = account_name(os.geteuid()).replace('"', '""')
     rules = {

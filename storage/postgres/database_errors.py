@@ -19,7 +19,7 @@ DRIVER_ERRORS = (
     OSError,
     TimeoutError,
 )
-"""What calls of asyncpg raise; see `translate`."""
+"""Exceptions that asyncpg calls raise; see `translate`."""
 
 
 class DatabaseError(MnemeshError):

@@ -1,7 +1,7 @@
 """Dumps and restores a database with pg_dump and pg_restore.
 
-Those of the embedded server are used first. They have no TLS, and refuse a server with a newer
-major version; for an external server those on PATH are tried next. A password is passed in the
+The tools of the embedded server are tried first. They have no TLS, and refuse a server with a newer
+major version; for an external server the tools on PATH are tried next. A password is passed in the
 environment, since other users can read arguments.
 """
 
@@ -42,7 +42,7 @@ def dump(target: Target, snapshot: str, file: Path, tick: Callable[[], None]) ->
 
 
 def restore(target: Target, file: Path, tick: Callable[[], None]) -> None:
-    """Restore a dump into an empty database, all or nothing. As `dump`."""
+    """Restore a dump into an empty database, atomically. Blocks, ticks and raises as `dump`."""
     _run("pg_restore", target, (*OWN_OBJECTS, "--single-transaction", str(file)), tick)
 
 

@@ -43,16 +43,16 @@ from storage.settings import EmbeddedSettings
 log = logging.getLogger(__name__)
 
 SOCKET_DIR_MAX = 93
-"""Bytes of the socket folder's path: 107 of a socket address less the name of the socket."""
+"""Longest path of the socket folder in bytes: 107 of a socket address minus the socket's name."""
 PORT = 5432  # only in the name of the socket: there is no TCP port
 LOG_ROTATE_BYTES = 5_000_000
 LEFTOVER_TIMEOUT = 3.0
-"""Seconds that a server of an earlier node has to stop before it gets SIGINT."""
+"""Seconds that a server left by an earlier node has to stop before it gets SIGINT."""
 LEFTOVER_LIMIT = 25.0
-"""Seconds after which the start is refused because of it."""
+"""Seconds after which the start is refused if that server still runs."""
 POLL_S = 0.005
 RESTART_PAUSE_S = 2.0
-"""Between two attempts to start a server that stopped by itself."""
+"""Seconds between two attempts to restart a server that exited."""
 
 _SCRIPT = """\
 trap '' TERM HUP INT
@@ -82,7 +82,7 @@ class EmbeddedServer:
     """Starts the process; returns it and our end of its pipe."""
     process: subprocess.Popen[bytes]
     _pipe: int
-    """Our end, whose closing stops the server."""
+    """The node's end of the script's pipe; closing it stops the server."""
     _lock: threading.Lock = field(default_factory=threading.Lock)
     _leaving: bool = False
 
@@ -129,7 +129,7 @@ class EmbeddedServer:
         with self._lock:
             if self._leaving:
                 return
-            _settle_leftover(self.data_dir)
+            _await_leftover(self.data_dir)
             former = self._pipe
             self.process, self._pipe = self._launch()
             os.close(former)
@@ -191,7 +191,7 @@ def run_embedded(
     data_dir.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     with ExitStack() as stack:
         stack.enter_context(_exclusive(data_dir))
-        _settle_leftover(data_dir)
+        _await_leftover(data_dir)
         account = choose_account(settings.run_as)
         programs = programs_for(account)
         ensure_cluster(data_dir, programs, account, durable=settings.durable)
@@ -252,7 +252,7 @@ def find_running(data_dir: Path) -> dict[str, Any]:
 
 @contextmanager
 def allow_login(data_dir: Path, *roles: str) -> Iterator[None]:
-    """Let the node's user log in to the running server as these roles, too, in the body. Blocking.
+    """Also let the node's user log in to the running server as these roles, in the body. Blocking.
 
     PostgreSQL handles a pending SIGHUP before it accepts the next connection.
     """
@@ -371,7 +371,7 @@ def _stop(process: subprocess.Popen[bytes], pipe: int, data_dir: Path, timeout: 
         return
 
 
-def _settle_leftover(data_dir: Path) -> None:
+def _await_leftover(data_dir: Path) -> None:
     """Wait for a server of an earlier node to stop, then delete its pid file.
 
     The caller holds the lock, so the node of any server in the folder is gone.

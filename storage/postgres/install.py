@@ -32,13 +32,13 @@ FOLDER = f"pginstall{MAJOR}"
 PROGRAM_CACHE = Path("/var/cache/mnemesh")
 SYSTEM_USER = "mnemesh"
 SHARED_USERS = ("root", "nobody", "daemon")
-"""Users whose other processes must not reach the database."""
+"""Users that also run other processes, so they are refused as the server's account."""
 ADD_USER = (
     "useradd --system --user-group --no-create-home --home-dir /nonexistent"
     f" --shell /usr/sbin/nologin {SYSTEM_USER}"
 )
 ADD_TRIES = 25
-"""Tries, 0.2 s apart, while another process changes the users."""
+"""Attempts of useradd, 0.2 s apart, while another process has locked the user database."""
 LOCKED = (1, 10)
 """Exit codes of useradd when it cannot lock the files of users and groups."""
 

@@ -41,7 +41,7 @@ SCHEMA_COMPAT = 15
 """The oldest schema version whose code works on a database that this code migrated."""
 
 LOCK_KEY = 0x6D6E656D_65736800
-"""The advisory lock of migrations: `mnemesh` in ASCII."""
+"""The key of the advisory lock of migrations: `mnemesh` in ASCII."""
 LOCK_TIMEOUT_S = 60
 
 _FILE = re.compile(r"(?P<version>\d{4})_(?:pre|post)_(?P<name>[a-z0-9_]+)\.sql\Z")
@@ -223,7 +223,7 @@ async def _migrate(
         if busy:
             raise StartRefused("another process has been migrating this database for a minute")
         missing = missing_migrations(known, await _applied(connection))
-        if missing:  # else the role needs no right to create tables
+        if missing:  # with nothing to apply, the role needs no right to create tables
             await connection.execute(_TABLE)
         for migration in missing:
             if progress is not None:

@@ -1,7 +1,8 @@
 """The role that owns the tables of the embedded server, so that the node's role cannot alter them.
 
-A new, restored or older data folder has only the node's role, which owns everything; the next
-migration transfers that. The owner and the superuser can log in only meanwhile. See ADR 88.
+In a new, restored or older data folder the node's role owns everything; the next migration
+transfers the ownership. The owner and the superuser can log in only during a migration. See
+`ops/adr/0088-the-embedded-server-has-an-owner-role.md`.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ DO $$ BEGIN
     GRANT MAINTAIN ON pg_statistic TO {ROLE};
 END $$
 """
-"""Without TEMPORARY: the node needs none, and such tables can hide others from a function."""
+"""Revokes TEMPORARY: the node needs no temporary tables, and they can shadow real ones."""
 
 _RESTRICT: Final = f"""
 REVOKE INSERT, UPDATE, DELETE ON ledger, ledger_head, schema_migrations FROM {ROLE};
@@ -47,10 +48,10 @@ async def migrate_as_owner(
     *,
     directory: Path = MIGRATIONS,
 ) -> tuple[str, ...]:
-    """Apply the missing migrations, on the embedded server in `data_dir` as OWNER; their names.
+    """Apply the missing migrations and return their names; on the embedded server as OWNER.
 
-    A DSN names an external server, which is migrated with the role in it. Can be repeated after
-    an interruption. Raises StartRefused.
+    `data_dir` is its data folder. A `target` that is a DSN names an external server, which is
+    migrated with the role in the DSN. Can be repeated after an interruption. Raises StartRefused.
     """
     if isinstance(target, str):
         return await migrate(asyncio_thread, target, directory=directory)

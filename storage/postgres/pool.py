@@ -66,11 +66,11 @@ ROLLBACK = "ROLLBACK"
 RELEASE_TIMEOUT = 5.0
 """Seconds for the reset of a connection that is returned to the pool."""
 LOCK_S, MAINTENANCE_S = 30, 3600.0
-"""Seconds for which maintenance waits for the locks of a table, and for its end."""
+"""Seconds that a maintenance statement may wait for table locks, and that it may run."""
 PREPARED = 600
-"""Prepared statements that a connection keeps, more than there are queries.
+"""Size of a connection's cache of prepared statements, larger than the number of queries.
 
-PostgreSQL plans the first five executions of each anew, some for 5 ms.
+PostgreSQL plans the first five executions of each statement anew, some for 5 ms.
 """
 RETRY_BASE = 0.01
 """Seconds before the first retry of a transaction; doubles with each."""
@@ -78,7 +78,7 @@ RETRY_CAP = 0.5
 """Longest pause before a retry, in seconds."""
 
 CALLER: Final[ContextVar[str | None]] = ContextVar("caller", default=None)
-"""The caller for which a task reads. Reads for one caller use half of the connections at most."""
+"""The client on whose behalf a task reads; its reads use at most half of the connections."""
 
 
 class Record(Protocol):
@@ -107,7 +107,7 @@ async def _translated(call: Callable[..., Awaitable[T]], *args: Any, **kwargs: A
 
 
 async def _statement(call: Callable[..., Awaitable[T]], *args: Any) -> T:
-    """`_translated`; background work then pauses for recalls, before it reads the result."""
+    """As `_translated`; a background task then waits for running searches before it continues."""
     result = await _translated(call, *args)
     foreground = PAUSES_FOR.get()
     if foreground is not None and time.perf_counter() < foreground.until:
@@ -152,9 +152,9 @@ class Tx:
         return await _statement(self._connection.fetchval, query.text, *arguments)
 
     async def pages(self, query: Query, size: int, **params: Any) -> AsyncIterator[list[Record]]:
-        """All rows in groups of `size`, from one execution; a group is read when it is asked for.
+        """All rows in pages of `size` from one cursor; each page is fetched on demand.
 
-        Other statements may run in between; the rows are those from before them.
+        Other statements may run in between; the cursor does not see their changes.
         """
         arguments = bind(query, params)
         cursor = await _translated(self._connection.cursor, query.text, *arguments)
@@ -188,8 +188,8 @@ class Tx:
 class Database:
     """A pool of connections to one PostgreSQL; see `open_database`.
 
-    Connections to a server that stopped or accepts no writes any more are replaced. `fault` is set
-    while no server accepts writes, until one succeeds, and while there is no space.
+    Connections to a server that stopped or became read-only are replaced. `fault` is set from a
+    failure to reach a writable server until a write succeeds, and while the disk is full.
     """
 
     def __init__(
@@ -198,7 +198,7 @@ class Database:
         self.asyncio_thread = asyncio_thread
         self.fault: DatabaseFault | None = None
         self.writes = 0
-        """Counts finished units of work that may have changed rows.
+        """Counts finished transactions that may have changed rows.
 
         While it is unchanged, tasks that poll for local changes can skip their query.
         """
@@ -245,7 +245,7 @@ class Database:
         """
         try:
             return await self.asyncio_thread.call(
-                self._unit, partial(self._attempt, False, lambda tx: work(tx, *args, **kwargs))
+                self._retry, partial(self._attempt, False, lambda tx: work(tx, *args, **kwargs))
             )
         finally:
             self.writes += 1
@@ -258,7 +258,7 @@ class Database:
     ) -> T:
         """As `transact`, READ ONLY and REPEATABLE READ: all queries see one snapshot."""
         return await self.asyncio_thread.call(
-            self._unit, partial(self._attempt, True, lambda tx: work(tx, *args, **kwargs))
+            self._retry, partial(self._attempt, True, lambda tx: work(tx, *args, **kwargs))
         )
 
     async def autocommit(self, query: Query, **params: Any) -> list[Record]:
@@ -270,7 +270,7 @@ class Database:
         arguments = bind(query, params)
         try:
             return await self.asyncio_thread.call(
-                self._unit, partial(self._send, query.text, arguments)
+                self._retry, partial(self._send, query.text, arguments)
             )
         finally:
             self.writes += 1
@@ -301,7 +301,7 @@ class Database:
         """The number of open and of idle connections."""
         return self._pool.get_size(), self._pool.get_idle_size()
 
-    async def _unit(self, work: Callable[[], Awaitable[T]]) -> T:
+    async def _retry(self, work: Callable[[], Awaitable[T]]) -> T:
         for attempt in range(self._settings.conflict_retries):
             try:
                 return await work()
@@ -313,35 +313,35 @@ class Database:
         return await work()
 
     async def _outside_transaction(self, work: Callable[[Tx], Awaitable[T]]) -> T:
-        async with self._read_turn(), self._connection() as connection:
+        async with self._read_limit(), self._connection() as connection:
             return await work(Tx(connection))
 
     async def _attempt(self, readonly: bool, work: Callable[[Tx], Awaitable[T]]) -> T:
-        turn = self._read_turn() if readonly else nullcontext()
-        async with turn, self._connection() as connection:
+        limit = self._read_limit() if readonly else nullcontext()
+        async with limit, self._connection() as connection:
             await _translated(connection.execute, BEGIN_READ if readonly else BEGIN)
             result = await work(Tx(connection))
-            if await _final(connection.execute, COMMIT) != COMMIT:
+            if await _commit(connection.execute, COMMIT) != COMMIT:
                 # ROLLBACK: a statement had failed, and nothing was stored.
                 raise DatabaseError("a unit of work went on after a statement had failed")
         if not readonly:
             self.clear_fault(DatabaseUnavailable.code)
         return result
 
-    def _read_turn(self) -> AbstractAsyncContextManager[None]:
-        """Waits until the caller may read. Writes never wait, since others wait for them."""
+    def _read_limit(self) -> AbstractAsyncContextManager[None]:
+        """The caller's semaphore for reads. Writes are not limited, since others wait for them."""
         caller = CALLER.get()
         if caller is None:
             return nullcontext()
-        turn = self._reads.get(caller)
-        if turn is None:
+        limit = self._reads.get(caller)
+        if limit is None:
             most = max(1, self._settings.pool_max // 2)
-            turn = self._reads[caller] = asyncio.Semaphore(most)
-        return turn
+            limit = self._reads[caller] = asyncio.Semaphore(most)
+        return limit
 
     async def _send(self, text: str, arguments: Sequence[Any]) -> list[Record]:
         async with self._connection() as connection:
-            rows: list[Record] = await _final(connection.fetch, text, *arguments)
+            rows: list[Record] = await _commit(connection.fetch, text, *arguments)
         self.clear_fault(DatabaseUnavailable.code)
         return rows
 
@@ -368,7 +368,7 @@ class Database:
             yield connection
         except (ServerStopped, CommitUnknown) as error:
             await self._pool.expire_connections()
-            # At a former primary a commit can wait for its standby, which is the primary now.
+            # After a failover, commits at the old primary may wait forever for their standby.
             for left in [*self._in_use] if error.sqlstate == READ_ONLY else [connection]:
                 _terminate(left)
             raise
@@ -400,7 +400,7 @@ def _terminate(connection: asyncpg.Connection) -> None:
         connection.terminate()
 
 
-async def _final(call: Callable[..., Awaitable[T]], *args: Any) -> T:
+async def _commit(call: Callable[..., Awaitable[T]], *args: Any) -> T:
     """Call a method that commits and await its result even when cancelled.
 
     Raises CommitUnknown when the connection is lost meanwhile.

@@ -6,9 +6,9 @@ A file of `storage/rows/sql/` contains queries of this form:
     -- A description.
     INSERT INTO memories (memory_id, text) VALUES (:memory_id, :text)
 
-`:name` is a parameter and becomes `$1, $2, ...`; casts (`::`), strings, quoted names, dollar quotes
-and comments are left as they are. `load("memories").insert_memory` fails at import when the query
-does not exist. Values are never put into the text.
+`:name` is a parameter and becomes `$1, $2, ...`; casts (`::`), strings, quoted names and dollar
+quotes are left as they are, comments are removed. `load("memories").insert_memory` raises
+AttributeError when the query does not exist. Values are never put into the text.
 """
 
 from __future__ import annotations

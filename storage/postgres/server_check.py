@@ -30,7 +30,7 @@ LEFT JOIN pg_catalog.pg_namespace AS n ON n.oid = e.extnamespace
 
 @dataclass(frozen=True, slots=True)
 class ServerFacts:
-    """`version` as in server_version_num (180004); the others are None without pgvector."""
+    """Versions and rights: `version` as in server_version_num, `vector_*` None without pgvector."""
 
     version: int
     vector_available: str | None
@@ -51,7 +51,7 @@ async def read_server(connection: asyncpg.Connection) -> ServerFacts:
 
 
 def check_server(facts: ServerFacts) -> None:
-    """Raise StartRefused unless this is PostgreSQL 15 with pgvector 0.7 or newer."""
+    """Raise StartRefused unless the server has at least PostgreSQL 15 and pgvector 0.7."""
     if facts.version < MIN_SERVER:
         major = facts.version // 10_000
         raise StartRefused(f"PostgreSQL 15 or newer is needed, this server is version {major}")

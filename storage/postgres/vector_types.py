@@ -1,10 +1,8 @@
 """The types `halfvec` and `vector` of pgvector in asyncpg.
 
 A vector is sent as big-endian uint16 dimension, two zero bytes, big-endian float16 or float32
-values. The vectors of memories are `halfvec`; all nodes round them the same way, so that stored,
-resident and sent copies are equal. Centroids are `vector`.
-
-A resident is a memory loaded into the in-memory index.
+values. The vectors of memories are `halfvec`; all nodes round them the same way, so that the copies
+in the database, in the in-memory index and at peers are equal. Centroids are `vector`.
 """
 
 from __future__ import annotations

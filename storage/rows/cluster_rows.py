@@ -33,7 +33,7 @@ SQL = load("cluster_rows")
 KIND: Final = {1: MemoryKind.L1, 2: MemoryKind.L2, 3: MemoryKind.BEACON}
 """The kind of a summary by the level of its cluster."""
 RECOMPUTE_BATCH: Final = 50
-"""Clusters that are computed again in one transaction."""
+"""Clusters that are recomputed in one transaction."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -48,7 +48,7 @@ class Cluster:
     centroid: NDArray[np.float32]
     size: int
     version: int = 0
-    """Differs after any update of the row."""
+    """The row's `xmin`, which changes with every update."""
 
 
 class ClusterMember(msgspec.Struct, frozen=True, eq=False, gc=False):
@@ -73,9 +73,9 @@ class ClusterSummary:
 async def routing(
     tx: Tx, model: str, known: Mapping[int, Cluster] = MappingProxyType({})
 ) -> tuple[list[Cluster], list[int]]:
-    """Clean clusters of level 1 by id, and the ids of the dirty ones.
+    """The clean clusters of level 1 in id order, and the ids of the dirty ones.
 
-    Those of `known`, the clusters of an earlier call by id, are read again only where they changed.
+    `known` has the clusters of an earlier call by id; only those that changed are read again.
     """
     rows = await tx.fetch(SQL.cluster_versions, model=model)
     clean = {row["cluster_id"]: row["version"] for row in rows if not row["dirty"]}
@@ -190,7 +190,7 @@ async def assign(
     rows: Sequence[tuple[MemoryId, int]],
     previous: int | None,
 ) -> int:
-    """Move (memory, cluster) pairs out of `previous`; returns the number that was still in it."""
+    """Move (memory, new cluster) pairs out of the cluster `previous`; returns how many moved."""
     return await tx.execute(
         SQL.assign,
         ids=[memory_id for memory_id, _ in rows],
@@ -257,7 +257,7 @@ async def for_profile(
 ) -> list[ClusterSummary]:
     """Summaries for the interest profile of a project, highest level first, then largest mass.
 
-    They have at least `k_min` members, all known to peers and most of them written on node
+    They have at least `k_min` members, all shared with peers and most of them written on node
     `origin`, and are unchanged since `before`.
     """
     rows = await tx.fetch(

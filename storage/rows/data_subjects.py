@@ -22,9 +22,9 @@ from storage.words.terms import any_form_of
 
 SQL = load("data_subjects")
 SHOWN_CHARACTERS = 200
-"""Characters of a text in a list, enough to decide whether it is about the person."""
+"""Characters of a text that a list shows, enough to decide whether it is about the person."""
 NEAREST = 50
-"""Memories that are found for each text of `near`."""
+"""Nearest memories that are returned for each text of `SubjectTraces.near`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +34,7 @@ class SubjectTraces:
     who: Sequence[str] = ()  # speakers; exact match, case-insensitive
     texts: Sequence[str] = ()  # names and words; match labels, and texts with all their words
     near: Sequence[tuple[str, NDArray[np.float32]]] = ()  # texts with their vectors
-    entities: Sequence[str] = ()  # canonical names of things in the knowledge graph
+    entities: Sequence[str] = ()  # canonical names of entities in the knowledge graph
     metadata: str | None = None  # conditions of `storage/metadata.py`
 
 
@@ -55,7 +55,7 @@ class SubjectMatch:
     id: MemoryId
     agent_id: AgentId
     project_id: ProjectId | None
-    origin_node: NodeId | None  # None for a question, which is on this node alone
+    origin_node: NodeId | None  # None for a question, which is never replicated
     created_at: datetime
     text: str  # its beginning, or all of it
     reasons: tuple[str, ...]  # why it was found
@@ -104,5 +104,5 @@ async def search(
 
 
 async def homes(tx: Tx, ids: Sequence[MemoryId]) -> dict[MemoryId, NodeId]:
-    """The home node of each of `ids` that is here, as a memory or a copy."""
+    """The home node of each of `ids` that is stored here, as an original or a replica."""
     return {row["id"]: row["origin_node"] for row in await tx.fetch(SQL.homes, ids=list(ids))}

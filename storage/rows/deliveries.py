@@ -40,16 +40,14 @@ async def record(
     now: datetime,
     again: bool = False,
 ) -> int | None:
-    """Append a delivery; returns its `seq`, or None for a duplicate.
+    """Append a delivery; returns its `seq`, or None for a duplicate or an unknown local agent.
 
-    Duplicates are a second `intent` for a peer, and any second delivery to an agent.
+    Duplicates are a second `intent` for a peer and, unless `again` is set, any second delivery to
+    an agent.
 
-    Also None for an agent that this node does not have. With `again` a memory is delivered to an
-    agent that had it before.
-
-    Deliveries to an agent have numbers of their own and are serialised by a lock until commit, so
-    that the numbers become visible in ascending order and a subscriber that resumes after one
-    misses none.
+    Deliveries to an agent are numbered per agent and serialised by a lock until commit, so that the
+    numbers become visible in ascending order and a subscriber that resumes after a number misses
+    none.
     """
     number = None
     if to_agent:

@@ -1,6 +1,7 @@
 """Rows of `diffs` and `seen`: signed announcements of memories, and their walks at this node.
 
-A walk forwards a memory from peer to peer.
+A diff announces one version of a memory. Its walk forwards it from peer to peer; each copy costs
+energy from a budget that the origin signed. `hlc` is a timestamp of the hybrid logical clock.
 """
 
 from __future__ import annotations
@@ -59,7 +60,7 @@ class SignedDiff:
 
 
 class DiffSummary(NamedTuple):
-    """The columns of a diff by which a repair finds those that a peer lacks."""
+    """The columns by which repair (anti-entropy) finds the diffs that a peer lacks."""
 
     diff_id: bytes
     hlc: Hlc
@@ -151,7 +152,7 @@ async def purge_of_memories(tx: Tx, ids: Sequence[MemoryId]) -> int:
 
 
 async def purge_unstored(tx: Tx, keys: Sequence[tuple[MemoryId, Handle]]) -> int:
-    """Delete the given agent's diffs of memories without a row; returns their number."""
+    """Delete the diffs of (memory, agent handle) pairs without a row here; returns their number."""
     ids, handles = [key[0] for key in keys], [key[1] for key in keys]
     return await tx.execute(SQL.purge_unstored, ids=ids, handles=handles)
 

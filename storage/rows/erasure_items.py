@@ -1,7 +1,7 @@
-"""Records of an erasure: those that it removes, in batches, and those that a legal hold keeps.
+"""The plan of an erasure: the records to remove, in batches, and those that a legal hold keeps.
 
-A leaf is the keyed hash of a record's id, 32 bytes, in the Merkle tree of the erasure's plan.
-A tier is a table, file or cache with records (`erasure/tier_registry.py`).
+A leaf is the keyed hash of a record's id (`rid`), 32 bytes, in the Merkle tree of the plan. A tier
+is a table, file or cache with records (`erasure/tier_registry.py`).
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ class HeldMemory:
 async def add(tx: Tx, erasure_id: str, tier: str, items: Sequence[ErasureItem]) -> None:
     """Add records of one tier to the plan, those with the same planned action as one batch.
 
-    A record that is there already counts once.
+    A record that is added twice is counted once.
     """
     by_plan: dict[str, list[ErasureItem]] = {}
     for item in sorted(items, key=attrgetter("leaf")):
@@ -104,7 +104,7 @@ async def batch(tx: Tx, erasure_id: str, tier: str, n: int) -> list[str]:
 
 
 async def hold(tx: Tx, erasure_id: str, tier: str, n: int, held: set[str]) -> None:
-    """Take records out of a batch, because a hold was placed after the plan."""
+    """Move records from a batch to the held ones, after a legal hold was placed on them."""
     row = await tx.fetchrow(SQL.batch, erasure_id=erasure_id, tier=tier, n=n)
     if row is None:
         return
@@ -154,13 +154,13 @@ def split(leaves: bytes) -> Iterator[bytes]:
 
 
 async def keep_leaves(tx: Tx, erasure_id: str, by_tier: Mapping[str, bytes]) -> None:
-    """Keep the leaves of records that were removed, for as long as the erasure's evidence."""
+    """Store the leaves of removed records; they are kept as long as the erasure's evidence."""
     for tier, leaves in by_tier.items():
         await tx.execute(SQL.keep_leaves, erasure_id=erasure_id, tier=tier, leaves=leaves)
 
 
 async def first_leaves(tx: Tx, erasure_id: str, tier: str, count: int) -> bytes:
-    """Up to `count` kept leaves of a tier; those of addenda follow those of the certificate."""
+    """Up to `count` stored leaves of a tier: those of the certificate, then of its addenda."""
     size = count * LEAF_BYTES
     return await tx.fetchval(SQL.first_leaves, erasure_id=erasure_id, tier=tier, size=size) or b""
 
@@ -188,6 +188,6 @@ async def with_released(tx: Tx, tiers: Sequence[str]) -> list[str]:
 
 
 async def released(tx: Tx, erasure_id: str, limit: int) -> list[ReleasedItem]:
-    """Records of an erasure whose hold was released, the events of a memory before it."""
+    """Records of an erasure whose hold was released; history events come before memories."""
     rows = await tx.fetch(SQL.released, erasure_id=erasure_id, limit=limit)
     return [ReleasedItem(row["tier"], row["rid"], row["leaf"]) for row in rows]

@@ -1,10 +1,10 @@
-"""Rows of the erasure tables: erasures, planned records, recipients, documents and holds.
+"""Rows of the erasure tables: erasures, their requests, recipients and signed documents.
 
 Functions work inside their caller's transaction. The phases of an erasure are in `erasure/`.
 
-A scope is the agent, project or set of memories to erase. An epoch is a generation of an agent or
-project, ended by an erasure. A notice asks a peer to erase its copies. A receipt is a peer's signed
-confirmation of an erasure.
+A scope is the agent, project or set of memories to erase; its handle is a keyed hash of its id. An
+epoch is a generation of a scope, ended by an erasure; a fence is the signed record that blocks its
+writes. A notice asks a peer to erase its copies, and the peer confirms with a signed receipt.
 """
 
 from __future__ import annotations
@@ -230,7 +230,7 @@ async def lost(tx: Tx) -> list[tuple[str, int, int, Handle]]:
 
 
 async def repeated(tx: Tx) -> list[tuple[str, str]]:
-    """(id, state) of erasures that this node repeated without a notice, oldest first."""
+    """(id, state) of erasures repeated without a notice after a restore, oldest first."""
     return [(row["erasure_id"], row["state"]) for row in await tx.fetch(SQL.repeated)]
 
 
@@ -251,7 +251,7 @@ async def set_state(tx: Tx, erasure_id: str, state: str) -> None:
 
 
 async def set_graph(tx: Tx, erasure_id: str, graph: str) -> None:
-    """Record how the scope was removed from the hot graph."""
+    """Record how the scope was removed from the hot graph, the HNSW index in memory."""
     await tx.execute(SQL.set_graph, erasure_id=erasure_id, graph=graph)
 
 
@@ -381,7 +381,7 @@ async def documents(tx: Tx, erasure_id: str) -> list[DocumentRow]:
 
 
 async def projects_of(tx: Tx, bounds: Bounds) -> list[ProjectId]:
-    """Projects whose members may have copies of these rows."""
+    """Projects whose members may have copies of the rows within `bounds`."""
     if bounds.project is not None:
         return [bounds.project]
     if bounds.agent is not None:
@@ -394,7 +394,7 @@ async def projects_of(tx: Tx, bounds: Bounds) -> list[ProjectId]:
 async def recipient_nodes(
     tx: Tx, projects: Sequence[ProjectId], bounds: Bounds
 ) -> dict[NodeId, str]:
-    """Nodes that an erasure is sent to, each with `member` or `holder`; `member` wins."""
+    """Nodes to notify, each with the reason: `member` of a project, else `holder` of a copy."""
     rows = await tx.fetch(
         SQL.recipient_nodes,
         projects=list(projects),
@@ -415,9 +415,9 @@ async def allow_purging(tx: Tx) -> None:
 
 
 async def begin_removal(tx: Tx) -> None:
-    """Call `allow_purging` and `block_holds`, and make this transaction commit asynchronously.
+    """As `allow_purging` plus `holds.block_holds`; this transaction commits asynchronously.
 
-    The next commit that waits for the disk makes this one durable, too.
+    The next synchronous commit makes this one durable, too.
     """
     await tx.execute(SQL.begin_removal)
 

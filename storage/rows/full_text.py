@@ -1,10 +1,8 @@
-"""Full-text search of rows that are not in memory.
+"""Full-text search in PostgreSQL, for memories that are not resident (in the in-memory index).
 
-A row has the same terms as a resident in the word index. BM25 ranks ids by the presence of terms;
-the caller scores the texts of the best again, so that a score does not depend on whether the memory
-is in RAM.
-
-A resident is a memory loaded into the in-memory index.
+A row has the same terms as a resident has in the word index. BM25 ranks ids by the presence of
+terms; the caller rescores the texts of the best, so that a score does not depend on whether the
+memory is in RAM.
 """
 
 from __future__ import annotations
@@ -27,9 +25,9 @@ from storage.words.terms import lexemes
 SQL = load("full_text")
 
 PENDING = "rows_without_words"
-"""The key in `node_state` of the last row whose terms were made; a migration sets it."""
+"""The key in `node_state` of the cursor of `make_old_terms`; a migration sets it."""
 OLD_ROWS = 500
-"""Rows whose terms are computed again in one transaction."""
+"""Rows whose terms are backfilled in one transaction."""
 
 WORD_POOL = 8
 """Full-text candidates whose cosines are compared, per requested hit.
@@ -63,8 +61,8 @@ async def search(
 ) -> TextMatches:
     """The rows that match terms best, without those in `resident`; at most `limit`, best first.
 
-    `terms` have weights above 0. Each contributes at most `cap` rows. The cosine has the weight
-    `alpha` in the choice among `pool` times `limit` of them.
+    `terms` maps each term to a weight above 0. Each term contributes at most `cap` rows. Among the
+    best `pool` * `limit` candidates, the cosine to `vector` has the weight `alpha`.
     """
     seen = reader_arguments(reader, now, superseded)
     best = await tx.fetch(

@@ -24,7 +24,7 @@ class Event:
     """An event of a memory; texts and reason are None after a forget or purge."""
 
     number: int
-    """Among the memory's events of the same time, from 1."""
+    """Its index among the memory's events with the same time, from 1."""
     memory_id: MemoryId
     agent_id: AgentId
     project_id: ProjectId | None

@@ -12,7 +12,7 @@ from storage.postgres.queries import load
 
 SQL = load("holdings")
 MAX_HOLDS = 1_000
-"""Legal holds in a report."""
+"""Most legal holds in a report."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,12 +79,12 @@ async def memories(
 
 
 async def copies(tx: Tx, agent: AgentId | None, ids: Sequence[MemoryId]) -> list[PeerCopies]:
-    """Peers with copies of `memories` that this node sent, by node id."""
+    """Peers to which this node sent memories of the agent or of `ids`, by node id."""
     rows = await tx.fetch(SQL.copies, agent=agent, ids=list(ids))
     return [PeerCopies(**dict(row)) for row in rows]
 
 
 async def holds(tx: Tx, agent: AgentId | None, ids: Sequence[MemoryId]) -> list[LegalHold]:
-    """The first 1,000 open legal holds that cover some of `memories`."""
+    """The first 1,000 open legal holds that cover memories of the agent or of `ids`."""
     rows = await tx.fetch(SQL.holds, agent=agent, ids=list(ids), limit=MAX_HOLDS)
     return [LegalHold(**dict(row)) for row in rows]

@@ -1,6 +1,6 @@
-"""Rows of `issued_tokens`: the bearer tokens of this node, never their text.
+"""Rows of `issued_tokens`: records of this node's bearer tokens, without the tokens themselves.
 
-A scope is an agent or a project.
+A token's scope is the agent or project that it is valid for.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class IssuedToken:
     kind: ScopeKind | None
     """None for the whole node."""
     scope: bytes | None
-    """The id; None after the erasure of the scope."""
+    """The id of the agent or project; None for the whole node, and after an erasure."""
     label: str
     created_at: datetime
     expires_at: datetime

@@ -100,7 +100,7 @@ async def namespaces(
     limit: int,
     offset: int,
 ) -> list[tuple[str, ...]]:
-    """Namespaces that begin and end with these labels, cut to `depth` labels, in order."""
+    """Sorted namespaces with these leading and trailing labels (path segments), cut to `depth`."""
     patterns = [f"^{_pattern(prefix)}(\\.|$)"] if prefix else []
     patterns += [f"(^|\\.){_pattern(suffix)}$"] if suffix else []
     rows = await tx.fetch(
@@ -115,7 +115,7 @@ async def namespaces(
 
 
 async def extend(tx: Tx, ends: Mapping[MemoryId, datetime]) -> None:
-    """Move the expiry of live items to these later times."""
+    """Postpone the expiry of live items to these times."""
     ids = sorted(ends)
     await tx.execute(SQL.extend, ids=ids, ends=[ends[each] for each in ids])
 
@@ -164,7 +164,8 @@ def _found(row: Record) -> FoundItem:
 def _split(conditions: str | None) -> tuple[str | None, str | None]:
     """Split conditions into scalar equalities, as one JSON object, and the rest.
 
-    PostgreSQL checks such an object in a third of the time.
+    PostgreSQL checks containment of such an object in a third of the time of the general
+    conditions.
     """
     equal: dict[str, str | float | bool] = {}
     others: list[object] = []

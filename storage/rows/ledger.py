@@ -1,6 +1,7 @@
 """Rows of `ledger`, `ledger_head`, `witnessed_heads` and `ledger_forks`: the append-only log.
 
-Triggers refuse to change or delete an entry. `erasure/` makes the content and the hashes.
+The log is a Merkle tree whose signed heads peers cosign as witnesses. Triggers refuse to change or
+delete an entry. `erasure/` computes the content and the hashes.
 """
 
 from __future__ import annotations
@@ -98,7 +99,7 @@ async def leaves(tx: Tx, upto: int) -> list[bytes]:
 
 @dataclass(frozen=True, slots=True)
 class WitnessedRow:
-    """The largest tree head received of a log; that of this node's log has cosignatures."""
+    """The largest tree head received of a log; for this node's own log, with cosignatures."""
 
     size: int
     root: bytes
@@ -139,7 +140,7 @@ class ForkRow:
     log_id: bytes
     size: int  # of `head`
     root: bytes
-    head: bytes  # the one that a witness had signed
+    head: bytes  # the head that a witness had signed
     rival: bytes  # the newest head that is inconsistent with it
     seen_at: datetime
     settled_at: datetime | None

@@ -1,7 +1,8 @@
 """Rows of `memories` and `embeddings`.
 
-Functions work inside their caller's transaction. Who may see a row is decided by the SQL function
-`memory_visible`.
+Functions work inside their caller's transaction. The SQL function `memory_visible` decides which
+rows a reader may see. The hot graph is the in-memory HNSW index. A diff is one signed version of a
+memory.
 """
 
 from __future__ import annotations
@@ -211,7 +212,7 @@ async def replace_vectors(
 
 
 async def find_duplicate(tx: Tx, memory: Memory) -> Memory | None:
-    """The other live memory that conflicts with `memory` in the table, locked."""
+    """The other live memory that conflicts with `memory` in a unique index, locked."""
     row = await tx.fetchrow(
         SQL.find_duplicate,
         id=memory.id,
@@ -333,7 +334,8 @@ async def soft_delete(
 ) -> list[MemoryId]:
     """Mark rows as deleted; returns the ids of those newly marked.
 
-    `version` is the new timestamp of this node's memories; those of others keep theirs.
+    `version` is their new timestamp; None keeps the old one, as for replicas of other nodes'
+    memories.
     """
     rows = await tx.fetch(SQL.soft_delete, ids=list(ids), now=now, actor=actor, version=version)
     return [row["id"] for row in rows]
@@ -377,7 +379,7 @@ async def purge_vectors(tx: Tx, ids: Sequence[MemoryId]) -> None:
 
 
 async def description_memory(tx: Tx, agent_id: AgentId) -> Memory | None:
-    """The memory of kind `agent` with the description of an agent, and its vector."""
+    """The memory of kind `agent` that contains the description of an agent."""
     row = await tx.fetchrow(SQL.description_memory, agent_id=agent_id)
     return from_row(row) if row else None
 
@@ -385,7 +387,7 @@ async def description_memory(tx: Tx, agent_id: AgentId) -> Memory | None:
 async def ids_of_agents(
     tx: Tx, project_id: ProjectId, agents: Sequence[AgentId], limit: int
 ) -> list[MemoryId]:
-    """Memories of the given agents in a project, locked; without deleted ones under a hold."""
+    """Memories of the given agents in a project, locked, except deleted ones on legal hold."""
     rows = await tx.fetch(SQL.ids_of_agents, project_id=project_id, agents=agents, limit=limit)
     return [row["id"] for row in rows]
 
@@ -396,7 +398,7 @@ async def take_over(tx: Tx, agent_id: AgentId, node_id: NodeId, limit: int) -> i
 
 
 async def unshared_of(tx: Tx, agent_id: AgentId, limit: int) -> list[MemoryId]:
-    """Memories of an agent that no peer may have, locked; without deleted ones under a hold."""
+    """Memories of an agent that are not shared, locked, except deleted ones on legal hold."""
     rows = await tx.fetch(SQL.unshared_of, agent_id=agent_id, limit=limit)
     return [row["id"] for row in rows]
 

@@ -32,9 +32,9 @@ SQL = load("memory_lists")
 LABEL: Final = 200
 """Characters of a memory's label on a map."""
 NEIGHBOUR_BYTES: Final = 16 << 10
-"""Longest text that is context of a hit; an answer has up to 300 of them."""
+"""Bytes of the longest neighbour that is returned as context of a hit; a response has up to 300."""
 NEWEST: Final = 5_000
-"""Memories among which the important ones are looked for."""
+"""How many of an agent's newest memories `for_summary` considers."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +71,8 @@ async def around(
 ) -> list[list[Memory]]:
     """For each memory its visible neighbours up to `distance` positions away, in their order.
 
-    Neighbours have the same agent, project, scope and sequence, and at most 16 KiB of text.
+    Neighbours have the same agent, project, scope label and sequence (conversation or file), and at
+    most 16 KiB of text.
     """
     details = [each.details or NO_DETAILS for each in found]
     rows = await tx.fetch(
@@ -176,7 +177,7 @@ async def ids_of_agent(
 async def map_ids(
     tx: Tx, agent_id: AgentId | None, reader: Reader, now: datetime, model: str, limit: int
 ) -> tuple[int, list[MemoryId]]:
-    """The number of memories that a map can have, and the newest; None is for all agents."""
+    """The number of memories that a map can show, and the newest ids; agent None means all."""
     await tx.execute(memories.SQL.plan_for_values)
     rows = await tx.fetch(
         SQL.map_ids,
@@ -221,7 +222,7 @@ async def vectors_of(
 async def map_labels(
     tx: Tx, ids: Sequence[MemoryId], reader: Reader, now: datetime
 ) -> dict[MemoryId, MapLabel]:
-    """What a map shows of those of `ids` that the reader may see."""
+    """The map labels of those of `ids` that the reader may see."""
     rows = await tx.fetch(
         SQL.map_labels, ids=list(ids), characters=LABEL, **reader_arguments(reader, now, False)
     )

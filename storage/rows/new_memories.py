@@ -1,13 +1,14 @@
 """New memories, each with its vector, first event and diff, inserted by one statement.
 
 A round trip costs about as much as the insert of a row, and separate statements would need five of
-them. A memory that conflicts with a stored one is skipped; the caller
-resolves it with `memories.find_duplicate`.
+them. A memory that conflicts with a stored one is skipped; the caller resolves the conflict with
+`memories.find_duplicate`.
 
 A text that was stored in parts is a group of memories of source type `chunk`, whose source ids are
 `GROUP:NUMBER`. The first part has the idempotency key of the whole text.
 
-A diff is one signed version of a memory. A scope is an agent or a project.
+A diff is one signed version of a memory. A scope is an agent or a project; its epoch is a
+generation that an erasure ends.
 """
 
 from __future__ import annotations
@@ -31,15 +32,15 @@ from storage.words.terms import INLINE_CHARACTERS, full_text_part, lexemes
 
 SQL = load("new_memories")
 CHUNK: Final = "chunk"
-"""The source type of parts."""
+"""The source type of the parts of a text that was split."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class NewMemory:
     """A memory to insert with its vector, float32 of shape (dim,), and its diff, if there are any.
 
-    A cluster that no longer exists is stored as None. `request_digest` belongs to the idempotency
-    key, `source_digest` to the source.
+    A cluster that no longer exists is stored as None. `request_digest` is the hash of the request
+    with the idempotency key, `source_digest` that of the fields as they were imported.
     """
 
     memory: Memory

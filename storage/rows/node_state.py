@@ -28,13 +28,15 @@ from storage.postgres.queries import load
 
 SQL = load("node_state")
 AHEAD_MS = 4_000
+"""Milliseconds that a raised reserve is ahead of the wall clock."""
 LEAST_AHEAD_MS = 1_500
-"""The reserve of an idle node is raised when it is less ahead; checked each second."""
+"""An idle node raises its reserve when it is fewer milliseconds ahead; checked each second."""
 FILE_NAME = "hlc"
+"""The file with the copy of the reserve."""
 CLOCK_AHEAD = "clock_ahead"
 """The key that has a value while most peers' clocks are more than 60 s behind this node's."""
 RESTORED = "restored"
-"""The key that exists until a restored node has the deletions of its peers."""
+"""The key that exists from a restore until the node has fetched the deletions of its peers."""
 GAP = 1_000_000_000
 """Upper bound on the number of deletions on a node between a backup and its restore."""
 
@@ -68,9 +70,10 @@ class ClockReserve:
     """The clock's newest timestamp when the reserve was raised."""
 
     def is_due(self, last: Hlc, now_ms: int) -> bool:
-        """Whether to raise it: after new timestamps, near its end, or after the clock went back.
+        """Whether to raise the reserve: after new timestamps, near its end, or a clock set back.
 
-        New timestamps raise it because a backup from before a deletion must be older than the file.
+        New timestamps raise it so that a backup from before a deletion has a lower reserve than the
+        file.
         """
         ahead_ms = millis(self.end) - now_ms
         return last != self.last or not LEAST_AHEAD_MS <= ahead_ms <= AHEAD_MS
@@ -124,7 +127,7 @@ async def is_writable(tx: Tx) -> bool:
 
 
 async def probe_space(tx: Tx) -> None:
-    """Write 8 MB into a file that the server removes again. Raises NoSpace."""
+    """Make the server write a temporary file of 8 MB. Raises NoSpace."""
     await tx.execute(SQL.sort_on_disk)
     await tx.execute(SQL.probe_space)
 
@@ -154,7 +157,8 @@ async def caught_up(tx: Tx) -> None:
 async def take(db: Database, node_id: NodeId, place: str) -> None:
     """Make this node the owner of the database, unless it has one.
 
-    `place` says where the node runs. Raises DatabaseTaken when another node is the owner.
+    `place` describes where the node runs, for error messages. Raises DatabaseTaken when another
+    node is the owner.
     """
     owner, _, where = (await db.transact(_take, f"{node_id.hex()} {place}")).partition(" ")
     if owner != node_id.hex():
@@ -169,7 +173,7 @@ async def _take(tx: Tx, owner: str) -> str:
 
 
 async def read_reserve(db: Database, folder: Path) -> ClockStart:
-    """Where the clock starts: above the reserve and every stored stamp. Raises DatabaseRestored."""
+    """The clock's start: above the reserve and every stored timestamp. Raises DatabaseRestored."""
     reserve, newest, last_seen = await db.read(_stamps)
     path = folder / FILE_NAME
     kept = from_bytes(path.read_bytes()) if path.exists() else 0
@@ -195,7 +199,7 @@ async def extend_reserve(
 
 
 async def lower_reserve(db: Database, clock: HybridClock, folder: Path, now_ms: int) -> None:
-    """Lower the reserve after the clock was set back; the file first, see `read_reserve`."""
+    """Lower the reserve after the clock was set back; the file first, or a restore is assumed."""
     await trio.to_thread.run_sync(write_file, folder / FILE_NAME, to_bytes(clock.last))
     await db.transact(_lower, clock.last + 1, now_ms)
 

@@ -1,8 +1,8 @@
-"""Rows of `outbox`: frames that must reach a peer.
+"""Rows of `outbox`: frames that must reach a peer (transactional outbox).
 
 A frame is inserted in the transaction that causes it. Only gossip changes its state. Bodies of
-tombstones and fences contain no vector and no text; that of a revision is its timestamp alone, and
-the newest state of the memory is read when it is sent.
+tombstones and fences contain no vector and no text. The body of a revision, a changed memory, is
+only its timestamp; the newest state of the memory is read when the frame is sent.
 
 A fence is a signed record that blocks writes of erased data.
 """
@@ -91,7 +91,7 @@ async def mark_done(
 async def mark_revised(
     tx: Tx, peer: NodeId, memory_id: MemoryId, version: bytes, now: datetime
 ) -> None:
-    """Record that a peer knows this version of a memory; a newer one stays to be sent."""
+    """Record that a peer has this version of a memory; a frame of a newer one stays pending."""
     await tx.execute(SQL.mark_revised, peer=peer, memory_id=memory_id, version=version, now=now)
 
 
@@ -121,7 +121,7 @@ async def late_deletions(
 
 
 async def progress(tx: Tx, topic: OutboxTopic, subject: bytes) -> dict[NodeId, str]:
-    """The state of one subject by peer."""
+    """The state of the frame about one subject, by peer."""
     rows = await tx.fetch(SQL.of_subject, topic=topic.value, subject=subject)
     return {row["peer"]: row["state"] for row in rows}
 

@@ -1,6 +1,7 @@
 """Rows of `peers`, `profiles`, `members` and `sync_marks`: nodes of the projects of this node.
 
-A profile lists a node's interests as vectors. An agent's home is the node that hosts it.
+A profile lists a node's interests as vectors. `recv_seq` numbers the deletions that a node has
+stored; `sync_marks` has the cursors of their sync with each peer.
 """
 
 from __future__ import annotations
@@ -42,17 +43,17 @@ async def profiles(tx: Tx) -> list[bytes]:
 async def drop_profiles(
     tx: Tx, project_id: ProjectId, oldest: Hlc, before: datetime
 ) -> list[NodeId]:
-    """Delete profiles in a project that are older than `oldest` or than a deletion; their nodes.
+    """Delete a project's profiles older than `oldest` or than a deletion; returns their nodes.
 
-    A deletion counts when its tombstone came here before `before`, so that the memory's home has
-    had the time to send another profile.
+    A deletion of a memory of the profile's node counts when its tombstone arrived before `before`,
+    so that the node has had time to send a new profile.
     """
     rows = await tx.fetch(SQL.drop_profiles, project_id=project_id, oldest=oldest, before=before)
     return [row["node_id"] for row in rows]
 
 
 async def set_keys(tx: Tx, peer_id: NodeId, erasure_key: bytes, ledger_key: bytes) -> None:
-    """Store the keys that sign a peer's erasure documents and tree heads; the former ones stay."""
+    """Store the keys that sign a peer's erasure documents and tree heads; old ones are archived."""
     await tx.execute(
         SQL.upsert_keys, peer_id=peer_id, erasure_key=erasure_key, ledger_key=ledger_key
     )

@@ -12,7 +12,7 @@ from storage.postgres.queries import load
 
 SQL = load("registry")
 MAX_CARDS = 1_000
-"""Agents of one node in one project."""
+"""Most agent cards of one home node in one project."""
 
 
 async def put_agent(tx: Tx, agent: AgentProfile) -> None:
@@ -75,7 +75,7 @@ async def projects(tx: Tx) -> list[Project]:
 async def put_card(tx: Tx, card: Card) -> bool:
     """Insert or replace an agent card; False when a newer one exists.
 
-    A home node has at most 1,000 cards of new agents.
+    Also False for a new agent whose home node already has 1,000 cards in the project.
     """
     stored = await tx.fetchval(
         SQL.upsert_card,

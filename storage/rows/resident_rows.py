@@ -24,7 +24,7 @@ SQL = load("resident_rows")
 
 @dataclass(frozen=True, slots=True)
 class ResidentState:
-    """Why a memory is not live; all False but `has_row` for a live one."""
+    """Why a memory is not live; for a live one only `has_row` is True."""
 
     has_row: bool
     deleted: bool  # soft-deleted

@@ -68,7 +68,7 @@ class ScopeRow:
 
 @dataclass(frozen=True, slots=True)
 class Move:
-    """An agent that moved away; cards of its new home have a timestamp above `hlc`."""
+    """An agent that moved to the node `home`, whose agent cards have timestamps above `hlc`."""
 
     agent_id: AgentId
     handle: Handle
@@ -135,7 +135,7 @@ class Scopes:
     def expected(
         self, agent_id: AgentId, project_id: ProjectId | None, epochs: Epochs
     ) -> list[ExpectedEpoch]:
-        """What `epochs_for_write` checks, as parameters of an INSERT with the same check."""
+        """The check of `epochs_for_write` as parameters, for an INSERT that does it itself."""
         scopes = [(Scope(ScopeKind.AGENT, agent_id), epochs.agent)]
         if project_id is not None:
             scopes.append((Scope(ScopeKind.PROJECT, project_id), epochs.project))
@@ -233,7 +233,7 @@ class Scopes:
         return ScopeRow(**dict(row)) if row else None
 
     async def follow_reopenings(self, tx: Tx, access: AccessList) -> None:
-        """Open the projects that their access list says were reopened after an erasure.
+        """Reopen the projects whose access list has a newer epoch than an erasure closed.
 
         A project whose erasure has not reached this node is skipped, unless it has no rows here.
         """
@@ -288,7 +288,7 @@ async def clear_raw_id(tx: Tx, scope_id: int) -> None:
 
 
 async def by_name(tx: Tx, name_handle: Handle) -> ScopeRow | None:
-    """The newest scope that had a name, by `Scopes.name_handle`; also a removed or erased one."""
+    """The newest scope with this `Scopes.name_handle`, also a removed or erased one."""
     row = await tx.fetchrow(SQL.scope_by_name, name_handle=name_handle)
     return ScopeRow(**dict(row)) if row else None
 
@@ -454,7 +454,7 @@ async def count_words(tx: Tx, ids: Sequence[MemoryId], queries: Sequence[str]) -
 async def count_canaries(
     tx: Tx, erasure_id: str, canaries: Sequence[bytes], *, intent_seq: int, since: datetime
 ) -> dict[str, int]:
-    """Count rows written since the erasure began that contain one of these samples, by table."""
+    """By table, the number of rows written since the erasure began that contain a canary."""
     row = await tx.fetchrow(
         SQL.count_canaries,
         erasure_id=erasure_id,

@@ -1,8 +1,8 @@
 """Rows of `tombstones` and `fences`, which refuse late copies of deleted memories.
 
-A scope is the agent, project or set of memories to erase. An epoch is a generation of an agent or
-project, ended by an erasure. A withdrawal revokes the sharing of a memory. An agent's home is the
-node that hosts it.
+A tombstone covers one memory, a fence an erased scope: an agent, a project or a set of memories. A
+scope's handle is a keyed hash of its id; an epoch is a generation of a scope, ended by an erasure.
+A withdrawal revokes the sharing of a memory. An agent's home is the node that hosts it.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class Tombstone:
 
 @dataclass(frozen=True, slots=True)
 class TombstoneStatus:
-    """A stored tombstone; `recv_seq` is its number on this node."""
+    """A stored tombstone; `recv_seq` is its number in this node's sequence of deletions."""
 
     memory_id: MemoryId
     cause: str
@@ -64,7 +64,7 @@ class Fence:
     erasure_id: str
     wire: bytes
     hlc: Hlc
-    projects: Sequence[ProjectId]  # whose members get it
+    projects: Sequence[ProjectId]  # the projects whose members receive it
     home: NodeId | None = None  # the agent's home, or the selecting node; None for a project
 
 
@@ -213,9 +213,9 @@ async def purge(
     *,
     changed_by: str | None = None,
 ) -> list[MemoryId]:
-    """Delete memories with their vectors, diffs and texts in the history; the ids that existed.
+    """Delete memories with their vectors, diffs and history texts; returns the ids that existed.
 
-    Their tombstones are marked as purged. With `changed_by`, each deletion is an event of the
+    Their tombstones are marked as purged. With `changed_by`, each deletion is recorded in the
     history. Reasons are deleted too, since they may quote the texts.
     """
     rows = await tx.fetch(SQL.purge, ids=list(ids), now=now, changed_by=changed_by)
@@ -230,7 +230,8 @@ async def mark_purged(tx: Tx, ids: Sequence[MemoryId], now: datetime) -> None:
 async def unpurged(tx: Tx, no_notice_since: datetime, limit: int) -> list[MemoryId]:
     """Tombstoned memories whose rows a crash left behind, oldest tombstone first.
 
-    Those of an erasure count when their tombstone came earlier than `no_notice_since`.
+    Those of an erasure count only if their tombstone arrived before `no_notice_since` and no notice
+    has started the erasure here.
     """
     rows = await tx.fetch(SQL.unpurged, no_notice_since=no_notice_since, limit=limit)
     return [row["memory_id"] for row in rows]

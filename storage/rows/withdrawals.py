@@ -1,6 +1,6 @@
-"""Rows of `withdrawals`: versions of memories that peers must not have any more.
+"""Rows of `withdrawals`: signed revocations of a memory's sharing, up to a version.
 
-They are numbered with the tombstones and pulled with them, see `tombstones.page`.
+They share the sequence `recv_seq` with tombstones and are synced with them, see `tombstones.page`.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ SQL = load("withdrawals")
 
 @dataclass(frozen=True, slots=True)
 class Withdrawal:
-    """Refuses copies of an agent's memory up to the stamp `hlc`; `wire` is the signed record."""
+    """Refuses copies of an agent's memory up to the version `hlc`; `wire` is the signed record."""
 
     memory_id: MemoryId
     agent_id: AgentId

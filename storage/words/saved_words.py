@@ -23,8 +23,8 @@ WORD_COLUMNS: Final[dict[str, np.dtype[Any]]] = {
     "word_labels": np.dtype("<i8"),
     "word_ids": np.dtype("<u8"),
 }
-"""`word_sizes` has the numbers of terms, postings and documents of each segment; the others have
-the arrays of all segments, one after the other."""
+"""`word_sizes` has the numbers of terms, postings and documents of each segment; each other column
+is the concatenation of one array of all segments."""
 
 Column = NDArray[Any]
 
@@ -58,7 +58,7 @@ def columns_of(saved: SavedWords) -> dict[str, Column]:
 
 
 def saved_words(columns: Mapping[str, Column], totals: Mapping[str, Any]) -> SavedWords:
-    """The index in these arrays, with the numbers of `totals_of`.
+    """The index rebuilt from the results of `columns_of` and `totals_of`.
 
     Raises ValueError for inconsistent arrays.
     """
@@ -89,7 +89,7 @@ def saved_words(columns: Mapping[str, Column], totals: Mapping[str, Any]) -> Sav
 
 
 def totals_of(saved: SavedWords) -> dict[str, Any]:
-    """What an index counted, for the header of a file."""
+    """The statistics of an index, for the header of the snapshot file."""
     return {
         "words": saved.words,
         "documents": saved.documents,

@@ -1,11 +1,11 @@
 """Posting lists in arrays: segments of the word index, which are built once.
 
-A term is kept as its key, a hash. A posting has the number of a
-document in its part, and its impact: the BM25 weight of the term in the document without the
-inverse document frequency, in one byte (Anh and Moffat, "Pruned query evaluation using pre-computed
+A term is stored as its key, a 64-bit hash. A posting has a document's number within its part (a
+segment or buffer) and its impact: the BM25 weight of the term in the document without the inverse
+document frequency, in one byte (Anh and Moffat, "Pruned query evaluation using pre-computed
 impacts", SIGIR 2006).
 
-The hot graph is the in-memory HNSW index.
+A label is a memory's integer id in the hot graph, the in-memory HNSW index.
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ K1: Final = 1.2
 B: Final = 0.75
 """The usual parameters of BM25."""
 SCALE: Final = 255 / (K1 + 1)
-"""Steps of an impact, whose bound is K1 + 1."""
+"""Factor that quantises a BM25 weight, which is at most K1 + 1, to one byte."""
 MAX_WEIGHT: Final = 255
-"""Weight of a term in a text above which it counts no more."""
+"""Cap on the weight of a term in one text."""
 
 
 class Postings(NamedTuple):
     """Postings of several terms, in the order of the call; the arrays have the shape (n,)."""
 
     counts: list[int]
-    """Postings of each term."""
+    """The number of postings of each term."""
     documents: NDArray[np.intp]
     impacts: NDArray[np.uint8]
 
@@ -72,9 +72,9 @@ class IndexPart(Protocol):
 def impacts(
     weights: NDArray[np.float32], words: NDArray[np.float32], average: float
 ) -> NDArray[np.uint8]:
-    """The impacts of terms by their weights in texts and the numbers of words of these texts.
+    """The quantised BM25 weights of postings, from term weights and document lengths in words.
 
-    `average` is the mean number of words of a text.
+    `average` is the mean document length.
     """
     frequencies = weights / np.float32(EXACT_WEIGHT)
     lengths = K1 * (1 - B + B * words / max(average, 1.0))
@@ -87,7 +87,7 @@ class Segment:
     """Posting lists in arrays, by term. Only `erase` changes them."""
 
     keys: NDArray[np.int64]
-    """The terms, in ascending order, of shape (t,)."""
+    """The keys of the terms, in ascending order, of shape (t,)."""
     offsets: NDArray[np.int64]
     """Where the postings of each term begin, of shape (t + 1,)."""
     documents: NDArray[np.int32]
@@ -161,8 +161,8 @@ class Segment:
         gone = terms[~np.logical_or.reduceat(is_left, spans)[::2]]
         ends = np.searchsorted(self.keys, self.keys[gone], side="right")
         for term, end in zip(gone.tolist(), ends.tolist(), strict=True):
-            # The key of its neighbour keeps the order, and `find` takes the first of equals.
-            # Terms that were erased before have this one's key, up to `end`.
+            # Overwrite the key with its predecessor's: the order holds, and `find` takes the first
+            # of equal keys. Terms erased earlier share this key, up to `end`.
             self.keys[term:end] = self.keys[term - 1] if term else np.iinfo(np.int64).min
 
     def _spans(self, keys: NDArray[np.int64]) -> list[tuple[int, int]]:
@@ -224,7 +224,7 @@ def merge(segments: Sequence[Segment], kept: Sequence[NDArray[np.bool_]]) -> Seg
     """
     labels = np.concatenate([each.labels[keep] for each, keep in zip(segments, kept, strict=True)])
     ids = np.concatenate([each.ids[keep] for each, keep in zip(segments, kept, strict=True)])
-    # Without counts numpy hashes, which takes 25 times as long and stops all other threads.
+    # Without return_counts numpy hashes, which takes 25 times as long and holds the GIL.
     keys, _ = np.unique(np.concatenate([each.keys for each in segments]), return_counts=True)
     parts: list[tuple[NDArray[np.intp], NDArray[np.int32], NDArray[np.uint8]]] = []
     counts = np.zeros((len(segments), len(keys)), np.int64)

@@ -1,8 +1,8 @@
 """Terms of texts and of queries, the same for the index in memory and the one in PostgreSQL.
 
 A term is a word as it is written, in lower case, or its stem (Snowball, Porter 2001). Codes, names
-with digits and addresses are terms as a whole, and in their parts. Scripts without spaces give
-character pairs. Pure functions, for any thread.
+with digits and addresses give one term as a whole and one for each part. Scripts without spaces
+give character pairs. A piece is a token between white space. Pure functions, for any thread.
 """
 
 from __future__ import annotations
@@ -39,29 +39,29 @@ UNSPACED: Final = re.compile(
 )
 
 EXACT_WEIGHT: Final = 2
-"""Weight of a word for its own term."""
+"""Weight that an occurrence of a word adds to its exact form."""
 STEM_WEIGHT: Final = 1
-"""Weight of a word for its stem, so that the exact form ranks above other forms."""
+"""Weight that it adds to its stem; lower, so that the exact form ranks above other forms."""
 MAX_TERM: Final = 256
-"""Characters of a term; longer words are cut."""
+"""Most characters of a term; longer words are truncated."""
 MAX_WORDS: Final = 32
-"""Words of a query, and as many character pairs."""
+"""Most words of a query, and most character pairs."""
 KNOWN_PIECES: Final = 1 << 13
-"""Words of texts whose terms are kept, until a memory is forgotten; 4 MB."""
+"""Entries of the LRU cache from piece to terms, 4 MB; see `drop_known`."""
 KNOWN_KEYS: Final = 1 << 16
-"""Terms whose keys are kept, until a memory is forgotten; 10 MB."""
+"""Entries of the LRU cache from term to key, 10 MB; see `drop_known`."""
 KNOWN_TEXTS: Final = 1_024
-"""Texts whose terms are kept."""
+"""Entries of the LRU cache from text to terms."""
 KNOWN_LENGTH: Final = 2_048
-"""Characters of a text whose terms are kept."""
+"""Characters of the longest text in that cache."""
 INLINE_CHARACTERS: Final = 1 << 15
-"""Characters of texts whose terms are made in an event loop; a thread makes those of others."""
+"""Most characters that are tokenised in an event loop; more go to a worker thread."""
 SLICE: Final = 1 << 12
-"""Characters that are read per batch, in 1 ms; other threads run between slices."""
+"""Characters that are tokenised per slice, in 1 ms; other threads run between slices."""
 SLICE_KEYS: Final = 512
-"""Keys that are computed per batch, in 1 ms."""
+"""Keys that are computed per slice, in 1 ms."""
 SLICE_PAUSE_S: Final = 0.003
-"""Seconds between two slices of a text that is not urgent."""
+"""Seconds that `long_text_terms` sleeps between two slices."""
 ENGLISH: Final = "english"
 
 _EDGES: Final = "\"'.,;:!?()[]{}<>*`~|&=%^/…“”„«»‘’¿¡–—-"
@@ -86,8 +86,8 @@ _FREQUENT: Final = {
     "finnish": "ja on ei se että oli hän mutta kun ovat me milloin miten tai",
     "turkish": "ve bir bu için ile değil ne zaman nasıl çok ama olarak daha",
 }
-"""Frequent words of languages in Latin script. They show the language of a text, and do not count
-in a question that has others."""
+"""Stop words of languages in Latin script. They identify the language of a text, and are dropped
+from a query that has other words."""
 _SCRIPTS: Final = (
     ("\u0370", "\u03ff", "greek"),
     ("\u0400", "\u04ff", "russian"),
@@ -95,7 +95,7 @@ _SCRIPTS: Final = (
     ("\u0900", "\u097f", "hindi"),
     ("\u0b80", "\u0bff", "tamil"),
 )
-"""First and last character of a script, and the language whose stems its words get."""
+"""First and last character of a script, and the language whose stemmer is used for it."""
 
 _MARKS: Final = [(name, frozenset(words.split())) for name, words in _FREQUENT.items()]
 _STEMMERS: Final = {
@@ -110,17 +110,17 @@ class TextTerms:
 
     weights: Counter[str]
     words: int
-    """Words and character pairs of the text."""
+    """The number of words and character pairs in the text."""
     language: str
     keys: Sequence[int] = ()
-    """Of the terms in their order; only `long_text_terms` computes them."""
+    """The key of each term, in the order of `weights`; only `long_text_terms` computes them."""
 
 
 def text_terms(text: str) -> TextTerms:
-    """The terms of a stored text; covers `full_text_part` alone. Do not change them.
+    """The terms of the `full_text_part` of a stored text; the result must not be modified.
 
-    Those of short texts are kept for a moment, since a new memory needs them for its row and for
-    the index in memory. Those of others are kept by the callers of `long_text_terms`.
+    Results for short texts are cached, since a new memory needs them for its row and for the index
+    in memory. Those for long texts are reused while a caller of `long_text_terms` holds them.
     """
     if len(text) <= KNOWN_LENGTH:
         return _known_terms(text)
@@ -128,9 +128,9 @@ def text_terms(text: str) -> TextTerms:
 
 
 def long_text_terms(text: str) -> TextTerms:
-    """As `text_terms`, which returns the same object until the last caller drops it.
+    """As `text_terms`, which returns this same object while any caller holds it.
 
-    For a worker thread: sleeps for longer than it computes, so that others rarely wait for it.
+    For a worker thread: sleeps for longer than it computes, so that others rarely wait for the GIL.
     """
     found = _read_terms(text, SLICE_PAUSE_S)
     keys, left = array("q"), map(key_of, found.weights)
@@ -189,8 +189,8 @@ def any_form_of(text: str) -> str:
 def query_words(query: str, languages: Collection[str] = (ENGLISH,)) -> list[tuple[str, ...]]:
     """The terms of each word of a query, the exact form first; at most 64.
 
-    `languages` are those of the stored texts. They all count for a query whose own language is not
-    clear, so that one word is enough.
+    `languages` are those of the stored texts. If the language of the query is unclear, as with a
+    single word, it is stemmed in all of them.
     """
     pairs = bigrams(query)
     wanted = [pair for pair in pairs if len(pair) == 2] or pairs
@@ -211,7 +211,7 @@ def query_words(query: str, languages: Collection[str] = (ENGLISH,)) -> list[tup
 def main_stems(text: str, most: int) -> list[str]:
     """Up to `most` stems and character pairs of a text, the most frequent and earliest first.
 
-    Frequent words of the language are left out, unless there are no others.
+    Stop words of the language are left out, unless there are no others.
     """
     part = full_text_part(text)
     pairs = bigrams(part)
@@ -227,7 +227,7 @@ def main_stems(text: str, most: int) -> list[str]:
 
 
 def language_of(pieces: Collection[str]) -> str | None:
-    """The language of most frequent words among these; None with fewer than two, or in a tie."""
+    """The language with the most stop words among `pieces`; None for fewer than two, or a tie."""
     distinct = set(pieces)
     votes = [len(marks & distinct) for _, marks in _MARKS]
     most = max(votes)
@@ -235,7 +235,7 @@ def language_of(pieces: Collection[str]) -> str | None:
 
 
 def stem(word: str, language: str) -> str:
-    """The stem of a word in lower case; a word with other characters than letters is its own."""
+    """The stem of a lower-case word; one with non-letters but no apostrophe is unchanged."""
     if not word.isalpha():
         return word if "'" not in word else _STEMMERS[language].stemWord(word)
     if word[0] >= "\u0370":
@@ -276,7 +276,7 @@ def has_unspaced(text: str) -> bool:
 
 
 def drop_known() -> None:
-    """Forget the words and texts that were read lately, after memories were erased."""
+    """Clear the caches of words and texts, after memories were erased."""
     known_key.cache_clear()
     _piece_terms.cache_clear()
     _known_terms.cache_clear()
@@ -313,7 +313,7 @@ def _pieces(text: str) -> list[str]:
 
 @lru_cache(KNOWN_PIECES)
 def _piece_terms(piece: str, language: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Each term as often as it weighs, and the stem of each word."""
+    """The terms of a piece, each repeated by its weight, and the stem of each word."""
     words = tuple(_words_of(piece))
     stems = tuple([stem(word, language) for word in words])
     if stems == words:
@@ -323,7 +323,7 @@ def _piece_terms(piece: str, language: str) -> tuple[tuple[str, ...], tuple[str,
 
 
 def _words_of(piece: str) -> list[str]:
-    """A piece without blanks as a whole, and its parts where it has several."""
+    """The words of a piece: the whole without outer punctuation, and its parts if it has any."""
     whole = piece.strip(_EDGES).removesuffix("'s")[:MAX_TERM]
     if whole.isalnum():
         return [whole]

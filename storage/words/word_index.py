@@ -1,9 +1,10 @@
 """An inverted index in memory: BM25 over stems and exact forms.
 
-Its documents are the residents: the memories in the hot graph, the HNSW index in RAM. New documents
-are found at once, in a buffer. `merge` turns full buffers into segments and joins segments of
-similar size, as a log-structured merge tree does (O'Neil et al., 1996). Removing a memory from the
-graph needs no update here: labels are never reused, so stale ones are recognised.
+Its documents are the residents: the memories in the hot graph, the HNSW index in RAM, where each
+has an integer label. New documents go to a buffer and are searchable at once. `merge` turns full
+buffers into segments and joins segments of similar size, as a log-structured merge tree does
+(O'Neil et al., 1996). Removing a memory from the graph needs no update here: labels are never
+reused, so stale ones are recognised.
 """
 
 from __future__ import annotations
@@ -32,29 +33,30 @@ BUFFER_ROWS: Final = 2_048
 """Documents of a full buffer."""
 BUFFER_POSTINGS: Final = 1 << 18
 """Postings of a full buffer. One takes up to 250 bytes there, and 30 in a segment."""
-_WEIGHT_BITS: Final = MAX_WEIGHT.bit_length()  # of a posting there; the others are the document
+_WEIGHT_BITS: Final = MAX_WEIGHT.bit_length()  # low bits of a buffered posting; above: document
 _NO_POSTINGS: Final = array("q")
 FANOUT: Final = 4
-"""A segment has at least so many times the documents of all smaller ones, else they are merged."""
+"""A segment with fewer than this many times the documents of all smaller ones is merged with
+them."""
 FULL_SEGMENT: Final = 1 << 17
-"""Documents from which on a segment is merged with no other. A merge copies all postings of its
-segments, and erasing a memory reads all of its own."""
+"""Documents at which a segment is no longer merged with others. A merge copies all postings of its
+segments, and erasing a memory scans all postings of its segment."""
 MOST_DEAD: Final = 0.25
-"""Share of documents without a resident above which a segment is written again."""
+"""Share of stale documents, those no longer resident, above which a segment is rewritten."""
 LONG_DOCUMENT: Final = 1 << 11
-"""Terms above which a document is a segment of its own at once, which takes an eighth of the memory
-and no time with the lock held."""
+"""Terms above which a document bypasses the buffer and becomes a segment of its own; that takes an
+eighth of the memory and is done without the lock."""
 COMMON_ROWS: Final = 100
-"""A word in at most so many rows always counts."""
+"""A word in at most this many documents is never treated as common."""
 COMMON_SHARE: Final = 0.1
-"""A word in a larger share of the rows counts only where no rarer one finds anything."""
+"""A word in a larger share of the documents is common: it is ignored if a rarer one matches."""
 EXACT: Final = 0.5
-"""Weight of the exact form of a word that has another stem."""
+"""Relative weight of the exact form of a query word whose stem differs from it."""
 LANGUAGE_SHARE: Final = 0.01
 """Minimum share of the documents in a language for its stems to be searched."""
 
 SAMPLE: Final = 1_024
-"""Postings of a term that are checked, to estimate how many of all a reader may see."""
+"""Postings of a term that are sampled to estimate how many a reader may see."""
 
 Labels = NDArray[np.int64]
 Allowed = Callable[[Labels], NDArray[np.bool_]]
@@ -76,7 +78,7 @@ class WordHits(NamedTuple):
     scores: NDArray[np.float32]
     weights: dict[str, float]
     rows: list[int]
-    """Documents with each term of each word."""
+    """The document frequency of each term of each word."""
 
 
 class Buffer:
@@ -171,14 +173,14 @@ class WordIndex:
         self._buffer = Buffer(0.0)
         self._parts: tuple[IndexPart, ...] = ()
         self._erased: list[frozenset[bytes]] | None = None
-        """What was erased since a merge began; None while none runs."""
+        """The ids erased since the running merge began; None while no merge runs."""
         self._words = self._documents = 0
         self._languages: Counter[str] = Counter()
         self._sums = np.zeros(BUFFER_ROWS + 1, np.float32)
         """Scores by document while a part is searched, else zeros."""
 
     def __len__(self) -> int:
-        """Documents, also those whose memory left the graph."""
+        """The number of documents, including those whose memory left the graph."""
         return self._buffer.size + sum(part.size for part in self._parts)
 
     @property
@@ -220,9 +222,9 @@ class WordIndex:
     ) -> WordHits:
         """The `count` best documents for the words of `query_words`; some may have left the graph.
 
-        `allowed` tells which labels the reader may see, `total` how many there are: only those
-        count for the document frequencies. All labels without it. `given` are weights of the terms
-        from other counts.
+        `allowed` selects the labels that the reader may see (None: all), `total` is their number;
+        only those count for the document frequencies. `given` overrides the computed weights of the
+        terms.
         """
         every = [term for word in words for term in word]
         keys = np.array([terms.known_key(term) for term in every], np.int64)
@@ -267,7 +269,7 @@ class WordIndex:
             yield
 
     def saved(self, residents: Labels) -> SavedWords:
-        """The documents with these labels. For a forked child: the others are erased here."""
+        """The documents with these labels. Only for a forked child: erases the others in place."""
         segments = [part.as_segment() for part in (*self._parts, self._buffer) if part.size]
         known = np.sort(np.append(residents, 0))  # 0: erased already
         for each in segments:
@@ -296,7 +298,7 @@ class WordIndex:
     def erase(self, ids: Collection[bytes]) -> int:
         """Erase every posting of these memories, resident or not; returns the number of documents.
 
-        Searches wait for one part at a time. A merge that ends meanwhile adds another one.
+        The lock is held for one part at a time. A segment from a concurrent merge is covered, too.
         """
         chosen = frozenset(ids)
         terms.drop_known()
@@ -365,7 +367,7 @@ class WordIndex:
         few_left = len(self) - len(self._residents) <= MOST_DEAD * len(self)
         for part in by_size:
             if few_left and part.size > BUFFER_ROWS:
-                break  # looking at all labels of a large one takes too long
+                break  # checking all labels of a large segment takes too long
             if part.size - self._residents.are_live(part.labels).sum() > MOST_DEAD * part.size:
                 return [part]
         return []
@@ -412,7 +414,7 @@ class WordIndex:
 
 
 def _count(part: IndexPart, keys: NDArray[np.int64], allowed: Allowed | None) -> NDArray[np.int64]:
-    """How many documents have each term; of long lists with `allowed` an estimate."""
+    """The document frequency of each term; with `allowed`, estimated for long posting lists."""
     counts = part.counts(keys)
     if allowed is None:
         return counts
@@ -426,9 +428,10 @@ def _count(part: IndexPart, keys: NDArray[np.int64], allowed: Allowed | None) ->
 def term_weights(
     words: Sequence[tuple[str, ...]], counts: Sequence[int], total: int
 ) -> NDArray[np.float32]:
-    """The weight of each term: the IDF of its word, 0 for a common one beside a rarer one.
+    """The weight of each term: its word's IDF, or 0 for a common word if a rarer one matches.
 
-    `counts` has the rows with each term of each word, `total` is the number of rows.
+    `counts` has the document frequency of each term of each word, `total` is the number of
+    documents.
     """
     spans: list[tuple[int, int]] = []
     at = 0

@@ -1,4 +1,4 @@
-"""Commands that each run one ontology operation, generated from a table."""
+"""Commands that each run one change to the knowledge graph, generated from a table."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 @dataclass(frozen=True, slots=True)
 class ChangeCommand:
-    """A command for an operation: fields of its payload as arguments in order, and as options."""
+    """The command for an operation; `arguments` and `options` name fields of its payload."""
 
     name: str
     operation: str

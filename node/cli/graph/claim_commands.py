@@ -1,4 +1,4 @@
-"""Commands for one claim in the knowledge graph: inspect its values and restore earlier ones."""
+"""Commands for one claim (fact) in the knowledge graph: inspect values, restore earlier ones."""
 
 from __future__ import annotations
 

@@ -28,7 +28,7 @@ AT_ONCE: Final = 500
 """Operations per request; each request is atomic."""
 LOG: Final = "/api/ontology/proposals"
 _PLACE: Final = re.compile(r"^operation (\d+): |^operations\[(\d+)\]\.?")
-"""The operation that an error is about: its number from 1, or its index in the request."""
+"""Matches the failed operation in an error message: a 1-based number or a 0-based index."""
 
 
 @click.group(cls=CommandGroup)
@@ -47,7 +47,7 @@ def ontology() -> None:
 
 
 def _groups() -> Iterator[click.Group]:
-    """A group of commands for each kind of thing that operations change."""
+    """Yield a click group for each kind of graph object: entity, aspect, claim and so on."""
     for name, (summary, rows) in CHANGE_COMMANDS.items():
         group = CommandGroup(name, help=summary)
         for row in rows:
@@ -366,7 +366,7 @@ def extract(
 
 
 def _line(found: Mapping[str, Any]) -> dict[str, Any]:
-    """A fact as an operation that includes its source."""
+    """Convert an extracted fact to a line for `ontology stream apply`, with its source."""
     kept = {name: found[name] for name in ("operation", "payload", "confidence", "risk")}
     source = {"source_kind": "memory", "source_id": found["memoryId"]}
     return kept | source | {"evidence": [{"quote": found["quote"]}]}

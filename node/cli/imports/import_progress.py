@@ -1,7 +1,7 @@
-"""Progress of imports, in files, so that an interrupted import continues where it stopped.
+"""Checkpoint files, from which an interrupted import resumes.
 
 A file holds the number of items that the node has confirmed and a digest over them. It is ignored
-when the sources start with other items now. Items have idempotency keys at the node, so that
+if the sources no longer start with these items. Items have idempotency keys at the node, so
 sending one again never stores it twice.
 """
 
@@ -27,7 +27,7 @@ class ImportProgress:
 
     count: int = 0  # items that were sent or failed
     digest: str = START  # SHA-256 over them, in hex
-    last_id: str | None = None  # a memory of the last batch; it shows that the node still has them
+    last_id: str | None = None  # a recently stored memory, to check that the node still has it
     summary: Mapping[str, Any] = field(default_factory=dict)  # `Summary` so far
 
 

@@ -20,14 +20,14 @@ from node.cli.node_api import Node
 from node.cli.progress import shown_progress
 
 BATCH_ITEMS: Final = 200
-"""As many as the node stores in one commit."""
+"""Items per request: the number that the node stores in one commit."""
 BATCH_BYTES: Final = 1 << 20
 IN_FLIGHT: Final = 2
 """Concurrent requests: the node stores one while the next is in transit."""
 SHOWN: Final = 20
-"""Failures and skipped files that are listed."""
+"""Maximum number of failures, and of skipped files, that are listed."""
 GONE: Final = 410
-"""Status of a line that was erased or forgotten on the node."""
+"""HTTP status of an item that was erased or forgotten on the node."""
 
 Items = Callable[[], Iterator[Entry]]
 """Reads the sources from the start."""
@@ -59,7 +59,7 @@ class Summary:
             self.failures.append({"place": place, "error": error})
 
     def count(self, entry: Entry) -> None:
-        """Count an entry that is read; a fault and a skipped file with their reason."""
+        """Count an entry that was read; records the reason for a fault or a skipped file."""
         if isinstance(entry, SkippedFile):
             self.skipped += 1
             if len(self.skipped_files) < SHOWN:
@@ -82,7 +82,7 @@ class Summary:
 
 
 class _Request(Thread):
-    """A request that stores lines, in a thread that does not outlive an interrupted command."""
+    """Sends one import request in a daemon thread, which does not delay an interrupted command."""
 
     def __init__(self, node: Node, lines: list[dict[str, Any]]) -> None:
         super().__init__(daemon=True)
@@ -93,7 +93,7 @@ class _Request(Thread):
         self.start()
 
     def run(self) -> None:
-        """Called by the thread."""
+        """Send the request and keep its results or its error."""
         try:
             if self._lines:
                 answer = self._node.post_lines("/api/memory/import", self._lines)
@@ -119,7 +119,7 @@ class ImportRun:
         items: Items,
         progress: ProgressFile,
     ) -> None:
-        """`target` are the fields of each line that say which agent it goes to."""
+        """`target` holds the fields, added to each line, that name the receiving agent."""
         self._node = node
         self._target = target
         self._items = items
@@ -131,7 +131,7 @@ class ImportRun:
         """Send all items that no earlier run has sent."""
         started = self._progress.read()
         entries = ReadAhead(self._items)
-        if started.count and not self._continues(started, entries):
+        if started.count and not self._resume(started, entries):
             entries.close()
             started, entries = ImportProgress(), ReadAhead(self._items)
             self._summary = Summary()
@@ -149,7 +149,7 @@ class ImportRun:
         self._progress.delete()
         return self._summary
 
-    def _continues(self, started: ImportProgress, entries: ReadAhead) -> bool:
+    def _resume(self, started: ImportProgress, entries: ReadAhead) -> bool:
         """Skip the entries that an earlier run sent; False if they or the node have changed."""
         digest, count = START, 0
         with shown_progress("reading") as advance:
@@ -175,7 +175,7 @@ class ImportRun:
                 yield entry
 
     def _sent(self, every: Iterable[Batch]) -> Iterator[tuple[Batch, list[dict[str, Any]]]]:
-        """Batches with the results of their items, in order; two are under way at a time."""
+        """Send batches, two in flight at a time; yields each with its results, in order."""
         sending: deque[tuple[Batch, _Request]] = deque()
         for batch in every:
             items = [item for item in batch if isinstance(item, ImportItem)]

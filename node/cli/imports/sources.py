@@ -1,7 +1,7 @@
-"""Files that become memories. `readers/formats.py` lists their formats.
+"""Reads files and folders into items to import; `node/cli/readers/formats.py` lists the formats.
 
-Every item has its place, as `file:line`, and a source, so that importing a file twice stores
-nothing twice. A section that has changed replaces its memory, since its source is the same.
+Every item has a location (`place`, as `file:line`) and a source id, which makes a repeated import
+idempotent. A section that has changed replaces its memory, since its source id is the same.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ ARCHIVES: Final = (".zip", ".gz", ".tgz", ".tar", ".7z", ".rar", ".bz2", ".xz")
 CLOSED: Final = "cannot be read: Permission denied"
 LINK_OUT: Final = "is a link out of the folder"
 MAX_LABEL: Final = 250
-"""Bytes of a `source_id`; the middle of longer ones is a digest."""
+"""Maximum bytes of a `source_id`; longer ones are shortened and end in a hash."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,9 +64,9 @@ def read_items(
 ) -> Iterator[Entry]:
     """The items of a file or a folder, always in the same order.
 
-    `extras` are `project`, `type` and `tags` of the command line. `format_`, a name of a reader,
-    replaces the format of the suffix, and files that are not UTF-8 are in `encoding`. `origin`
-    is where a single file came from, by default its path. Hidden files and folders are left out.
+    `extras` are `project`, `type` and `tags` of the command line. `format_` names a reader and
+    overrides the file suffix. `encoding` applies to files that are not UTF-8. `origin` is where a
+    single file came from, by default its path. Hidden files and folders are left out.
     """
     reader = FORMATS[format_] if format_ else None
     if not source.is_dir():
@@ -81,7 +81,7 @@ def read_items(
             )
         return
     root = source.resolve()
-    closed = set() if _is_open(source) else {source}
+    closed = set() if _can_list(source) else {source}
     if closed:
         yield ImportFault(_readable(source.name), CLOSED)
     for file in sorted(source.rglob("*")):
@@ -91,7 +91,7 @@ def read_items(
         if file.is_symlink() and not file.is_file():
             yield SkippedFile(_readable(inside.as_posix()), _why_not_followed(file, root))
             continue
-        if file.is_dir() and not _is_open(file):
+        if file.is_dir() and not _can_list(file):
             closed.add(file)
             yield ImportFault(_readable(inside.as_posix()), CLOSED)
         if not file.is_file():
@@ -113,7 +113,7 @@ def _why_not_followed(link: Path, root: Path) -> str:
     return "is a link to another folder" if link.resolve().is_relative_to(root) else LINK_OUT
 
 
-def _is_open(folder: Path) -> bool:
+def _can_list(folder: Path) -> bool:
     return os.access(folder, os.R_OK | os.X_OK)
 
 
@@ -165,7 +165,7 @@ def _entries(
 
 
 def origin_of(file: Path) -> str:
-    """The path of a file, from `~` if it is below the home folder."""
+    """The resolved path of a file, with the home folder abbreviated as `~`."""
     path = file.resolve()
     home = Path.home().resolve()
     inside = path.is_relative_to(home)
@@ -173,12 +173,12 @@ def origin_of(file: Path) -> str:
 
 
 def _readable(name: str) -> str:
-    """A name with bytes that are not UTF-8 as `\\xe9`."""
+    """The name with invalid UTF-8 bytes escaped, such as `\\xe9`."""
     return os.fsencode(name).decode("utf-8", "backslashreplace")
 
 
 def label(text: str) -> str:
-    """A text as a label of a memory; the middle of a long one becomes a digest."""
+    """The text as a source id or sequence name; a long one is shortened and ends in a hash."""
     if len(text.encode()) <= MAX_LABEL:
         return text
     return f"{text[:60]}…{text[-60:]}~{hashlib.sha256(text.encode()).hexdigest()[:16]}"
@@ -193,7 +193,7 @@ def _digest(piece: Piece) -> str:
 
 
 def _body(piece: Piece, extras: Mapping[str, Any]) -> dict[str, Any]:
-    """The fields of a piece with its titles above the text, and with `extras`."""
+    """The import line for a piece: its fields, its titles prepended to the text, and `extras`."""
     made = {name: value for name, value in piece.fields.items() if value is not None}
     made["content"] = piece.text
     if piece.titles:
@@ -231,7 +231,7 @@ def _fault(piece: Piece, file: SourceFile) -> Fault | None:
 
 
 def _line_of_damage(piece: Piece) -> str:
-    """The place of the first line with bytes in another encoding, if the piece has a line."""
+    """`:line` of the first line with undecodable bytes; `piece.at` if that is no line number."""
     lines = piece.text.split("\n")
     first = next((at for at, line in enumerate(lines) if is_damaged(line)), 0)
     number = piece.at.removeprefix(":")

@@ -75,7 +75,7 @@ _OPTIONS: Final = (
 
 
 def erase_options(command: F) -> F:
-    """Adds the options of every erasure."""
+    """Add the options that the erase commands share."""
     for option in reversed(_OPTIONS):
         command = option(command)
     return command
@@ -167,7 +167,7 @@ def erase_selection(
 
     FILE is a list of `mnemesh subject search -o FILE` that you have reviewed: each memory or
     logged question whose line is still there is deleted at every node, with all copies and
-    summaries. The nodes whose agents remember it must be there; they agree first, or nothing is
+    summaries. The nodes whose agents stored it must be online and agree first, or nothing is
     deleted. A list of more than 2,000 becomes several erasures. The same list again gives the same
     certificates, which name the nodes that were not searched.
 
@@ -208,9 +208,9 @@ def erase_physical(node: Node, erasure_id: str, yes: bool, as_json: bool) -> Non
     tables, the planner's statistics and the write-ahead log anew, which takes seconds for thousands
     of memories and minutes for a million. Requests wait meanwhile, so choose a quiet hour.
 
-    The node signs what is not pending any more, for this erasure and all others that wait for the
-    same. Run it on every node that had copies, and again
-    when the day has passed on which backups are deleted (`erasure.backup_window`).
+    The node then signs which items are no longer pending, for this erasure and all others that
+    waited for a rewrite. Run it on every node that had copies, and again after the backups have
+    expired (`erasure.backup_window`).
 
     \b
     Example:
@@ -254,7 +254,7 @@ def request_erasure(
 def _follow(
     node: Node, answer: dict[str, Any], wait: str, timeout: float, *, quiet: bool
 ) -> dict[str, Any]:
-    """Polls the erasure until it reaches the state or times out; returns the last response."""
+    """Poll the erasure until the state `wait` or the timeout; returns the last response."""
     deadline = time.monotonic() + timeout
     pause, shown = POLL_S, ""
     while not _is_reached(answer, wait) and time.monotonic() < deadline:

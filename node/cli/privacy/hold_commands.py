@@ -17,7 +17,7 @@ from node.cli.times import day
 F = TypeVar("F", bound=Callable[..., Any])
 
 MAX_HELD: Final = 10_000
-"""Memories of one hold."""
+"""Maximum memories per hold."""
 GROUNDS: Final = (*(f"gdpr-17-3-{letter}" for letter in "abcde"), "law", "other")
 _OPTIONS: Final = (
     click.option(
@@ -43,7 +43,7 @@ _OPTIONS: Final = (
 
 
 def hold_options(command: F) -> F:
-    """Adds the options of every new hold."""
+    """Add the options shared by the commands that place a hold."""
     for option in reversed(_OPTIONS):
         command = option(command)
     return command
@@ -161,8 +161,8 @@ def hold_list(node: Node, released: bool, cursor: str | None, as_json: bool) -> 
 def hold_release(node: Node, number: int, as_json: bool) -> None:
     """Release a hold, by its number in `mnemesh hold list`.
 
-    What an erasure or a forget left to this hold alone is deleted now, and an addendum to the
-    certificate says so.
+    Erased or forgotten records that only this hold retained are deleted now, and an addendum to
+    the certificate says so.
 
     \b
     Example:

@@ -15,7 +15,7 @@ from node.cli.node_api import Node, print_json, read_json, with_node
 from node.cli.output_file import force_option, new_file, output_option
 from node.cli.terminal import facts, safe
 
-PAGE: Final = 1_000
+PAGE: Final = 1_000  # entries per request
 _FILE: Final = click.Path(exists=True, dir_okay=False, path_type=Path)
 
 
@@ -138,7 +138,7 @@ def _print_report(found: dict[str, Any]) -> None:
 @click.argument("log_id", metavar="LOG_ID")
 @with_node
 def ledger_settle(node: Node, log_id: str) -> None:
-    """Let a log go on that contradicts a head which was signed; `ledger check` lists its LOG_ID.
+    """Resume a log that contradicts a signed tree head; `ledger check` lists its LOG_ID.
 
     Do it when you know the cause. Both heads are kept as evidence, and the ledger says that a
     person has settled it.

@@ -1,6 +1,7 @@
-"""A witness without a node: cosigns a tree head that continues the largest one it signed before.
+"""An offline witness of the erasure ledger (a Merkle log); it needs no node.
 
-Its folder holds its key and the largest signed head of each log.
+It cosigns a tree head only if that extends the largest one it signed before. Its folder holds its
+key and the largest signed head of each log.
 """
 
 from __future__ import annotations
@@ -67,26 +68,26 @@ def _check_signature(head: TreeHead, trust: Trust) -> None:
     key = trust.keys.get(head.log)
     if key is None or key.role is not KeyRole.LEDGER or head.signature_by(key.public) is None:
         raise Failure("the head is not signed by a trusted key of its ledger", REFUSED)
-    # A thief of a revoked key chooses the time in the head.
+    # A stolen key can backdate the head, so a revoked key is checked at its revocation time.
     if objection := key.objection(key.revoked_at or head.at):
         raise Failure(objection, REFUSED)
 
 
 def _keep(head: TreeHead, folder: Path, log: Path | None) -> None:
-    """Store the head of a log durably. Raises Failure unless it continues the stored one."""
+    """Store the head of a log durably. Raises Failure unless it extends the stored one."""
     place = folder / f"{head.log}.json"
     kept = TreeHead.from_bytes(_read(place)) if place.exists() else head
     if not _fits(head, kept, log):
         evidence = folder / f"{head.log}.fork-{head.root.hex()}.json"
         write_file(evidence, head.signed.to_bytes())
         raise Failure(f"the ledger has forked: {evidence} contradicts {place}", INCONSISTENT)
-    if head.size < kept.size:  # evidence under it could omit the later documents
+    if head.size < kept.size:  # evidence under an older head could omit later documents
         raise Failure(f"a head of size {kept.size} was signed before; get new evidence", REFUSED)
     write_file(place, head.signed.to_bytes())
 
 
 def _fits(head: TreeHead, kept: TreeHead, log: Path | None) -> bool:
-    """Whether the larger head continues the smaller. Raises Failure if `log` shows neither."""
+    """Whether the larger head extends the smaller. Raises Failure if `log` cannot decide it."""
     if head.size == kept.size:
         return head.root == kept.root
     small, large = sorted((head, kept), key=lambda one: one.size)

@@ -169,7 +169,7 @@ def request_extend(node: Node, number: int, as_json: bool, **given: Any) -> None
 @json_option
 @with_node
 def request_answer(node: Node, number: int, as_json: bool, **given: Any) -> None:
-    """Record the decision. It is final, and ends the time of the request.
+    """Record the decision. It is final, and stops the request's deadline.
 
     \b
     Examples:

@@ -14,7 +14,7 @@ from node.cli.privacy.subject_list import memories_here
 from node.cli.terminal import next_page, safe, table
 
 AT_ONCE: Final = 500
-"""Memories of one request."""
+"""Maximum memories per request."""
 _FILE: Final = click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
 
 
@@ -34,8 +34,8 @@ def restriction() -> None:
 def restriction_place(node: Node, file: Path, as_json: bool) -> None:
     """Restrict the memories that FILE lists, a reviewed list of `mnemesh subject search -o FILE`.
 
-    What was made of them is restricted, too. A memory is restricted at the home of its agent: run
-    the search and this command on the nodes that are named, too.
+    Data derived from them is restricted, too. A memory is restricted on the node that owns its
+    agent: also run the search and this command on the nodes named in the output.
 
     \b
     Example:

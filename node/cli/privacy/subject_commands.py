@@ -24,9 +24,9 @@ from node.cli.terminal import one_line, safe, table
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-PAGE: Final = 1_000  # memories of one request for a file
+PAGE: Final = 1_000  # memories per request when writing a file
 MAX_PAGES: Final = 200  # per member and run, since a malicious one could page forever
-SHOWN: Final = 50  # memories of a table
+SHOWN: Final = 50  # memories printed without an output file
 
 _CONDITIONS: Final = (
     click.argument("words", nargs=-1, metavar="[NAME]..."),
@@ -216,7 +216,7 @@ def _new_lines(
     node: Node, wanted: dict[str, Any], listed: SubjectList, limit: int
 ) -> Iterator[dict[str, Any]]:
     """Yield the lines that `listed` lacks and add them to it: memories, and one for each node."""
-    if listed.nodes:  # the first of them is the asked node
+    if listed.nodes:  # the first entry is the queried node
         page = node.post("/api/subjects/search", wanted | {"limit": 1}, timeout=LONG_TIMEOUT_S)
         if listed.is_of_another(page["node_id"]):
             raise Failure("the list is of another node; go on with it there")
@@ -278,7 +278,7 @@ def _node_line(place: dict[str, Any], answer: dict[str, Any] | Failure) -> dict[
 
 
 def _left_out(listed: SubjectList) -> list[str]:
-    """What the searches do not cover."""
+    """One line for each node that was not searched, or only in part."""
     found = []
     for node_id, each in listed.nodes.items():
         name = f"node {node_id}" + (f" at {each['address']}" if each.get("address") else "")

@@ -33,7 +33,7 @@ class SubjectList:
         self.found: dict[str, set[str | None]] = {}
         """For each id, the other nodes that report it; None if the queried node holds it."""
         self.homes: dict[str, str] = {}
-        """The home node of each memory that the queried node holds."""
+        """For each memory that the queried node holds, its home: the node that owns its agent."""
         self.questions: set[str] = set()
         self.nodes: dict[str, dict[str, Any]] = {}
         """The newest line about each node."""
@@ -59,7 +59,7 @@ class SubjectList:
                 self.questions.add(memory_id)
 
     def is_of_another(self, node_id: str) -> bool:
-        """Whether the list was made by asking another node than this one."""
+        """Whether the list was made by querying a node other than `node_id`."""
         asked = next(iter(self.nodes), node_id)
         return asked != node_id or any(node_id in places for places in self.found.values())
 
@@ -79,7 +79,7 @@ class SubjectList:
         }
 
     def parts(self, size: int) -> Iterator[tuple[list[str], dict[str, list[str]]]]:
-        """Its ids, at most `size` at a time: those of the asked node, and the others by node."""
+        """Yield batches of up to `size` ids: those of the queried node, and the rest by node."""
         ids = iter(sorted(self.found))
         while part := [*islice(ids, size)]:
             elsewhere: dict[str, list[str]] = {}
@@ -117,7 +117,7 @@ def list_at(node: Node, file: Path) -> SubjectList:
 
 
 def read_list(file: Path, *, needs_memories: bool = True) -> SubjectList:
-    """The list in a file. Raises Failure that names a line, and for a list without memories."""
+    """Parse a list. Raises Failure for an invalid line or, by default, a list without memories."""
     found = SubjectList()
     with file.open("rb") as lines:
         for number, line in enumerate(lines, 1):

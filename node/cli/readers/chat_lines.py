@@ -16,7 +16,7 @@ _MESSAGE: Final = re.compile(
 
 
 def read(file: SourceFile) -> Iterator[Found]:
-    """One message a line."""
+    """Yield one message per line, or a Fault for an invalid line."""
     for number, line in file.read_lines():
         at = f":{number}"
         message = _MESSAGE.fullmatch(line.strip())

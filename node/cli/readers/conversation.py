@@ -1,4 +1,4 @@
-"""Messages of conversations: their texts, speakers and times, whatever their fields are called."""
+"""Extracts text, speaker and time from chat messages, under the field names of many exports."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ TIME: Final = (
         "createdDateTime",
     ),
 )
-"""Names of fields in exports; the first that exists is used."""
+"""Field names of a message's time; the first that exists is used."""
 ID: Final = ("id", "uuid", "message_id", "event_id", "ID", "ts")
 _NAMES: Final = (
     "nickname",
@@ -50,7 +50,7 @@ _NUMBER: Final = re.compile(r"\d{9,19}(?:\.\d{1,9})?")
 
 
 def listed(value: Any, fits: Callable[[dict[str, Any]], bool]) -> list[Any]:
-    """The elements of a list, or the value itself, if one of them is an object that fits."""
+    """`value` as a list if any element is an object that satisfies `fits`, else an empty list."""
     every = value if isinstance(value, list) else [value]
     return every if any(isinstance(each, dict) and fits(each) for each in every) else []
 
@@ -61,7 +61,7 @@ def first_of(message: Mapping[str, Any], names: Iterable[str]) -> Any:
 
 
 def text_of(content: Any, between: str = "\n\n") -> str:
-    """The text of a message that is a text, a list of parts, or an object with one of them.
+    """The text of message content: a string, a list of parts, or an object with either.
 
     Images, reasoning and tool calls have no text.
     """
@@ -75,7 +75,7 @@ def text_of(content: Any, between: str = "\n\n") -> str:
 
 
 def speaker_of(author: Any) -> str | None:
-    """The name of a speaker that is a text or an object with a name. Raises ValueError."""
+    """The speaker's name, from a string or an object with a name field. Raises ValueError."""
     if isinstance(author, dict):
         if isinstance(author.get("user"), dict):  # Teams
             author = author["user"]
@@ -86,7 +86,7 @@ def speaker_of(author: Any) -> str | None:
 
 
 def _moment(text: str) -> datetime:
-    """A time in ISO 8601, or as Google Chat writes it. Raises ValueError."""
+    """Parse a time in ISO 8601 or in the format of Google Chat. Raises ValueError."""
     if text.endswith("M UTC"):
         return datetime.strptime(text, _GOOGLE_CHAT).replace(tzinfo=UTC)
     return datetime.fromisoformat(text)
@@ -125,17 +125,17 @@ def time_of(value: Any, *, is_local: bool = False) -> str | None:
 
 
 def turn(at: str, text: str, who: str | None, time: str | None, **more: Any) -> Piece:
-    """A message as a piece; `more` are further fields of the memory."""
+    """Build the Piece of a chat message; `more` has further fields of the memory."""
     return Piece(at, text, fields={"type": "turn", "who": who, "created_at": time} | more)
 
 
 def turns(
     messages: Iterable[Any], conversation: str | None = None, title: object = None
 ) -> Iterator[Found]:
-    """The messages of a conversation that have a text, in their order.
+    """Yield a Piece for each message with text, in order; a Fault for an invalid one.
 
-    `conversation` identifies it across files. Naive times are local time; an unparsable time is
-    kept as metadata.
+    `conversation` identifies the conversation across files. Naive times are local time; an
+    unparsable time is kept as metadata.
     """
     about = {"title": title} if title and isinstance(title, str) else {}
     for number, message in enumerate(messages, 1):

@@ -1,7 +1,7 @@
-"""The formats of files that an import reads.
+"""The file formats of `mnemesh import`.
 
-A reader is a module with `read(file)`. It is loaded with the first file of its format, since the
-command line must start without parsers.
+A reader is a module with `read(file)`. It is imported on first use, so that the command line
+starts without loading parsers.
 """
 
 from __future__ import annotations
@@ -40,5 +40,5 @@ FORMATS: Final = {
     "csv": FileFormat("table", (".csv", ".tsv")),
     "chat": FileFormat("chat_lines", (".chat",)),
 }
-"""By their names for `mnemesh import --format`."""
+"""Keyed by the names that `mnemesh import --format` accepts."""
 BY_SUFFIX: Final = {suffix: each for each in FORMATS.values() for suffix in each.suffixes}

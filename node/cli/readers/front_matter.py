@@ -1,4 +1,4 @@
-"""The front matter of a document: YAML between lines of `---` at its start, or TOML of `+++`."""
+"""Parses a document's front matter: YAML between `---` lines, or TOML between `+++` lines."""
 
 from __future__ import annotations
 
@@ -89,7 +89,7 @@ def _quoted_if_invalid(line: re.Match[str]) -> str:
 
 
 def _tags(value: object) -> list[str]:
-    """Tags of a list, or of a text with commas or blanks between them."""
+    """The tags in a list, or in a string separated by commas or else by whitespace."""
     if isinstance(value, str):
         value = value.split("," if "," in value else None)
     if not isinstance(value, list):
@@ -98,7 +98,7 @@ def _tags(value: object) -> list[str]:
 
 
 def _moment(value: object) -> datetime | None:
-    """A date or time, in UTC when it names no zone."""
+    """A date or time as an aware datetime, UTC by default; None for other values."""
     if isinstance(value, str):
         try:
             value = datetime.fromisoformat(value.strip())

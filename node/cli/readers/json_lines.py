@@ -12,7 +12,7 @@ from node.cli.readers.record import read_record
 
 
 def read(file: SourceFile) -> Iterator[Found]:
-    """One memory a line, or the messages of its list; a file that is one list is read as JSON."""
+    """Yield each line's memory or messages; a file that starts with `[` is read as JSON."""
     for number, line in file.read_lines():
         if number == 1 and line.lstrip().startswith("["):
             yield from json_file.read(file)

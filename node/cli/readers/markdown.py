@@ -1,4 +1,4 @@
-"""Markdown as CommonMark with tables: sections with the titles above them, and front matter."""
+"""Reads Markdown (CommonMark with tables): sections with their headings, and front matter."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from node.cli.readers.piece import Fault, Found, SourceFile
 from node.cli.readers.splitter import Block, Heading, Kind, block_of, has_text, split
 
 _PARSER: Final = MarkdownIt("commonmark").enable("table").disable("inline")
-"""Reads blocks only, in half the time; see `_strip_markup` for titles."""
+"""Parses blocks only, which halves the time; `_strip_markup` parses titles inline."""
 _ANCHOR: Final = re.compile(r"\s*\{[#.:][^}]*\}$")
 _TAGS: Final = re.compile(r"<!--.*?-->|<[^>]*>", re.DOTALL)
 _ITEMS: Final = ("list_item_open", "tr_open")
@@ -31,7 +31,7 @@ _KINDS: Final = {
 
 
 def read(file: SourceFile) -> Iterator[Found]:
-    """The sections of a file; title, tags and date of its front matter belong to each.
+    """The sections of a file; each gets the title, tags and date of the front matter.
 
     A Signal chat export is read as messages.
     """
@@ -42,7 +42,7 @@ def read(file: SourceFile) -> Iterator[Found]:
         return
     try:
         front = read_front_matter(text)
-    except UnicodeEncodeError:  # belongs to all sections
+    except UnicodeEncodeError:  # damaged front matter affects all sections
         yield Fault(":1", file.damage)
         return
     if front.error is not None:
@@ -53,7 +53,7 @@ def read(file: SourceFile) -> Iterator[Found]:
 
 
 def parts_of(text: str, skipped: int = 0) -> Iterator[Heading | Block]:
-    """Headings and blocks of a text that has `skipped` lines before it."""
+    """Yield the headings and blocks of a text; `skipped` offsets their line numbers."""
     lines = text.split("\n")
     env: dict[str, Any] = {}
     tokens = _PARSER.parse(text, env)
@@ -76,7 +76,7 @@ def parts_of(text: str, skipped: int = 0) -> Iterator[Heading | Block]:
 
 
 def _link_definitions(lines: Sequence[str], start: int, end: int, skipped: int) -> Iterator[Block]:
-    """Definitions of links, for which the parser has no tokens."""
+    """Yield link reference definitions as a block; the parser emits no tokens for them."""
     if has_text(lines[start:end]):
         yield block_of(skipped + start + 1, lines[start:end])
 

@@ -1,4 +1,4 @@
-"""Lists of messages as programs and many messengers write them."""
+"""Reads generic JSON lists of messages, as from Discord or Matrix, and lists of memories."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _NOTICES: Final = (
 
 
 def conversations(value: Any) -> list[Any]:
-    """The objects with a list of messages in a value."""
+    """The objects in a JSON value that have a `messages` list with text."""
     return listed(
         value,
         lambda conversation: (
@@ -29,7 +29,7 @@ def conversations(value: Any) -> list[Any]:
 
 
 def read(conversation: dict[str, Any]) -> Iterator[Found]:
-    """The messages; of Discord, Matrix and the like with the name of the channel."""
+    """The messages, titled with the name of the conversation, room or channel, if any."""
     channel = conversation.get("channel")
     names = (
         conversation.get("title"),
@@ -45,7 +45,7 @@ def read(conversation: dict[str, Any]) -> Iterator[Found]:
 
 
 def _with_embeds(message: Any) -> Any:
-    """A message of Discord with the texts and addresses of its embeds below its own text."""
+    """A Discord message with the texts and URLs of its embeds appended to its text."""
     embeds = message.get("embeds") if isinstance(message, dict) else None
     if not isinstance(embeds, list):
         return message
@@ -60,12 +60,12 @@ def _with_embeds(message: Any) -> Any:
 
 
 def _is_notice(message: Any) -> bool:
-    """Whether Discord wrote the message, as `Joined the server.`"""
+    """Whether this is a Discord system message, such as `Joined the server`."""
     return isinstance(message, dict) and str(message.get("type")).startswith(_NOTICES)
 
 
 def _records(value: Any) -> list[Any]:
-    """A list of memories, or that of a response of the node, as `mnemesh list --json` prints it."""
+    """The list of memories in a value: bare, or wrapped as by `mnemesh list --json`."""
     listed = value.get("memories") if isinstance(value, dict) else value
     return [listed] if isinstance(listed, list) and any(map(is_record, listed)) else []
 

@@ -1,4 +1,4 @@
-"""Messenger and Instagram: `message_1.json`, the newest first, with UTF-8 read as Latin-1."""
+"""Messenger and Instagram: `message_1.json`, newest first, its UTF-8 misdecoded as Latin-1."""
 
 from __future__ import annotations
 

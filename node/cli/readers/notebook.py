@@ -17,7 +17,7 @@ _TICKS: Final = re.compile("`+")
 
 
 def read(file: SourceFile) -> Iterator[Found]:
-    """The sections of a notebook; their places are the numbers of cells."""
+    """The sections of a notebook, located by cell number."""
     try:
         notebook = json.loads(file.read())
         language = notebook.get("metadata", {}).get("kernelspec", {}).get("language", "")
@@ -37,7 +37,7 @@ def read(file: SourceFile) -> Iterator[Found]:
 
 
 def _markdown(cell: dict[str, Any], language: str) -> str:
-    """The text of a cell; code in a fence."""
+    """A cell as Markdown; a code cell becomes a fenced code block."""
     text = "".join(cell["source"])
     if cell["cell_type"] != "code" or not text.strip():
         return text

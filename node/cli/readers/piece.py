@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Final, TypeAlias
 
 MAX_LINE: Final = 16 << 20
-"""Bytes of a line."""
+"""Maximum bytes of a streamed line; the rest is discarded."""
 HEAD: Final = 1 << 16
 """Bytes sampled to detect a file's line endings."""
 NOT_UTF8: Final = "is not UTF-8 text; --encoding names its encoding, such as windows-1252"
@@ -27,14 +27,14 @@ _SURROGATE: Final = re.compile("[\ud800-\udfff]")
 
 @dataclass(frozen=True, slots=True)
 class Piece:
-    """A text of a file that becomes a memory."""
+    """A part of a file that becomes one memory."""
 
-    at: str  # its place in the file, `:LINE` or `[NUMBER]`
+    at: str  # its location in the file, `:LINE` or `[NUMBER]`
     text: str
     titles: tuple[str, ...] = ()  # headings above it, the outermost first
     fields: Mapping[str, Any] = field(default_factory=dict)  # of `POST /api/memory/import`
     conversation: str | None = None  # the conversation that it belongs to; None: the file
-    key: str | None = None  # identifies it in file or conversation; None: titles or text do
+    key: str | None = None  # id within file or conversation; None: titles or text serve as id
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +47,7 @@ class Fault:
 
 @dataclass(frozen=True, slots=True)
 class Skipped:
-    """The file has no memories."""
+    """A file that is skipped because it holds nothing to import."""
 
     reason: str
 
@@ -57,7 +57,7 @@ Found: TypeAlias = Piece | Fault | Skipped
 
 @dataclass(frozen=True, slots=True)
 class ExportReader:
-    """The export of an application as JSON."""
+    """The functions that read one application's JSON export."""
 
     conversations: Callable[[Any], list[Any]]
     """The conversations in a JSON value; empty for another application's format."""
@@ -79,7 +79,7 @@ class SourceFile:
 
     @property
     def damage(self) -> str:
-        """The error of a text that is in none of the known encodings."""
+        """The error message for text that no known encoding decodes."""
         if self.encoding is None:
             return NOT_UTF8
         return f"is neither UTF-8 nor {self.encoding} text"
@@ -103,7 +103,7 @@ class SourceFile:
         return text, []
 
     def read_lines(self) -> Iterator[tuple[int, str]]:
-        """Lines that are not empty, with their numbers, without their line ends.
+        """Yield the non-blank lines with their numbers, without line endings.
 
         A UTF-8 file is streamed, unless its lines end with a bare `\\r`.
         """
@@ -119,7 +119,7 @@ class SourceFile:
             while raw := stream.readline(MAX_LINE):
                 number += 1
                 rest = raw
-                while rest and not rest.endswith(b"\n"):  # discard the overlong line
+                while rest and not rest.endswith(b"\n"):  # discard the rest of an overlong line
                     rest = stream.readline(MAX_LINE)
                 if number == 1:
                     raw = raw.removeprefix(codecs.BOM_UTF8)
@@ -129,7 +129,7 @@ class SourceFile:
 
 
 def decode(raw: bytes, encoding: str | None = None) -> str:
-    """Text as `SourceFile.read` returns it."""
+    """Decode bytes as `SourceFile.read` describes."""
     if raw.startswith(_UTF16):
         is_long = raw[2:4] == b"\0\0"
         text = raw.decode("utf-32" if is_long else "utf-16", "surrogatepass")

@@ -27,9 +27,9 @@ def read(file: SourceFile) -> Iterator[Found]:
 
 
 def blocks_of(lines: Sequence[str], skipped: int = 0) -> Iterator[Block]:
-    """The blocks of lines that have `skipped` lines before them.
+    """Group lines into blocks; `skipped` offsets their line numbers.
 
-    Indented lines are code, or belong to the item of a list that is above them.
+    Indented lines are code, or continue the list item above them.
     """
     starts = deque(
         at

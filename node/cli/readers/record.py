@@ -1,4 +1,4 @@
-"""JSON objects that are a memory, a line of `mnemesh export`, or a message of a chat."""
+"""Reads one JSON object: a memory, a line of `mnemesh export`, or a chat message."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ IMPORTED: Final = frozenset(
         "position",
     }
 )
-"""Fields of an object that are those of a memory."""
+"""Fields that are imported as the memory fields of the same name."""
 EXPORTED: Final = IMPORTED | {
     "format",
     "id",
@@ -66,12 +66,12 @@ MAX_DETAIL: Final = 256
 
 
 def is_exported(body: dict[str, Any]) -> bool:
-    """Whether an object is a line of `mnemesh export`, also of one before format 1."""
+    """Whether an object is a line of `mnemesh export`, including exports before format 1."""
     return "id" in body and ("format" in body or "origin_node" in body)
 
 
 def is_record(body: Any) -> bool:
-    """Whether a value is an object with a text, which is not JSON itself."""
+    """Whether a value is an object with text that is not itself a JSON object or array."""
     text = text_of(first_of(body, TEXT)).strip() if isinstance(body, dict) else ""
     if text[:1] in ("{", "["):
         try:
@@ -89,7 +89,7 @@ def _is_detail(value: Any) -> bool:
 def _take(
     body: Mapping[str, Any], names: Sequence[str], read: Callable[[Any], str | None]
 ) -> tuple[str | None, str | None]:
-    """The first field that can be read, and its value."""
+    """The name and value of the first field that `read` accepts, else `(None, None)`."""
     for name in names:
         with suppress(ValueError):
             value = read(body.get(name))
@@ -105,7 +105,7 @@ def _record_time(value: Any, *, is_local: bool) -> str | None:
 
 
 def read_record(body: Any, at: str, *, is_local: bool = False) -> Piece | Fault:
-    """The memory or message of a value.
+    """Convert a JSON value to a memory or a message.
 
     An object with `role`, or with a speaker and no `content`, is a message. Fields that are not
     used become metadata. `is_local` as in `time_of`.

@@ -15,7 +15,7 @@ from node.cli.readers.splitter import Block, Heading, split
 
 _ADORNMENT: Final = re.compile(r"([!-/:-@\[-`{-~])\1*\s*")
 _MARKS: Final = frozenset(string.punctuation)
-"""Characters that adornments consist of."""
+"""Characters of adornments, the underlines and overlines of titles."""
 _SIGNATURE: Final = re.compile(
     r"\.\. (?:\w+:)?(?:function|(?:class|static|abstract)?method|class|exception|attribute|data"
     r"|decorator|describe|option|envvar|confval|macro|type|member|property)::[ \t]+(\S.*)"
@@ -44,7 +44,7 @@ def read(file: SourceFile) -> Iterator[Found]:
 def _parts(
     lines: Sequence[str], skipped: int, level: int, styles: list[tuple[str, bool]]
 ) -> Iterator[Heading | Block]:
-    """Headings and blocks; `styles` are those of titles so far, in the order of their levels."""
+    """Yield headings and blocks; `styles` collects the title styles seen, in order of level."""
     done = at = 0
     while at < len(lines):
         title = _title(lines, at)
@@ -72,8 +72,8 @@ def _parts(
 
 
 def _title(lines: Sequence[str], at: int) -> _Title | None:
-    """The title that begins at a line."""
-    if _MARKS.isdisjoint(line[:1] for line in lines[at + 1 : at + 3]):  # most lines
+    """The title that begins at line index `at`, if any."""
+    if _MARKS.isdisjoint(line[:1] for line in lines[at + 1 : at + 3]):  # fast path
         return None
     above = _ADORNMENT.fullmatch(lines[at])
     text, below = [*lines[at + bool(above) : at + bool(above) + 2], "", ""][:2]
@@ -92,7 +92,7 @@ def _title(lines: Sequence[str], at: int) -> _Title | None:
 
 
 def _visible(lines: Sequence[str], skipped: int) -> Iterator[Block]:
-    """The blocks without targets of links, and without directives that show nothing."""
+    """The blocks, without link targets and directives that render nothing."""
     for block in blocks_of(lines, skipped):
         at = 0
         while at < len(block.lines) and _INVISIBLE.fullmatch(block.lines[at]):

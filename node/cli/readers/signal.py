@@ -1,4 +1,4 @@
-"""Signal: `chat.md` of the program signal-export, whose messages begin as those of WhatsApp."""
+"""Signal: `chat.md` written by signal-export, which has WhatsApp's line format."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from node.cli.readers.piece import Found, Piece
 _ADDED: Final = re.compile(
     r"(?:^|\n)\(- .* -\)(?=\s|\Z)|(?:^|\n)\(\( .* \)\)(?=\s|\Z)|!?\[[^\]\n]*\]\(\./media/[^)\n]*\)"
 )
-"""Reactions, stickers and attachments, which the program writes into the text."""
+"""Reactions, stickers and attachments, which signal-export writes into the text."""
 _NOTICES: Final = frozenset({"", "Incoming call", "Outgoing call"})
 
 

@@ -40,7 +40,7 @@ def _read(conversation: Any, file: Path) -> Iterator[Found]:
 
 @lru_cache(maxsize=4)
 def _names(file: Path) -> Mapping[str, str]:
-    """Names by id; none without the file."""
+    """User names by id; empty if the file is missing or invalid."""
     try:
         users = json.loads(file.read_bytes())
         named = {user["id"]: speaker_of(user.get("profile")) or user.get("name") for user in users}
@@ -61,7 +61,7 @@ def _said(message: Mapping[str, Any]) -> str:
 
 
 def _texts(blocks: Any) -> Iterator[str]:
-    """The texts in blocks, which are nested."""
+    """Yield the texts of nested Slack layout blocks."""
     if isinstance(blocks, list):
         for each in blocks:
             yield from _texts(each)
@@ -77,7 +77,7 @@ def _readable(text: str, names: Mapping[str, str]) -> str:
 
     def shown(match: re.Match[str]) -> str:
         kind, target, label = match.groups()
-        if kind == "!" and label:  # a group or a date, as people see it
+        if kind == "!" and label:  # a group mention or a date, as displayed
             return label
         if kind:
             return f"{'#' if kind == '#' else '@'}{label or names.get(target, target)}"

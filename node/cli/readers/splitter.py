@@ -1,9 +1,9 @@
 """Splits documents into texts of a useful size, each with the headings above it.
 
-A section of up to MOST characters is one text. A longer one ends before a paragraph, or before the
-line that introduces what follows, such as the signature of a function. Code, lists and tables stay
-whole up to LONGEST characters. Above that they are cut at blank lines, items and rows; each part
-repeats the fence or the head of the table.
+A section of up to MOST characters is one text. A longer one is cut before a paragraph, or before
+a line that introduces what follows, such as a function signature. Code, lists and tables stay whole
+up to LONGEST characters. Above that they are cut at blank lines, items and rows; each part repeats
+the code fence or the table header.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ LEAST: Final = 100
 MOST: Final = 1_200
 """Maximum characters of a paragraph, or of a text of several blocks."""
 LONGEST: Final = 6_000
-"""Characters of code, a list or a table that stays whole."""
+"""Maximum characters of code, a list or a table that stays whole."""
 SIGNATURE: Final = 400
-"""Characters of the signature of a function."""
+"""Maximum characters of a block that counts as a function signature."""
 CONTINUED: Final = "(continued)"
 """First line of the second and later parts of a block."""
 _SENTENCE: Final = re.compile(r"(?<=[.!?…])\s+|(?<=[。！？])|\n")
@@ -39,7 +39,7 @@ class Heading:
     """A heading; one without a title ends the sections of its level."""
 
     line: int  # from 1
-    level: int  # lower ones contain higher ones
+    level: int  # a lower level contains the higher ones
     title: str
     text: str  # as in the file
 
@@ -70,7 +70,7 @@ class Block:
 
     @property
     def size(self) -> int:
-        """Characters with line ends."""
+        """Length in characters, including line endings and the blank lines after it."""
         return sum(map(len, self.lines)) + len(self.lines) + self.blanks
 
     @property
@@ -84,12 +84,15 @@ class Block:
 
 
 def has_text(lines: Iterable[str]) -> bool:
-    """Whether a line is not empty."""
+    """Whether any line is not blank."""
     return any(line.strip() for line in lines)
 
 
 def block_of(line: int, lines: Sequence[str], kind: Kind = Kind.PROSE) -> Block:
-    """The block of lines of which some are not empty; `line` is the number of the first."""
+    """Build a block without leading and trailing blank lines; `line` numbers `lines[0]`.
+
+    At least one line must not be blank.
+    """
     full = [at for at, text in enumerate(lines) if text.strip()]
     first, last = full[0], full[-1] + 1
     return Block(line + first, lines[first:last], len(lines) - last, kind)
@@ -97,7 +100,7 @@ def block_of(line: int, lines: Sequence[str], kind: Kind = Kind.PROSE) -> Block:
 
 @dataclass(slots=True)
 class _Section:
-    """Blocks under the same headings, and headings among them that have no text."""
+    """Blocks under the same headings; `bare` has the headings that no text follows."""
 
     path: tuple[str, ...]
     blocks: list[Block] = field(default_factory=list)
@@ -107,7 +110,7 @@ class _Section:
 def split(
     parts: Iterable[Heading | Block], titles: tuple[str, ...] = (), enough: int = MOST
 ) -> Iterator[Piece]:
-    """The texts of a document; `titles` are above all of its headings.
+    """Split a document into texts; `titles` precede the headings of each.
 
     A text ends before a paragraph as soon as it has `enough` characters. A single heading without
     text is left out, unless there is nothing else.
@@ -150,7 +153,7 @@ def _sections(parts: Sequence[Heading | Block], titles: tuple[str, ...]) -> list
 
 
 def _packed(blocks: Sequence[Block], enough: int) -> Iterator[list[Block]]:
-    """Groups of blocks, each a text. A last one below LEAST goes with the one before it."""
+    """Group blocks into texts; a last group below LEAST characters joins the previous one."""
     groups: list[list[Block]] = []
     held: list[Block] = []
     size = 0

@@ -1,4 +1,4 @@
-"""CSV with the names of its columns in the first row, or below a title."""
+"""Reads CSV whose header is the first row, or follows a title."""
 
 from __future__ import annotations
 
@@ -15,16 +15,16 @@ _SEPARATORS: Final = ",;\t|"
 _NONE: Final = "\x1f"
 """The separator of a table with one column, whose cells may have commas."""
 _NAMED_SEPARATOR: Final = re.compile(r"sep=(.)\n")
-"""The first line of some files for Excel."""
+"""Excel's optional first line, which names the separator."""
 _END: Final = "\ud800"
 """Sentinel for the end of the input."""
 _TOP: Final = 10
-"""Lines that are searched for the names of the columns."""
-_TAG_ENDS: Final = re.compile(r"[,;|\n]")
+"""Leading lines that are searched for the header."""
+_TAG_SEPARATORS: Final = re.compile(r"[,;|\n]")
 
 
 def read(file: SourceFile) -> Iterator[Found]:
-    """One memory a row: the column of the text, or all columns with their names."""
+    """Yield one memory per row: its text column, or else all columns with their names."""
     text, faults = file.read_text()
     yield from faults
     longest = len(text) + len(_END)
@@ -43,17 +43,17 @@ def read(file: SourceFile) -> Iterator[Found]:
             yield _piece(found, f":{line}", has_text=has_text)
         else:
             names = _columns([name.strip() for name in row])
-            has_text = _names_text(names)
+            has_text = _has_text_column(names)
 
 
 def _layout(text: str) -> tuple[str, int]:
-    """The separator, and the number of lines above the names of the columns.
+    """Detect the separator and the number of lines above the header.
 
-    The lines of a title have one cell, and the rows of the table below them are equally long.
+    Title lines have one cell, and all rows below them have the same number of cells.
     """
     lines = text.split("\n", _TOP)[:_TOP]
     first = next((line for line in lines if line.strip()), "")
-    if not _names_text([first]):
+    if not _has_text_column([first]):
         for above, line in enumerate(lines):
             separator = max(_SEPARATORS, key=line.count)
             if sum(bool(cell.strip()) for cell in line.split(separator)) > 1:
@@ -65,13 +65,13 @@ def _layout(text: str) -> tuple[str, int]:
     return separator if separator in first else _NONE, 0
 
 
-def _names_text(names: Sequence[str]) -> bool:
-    """Whether one of these columns is that of the text."""
+def _has_text_column(names: Sequence[str]) -> bool:
+    """Whether one of the names is that of a text column."""
     return not {_field(name) for name in names}.isdisjoint(map(str.lower, TEXT))
 
 
 def _field(name: str) -> str:
-    """The name of a column as that of a field: `Created at` is `created_at`."""
+    """The field name for a column name: `Created at` becomes `created_at`."""
     return name.lower().replace(" ", "_")
 
 
@@ -108,7 +108,7 @@ def _columns(names: Sequence[str]) -> list[str]:
 
 
 def _piece(cells: dict[str, str], at: str, *, has_text: bool) -> Piece | Fault:
-    """The memory of a row; columns that are no fields of it become metadata."""
+    """The memory of a row; columns that match no memory field become metadata."""
     rest = dict(cells)
     columns = {_field(name): name for name in reversed(cells)}
 
@@ -121,7 +121,7 @@ def _piece(cells: dict[str, str], at: str, *, has_text: bool) -> Piece | Fault:
         if has_text:
             return Fault(at, "the column of the text is empty")
         return Piece(at, "\n".join(f"{name}: {cell}" for name, cell in cells.items()))
-    tags = _TAG_ENDS.split(take(("tags",)) or "")
+    tags = _TAG_SEPARATORS.split(take(("tags",)) or "")
     fields: dict[str, Any] = {
         "who": take(WRITER),
         "tags": [tag.strip() for tag in tags if tag.strip()] or None,

@@ -1,4 +1,4 @@
-"""Telegram: `result.json` of one chat or of all, with texts in runs of different styles."""
+"""Telegram: `result.json` of one chat or of all; a text may be a list of styled spans."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def _conversations(value: Any) -> list[Any]:
 
 
 def _read(conversation: Any, file: Path) -> Iterator[Found]:
-    """The messages of a chat, without notices such as a new member."""
+    """The messages of a chat, without system messages such as joins."""
     yield from turns(
         [
             {
@@ -38,7 +38,7 @@ def _read(conversation: Any, file: Path) -> Iterator[Found]:
 
 
 def _text(message: dict[str, Any]) -> str:
-    """The text with the targets of its links; of a poll, the question and the answers."""
+    """A message's text with its link URLs; for a poll, the question and the answers."""
     runs = message.get("text")
     if isinstance(runs, list):
         runs = [

@@ -28,7 +28,7 @@ _TICKS: Final = re.compile("`+")
 
 
 class _Converter(MarkdownConverter):
-    """Keeps code with backticks in one fence, and links only to other sites."""
+    """Makes each code fence longer than any run of backticks in the code."""
 
     def convert_pre(self, element: Tag, text: str, parent_tags: set[str]) -> str:
         longest = max((len(ticks) for ticks in _TICKS.findall(text)), default=0)
@@ -58,7 +58,7 @@ def markdown_of(page: Tag) -> str:
 
 
 def read(file: SourceFile) -> Iterator[Found]:
-    """The sections of a page; its title is above them unless the page has a main heading."""
+    """The sections of a page, headed by its title unless the page has an `h1`."""
     text, faults = file.read_text()
     yield from faults
     markup = text if "<" in text else f"<p>{text}</p>"  # else it is taken for a file name

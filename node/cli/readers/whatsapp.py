@@ -1,6 +1,6 @@
-"""WhatsApp: `_chat.txt`, whose times are written as the phone shows them.
+"""WhatsApp: `_chat.txt`, whose times are in the phone's locale.
 
-Whether day or month comes first is found from the whole file, since times never go back.
+The order of day and month is inferred from the whole file, since times never decrease.
 """
 
 from __future__ import annotations
@@ -38,14 +38,14 @@ _OMITTED: Final = re.compile(
     r"|This message was deleted\.?|You deleted this message\.?"
 )
 _SNIFFED: Final = 20
-"""Lines by which the format is recognised."""
+"""Leading lines that are used to detect the format."""
 
 _Head = tuple[int, "re.Match[str]", list[str]]
-"""The number of a line, its parts, and the lines that continue it."""
+"""A message's first line number, that line's match, and its continuation lines."""
 
 
 def fits(text: str) -> bool:
-    """Whether a text is such a chat: it begins with a time, and one of 20 lines has a speaker."""
+    """Whether a text is a WhatsApp chat: a time first, and a speaker within 20 lines."""
     heads = _heads(text.lstrip().split("\n", _SNIFFED)[:_SNIFFED])
     return (
         bool(heads)
@@ -55,12 +55,12 @@ def fits(text: str) -> bool:
 
 
 def read(text: str) -> Iterator[Found]:
-    """The messages with the lines that continue them, without notices and omitted media."""
+    """The messages with their continuation lines, without system messages and omitted media."""
     heads = _heads(text.split("\n"))
     times = _times([head for _, head, _ in heads])
     for (line, head, more), time in zip(heads, times, strict=True):
         speaker = _SPEAKER.fullmatch(head["text"])
-        # The colon of a notice is inside of quotes: `Ann created group "Trip: Rome"`.
+        # A system message may have a colon inside quotes: `Ann created group "Trip: Rome"`.
         if speaker is None or re.search('["“„«]', _QUOTED.sub("", speaker[1])):
             continue
         said = _ADDED.sub("", "\n".join([speaker[2] or "", *more]).strip()).strip()
@@ -85,7 +85,7 @@ def _heads(lines: Sequence[str]) -> list[_Head]:
 
 
 def _times(heads: Sequence[re.Match[str]]) -> list[datetime | None]:
-    """Local times of messages in the order of year, month and day that fits best."""
+    """The messages' local times, parsed in the most plausible order of year, month and day."""
     if not heads:
         return []
     if len(heads[0][2]) == 4 or heads[0]["before"] in _MORNING | _AFTERNOON:
@@ -99,7 +99,7 @@ def _times(heads: Sequence[re.Match[str]]) -> list[datetime | None]:
 
 
 def _contradictions(times: Sequence[datetime | None]) -> int:
-    """How often a time is impossible, in the future, or before the one above it."""
+    """The number of times that are invalid, in the future, or earlier than the previous one."""
     now = datetime.now()
     known = [time for time in times if time is not None and time <= now]
     return len(times) - len(known) + sum(after < before for before, after in pairwise(known))

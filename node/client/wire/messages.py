@@ -1,4 +1,4 @@
-"""The messages of the agent port.
+"""The messages of the agent port, a node's binary API for its agents.
 
 Every message is a msgpack array with its tag first and then its fields in this order. Tags are
 never reused, and new fields are only added at the end. Ids are 16 raw bytes, times are milliseconds
@@ -39,13 +39,13 @@ from node.client.wire.values import (
 
 VERSION: Final = 1
 MAX_FRAME: Final = 2 << 20
-"""Bytes of a message."""
+"""Maximum bytes of a message."""
 MAX_HELLO: Final = 16 << 10
-"""Bytes of a message before the caller is authenticated."""
+"""Maximum bytes of a message before the caller is authenticated."""
 MAX_BATCH: Final = 500
-"""Memories of one request."""
+"""Maximum memories or items per request."""
 MAX_CREDIT: Final = 1_000
-"""Deliveries that a subscription can allow at once."""
+"""Maximum flow-control credit that a subscription grants at once, in deliveries."""
 
 RequestId: TypeAlias = Annotated[int, Meta(ge=1, le=(1 << 32) - 1)]
 Sequence: TypeAlias = Annotated[int, Meta(ge=0, le=(1 << 63) - 1)]
@@ -67,7 +67,7 @@ class Hello(Message, tag=1, frozen=True):
 
     version: Annotated[int, Meta(ge=1, le=1 << 16)]  # of the protocol, VERSION
     agent: Label | None = None  # name or UUID; None: that of the token, or the node's own
-    token: Annotated[str, Meta(max_length=8192)] | None = None  # None: the node's own user only
+    token: Annotated[str, Meta(max_length=8192)] | None = None  # None: node's OS user only
 
 
 class Remember(Message, tag=2, frozen=True):
@@ -91,14 +91,14 @@ class Recall(Message, tag=4, frozen=True):
 
     id: RequestId
     query: Annotated[str, Meta(max_length=16 << 10)] = ""  # characters
-    vector: Vector | None = None  # of the node's model, instead of that of `query`
+    vector: Vector | None = None  # of the node's model; replaces the embedding of `query`
     limit: Annotated[int, Meta(ge=1, le=50)] = 10  # hits
     fast: bool = False  # only the in-memory vector search
     superseded: bool = False  # also memories that newer ones replace
     filters: RecallFilters | None = None
-    deadline_ms: Annotated[int, Meta(ge=1, le=60_000)] | None = None  # then the hits found so far
+    deadline_ms: Annotated[int, Meta(ge=1, le=60_000)] | None = None  # partial hits after it
     # `local`; `mesh`: ask members of the project, too; `auto`: only if the local hits are weak. The
-    # reply is `MeshAnswer` then. None: as the node is configured
+    # reply is then `MeshAnswer`. None: the node's setting
     reach: Literal["local", "auto", "mesh"] | None = None
     # neighbours to return on each side of a hit in its sequence; if > 0, see `AroundAnswer`
     around: Annotated[int, Meta(ge=0, le=3)] = 0
@@ -137,7 +137,7 @@ class Watch(Message, tag=9, frozen=True):
 
     id: RequestId
     after: Sequence | None = None  # `seq` of the last one received; 0: all, None: new ones
-    credit: Annotated[int, Meta(ge=1, le=MAX_CREDIT)] = 64  # deliveries before more `Credit`
+    credit: Annotated[int, Meta(ge=1, le=MAX_CREDIT)] = 64  # initial credit, in deliveries
 
 
 class Credit(Message, tag=10, frozen=True):
@@ -153,7 +153,7 @@ class Modify(Message, tag=12, frozen=True):
     id: RequestId
     memory: RawId
     changes: MemoryChanges
-    if_version: Annotated[str, Meta(pattern="^[0-9a-f]{16}$")] | None = None  # else refused
+    if_version: Annotated[str, Meta(pattern="^[0-9a-f]{16}$")] | None = None  # must be current
 
 
 class List(Message, tag=13, frozen=True):
@@ -162,11 +162,11 @@ class List(Message, tag=13, frozen=True):
     id: RequestId
     filters: RecallFilters | None = None
     limit: Annotated[int, Meta(ge=1, le=200)] = 50
-    cursor: Label | None = None  # of the page before
+    cursor: Label | None = None  # from the previous page
 
 
 class Delete(Message, tag=14, frozen=True):
-    """Delete memories; `Recover` restores them for a time. The reply is `Deleted`."""
+    """Soft-delete memories, which `Recover` can restore for a time; the reply is `Deleted`."""
 
     id: RequestId
     memories: Ids  # 1 to 500
@@ -191,12 +191,12 @@ class RememberMessages(Message, tag=17, frozen=True):
     """Store a conversation, all or nothing; the reply is `MessagesRemembered`."""
 
     id: RequestId
-    draft: MemoryDraft  # what the turns share; without content
+    draft: MemoryDraft  # fields shared by all messages; without content
     messages: Annotated[tuple[ChatMessage, ...], Meta(min_length=1, max_length=MAX_BATCH)]
 
 
 class PutItems(Message, tag=18, frozen=True):
-    """Store items under their keys, in place of those that are there; the reply is `ItemsDone`."""
+    """Store items under their keys, replacing existing ones; the reply is `ItemsDone`."""
 
     id: RequestId
     items: Annotated[tuple[ItemDraft, ...], Meta(min_length=1, max_length=MAX_BATCH)]
@@ -222,7 +222,7 @@ class SearchItems(Message, tag=21, frozen=True):
     """Search items; the reply is `Items`, best or newest first."""
 
     id: RequestId
-    namespace: ItemLabels = ()  # and all below
+    namespace: ItemLabels = ()  # includes nested namespaces
     query: Annotated[str, Meta(max_length=16 << 10)] = ""  # characters; empty: the newest
     filter: JsonText | None = None  # as `RecallFilters.metadata`, for fields of the value
     limit: Annotated[int, Meta(ge=1, le=1_000)] = 10
@@ -236,7 +236,7 @@ class ListNamespaces(Message, tag=22, frozen=True):
     id: RequestId
     prefix: ItemLabels = ()  # first labels; `*` is any
     suffix: ItemLabels = ()  # last labels; `*` is any
-    max_depth: Annotated[int, Meta(ge=1, le=32)] | None = None  # labels of each
+    max_depth: Annotated[int, Meta(ge=1, le=32)] | None = None  # truncate to this many labels
     limit: Annotated[int, Meta(ge=1, le=1_000)] = 100
     offset: Annotated[int, Meta(ge=0, le=100_000)] = 0
 
@@ -292,7 +292,7 @@ class Remembered(Message, tag=2, frozen=True):
     id: int
     memory: MemoryRecord
     deduped: bool  # an equal memory existed; its `seen_count` was increased
-    merged: tuple[str, ...] = ()  # fields of it that the draft changed
+    merged: tuple[str, ...] = ()  # fields of the existing memory that the draft changed
     operations: tuple[GraphOperation, ...] = ()  # one for each of the facts, in their order
 
 
@@ -309,7 +309,7 @@ class Answer(Message, tag=4, frozen=True):
     id: int
     hits: tuple[Hit, ...]
     degraded: tuple[str, ...] = ()  # searches that failed or were late; `size`: hits were cut off
-    weak: bool = False  # there are matches, all with a score below `search.min_score`
+    weak: bool = False  # there are matches, but all score below `search.min_score`
 
 
 class Found(Message, tag=5, frozen=True):
@@ -324,7 +324,7 @@ class Forgotten(Message, tag=6, frozen=True):
 
     id: int
     forgotten: tuple[bytes, ...]  # by this request
-    already: tuple[bytes, ...]  # before
+    already: tuple[bytes, ...]  # forgotten earlier
 
 
 class Events(Message, tag=7, frozen=True):
@@ -377,11 +377,11 @@ class Deleted(Message, tag=13, frozen=True):
 
     id: int
     deleted: tuple[bytes, ...]  # by this request
-    already: tuple[bytes, ...]  # before
+    already: tuple[bytes, ...]  # deleted earlier
 
 
 class FoundMany(Message, tag=14, frozen=True):
-    """Memories in the order of their ids."""
+    """Memories in the order of the requested ids."""
 
     id: int
     memories: tuple[MemoryRecord, ...]
@@ -410,7 +410,7 @@ class Items(Message, tag=17, frozen=True):
 
     id: int
     items: tuple[ItemRecord, ...]
-    left_out: int = 0  # more at the end that did not fit; ask for them again
+    left_out: int = 0  # trailing items that did not fit in the frame; request them again
 
 
 class Namespaces(Message, tag=18, frozen=True):
@@ -430,14 +430,14 @@ class GraphAnswer(Answer, tag=20, frozen=True):
     """The hits of a recall, with what the knowledge graph says about them, and its rules."""
 
     constraints: tuple[Constraint, ...] = ()  # the most important first
-    claims: tuple[str, ...] = ()  # of each hit, in their order: its place in the graph, or empty
+    claims: tuple[str, ...] = ()  # per hit: its entity, aspect and claim in the graph, or empty
     mesh: MeshReport | None = None  # with a `reach`
 
 
 class AroundAnswer(GraphAnswer, tag=21, frozen=True):
     """The hits of a recall with `around`."""
 
-    around: tuple[tuple[MemoryRecord, ...], ...] = ()  # of each hit: its neighbours by position
+    around: tuple[tuple[MemoryRecord, ...], ...] = ()  # per hit: its neighbours by position
 
 
 Reply: TypeAlias = (

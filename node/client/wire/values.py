@@ -1,4 +1,4 @@
-"""Groups of fields in the messages of the agent port, encoded as `messages.py` says. No IO."""
+"""Structs nested in agent port messages; `messages.py` describes the encoding. No IO."""
 
 from __future__ import annotations
 
@@ -36,13 +36,13 @@ class MemoryDraft(Part, frozen=True):
     tags: Labels = ()  # at most 64
     who: Label | None = None  # the person or agent that said it
     importance: float = 0.5  # 0 to 1
-    pinned: bool = False  # a mark for filters
+    pinned: bool = False  # a flag for filters
     visibility: Label = "global"  # or `private`: for this agent only, never sent to peers
     scope: Label | None = None  # label for filters; equal texts in two scopes are two memories
     source_type: Label | None = None  # kind of its source, such as `file`
     source_id: Label | None = None  # id at its source; another text replaces the stored one
-    idempotency_key: Label | None = None  # a repeat returns the memory, another draft is refused
-    ttl_ms: Annotated[int, Meta(ge=1, le=1 << 42)] | None = None  # expires so long after now
+    idempotency_key: Label | None = None  # a retry returns the memory; other drafts are refused
+    ttl_ms: Annotated[int, Meta(ge=1, le=1 << 42)] | None = None  # time to live, from now
     created_ms: Milliseconds | None = None  # None: now
     vector: Vector | None = None  # of the node's model; None: the node computes it
     metadata: JsonText | None = None  # a JSON object as text, at most 16 KiB
@@ -51,11 +51,11 @@ class MemoryDraft(Part, frozen=True):
 
 
 class GraphOperation(Part, frozen=True):
-    """An ontology operation that came with a text."""
+    """A knowledge graph operation that was submitted with a memory."""
 
     raw_id: bytes  # of the proposal
     operation: str  # such as `add_claim_value`
-    status: str  # `pending`, `applied`, or what was decided on an equal one of the same text
+    status: str  # `pending`, `applied`, or the decision on an equal proposal for the same text
 
 
 class ChatMessage(Part, frozen=True):
@@ -68,11 +68,11 @@ class ChatMessage(Part, frozen=True):
 
 
 class RecallFilters(Part, frozen=True):
-    """Conditions for hits; all must hold. Of a list one value must match, of `tags` all."""
+    """Conditions for hits; all must hold. A list matches on any value, `tags` only on all."""
 
     agent: Labels = ()  # names or UUIDs of the agents that stored them
     project: Labels = ()  # names or UUIDs
-    kind: Labels = ()  # `cell` (a memory as stored), or clusters: `l1`, `l2`, `beacon`
+    kind: Labels = ()  # `cell` (a memory as stored), or cluster summaries: `l1`, `l2`, `beacon`
     type: Labels = ()  # as in the draft
     tags: Labels = ()  # as in the draft
     who: Labels = ()  # as in the draft
@@ -93,17 +93,17 @@ class MemoryChanges(Part, frozen=True):
 
     content: Text | None = None
     type: Label | None = None
-    tags: Labels | None = None  # in place of all old ones
+    tags: Labels | None = None  # replaces all tags
     add_tags: Labels = ()
     remove_tags: Labels = ()
     importance: float | None = None
     pinned: bool | None = None
-    visibility: Label | None = None  # also `archived`: for no agent
-    metadata: JsonText | None = None  # in place of the old object
+    visibility: Label | None = None  # also `archived`: hidden from all agents
+    metadata: JsonText | None = None  # replaces the whole object
 
 
 class _Readable:
-    """Fields of a memory in the types of Python."""
+    """Accessors that convert a memory's wire fields to Python types."""
 
     __slots__ = ()
     raw_id: bytes
@@ -122,7 +122,7 @@ class _Readable:
 
     @property
     def metadata(self) -> dict[str, Any]:
-        """Its JSON object."""
+        """The metadata as a dict."""
         found: dict[str, Any] = json.loads(self.metadata_json or "{}")
         return found
 
@@ -131,8 +131,8 @@ class MemoryRecord(_Readable, Part, frozen=True):
     """A stored memory. `agent` and `project` are names where the node knows one, else UUIDs."""
 
     raw_id: bytes
-    kind: str  # `cell`, `l1`, `l2` or `beacon`
-    agent: str  # that stored it
+    kind: str  # `cell` (a memory as stored), or a cluster summary: `l1`, `l2`, `beacon`
+    agent: str  # the agent that stored it
     content: str
     type: str
     tags: tuple[str, ...]
@@ -155,7 +155,7 @@ class MemoryRecord(_Readable, Part, frozen=True):
     metadata_json: str | None = None  # see `metadata`
     sequence: str | None = None
     position: int | None = None
-    agent_name: str | None = None  # for people, also of another node's agent
+    agent_name: str | None = None  # display name, also for another node's agent
 
 
 class Hit(_Readable, Part, frozen=True):
@@ -163,7 +163,7 @@ class Hit(_Readable, Part, frozen=True):
 
     score: float  # 0 to 1, weighted sum of `cosine` and `words`
     source: str  # what found it: `vector`, `text`, `hybrid` for both, or `graph`
-    tier: str  # `hot`: in the graph in memory, `cold`: in PostgreSQL
+    tier: str  # `hot`: in the in-memory index, `cold`: in PostgreSQL
     cosine: float  # similarity of the vectors
     words: float  # score of the full-text search, 0 to 1
     raw_id: bytes
@@ -197,20 +197,20 @@ class AskedNode(Part, frozen=True):
     node: str  # its id, 32 hex digits
     status: str  # `answered`, `late`, or why it did not answer
     bound: float  # its best possible score, estimated from its digest (content summary)
-    ms: int  # until its answer, or the end
-    hits: int  # hits in the answer that it returned
+    ms: int  # milliseconds until its answer, or until the query ended
+    hits: int  # number of hits that it returned
 
 
 class HitSource(Part, frozen=True):
     """Where a hit comes from."""
 
-    home: str  # id of the node of its agent
+    home: str  # id of the node that owns its agent
     via: tuple[str, ...] = ()  # ids of the members that returned it; empty: local only
     verified: bool = True  # whether the signature of its agent was checked
 
 
 class MeshReport(Part, frozen=True):
-    """The members that were asked for an answer."""
+    """The project members that a recall queried."""
 
     members: int = 0  # live members of the project, excluding this node
     asked: tuple[AskedNode, ...] = ()
@@ -230,9 +230,9 @@ class MeshReport(Part, frozen=True):
 
 
 class Constraint(Part, frozen=True):
-    """A rule of the knowledge graph about something that a question names."""
+    """A knowledge graph rule about an entity that the query names."""
 
-    entity: str  # the name of the thing
+    entity: str  # the entity's name
     content: str
 
 
@@ -244,13 +244,13 @@ class ItemKey(Part, frozen=True):
 
 
 class ItemDraft(Part, frozen=True):
-    """An item to put in place of the one under its key."""
+    """An item to store; it replaces any item under the same key."""
 
     namespace: ItemLabels  # without dots
     key: Annotated[str, Meta(min_length=1, max_length=256)]
     value: Text  # a JSON object as text, at most 1 MiB
     index: Annotated[tuple[Label, ...], Meta(max_length=32)] | None = None  # see `Client.put_item`
-    ttl_ms: Annotated[int, Meta(ge=1, le=1 << 42)] | None = None  # expires so long after now
+    ttl_ms: Annotated[int, Meta(ge=1, le=1 << 42)] | None = None  # time to live, from now
 
 
 class ItemRecord(Part, frozen=True):

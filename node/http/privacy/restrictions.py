@@ -1,4 +1,4 @@
-"""Restricted memories as JSON, and their routes."""
+"""Routes and JSON for restricted memories (GDPR article 18): kept, but hidden from agents."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def placed_view(exchange: Exchange[RestrictionInput], found: Restricted) -> dict
 def restricted_view(
     exchange: Exchange[RestrictionListInput], found: RestrictionPage
 ) -> dict[str, Any]:
-    """Ids, agents and times; no texts."""
+    """A page of restricted memories: ids, agents and times; no texts."""
     services = exchange.services
     page = {
         "memories": [

@@ -1,4 +1,4 @@
-"""Fills a node in batches, beside a client that stores single memories and one that pings."""
+"""Fills a node in batches, while one client stores single memories and another pings."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from ops.mesh.nodes import Node
 BATCH: Final = 250
 WRITERS: Final = 2  # batches in flight
 PAUSE_S: Final = 0.1
-"""Between two single requests, so that they measure the wait and not the rate."""
+"""Seconds between single requests, so that they measure latency and not throughput."""
 STORING_S: Final = 2.0
 """Seconds of storing before a SIGTERM."""
-RATE: Final = 1_400.0  # memories a second that the last tenth must reach,
-SHARE: Final = 0.6  # or at least this share of the rate of the first
+RATE: Final = 1_400.0  # memories per second that the last tenth must reach,
+SHARE: Final = 0.6  # or else this fraction of the first tenth's rate
 
 
 @dataclass(slots=True)
@@ -53,7 +53,7 @@ class Filler:
         return self.parts[-1]
 
     def check(self, result: Result) -> None:
-        """Add rates and pauses to a result."""
+        """Add the insert rates and latencies to a result, with their limits."""
         rates = result.figures["stored_per_s"] = [round(part.rate) for part in self.parts]
         what = f"the last tenth: a second, or share of the first ({rates[0]:,}/s)"
         value, least = (rates[-1], RATE) if rates[-1] >= RATE else (rates[-1] / rates[0], SHARE)
@@ -84,13 +84,13 @@ class Filler:
 
 
 def drafts_of(texts: Sequence[str], vectors: Vectors) -> list[MemoryDraft]:
-    """Texts with their vectors."""
+    """Drafts of these texts with their vectors."""
     pairs = zip(texts, vectors, strict=True)
     return [MemoryDraft(text, vector=vector.astype("<f4").tobytes()) for text, vector in pairs]
 
 
 def check_stop(node: Node, vectors: Vectors, result: Result) -> None:
-    """Stop a node while it stores and start it; what it acknowledged must be there."""
+    """Restart a node during writes, and check that every acknowledged memory survives."""
     texts, seconds = trio.run(_stop_while_storing, node, vectors)
     result.check("stop_storing", "seconds from SIGTERM to the end, storing", seconds, "<=", 10)
     result.check("start_storing", "seconds of the next start", node.start(), "<=", 20)
@@ -99,7 +99,7 @@ def check_stop(node: Node, vectors: Vectors, result: Result) -> None:
 
 
 async def _stop_while_storing(node: Node, vectors: Vectors) -> tuple[list[str], float]:
-    """Stop the node after some seconds of storing; the acknowledged texts, and its seconds."""
+    """Stop the node after 2 s of writes; returns the acknowledged texts and the seconds to stop."""
     stored: list[str] = []
 
     async def store(client: Client) -> None:
@@ -117,7 +117,7 @@ async def _stop_while_storing(node: Node, vectors: Vectors) -> tuple[list[str], 
 
 
 async def _missing(texts: Sequence[str], client: Client) -> int:
-    """How many of these texts are not stored yet; the node counts an equal text instead."""
+    """How many of these texts are missing: storing them again is not deduplicated."""
     missing = 0
     for start in range(0, len(texts), BATCH):
         outcomes = await client.remember_batch(list(texts[start : start + BATCH]))

@@ -1,7 +1,8 @@
-"""What a node needs and answers at a tenth of its memories, at three tenths, and with all.
+"""Resource use and recall performance of a node at 10 %, 30 % and 100 % of its final size.
 
-At each size the node is asked, stopped and started. Then the ceiling of a copy is lowered to a
-tenth by SIGHUP, and the copy is asked. Only sizes from 100,000 on are measured, and the last.
+At each size the node is queried and restarted. In a copy of it, the ceiling (capacity of the
+in-memory index) is lowered to a tenth by SIGHUP, and the copy is queried. Sizes below 100,000 are
+skipped, except the final one.
 """
 
 from __future__ import annotations
@@ -34,18 +35,18 @@ from ops.mesh.nodes import Node
 
 ROWS: Final = 100_000
 SQL_ROWS: Final = 300_000
-"""Most rows of PostgreSQL's own indexes, whose building takes longer than all else."""
+"""Maximum rows of the SQL baseline, whose index builds take longer than everything else."""
 DIMENSION: Final = 256
 PASSES_S: Final = 60.0
-"""The interval of the workers."""
+"""The interval of the background workers, in seconds."""
 SETTLED_S: Final = 8.0
-"""CPU seconds of an interval below which the workers have caught up with a load."""
-BACKLOG_MINUTES: Final = 6  # that they get for it
+"""CPU seconds per interval below which the workers have caught up with a load."""
+BACKLOG_MINUTES: Final = 6  # maximum wait for the workers to catch up
 TIMEOUT_S: Final = 900.0
 
 
 def run(console: Console, size: int = ROWS) -> int:
-    """The benchmark with its node; the exit code."""
+    """Run the benchmark on a new node; returns the exit code."""
     search = {"alpha": ALPHA, "min_score": 0.0}
     return on_a_node("million", "SQL", size, partial(_measure, size), console, search=search)
 
@@ -129,7 +130,7 @@ class _Size:
         self._check("start", "seconds until it served", node.start(), "<=", 20)
 
     def _ask_residents(self, node: Node) -> tuple[Timing, float]:
-        """The timing of 16 fast recalls in flight, and their recall."""
+        """The timing of 16 fast recalls in flight, and the recall@10 of fast recalls."""
         corpus = self.corpus
         _await_pause(node)
         fast_one, near = _ask(node, corpus.questions[: len(corpus.nearest)], 1, fast=True)
@@ -206,7 +207,7 @@ def _minute(node: Node) -> float:
 
 
 def _await_pause(node: Node) -> None:
-    """Wait until no worker of the node is in a pass; after a fast load they follow each other."""
+    """Wait up to 60 s for idle workers; after a bulk load they run back to back."""
     until = time.monotonic() + PASSES_S
 
     def is_idle() -> bool:
@@ -220,7 +221,7 @@ def _await_pause(node: Node) -> None:
 def _ask(
     node: Node, questions: Sequence[NoteQuestion], tasks: int, *, fast: bool = False
 ) -> tuple[Timing, list[list[int]]]:
-    """The timing of recalls; of one task also the notes that each found."""
+    """Time recalls; with a single task, also returns the notes that each one found."""
     found = []
 
     async def ask(client: Client) -> Timing:
@@ -237,5 +238,5 @@ def _ask(
 
 
 def _disk_mib(workspace: Path) -> float:
-    """What the files of a workspace take on the disk."""
+    """The disk usage of a workspace, in MiB."""
     return sum(each.lstat().st_blocks for each in workspace.rglob("*")) * 512 / 2**20

@@ -1,4 +1,4 @@
-"""Notes of thirty words with the frequencies of real text, questions, and their exact answers."""
+"""Synthetic 30-word notes with realistic word frequencies, queries, and their exact answers."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from storage.words.segment import K1
 from storage.words.word_index import term_weights
 
 WORDS: Final = 25
-"""Words of a note beside its number and subject."""
+"""Random words per note, after its number and subject."""
 VOCABULARY: Final = 50_000  # words
 SEED: Final = 5
 TOP: Final = 10  # hits of a recall
 ASKED: Final = 3_000  # questions
-CHECKED: Final = 300  # of them are compared with an exact search
+CHECKED: Final = 300  # questions whose hits are compared with an exact search
 CHECKED_FAST: Final = 1_000  # the same by vector alone, where a few questions miss all
-ALPHA: Final = 0.5  # weight of the cosine beside words
+ALPHA: Final = 0.5  # weight of the cosine in the fused score; BM25 has the rest
 
 
 class NoteQuestion(NamedTuple):
@@ -32,7 +32,7 @@ class NoteQuestion(NamedTuple):
 
 
 class NoteCorpus:
-    """What a node has stored, questions about it, and the best notes for the first of them."""
+    """The stored notes, queries about them, and the exact top 10 for the first queries."""
 
     def __init__(self, texts: Sequence[str], vectors: Vectors) -> None:
         self.texts = texts
@@ -47,7 +47,7 @@ class NoteCorpus:
         self.checked = self.questions[:CHECKED]
         self.nearest = synthetic.nearest(vectors, self.asked[:CHECKED_FAST], TOP)
         self.fused = self._fused()
-        """By cosine and BM25 over all notes; common words weigh nothing, as in the node."""
+        """The exact top 10 by cosine and BM25; common words have no weight, as in the node."""
 
     def _fused(self) -> list[set[int]]:
         wanted = {word for each in self.checked for word in each.text.split()}

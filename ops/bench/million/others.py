@@ -1,4 +1,4 @@
-"""What the node is compared with: hnswlib alone, and pgvector with full text in one statement."""
+"""The baselines: plain hnswlib, and pgvector with full-text search in one statement."""
 
 from __future__ import annotations
 
@@ -21,24 +21,24 @@ from storage.hot.index import LabelIndex
 from storage.hot.settings import HotSettings
 
 EFS: Final = (40, 60, 80, 100, 130, 160, 200, 250, 300, 400, 600, 1_000)
-"""Candidates of a search, of which the first with the recall of the node is timed."""
+"""Values of HNSW's `ef`, of which the first that reaches the node's recall is timed."""
 ENOUGH: Final = 0.98
-"""Recall of pgvector above which no more candidates are tried."""
+"""Recall of pgvector at which no larger `ef` is tried."""
 FUSED: Final = 16
-"""Questions for the statement with all words, which ranks most of the rows."""
+"""Hybrid queries that keep their common words; few, since each ranks most of the rows."""
 
 
 @dataclass(frozen=True, slots=True)
 class SqlTimings:
-    """The answers of PostgreSQL over `rows` notes."""
+    """The timings of PostgreSQL over `rows` notes."""
 
     rows: int
     fused: Timing
-    """Of 16 clients."""
+    """Hybrid searches by 16 clients."""
     rare: Timing
-    """Of 16 clients that leave the common words out of their questions, as the node does."""
+    """Hybrid searches by 16 clients without the common words, which the node also drops."""
     nearest: list[tuple[float, Timing]]
-    """Searches by vector with their recall, which rises."""
+    """(recall, timing) of vector searches, by increasing `ef`."""
 
     def nearest_at(self, recall: float) -> Timing:
         """The fastest search with this recall, else the best."""
@@ -46,7 +46,7 @@ class SqlTimings:
 
 
 def measure_sql(folder: Path, corpus: NoteCorpus) -> SqlTimings:
-    """Load the corpus into a new server below a folder, ask it, and delete it."""
+    """Load the corpus into a new server below a folder, query it, and delete it."""
     with peer_server(folder) as sockets:
         timings = asyncio.run(_ask_sql(sockets, corpus))
     shutil.rmtree(folder / "peer")
@@ -81,9 +81,9 @@ async def _ask_sql(sockets: Path, corpus: NoteCorpus) -> SqlTimings:
 
 
 def measure_hnswlib(workspace: Path, corpus: NoteCorpus, recall: float) -> float:
-    """Searches a second of hnswlib on two threads with this recall.
+    """Searches per second of hnswlib on two threads at this recall.
 
-    Its index is that of the node's snapshot, with the notes that came later.
+    The index is loaded from the node's snapshot; notes stored since then are added.
     """
     path = workspace / "memory" / "hot" / snapshot.NAME
     header, _ = snapshot._peek(path)

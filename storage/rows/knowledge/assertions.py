@@ -29,14 +29,14 @@ class Assertion:
     predicate: str
     """How it was said, such as `claims` or `denies`."""
     content: str | None
-    """None for an archived one."""
+    """None if archived."""
     speaker: str | None
     confidence: float
     status: str
     """`active`, `superseded` or `archived`."""
     superseded_by: MemoryId | None
     proposal_id: bytes
-    """The operation that made it; its evidence is that of the assertion."""
+    """The operation that made the assertion and has its evidence."""
     asserted_at: datetime
     updated_at: datetime
 

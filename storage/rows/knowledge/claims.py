@@ -1,9 +1,7 @@
 """Claims: rows of `entity_attributes`, read together with the text and state of their memories.
 
-A slot is an aspect with a kind, a group and a claim key; it contains the versions of one statement.
-
-A claim is a stored statement about an entity. An aspect groups the statements about an entity by
-topic.
+A claim is a stored statement about an entity; an aspect groups an entity's claims by topic. A slot
+(aspect, kind, group key, claim key) contains the versions of one statement.
 """
 
 from __future__ import annotations
@@ -45,7 +43,7 @@ class Claim:
     group_key: str
     claim_key: str
     content: str | None
-    """None for a deleted one."""
+    """None if deleted."""
     status: str
     """`active`, `superseded` or `deleted`."""
     confidence: float
@@ -57,7 +55,7 @@ class Claim:
     previous_attribute_id: MemoryId | None
     superseded_by: MemoryId | None
     proposal_id: bytes
-    """The operation that made it; its evidence is that of the claim."""
+    """The operation that made the claim and has its evidence."""
     created_at: datetime
     updated_at: datetime
 
@@ -134,7 +132,7 @@ class Contradiction:
     reason: str
     """`negation_mismatch` or `antonym_conflict`."""
     resolution: str | None
-    """Why it is no longer active; None while both claims are."""
+    """Why the contradiction is resolved; None while both claims are active."""
     detected_at: datetime
 
 

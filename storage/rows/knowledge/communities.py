@@ -15,10 +15,10 @@ SQL = load("communities")
 MAX_PAIRS: Final = 100_000
 """Most linked pairs used for community detection; the strongest are taken."""
 MAX_NAMES: Final = 5
-"""Members and types of links that describe a community."""
+"""Most member names, and most link types, in the description of a community."""
 
 Pair: TypeAlias = tuple[bytes, bytes, float]
-"""Two entities and the strength of their links."""
+"""Two entities and the total strength of their links."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +39,7 @@ class Community:
 
 
 async def changed(tx: Tx, graphs: Sequence[int]) -> dict[int, str]:
-    """Graphs whose links changed since the last detection, with their state for `replace`."""
+    """Graphs whose links changed since the last detection, with a fingerprint for `replace`."""
     rows = await tx.fetch(SQL.changed_links, graphs=list(graphs))
     return {row["graph_id"]: row["state"] for row in rows}
 
@@ -53,7 +53,7 @@ async def pairs(tx: Tx, graph: int) -> list[Pair]:
 async def replace(
     tx: Tx, graph: int, state: str, members: Mapping[bytes, bytes], now: datetime
 ) -> None:
-    """Store the community of each entity of a graph, as they were detected from its links."""
+    """Store the detected community of each entity of a graph; `state` is from `changed`."""
     await tx.execute(
         SQL.put_members,
         graph=graph,

@@ -1,9 +1,9 @@
-"""Data derived from a memory: claims and quotes, which are memories too, and entity links.
+"""Data derived from a memory: claims and assertions, which are memories too, and entity links.
 
 They are deleted with their source, and so are entities that have no other data left.
 
-A claim is a stored statement about an entity. An aspect groups the statements about an entity by
-topic.
+A claim is a stored statement about an entity, an assertion one with its speaker. An aspect groups
+the claims about an entity by topic.
 """
 
 from __future__ import annotations
@@ -68,10 +68,11 @@ async def lock_graphs(tx: Tx, ids: Sequence[MemoryId]) -> bool:
 
 @asynccontextmanager
 async def purging(tx: Tx, ids: Sequence[MemoryId]) -> AsyncIterator[list[MemoryId]]:
-    """Delete what graphs have of the memories that the block purges; yields the derived memories.
+    """Delete the graph data of the memories that the body purges; yields the derived memories.
 
-    Those that the block does not delete leave the graph and stay as memories, since only their home
-    can forget them. Rows under a legal hold stay as they are.
+    Derived memories that the body does not delete are removed from the graph but stay as memories,
+    since only the node that hosts their agent can forget them. Rows under a legal hold are
+    unchanged.
     """
     if not await lock_graphs(tx, ids):
         yield []
@@ -86,10 +87,11 @@ async def purging(tx: Tx, ids: Sequence[MemoryId]) -> AsyncIterator[list[MemoryI
 async def unlink(
     tx: Tx, ids: Sequence[MemoryId], held: Set[MemoryId] = frozenset()
 ) -> OrphanCandidates:
-    """Delete the mentions of memories, and return what they and their claims and links refer to.
+    """Delete the mentions of memories; returns the entities, aspects and links that they refer to.
 
-    Locks the graphs of these entities. For an erasure, which deletes the rest and calls `erase`.
-    Memories that are `held` mention all their entities afterwards, which stay until the release.
+    Locks the graphs of these entities. Called by an erasure, which deletes the rest and calls
+    `erase`. The `held` memories, those under a legal hold, get mentions of all their entities
+    instead, which keeps these until the hold is released.
     """
     left = await _candidates(tx, ids)
     await tx.execute(mentions.SQL.lock_graphs_of, ids=list(left.entities))
@@ -109,10 +111,10 @@ async def _candidates(tx: Tx, ids: Sequence[MemoryId]) -> OrphanCandidates:
 
 
 async def erase(tx: Tx, left: OrphanCandidates) -> dict[str, set[str]]:
-    """Delete the aspects and entities that have no data left; returns the deleted ids by tier.
+    """Delete the aspects and entities that have no data left; returns the ids by `pg.<table>`.
 
-    The entities that were merged into them are deleted too, and the logs about all these and about
-    the deleted links.
+    Also deletes the entities that were merged into them, and the logged operations and link history
+    about all these and about the deleted links.
     """
     if not left.entities:
         return {}
@@ -138,7 +140,7 @@ async def erase(tx: Tx, left: OrphanCandidates) -> dict[str, set[str]]:
 
 
 async def _drop_merged(tx: Tx, ids: list[bytes]) -> list[tuple[str, bytes]]:
-    """Delete the entities that were merged into these, also by several steps; (table, id)."""
+    """Delete the entities merged into these, transitively; returns (table, id) of deleted rows."""
     gone: list[tuple[str, bytes]] = []
     while ids and (ids := [row["id"] for row in await tx.fetch(SQL.merged_into, ids=ids)]):
         gone += [(row["place"], row["id"]) for row in await tx.fetch(SQL.dependents, ids=ids)]

@@ -26,7 +26,7 @@ class DrawnEntity(NamedTuple):
 
     id: bytes
     agent_id: AgentId
-    """Whose graph it is in."""
+    """The owner of its graph."""
     name: str
     canonical_name: str
     entity_type: str
@@ -83,7 +83,7 @@ class NetworkEntity(NamedTuple):
 
     id: bytes
     agent_id: AgentId
-    """Whose graph it is in."""
+    """The owner of its graph."""
     name: str
     entity_type: str
     mentions: int
@@ -122,7 +122,7 @@ class ProposalCounts(NamedTuple):
 async def shared_graphs(
     tx: Tx, agents: Collection[AgentId], project: ProjectId | None
 ) -> tuple[int, ...]:
-    """The graphs of the given agents in one project, or those without one."""
+    """The graphs of the given agents in `project`; for None, those without a project."""
     rows = await tx.fetch(SQL.shared_graphs, agents=sorted(agents), project=project)
     return tuple(row["graph_id"] for row in rows)
 

@@ -1,4 +1,4 @@
-"""Rows of `entities`, `entity_aliases` and `entity_aspects`."""
+"""Rows of `entities`, `entity_aliases` and `entity_aspects` of the knowledge graph."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Archivable:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Entity(Archivable):
-    """A thing that an agent knows something about."""
+    """A vertex of the knowledge graph, such as a person, a project or a tool."""
 
     entity_type: str
     description: str | None = None
@@ -42,7 +42,7 @@ class Entity(Archivable):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Aspect(Archivable):
-    """A named dimension of an entity; `weight`, 0 to 1, orders them."""
+    """A topic that groups the statements about an entity; aspects sort by `weight`, 0 to 1."""
 
     entity_id: bytes
     weight: float
@@ -64,9 +64,9 @@ def from_record(kind: type[T], row: Record) -> T:
 
 
 async def write(tx: Tx, query: Query, rows: Collection[Any], **others: Any) -> None:
-    """Execute a statement for all rows, if there are any.
+    """Execute one statement for all rows, if there are any.
 
-    Its parameters are arrays of their fields, and values common to all rows.
+    Each parameter is the array of the rows' field of that name, unless `others` has a value for it.
     """
     if rows:
         own = [name for name in query.params if name not in others]

@@ -18,22 +18,25 @@ from storage.rows.knowledge.entities import from_record
 
 SQL = load("graph_walk")
 MAX_FOCAL: Final = 20
-"""Entities where a walk begins; pinned ones are always among them."""
+"""Most start entities of a walk; pinned ones are taken first."""
 MAX_PROJECTS: Final = 5
 """Most project entities that are matched by a folder name."""
 MAX_BRANCHES: Final = 4
-"""Links that are followed from each of them, the strongest first."""
+"""Most links that are followed from each start entity, the strongest first."""
 MAX_ASPECTS: Final = 20
+"""Most aspects that are read of each entity."""
 MAX_PER_ASPECT: Final = 50
+"""Most attribute claims that are read of each aspect."""
 MAX_CLAIMS: Final = 50
-"""Claims and texts of a walk; constraints do not count."""
+"""Most claims and mentioning memories that a walk returns; constraints do not count."""
 MAX_TEXTS: Final = 100
-"""Texts of an entity among which the most important are chosen."""
+"""Most memories that mention an entity and are read as candidates."""
 MIN_STRENGTH: Final = 0.3
-"""Least strength times confidence of a link."""
+"""Minimum of strength times confidence for a link to be followed."""
 MIN_CONFIDENCE: Final = 0.5
+"""Minimum confidence for a link to be followed."""
 STARTS: Final = ("pinned", "given", "folder", "name")
-"""Why a walk begins at an entity."""
+"""The reasons for which an entity can be a start entity."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +44,7 @@ class WalkStart:
     """The start of a walk, besides pinned entities; the first field with a match is used."""
 
     entities: Sequence[bytes] = ()
-    """Ids."""
+    """Ids of entities."""
     folders: Sequence[str] = ()
     """Parts of the names of projects."""
     names: Sequence[str] = ()
@@ -50,19 +53,19 @@ class WalkStart:
 
 @dataclass(frozen=True, slots=True)
 class Visited:
-    """An entity of a walk."""
+    """An entity that a walk reached."""
 
     id: bytes
     name: str
     hop: int
-    """Links between it and the entities where the walk began, 0 or 1."""
+    """Distance from the start entities in links, 0 or 1."""
     start: int
     """For a start entity, the index of its reason in `STARTS`."""
 
 
 @dataclass(frozen=True, slots=True)
 class WalkedClaim:
-    """A claim that a walk found, or a text that names one of its entities."""
+    """A claim that a walk found, or a memory (`text`) that mentions one of its entities."""
 
     id: MemoryId
     entity: str
@@ -79,9 +82,8 @@ class WalkedClaim:
 async def walk(tx: Tx, reader: Reader, start: WalkStart) -> tuple[list[Visited], list[WalkedClaim]]:
     """The start entities and their most strongly linked neighbours, with their claims.
 
-    Returns constraints, which no limit applies to, attributes, and texts that mention the entities.
-
-    The nearer entities are first.
+    The second list has the constraints, which no limit applies to, then attributes and memories
+    that mention the entities; those of nearer entities come first.
     """
     rows = await tx.fetch(
         SQL.walk,

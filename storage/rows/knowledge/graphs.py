@@ -1,10 +1,10 @@
 """Rows of `graphs`: the knowledge graph of one agent in one project and epoch.
 
-Every row of the other tables of the graph names its graph, so that these numbers alone decide which
-rows a request may read and which ones an erasure removes.
+Every row of the graph's other tables has a `graph_id`, so these ids alone decide which rows a
+request may read and which ones an erasure removes.
 
-A scope is an agent or a project. An epoch is a generation of an agent or project, ended by an
-erasure. A claim is a stored statement about an entity.
+A scope is an agent or a project. An epoch is a generation of a scope, ended by an erasure. A claim
+is a stored statement about an entity.
 """
 
 from __future__ import annotations

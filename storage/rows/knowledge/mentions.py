@@ -17,9 +17,9 @@ from storage.postgres.queries import load
 from storage.words.terms import all_of
 
 SQL = load("mentions")
-MAX_SAME_NAME: Final = 20  # entities with one name
+MAX_SAME_NAME: Final = 20  # most entities that are linked for one name
 MAX_TEXTS: Final = 200
-"""Memories that a new name is linked to; which ones is undefined if there are more."""
+"""Most memories that a new name is linked to; which ones is undefined if there are more."""
 SEARCHED: Final = 2_048
 """Leading characters of a text that are searched for names."""
 

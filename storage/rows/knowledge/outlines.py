@@ -20,7 +20,7 @@ from storage.rows.knowledge.tasks import Task
 SQL = load("outlines")
 PREVIEW: Final = 200
 """Characters of a claim in an outline."""
-MAX_LINKS: Final = 500  # of one entity
+MAX_LINKS: Final = 500  # most links that are listed for one entity
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +42,7 @@ class EntitySummary:
 
 @dataclass(frozen=True, slots=True)
 class SlotSummary:
-    """A group and claim key of an aspect with the numbers of its values."""
+    """A slot, one group and claim key of an aspect, with the counts of its values."""
 
     aspect_id: bytes
     group_key: str
@@ -57,7 +57,7 @@ class SlotSummary:
 
 @dataclass(frozen=True, slots=True)
 class NamedLink:
-    """A link with the names of its ends."""
+    """A link with the names of its source and target."""
 
     id: bytes
     dependency_type: str
@@ -93,9 +93,9 @@ class GraphTotals:
     pending: int
     """Proposals that wait for a decision."""
     texts: int
-    """Memories that name an entity."""
+    """Memories that mention an entity."""
     used: int
-    """Those of them that are a claim or the source of one."""
+    """How many of `texts` are a claim or the source of one."""
     weight: float
     """The mean weight of aspects."""
 

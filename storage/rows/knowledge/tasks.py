@@ -28,7 +28,7 @@ class Task:
     expires_at: datetime | None = None
     """When an unfinished one counts as cancelled."""
     retention_until: datetime | None = None
-    """When it is deleted if it is finished; None: never."""
+    """When the task is deleted once it is finished; None: never."""
     completed_at: datetime | None = None
 
 
@@ -58,7 +58,7 @@ async def due(tx: Tx, before: datetime, limit: int) -> list[bytes]:
 
 
 async def texts(tx: Tx, entities: Sequence[bytes]) -> list[MemoryId]:
-    """The memories that are claims and quotes about the given entities."""
+    """The memory ids of the claims and assertions about the given entities."""
     return [row["id"] for row in await tx.fetch(SQL.texts_of, entities=list(entities))]
 
 

@@ -16,10 +16,11 @@ SQL = load("a2a_tasks")
 OPEN: Final = "working"
 """The state of a task that has not ended."""
 MAX_OPEN: Final = 1_000
-"""Open tasks of an agent; one credential has half of them at most."""
+"""Most open tasks of an agent; one credential may make half of them."""
 MAX_ENDED: Final = 10_000
-"""Ended tasks of an agent that are kept; they count toward no quota."""
+"""Most ended tasks of an agent that are kept; they count toward no quota."""
 DROPPED_AT_ONCE: Final = 1_000
+"""Most tasks that one call of `drop_surplus` deletes."""
 MAX_COUNTED: Final = 10_000
 """Cap on the total count of a task list."""
 
@@ -56,7 +57,7 @@ class TaskFilter:
 
 
 async def insert(tx: Tx, task: StoredTask) -> bool:
-    """Store a task; False for an open one beyond the limits of MAX_OPEN."""
+    """Store a task; False for an open one when its agent or credential is at the MAX_OPEN limit."""
     return bool(
         await tx.execute(
             SQL.insert_task,

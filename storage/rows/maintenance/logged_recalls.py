@@ -23,7 +23,7 @@ class LoggedRecall:
 
     agent_id: AgentId
     project_id: ProjectId | None
-    """That of the agent."""
+    """The agent's project."""
     query: str
     memory_ids: Sequence[MemoryId]
     scores: Sequence[float]

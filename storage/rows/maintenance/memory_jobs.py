@@ -29,7 +29,7 @@ class LeasedJob:
 
 @dataclass(frozen=True, slots=True)
 class DecisionRow:
-    """What was decided about a memory and an earlier one."""
+    """The decision from comparing a memory with an earlier one, the target."""
 
     memory_id: MemoryId
     target_id: MemoryId
@@ -62,7 +62,7 @@ async def enqueue(tx: Tx, since: datetime, agents: Sequence[AgentId], limit: int
 async def release(
     tx: Tx, attempts: int, now: datetime, ids: Sequence[int] | None = None, error: str | None = None
 ) -> None:
-    """Return leased jobs, by default all, to the queue; after so many `attempts` they are dead."""
+    """Return leased jobs, by default all, to the queue; after `attempts` tries a job is dead."""
     chosen = None if ids is None else list(ids)
     await tx.execute(SQL.release, attempts=attempts, now=now, ids=chosen, error=error)
 
@@ -98,7 +98,7 @@ async def decisions(
     limit: int = 1,
     offset: int = 0,
 ) -> list[DecisionRow]:
-    """Decisions of an agent whose memories both exist, newest first; with `review`, open ones."""
+    """An agent's decisions with both memories live, newest first; `review`: only unreviewed."""
     rows = await tx.fetch(
         SQL.decisions,
         agent_id=agent.id,

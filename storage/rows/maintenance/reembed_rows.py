@@ -1,7 +1,7 @@
 """Rows of a re-embedding: vectors of a new model are stored beside the old ones, then replace them.
 
-The progress follows from the vectors, so that an interrupted run resumes where it stopped. Until
-`swap` the old vectors are complete, and searches use them.
+The progress is derived from the stored vectors, so an interrupted run resumes where it stopped.
+Until `swap` the old vectors are complete, and searches use them.
 """
 
 from __future__ import annotations

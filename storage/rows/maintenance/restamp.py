@@ -19,9 +19,9 @@ SQL = load("restamp")
 async def restamp_memories(
     tx: Tx, node_id: NodeId, latest: Hlc, base: Hlc, ahead: timedelta, now: datetime, limit: int
 ) -> list[MemoryId]:
-    """Replace the timestamps after `latest` of up to `limit` memories of this node, in their order.
+    """Renumber up to `limit` of this node's memories with a timestamp after `latest`, in order.
 
-    The new ones follow `base`. Times after `now` become earlier by `ahead`. Returns the ids.
+    The new timestamps follow `base`. Times after `now` are moved back by `ahead`. Returns the ids.
     """
     rows = await tx.fetch(
         SQL.restamp_memories,
@@ -37,7 +37,7 @@ async def restamp_memories(
 
 
 async def unstamp_held(tx: Tx, latest: Hlc) -> None:
-    """Make replicas after `latest` that a legal hold keeps older than every other version."""
+    """Set timestamps after `latest` to 0 for memories under a legal hold; delete their diffs."""
     await tx.execute(SQL.unstamp_held, latest=latest)
 
 

@@ -1,10 +1,9 @@
 """The steps of retention; each deletes at most `limit` rows in its caller's transaction.
 
-Rows that are locked, under a hold or of a scope that is being erased are skipped. The DELETE
-repeats the condition of the selection. Ages are decided by the caller.
+Rows that are locked, under a legal hold or of an agent or project that is being erased are skipped.
+The DELETE repeats the condition of the SELECT. The caller supplies the cutoff times.
 
-A diff is one signed version of a memory. A scope is an agent or a project. A holder is a peer with
-a copy.
+A diff is one signed version of a memory. A holder is a peer with a copy.
 """
 
 from __future__ import annotations
@@ -52,7 +51,7 @@ async def count_deferred(
 async def count_due(
     tx: Tx, node_id: NodeId, cutoffs: Mapping[str, datetime]
 ) -> dict[str, tuple[int, int]]:
-    """(overdue rows, deferred ones among them) by step; `cutoffs` are by kind."""
+    """(overdue rows, how many of them are deferred) by step; `cutoffs` has a time per kind."""
     rows = await tx.fetch(SQL.count_due, node_id=node_id, **cutoffs)
     return {row["step"]: (int(row["due"]), int(row["held"])) for row in rows}
 
@@ -87,8 +86,8 @@ async def drop_deleted(
     """Delete those of `ids` that are still soft-deleted, with their diffs and history texts.
 
     Returns their ids. For a memory without a tombstone, which expired, the delivery and holder rows
-    are deleted, too. What a legal hold kept takes its part of the graph: a memory with a
-    tombstone, and one of an agent whose home is another node.
+    are deleted, too. Knowledge graph data that a legal hold had kept is deleted as well: that of
+    memories with a tombstone, and of agents hosted by another node.
     """
     rows = await tx.fetch(SQL.agents_of, ids=list(ids))
     away = {agent_id for agent_id in {row["agent_id"] for row in rows} if not is_home(agent_id)}
@@ -112,7 +111,7 @@ async def drop_history(tx: Tx, before: datetime, limit: int) -> int:
 
 
 async def drop_graph_history(tx: Tx, before: datetime, limit: int) -> int:
-    """Delete old finished operations on graphs, and old changes of links; returns their number."""
+    """Delete old finished graph operations and old link history; returns the number of rows."""
     await tx.execute(SQL.allow_purging)
     count = await tx.execute(SQL.delete_operations, before=before, limit=limit)
     return count + await tx.execute(SQL.delete_link_events, before=before, limit=limit)
@@ -150,13 +149,13 @@ async def drop_dead_jobs(tx: Tx, before: datetime, limit: int) -> int:
 
 
 async def drop_diffs(tx: Tx, before: datetime, limit: int) -> int:
-    """Delete expired diffs and walks, except versions that a holder lacks; the number of diffs."""
+    """Delete expired `seen` rows and diffs, except those a holder lacks; returns diffs deleted."""
     await tx.execute(SQL.delete_seen, before=before, limit=limit)
     return await tx.execute(SQL.delete_diffs, before=before, limit=limit)
 
 
 async def compact_deliveries(tx: Tx, before: datetime, limit: int) -> int:
-    """Delete old deliveries that no other row depends on, then unused marks; their number."""
+    """Delete old deliveries that nothing depends on and return their number; also unused marks."""
     await tx.execute(SQL.allow_purging)
     count = await tx.execute(SQL.compact_deliveries, before=before, limit=limit)
     await tx.execute(SQL.delete_marks, limit=limit)
@@ -176,11 +175,11 @@ async def drop_a2a_tasks(tx: Tx, before: datetime, limit: int) -> int:
 async def collect_tombstones(
     tx: Tx, node_id: NodeId, before: datetime, limit: int
 ) -> list[MemoryId]:
-    """Delete old tombstones that all members have, with their holders and deliveries.
+    """Delete old tombstones that all members acknowledged, with their holders and deliveries.
 
-    Withdrawals that all members have are deleted after the same time. Returns the memories of the
-    tombstones. Those of a project are deleted in the order of their timestamps; the timestamp
-    reached, its floor, is saved and never falls.
+    Withdrawals (revocations of sharing) of that age are deleted likewise. Returns the memory ids of
+    the tombstones. A project's tombstones are deleted in timestamp order; the timestamp reached is
+    saved as the project's floor, which never decreases.
     """
     stamp = clock.from_millis(int(before.timestamp() * 1000))
     await withdrawals.collect(tx, node_id, stamp, limit)

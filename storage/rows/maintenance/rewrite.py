@@ -1,6 +1,7 @@
-"""Rewrites the files of the database, so that bytes of deleted rows are left in none.
+"""Rewrites the files of the database, so that they contain no bytes of deleted rows.
 
-DELETE and VACUUM leave them in pages, indexes, the planner's statistics and the write-ahead log.
+DELETE and VACUUM leave such bytes in pages, indexes, the planner's statistics and the write-ahead
+log.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ async def server(tx: Tx) -> WalRetention:
 
 
 async def older_transactions(tx: Tx, since: datetime) -> int:
-    """Transactions that began before a time, and can still see rows deleted since."""
+    """The number of transactions that began before `since` and can see rows deleted later."""
     return int(await tx.fetchval(SQL.older_transactions, since=since))
 
 
@@ -58,7 +59,7 @@ async def rewrite_tables(db: Database) -> None:
 
 
 async def renew_log(db: Database, since: datetime) -> int:
-    """Write a WAL segment and checkpoint; returns how many from before `since` remain."""
+    """Write a WAL segment and checkpoint; returns how many segments from before `since` remain."""
     await db.maintain(SQL.fill_log)
     await db.maintain(SQL.checkpoint)
     return await db.read(_older_segments, since)

@@ -20,9 +20,9 @@ from storage.rows import memories
 SQL = load("shared_rows")
 
 MAX_DESCRIBED: Final = 20_000
-"""Memories that a digest describes; the newest ones of a node."""
+"""Most memories that a digest describes; the node's newest are taken."""
 DESCRIBED_CHARACTERS: Final = 4_096
-"""Characters of a text whose words a digest has."""
+"""Leading characters of each text whose words are included in a digest."""
 
 
 class DescribedMemory(NamedTuple):

@@ -1,7 +1,7 @@
 """Rows of `erasure_holds`: legal holds on agents, projects and single memories.
 
-A deletion checks holds by `tombstones.under_hold`. One that has not locked the memories calls
-`block_holds` before, so that no hold is placed between its check and its commit.
+A deletion checks for holds with `tombstones.under_hold`. If it has not locked the memories, it
+first calls `block_holds`, so that no hold is placed between its check and its commit.
 """
 
 from __future__ import annotations

@@ -31,14 +31,15 @@ async def restrict(
 ) -> list[MemoryId]:
     """Restrict memories; returns those that were not restricted before.
 
-    `hidden` are those that this transaction soft-deleted, which come back with `lift`.
+    `hidden` are those that this transaction soft-deleted for the restriction; `lift` returns True
+    for them.
     """
     rows = await tx.fetch(SQL.restrict, ids=list(ids), hidden=list(hidden), now=now)
     return [row["id"] for row in rows]
 
 
 async def lift(tx: Tx, memory_id: MemoryId) -> bool | None:
-    """Lift a restriction; returns whether only it hid the memory, None if not restricted."""
+    """Lift a restriction; returns whether the memory was live before it, None if not restricted."""
     row = await tx.fetchrow(SQL.lift, id=memory_id)
     return bool(row["was_live"]) if row else None
 

@@ -32,8 +32,7 @@ class SubjectRequest:
 
 @dataclass(frozen=True, slots=True)
 class WaitingRequest:
-    """An unanswered request; `state` is open, due_soon (four fifths of its time are over) or
-    overdue."""
+    """An unanswered request; `state` is open, due_soon (after 80 % of its time) or overdue."""
 
     number: int
     due_at: datetime

@@ -1,7 +1,8 @@
-"""The suppression list: erased texts are refused for `erasure.content_suppression`.
+"""The suppression list: erased texts are refused for the period `erasure.content_suppression`.
 
-It has an HMAC of each normalised text, so that a source that is imported again under another agent
-does not bring them back. The key is derived from the node's key, which is not in the database.
+The list has an HMAC of each normalised text, so that importing a source again under another agent
+does not bring the texts back. The HMAC key is derived from the node's key, which is not in the
+database.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ KEY_LABEL: Final = b"mnemesh/erasure/suppress/v1"
 async def add(
     tx: Tx, node_key: Ed25519PrivateKey, erasure: ErasureRow, ids: Sequence[MemoryId]
 ) -> None:
-    """List the texts of memories that still have a row, if their erasure suppresses. Idempotent."""
+    """Add the texts of those memories that still exist, if the erasure suppresses. Idempotent."""
     if expires_at := _expiry(erasure):
         digests = _keyed(
             node_key, (row["hash"] for row in await tx.fetch(SQL.text_hashes, ids=list(ids)))
@@ -40,7 +41,7 @@ async def add(
 async def listed(
     tx: Tx, node_key: Ed25519PrivateKey, contents: Mapping[int, NormalContent], now: datetime
 ) -> list[int]:
-    """The positions of the texts that are refused now."""
+    """The keys of those `contents` that are currently suppressed."""
     digests = _keyed(
         node_key, (sha256(one.normalized.encode()).digest() for one in contents.values())
     )

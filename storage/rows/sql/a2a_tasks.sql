@@ -1,5 +1,8 @@
+-- Tasks of the Agent2Agent (A2A) protocol. A task is open while its state is `working`.
+
 -- name: insert_task
--- Store a task, unless it is open and the agent has too many open ones, or half of these by its credential.
+-- Store a task. An open one is skipped when the agent has `most` open tasks, or half as many made
+-- by the same credential.
 INSERT INTO a2a_tasks (task_id, agent_id, project_id, state, payload, created_at, updated_at)
 SELECT :task_id::text, :agent_id::bytea, :project_id::bytea, :state::text, :payload::jsonb, :now::timestamptz,
        :now::timestamptz
@@ -9,7 +12,7 @@ WHERE :state::text <> 'working'
        FROM a2a_tasks WHERE agent_id = :agent_id::bytea AND state = 'working');
 
 -- name: drop_surplus
--- Delete the oldest ended tasks of an agent above a number.
+-- Delete up to `limit` ended tasks of an agent that are older than its newest `most`.
 DELETE FROM a2a_tasks WHERE task_id IN (
     SELECT task_id FROM a2a_tasks WHERE agent_id = :agent_id AND state <> 'working'
     ORDER BY updated_at DESC, task_id DESC OFFSET :most LIMIT :limit);
@@ -20,7 +23,8 @@ SELECT task_id, agent_id, project_id, state, payload::text AS payload, created_a
 WHERE task_id = :task_id;
 
 -- name: page_of_tasks
--- Tasks of an agent, last changed first; for a confined one those of its project that a confined one made.
+-- Tasks of an agent, last changed first. A caller confined to one project sees only the tasks that
+-- confined callers made in that project.
 SELECT task_id, agent_id, project_id, state, payload::text AS payload, created_at, updated_at FROM a2a_tasks
 WHERE agent_id = :agent_id
   AND (NOT :confined::boolean OR project_id = :project_id::bytea AND payload ? 'confined')
@@ -31,7 +35,7 @@ WHERE agent_id = :agent_id
 ORDER BY updated_at DESC, task_id DESC LIMIT :limit;
 
 -- name: count_tasks
--- The number of the same on all pages, up to a largest one.
+-- The number of tasks on all pages of `page_of_tasks`, at most `most`.
 SELECT count(*) FROM (
     SELECT FROM a2a_tasks
     WHERE agent_id = :agent_id
@@ -47,8 +51,8 @@ SELECT count(*) FROM (
 UPDATE a2a_tasks SET state = 'canceled', updated_at = :now WHERE task_id = :task_id AND state = 'working';
 
 -- name: note_delivery
--- Note up to which delivery a subscription was read, while it is open. Without a new one its time moves
--- once an hour at most, so that clients that follow it together get the same status.
+-- Record up to which delivery an open subscription was read. Without a new delivery `updated_at`
+-- changes at most once an hour, so that concurrent clients get the same status.
 UPDATE a2a_tasks SET payload = payload || jsonb_build_object('after', :after::bigint),
     updated_at = CASE WHEN (payload->>'after')::bigint = :after::bigint
                        AND updated_at > :now::timestamptz - interval '1 hour'

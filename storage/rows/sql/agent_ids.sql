@@ -17,7 +17,7 @@ DELETE FROM memories WHERE origin_node <> :node_id;
 DELETE FROM tombstones WHERE home_node <> :node_id;
 
 -- name: delete_diffs
--- Delete all announcements.
+-- Delete all diffs, the signed announcements of memories.
 DELETE FROM diffs;
 
 -- name: delete_holders
@@ -25,11 +25,11 @@ DELETE FROM diffs;
 DELETE FROM holders;
 
 -- name: delete_marks
--- Delete the numbers up to which tombstones were exchanged.
+-- Delete the cursors of the tombstone sync with peers.
 DELETE FROM sync_marks;
 
 -- name: delete_messages
--- Delete tombstones and fences that wait for a peer.
+-- Delete the tombstones and fences that are in the outbox.
 DELETE FROM outbox WHERE topic IN ('gossip.tombstone', 'gossip.fence');
 
 -- name: clear_signatures
@@ -41,7 +41,7 @@ UPDATE tombstones SET wire = NULL WHERE wire IS NOT NULL;
 SELECT ext_id FROM scopes WHERE kind = 'agent' AND ext_id IS NOT NULL AND closed_epoch > 0;
 
 -- name: replace_recipients
--- Replace the ids of agents that got deliveries; the rows cannot be updated.
+-- Replace the ids of agents in deliveries, by delete and insert: the rows cannot be updated.
 WITH old AS (
     DELETE FROM deliveries d USING unnest(:olds::bytea[], :news::bytea[]) AS ids (old, new)
     WHERE d.recipient_kind = 'agent' AND d.recipient = ids.old
@@ -52,7 +52,8 @@ OVERRIDING SYSTEM VALUE
 SELECT seq, diff_id, memory_id, project_id, 'agent', new, status, at, number FROM old;
 
 -- name: replace_tombstones
--- Replace the handles of agents in tombstones; call it before `replace_scopes`.
+-- Replace the handles (keyed hashes of the ids) of agents in tombstones; run before
+-- `replace_scopes`.
 UPDATE tombstones t SET agent_handle = ids.handle
 FROM unnest(:olds::bytea[], :handles::bytea[]) AS ids (old, handle), scopes s
 WHERE s.kind = 'agent' AND s.ext_id = ids.old AND t.agent_handle = s.handle;

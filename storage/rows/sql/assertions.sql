@@ -1,3 +1,5 @@
+-- Assertions: attributed statements about an entity of the knowledge graph. Each is also a memory.
+
 -- name: insert_assertion
 -- Insert the assertion of a memory that this transaction stored.
 INSERT INTO epistemic_assertions (id, graph_id, entity_id, claim_id, predicate, confidence, proposal_id)
@@ -13,11 +15,11 @@ WHERE graph_id = ANY (:graphs::integer[]) AND (:id::bytea IS NULL OR id = :id)
 ORDER BY asserted_at DESC, id LIMIT :limit OFFSET :offset;
 
 -- name: link_assertion
--- Note the claim that an assertion is about.
+-- Record the claim that an assertion is about.
 UPDATE epistemic_assertions SET claim_id = :claim_id WHERE id = :id;
 
 -- name: move_assertions
--- Give the assertions about an entity to another one, or only some of them; their ids.
+-- Reassign an entity's assertions, or only `ids`, to another entity; returns their ids.
 UPDATE epistemic_assertions SET entity_id = :target
 WHERE entity_id = :source AND (:ids::bytea[] IS NULL OR id = ANY (:ids::bytea[]))
 RETURNING id;

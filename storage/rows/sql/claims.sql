@@ -1,3 +1,6 @@
+-- Claims: statements about an entity of the knowledge graph, grouped by topic into aspects. A slot
+-- (aspect, kind, group key, claim key) contains the versions of one statement.
+
 -- name: insert_claims
 -- Insert the claims of memories that this transaction stored.
 INSERT INTO entity_attributes (id, graph_id, aspect_id, kind, group_key, claim_key, confidence, version,
@@ -14,24 +17,24 @@ FROM unnest(:id::bytea[], :aspect_id::bytea[], :kind::text[], :group_key::text[]
 SELECT * FROM claims WHERE id = :id AND graph_id = ANY (:graphs::integer[]);
 
 -- name: values_of
--- The active values of the slots with some keys in some aspects, and the newest version of each slot, first.
+-- The active claims and the newest claim of each slot with these aspects and keys, newest first.
 SELECT * FROM (
     SELECT *, max(version) OVER (PARTITION BY aspect_id, kind, group_key, claim_key) AS newest FROM claims
     WHERE aspect_id = ANY (:aspects::bytea[]) AND claim_key = ANY (:keys::text[]) AND graph_id = ANY (:graphs::integer[])
 ) v WHERE status = 'active' OR version = newest ORDER BY version DESC, created_at DESC, id;
 
 -- name: active_of
--- The active claims of some aspects.
+-- The active claims of the given aspects.
 SELECT * FROM claims WHERE aspect_id = ANY (:aspects::bytea[]) AND graph_id = ANY (:graphs::integer[]) AND status = 'active'
 ORDER BY id;
 
 -- name: count_active
--- The numbers of active claims of some aspects.
+-- The numbers of active claims of the given aspects.
 SELECT aspect_id::bytea, count(*) FROM claims WHERE aspect_id = ANY (:aspects::bytea[]) AND status = 'active'
 GROUP BY aspect_id;
 
 -- name: move_claims
--- Give the claims of an aspect to another one, or only some of them; their ids.
+-- Reassign an aspect's claims, or only `ids`, to another aspect; returns their ids.
 UPDATE entity_attributes SET aspect_id = :target
 WHERE aspect_id = :source AND (:ids::bytea[] IS NULL OR id = ANY (:ids::bytea[]))
 RETURNING id;
@@ -49,7 +52,7 @@ FROM unnest(:id::bytea[], :one::bytea[], :other::bytea[], :reason::text[], :now:
     AS r (id, one, other, reason, now);
 
 -- name: contradictions
--- Contradictions, the newest first. One is resolved when its claims are not both active any more.
+-- Contradictions, newest first. A contradiction is resolved once either claim is not active.
 SELECT c.id, c.left_id, c.right_id, l.content AS left_content, r.content AS right_content, c.reason, c.detected_at,
        s.resolution
 FROM ontology_contradictions c JOIN claims l ON l.id = c.left_id JOIN claims r ON r.id = c.right_id

@@ -1,10 +1,13 @@
+-- Clusters of similar vectors, their summaries, and the search that they route. A cluster is dirty
+-- from a change of its members until its centroid is recomputed, otherwise clean.
+
 -- name: cluster_versions
 -- Clusters of level 1 without their centroids; `version` changes with every update of the row.
 SELECT cluster_id, dirty, xmin::text::bigint AS version FROM clusters
 WHERE model = :model AND level = 1 ORDER BY cluster_id;
 
 -- name: clean_clusters
--- Those of some clusters that are clean.
+-- Those of the given clusters that are clean.
 SELECT cluster_id, project_id, centroid, size, xmin::text::bigint AS version FROM clusters
 WHERE cluster_id = ANY (:ids::bigint[]) AND NOT dirty;
 
@@ -40,7 +43,7 @@ ORDER BY computed_at, cluster_id LIMIT :limit;
 SELECT mark_clusters_dirty(:ids::bigint[]);
 
 -- name: unassign_moved
--- Remove members from their cluster whose project or visibility no longer fits it.
+-- Unassign the members whose project or visibility no longer matches their cluster.
 WITH moved AS MATERIALIZED (
     SELECT e.memory_id, e.model FROM embeddings e JOIN clusters c ON c.cluster_id = e.cluster_id
     LEFT JOIN LATERAL (
@@ -110,7 +113,7 @@ VALUES (2, :model, :project_id, :centroid, :size, false, :now)
 RETURNING cluster_id;
 
 -- name: assign
--- Move vectors to other clusters, as far as they are still in `previous`.
+-- Move to other clusters those of the vectors that are still in the cluster `previous`.
 UPDATE embeddings e
 SET cluster_id = (:clusters::bigint[])[array_position(:ids::bytea[], e.memory_id::bytea)]
 WHERE e.memory_id = ANY (:ids::bytea[]) AND coalesce(e.model = :model, false)
@@ -157,7 +160,7 @@ WHERE level = 2 AND aggregate_id IS NOT NULL AND NOT dirty AND computed_at < :be
 ORDER BY cluster_id LIMIT :limit FOR UPDATE;
 
 -- name: promote_to_beacon
--- Raise clusters to level 3 and their summaries to beacons.
+-- Raise clusters to level 3 and their summaries to beacons, the kind of stable summaries.
 WITH raised AS (UPDATE clusters SET level = 3 WHERE cluster_id = ANY (:ids::bigint[]) RETURNING aggregate_id)
 UPDATE memories m SET kind = 'beacon', updated_at = :now FROM raised WHERE m.id = raised.aggregate_id;
 
@@ -169,8 +172,9 @@ WHERE e.cluster_id = ANY (:ids::bigint[])
 ON CONFLICT DO NOTHING;
 
 -- name: for_profile
--- Summaries for the interest profile of a project: clean, unchanged since a time, all members known
--- to peers, more than half written on this node. `mass` is the number of members plus their recalls.
+-- Summaries for the interest profile of a project: clean, unchanged since `before`, all members
+-- shared with peers, more than half written on this node. `mass` is the number of members plus
+-- their recalls.
 WITH candidates AS MATERIALIZED (
     SELECT c.cluster_id, c.aggregate_id, c.level, c.centroid FROM clusters c
     WHERE c.model = :model AND c.project_id = :project_id AND c.aggregate_id IS NOT NULL
@@ -192,14 +196,15 @@ WHERE i.own > 0.5 AND i.shown
 ORDER BY c.level DESC, i.mass DESC, c.cluster_id LIMIT :limit;
 
 -- name: plan_once
--- For this transaction, one generic plan over indexes for every reader.
+-- Force generic plans and index scans in this transaction, so that all readers share one plan.
 SELECT set_config('plan_cache_mode', 'force_generic_plan', true), set_config('enable_seqscan', 'off', true);
 
 -- name: near
--- The nearest visible rows among the vectors of some clusters, of clusters newer than `newest`, and
--- without a cluster. For ids in `known`, which the caller has in memory, the columns of the memory are NULL.
--- Visibility is checked in order of distance until `limit` rows are found; the CASE expressions keep
--- the planner from reading the vectors by another index than that of the clusters.
+-- The nearest visible rows among the vectors of the given clusters, of clusters newer than
+-- `newest`, and without a cluster. For ids in `known`, which the caller has in memory, the columns
+-- of the memory are NULL. Visibility is checked in order of distance until `limit` rows are found;
+-- the CASE expressions keep the planner from reading the vectors by another index than that of the
+-- clusters.
 SELECT n.memory_id, n.distance, m.* FROM (
     SELECT e.memory_id, e.vector <#> :vector AS distance FROM embeddings e
     WHERE (e.cluster_id = ANY (:clusters::bigint[]) OR e.cluster_id IS NULL OR e.cluster_id > :newest)
@@ -220,7 +225,8 @@ WHERE m.id IS NOT NULL OR n.memory_id = ANY (:known::bytea[])
 ORDER BY n.distance LIMIT :limit;
 
 -- name: near_all
--- The nearest vectors of these agents in projects that the reader may read; visibility is not checked.
+-- The nearest vectors of these agents in projects that the reader may read; visibility is not
+-- checked.
 SELECT e.memory_id, e.vector <#> :vector AS distance FROM embeddings e
 WHERE (:agents::bytea[] IS NULL OR e.agent_id = ANY (:agents::bytea[]))
   AND coalesce(e.model = :model, false)
@@ -230,7 +236,7 @@ WHERE (:agents::bytea[] IS NULL OR e.agent_id = ANY (:agents::bytea[]))
 ORDER BY distance LIMIT :limit;
 
 -- name: visible_rows
--- Those of some memories that the reader may see.
+-- Those of the given memories that the reader may see.
 WITH near AS MATERIALIZED (SELECT m FROM live_rows m WHERE m.id = ANY (:ids::bytea[]))
 SELECT (n.m).* FROM near n
 WHERE (n.m).kind <> 'agent'
@@ -242,7 +248,7 @@ SELECT e.memory_id, e.vector FROM embeddings e WHERE e.model = :model AND e.memo
 ORDER BY e.memory_id LIMIT :limit;
 
 -- name: probe_routed
--- The nearest vectors of some clusters, of newer ones, and without a cluster.
+-- The nearest vectors of the given clusters, of newer ones, and without a cluster.
 SELECT e.memory_id, e.vector FROM embeddings e
 WHERE (e.cluster_id = ANY (:clusters::bigint[]) OR e.cluster_id IS NULL OR e.cluster_id > :newest)
   AND coalesce(e.model = :model, false)

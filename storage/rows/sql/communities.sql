@@ -1,5 +1,8 @@
+-- Communities: groups of entities of the knowledge graph that are densely linked with each other.
+
 -- name: changed_links
--- Graphs whose active links changed since their communities were detected, with what `set_detected` stores.
+-- Graphs whose active links changed since their communities were detected. `state` is a fingerprint
+-- of the links, for `set_detected`.
 SELECT g.graph_id, l.state FROM graphs g CROSS JOIN LATERAL (
     SELECT concat_ws(' ', count(*), max(d.updated_at)) AS state FROM entity_dependencies d
     JOIN entities s ON s.id = d.source_entity_id AND s.archived_at IS NULL
@@ -17,7 +20,7 @@ WHERE d.graph_id = :graph AND d.archived_at IS NULL AND s.graph_id = :graph AND 
 GROUP BY 1, 2 ORDER BY weight DESC, 1, 2 LIMIT :limit;
 
 -- name: put_members
--- Insert entities with their communities; one that stays in its community keeps its time.
+-- Upsert the community of each entity; `created_at` is kept if the community is unchanged.
 INSERT INTO entity_communities AS c (entity_id, graph_id, community_id, created_at, updated_at)
 SELECT e.id, e.graph_id, m.community_id, :now, :now
 FROM unnest(:ids::bytea[], :communities::bytea[]) AS m (id, community_id)
@@ -31,12 +34,12 @@ ON CONFLICT (entity_id) DO UPDATE SET
 DELETE FROM entity_communities WHERE graph_id = :graph AND updated_at < :now;
 
 -- name: set_detected
--- Store from which links the communities of a graph were detected.
+-- Store the fingerprint of the links from which the communities of a graph were detected.
 UPDATE graphs SET detected_links = :state WHERE graph_id = :graph;
 
 -- name: communities
--- Communities, the largest first, with the names of their members with the strongest links. `inside` is the strength of
--- the links between members, `outside` that of their other ones.
+-- Communities, largest first, with the names of their most strongly linked members. `cohesion` is
+-- the share of the members' link strength that stays inside the community.
 WITH members AS MATERIALIZED (
     SELECT c.entity_id, c.community_id, c.created_at, c.updated_at, e.name FROM entity_communities c
     JOIN entities e ON e.id = c.entity_id AND e.archived_at IS NULL WHERE c.graph_id = ANY (:graphs::integer[])

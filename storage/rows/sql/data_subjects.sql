@@ -1,7 +1,9 @@
+-- Searches for the data about a person, for data subject requests (GDPR).
+
 -- name: matches
--- Memories of agents after an id that match any condition, each with all reasons, in any state. Labels are
--- who, scope, source, sequence, tags and metadata; an earlier text is one that a change replaced. Logged
--- questions with all words of a text are beside them, without a node.
+-- Memories after an id, in any state, that match any condition, each with all reasons. Labels are
+-- who, scope label, source id, sequence, tags and metadata; an earlier text is one that an update
+-- replaced. Logged questions with all words of a text are included, with a NULL node.
 WITH words AS (
     SELECT text, query, regexp_split_to_array(lower(text), '\s+') AS parts
     FROM unnest(:texts::text[], :queries::text[]) AS w (text, query)
@@ -65,5 +67,5 @@ WHERE e.model = :model AND m.kind = 'cell' AND (:agent::bytea IS NULL OR m.agent
 ORDER BY e.vector <#> :vector, e.memory_id LIMIT :limit;
 
 -- name: homes
--- Where the agents of these memories are at home; for copies another node.
+-- The node that hosts the agent of each of these memories; for a replica that is another node.
 SELECT id, origin_node FROM memories WHERE id = ANY (:ids::bytea[]);

@@ -1,5 +1,8 @@
+-- Deliveries record memories sent to peers and local agents; holders are peers with a copy. A diff
+-- is one signed version of a memory.
+
 -- name: insert_delivery
--- Append a delivery; no row when this recipient already has an intent for the diff.
+-- Append a delivery; no row for a second `intent` of the same diff and recipient.
 INSERT INTO deliveries (diff_id, memory_id, project_id, recipient_kind, recipient, number, status, at)
 VALUES (:diff_id, :memory_id, :project_id, :recipient_kind, :recipient, :number, :status, :at)
 ON CONFLICT (diff_id, recipient_kind, recipient) WHERE status = 'intent' DO NOTHING
@@ -28,8 +31,8 @@ UPDATE agents SET delivered = delivered + 1 WHERE agent_id = :agent_id RETURNING
 SELECT delivered FROM agents WHERE agent_id = :agent_id;
 
 -- name: delivered
--- Deliveries to an agent after a number, with the memory where the agent may see it now. The page ends
--- with the row whose content exceeds `room` bytes in total.
+-- Deliveries to an agent after a number, with the memory where the agent may see it now. The page
+-- ends with the row whose content exceeds `room` bytes in total.
 WITH page AS MATERIALIZED (
     SELECT number, memory_id FROM deliveries
     WHERE recipient = :recipient AND number > :after
@@ -54,8 +57,8 @@ ON CONFLICT (memory_id, peer_id) DO UPDATE
                      ELSE excluded.state END;
 
 -- name: set_holder_state
--- The state of a copy as the peer reported it. `none` is about one version: a peer that refused a new
--- one still has the one that it stored.
+-- Set the state of a copy as the peer reported it. `none` does not replace `stored`: a peer that
+-- refused a new version still has the old one.
 UPDATE holders SET state = :state
 WHERE memory_id = :memory_id AND peer_id = :peer_id AND (:state <> 'none' OR state <> 'stored');
 

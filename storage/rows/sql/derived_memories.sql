@@ -1,10 +1,13 @@
+-- Parts of the knowledge graph that are derived from a memory and deleted with it: claims and
+-- assertions, which are memories too, and links between entities.
+
 -- name: derive
--- Record which memories were made of which.
+-- Record the source of each derived memory.
 INSERT INTO derived_memories (memory_id, source_id, graph_id)
 SELECT r.memory_id, r.source_id, :graph FROM unnest(:ids::bytea[], :sources::bytea[]) AS r (memory_id, source_id);
 
 -- name: derived_from
--- The memories that were made of some others, also by several steps.
+-- The memories derived from the given ones, directly or transitively.
 WITH RECURSIVE found AS (
     SELECT memory_id FROM derived_memories WHERE source_id = ANY (:ids::bytea[])
     UNION
@@ -17,13 +20,13 @@ SELECT memory_id FROM found ORDER BY memory_id;
 SELECT set_config('mnemesh.purging', 'on', true);
 
 -- name: lock_graphs_of_memories
--- Lock the graphs of the agents of some memories until the commit, in order.
+-- Lock the graphs of the agents of the given memories until the commit, in order.
 SELECT graph_id FROM graphs WHERE agent_id IN (SELECT agent_id FROM memories WHERE id = ANY (:ids::bytea[]))
 ORDER BY graph_id FOR UPDATE;
 
 -- name: traces
--- The entities that memories name, the aspects and entities of claims and quotes, and the links that were made of
--- memories, with their ends.
+-- What these memories refer to: the entities that they mention, the aspects and entities of claims
+-- and assertions, and the links derived from them with both endpoints.
 SELECT entity_id::bytea, NULL::bytea AS aspect_id, NULL::bytea AS link_id FROM memory_entity_mentions
 WHERE memory_id = ANY (:ids::bytea[])
 UNION
@@ -36,7 +39,8 @@ SELECT unnest(ARRAY[source_entity_id::bytea, target_entity_id::bytea]), NULL, id
 WHERE memory_id = ANY (:ids::bytea[]);
 
 -- name: mention_traces
--- Link memories to the entities of their claims, quotes and links, which are about to be deleted.
+-- Add mentions of the entities of these memories' claims, assertions and links, before those are
+-- deleted.
 INSERT INTO memory_entity_mentions (memory_id, entity_id, graph_id)
 SELECT t.id, e.id, e.graph_id FROM (
     SELECT c.id::bytea, p.entity_id::bytea FROM entity_attributes c JOIN entity_aspects p ON p.id = c.aspect_id
@@ -48,12 +52,12 @@ SELECT t.id, e.id, e.graph_id FROM (
 ON CONFLICT DO NOTHING;
 
 -- name: drop_links
--- Delete the links that were made of memories, with their reasons.
+-- Delete the links derived from these memories, with their history.
 WITH links AS (DELETE FROM entity_dependencies WHERE memory_id = ANY (:ids::bytea[]) RETURNING id)
 DELETE FROM entity_dependency_history h USING links l WHERE h.dependency_id = l.id;
 
 -- name: detach
--- Take claims and quotes out of the graph; their memories stay.
+-- Remove claims and assertions from the graph; their memories stay.
 WITH claims AS (
     DELETE FROM entity_attributes WHERE id = ANY (:ids::bytea[])
 ), quotes AS (
@@ -64,13 +68,13 @@ WITH claims AS (
 DELETE FROM derived_memories WHERE memory_id = ANY (:ids::bytea[]);
 
 -- name: drop_empty_aspects
--- Delete those of some aspects that have no claim, in any state.
+-- Delete those of the given aspects that have no claim, in any state.
 DELETE FROM entity_aspects p
 WHERE p.id = ANY (:ids::bytea[]) AND NOT EXISTS (SELECT FROM entity_attributes c WHERE c.aspect_id = p.id)
 RETURNING p.id;
 
 -- name: dependents
--- The rows that are deleted with each of some entities, and the entities themselves.
+-- The rows that are deleted with each of the given entities, and the entities themselves.
 WITH chosen AS (SELECT id, graph_id FROM entities WHERE id = ANY (:ids::bytea[]))
 SELECT e.id AS entity_id, e.graph_id, r.place, r.id FROM chosen e CROSS JOIN LATERAL (
     SELECT 'entities' AS place, e.id::bytea
@@ -81,7 +85,7 @@ SELECT e.id AS entity_id, e.graph_id, r.place, r.id FROM chosen e CROSS JOIN LAT
     WHERE (source_entity_id = e.id OR target_entity_id = e.id) AND archived_at IS NOT NULL) r;
 
 -- name: merged_into
--- The entities that were merged into some others, and kept no text, claim or task.
+-- The entities that were merged into the given ones and have no mention, claim or task left.
 SELECT e.id FROM entities e
 WHERE e.archive_reason = ANY (ARRAY(SELECT 'Merged into ' || encode(id, 'hex')::uuid FROM unnest(:ids::bytea[]) AS id))
   AND NOT EXISTS (SELECT FROM memory_entity_mentions m WHERE m.entity_id = e.id)
@@ -93,8 +97,9 @@ WHERE e.archive_reason = ANY (ARRAY(SELECT 'Merged into ' || encode(id, 'hex')::
 DELETE FROM entities WHERE id = ANY (:ids::bytea[]);
 
 -- name: drop_logged
--- Delete the operations whose result names one of some deleted rows, and the changes of these links. Links that
--- still exist are skipped. `named` has no other condition, so that the planner cannot prefer the index of a graph.
+-- Delete the applied operations whose result names one of these deleted rows, and the history of
+-- the deleted links. Links that still exist are skipped. `named` has no other condition, so that
+-- the planner cannot prefer the index on `graph_id`.
 WITH gone AS (
     SELECT g.id FROM unnest(:ids::bytea[]) AS g (id) WHERE NOT EXISTS (SELECT FROM entity_dependencies d WHERE d.id = g.id)
 ), named AS MATERIALIZED (

@@ -1,3 +1,6 @@
+-- A diff is one signed version of a memory. Its walk forwards it from peer to peer; `seen` has the
+-- state of each walk at this node.
+
 -- name: insert_diff
 -- Store a signed diff; no row when it exists.
 INSERT INTO diffs (diff_id, kind, project_id, agent_id, agent_epoch, project_epoch, memory_id,
@@ -27,7 +30,7 @@ ORDER BY d.hlc, d.diff_id
 LIMIT :limit;
 
 -- name: known
--- Those of some diffs that are stored here or were refused for good.
+-- Those of the given diffs that are stored here or were refused permanently.
 SELECT diff_id FROM diffs WHERE diff_id = ANY (:ids::bytea[])
 UNION
 SELECT diff_id FROM seen WHERE diff_id = ANY (:ids::bytea[]) AND outcome LIKE 'refused:%';
@@ -55,7 +58,7 @@ WHERE d.memory_id = ended.memory_id AND s.kind = 'agent' AND s.handle = ended.ag
   AND NOT EXISTS (SELECT FROM memories m WHERE m.id = d.memory_id);
 
 -- name: purge_older
--- Delete the diffs of versions of a memory before a stamp.
+-- Delete the diffs of versions of a memory before a timestamp.
 DELETE FROM diffs WHERE memory_id = :memory_id AND hlc < :version;
 
 -- name: upsert_seen

@@ -1,5 +1,8 @@
+-- Rows for the visualisation of knowledge graphs. An entity has aspects (topics), an aspect has
+-- claims (statements); an assertion is a statement with its speaker.
+
 -- name: shared_graphs
--- Graphs of some agents in one project, or without one, that were not erased.
+-- Graphs of the given agents in one project, or without a project, that were not erased.
 SELECT g.graph_id FROM graphs g
 WHERE g.agent_id = ANY (:agents::bytea[]) AND g.project_id IS NOT DISTINCT FROM :project::bytea
   AND NOT EXISTS (SELECT FROM scopes s WHERE s.closed_epoch >= CASE s.kind WHEN 'agent' THEN g.agent_epoch ELSE g.project_epoch END
@@ -7,7 +10,7 @@ WHERE g.agent_id = ANY (:agents::bytea[]) AND g.project_id IS NOT DISTINCT FROM 
 ORDER BY g.graph_id;
 
 -- name: drawn_entities
--- Entities with their agents and the numbers of texts that name them.
+-- Entities with their agents and mention counts, in the order of `ids`.
 SELECT e.id, g.agent_id, e.name, e.canonical_name, e.entity_type, e.mentions, e.pinned_at, e.proposal_id
 FROM unnest(:ids::bytea[]) WITH ORDINALITY AS r (id, place) JOIN entities e ON e.id = r.id
 JOIN graphs g ON g.graph_id = e.graph_id
@@ -18,7 +21,7 @@ ORDER BY r.place;
 SELECT id FROM entities WHERE id = :id AND graph_id = ANY (:graphs::integer[]) AND archived_at IS NULL;
 
 -- name: drawn_aspects
--- The heaviest active aspects of each entity.
+-- The active aspects of each entity with the highest weights.
 SELECT p.id, p.entity_id, p.name, p.weight, p.proposal_id
 FROM unnest(:entities::bytea[]) AS e (id)
 CROSS JOIN LATERAL (SELECT a.* FROM entity_aspects a WHERE a.entity_id = e.id AND a.archived_at IS NULL
@@ -26,8 +29,8 @@ CROSS JOIN LATERAL (SELECT a.* FROM entity_aspects a WHERE a.entity_id = e.id AN
 ORDER BY p.weight DESC, p.canonical_name, p.id;
 
 -- name: drawn_claims
--- The most important claims of each aspect that the reader may see. The limits keep the order of the joins: the
--- planner knows nothing about a graph that was filled a moment ago.
+-- The most important claims of each aspect that the reader may see. LIMIT 1 fixes the join order:
+-- the planner has no statistics on a graph that was just filled.
 WITH placed AS MATERIALIZED (
     SELECT * FROM entity_attributes WHERE aspect_id = ANY (:aspects::bytea[])
 ), seen AS MATERIALIZED (
@@ -46,7 +49,7 @@ FROM seen c LEFT JOIN ontology_proposals o ON o.id = c.proposal_id
 WHERE c.place <= :limit ORDER BY c.importance DESC, c.id;
 
 -- name: drawn_links
--- The strongest active links between some entities.
+-- The strongest active links between the given entities.
 SELECT d.id, d.source_entity_id, d.target_entity_id, d.dependency_type, d.strength, d.proposal_id,
        coalesce(json_array_length(o.evidence), 0) AS evidence
 FROM entity_dependencies d LEFT JOIN ontology_proposals o ON o.id = d.proposal_id
@@ -55,14 +58,15 @@ WHERE d.source_entity_id = ANY (:entities::bytea[]) AND d.target_entity_id = ANY
 ORDER BY d.strength DESC, d.id LIMIT :limit;
 
 -- name: network_entities
--- Active entities, pinned ones first, then by the number of texts that name them.
+-- Active entities, pinned ones first, then the most mentioned.
 SELECT e.id, g.agent_id, e.name, e.entity_type, e.mentions FROM entities e JOIN graphs g ON g.graph_id = e.graph_id
 WHERE e.graph_id = ANY (:graphs::integer[]) AND e.archived_at IS NULL
 ORDER BY e.pinned_at DESC NULLS LAST, e.mentions DESC, e.canonical_name, e.id LIMIT :limit;
 
 -- name: network_links
--- The strongest active links between some entities; their ends are places in that list, from 0. The planner takes
--- the list for short and looks the links of each entity up, which is quick for a long one, too.
+-- The strongest active links between the given entities; source and target are indices into that
+-- array, from 0. The planner assumes a short array and looks up the links of each entity, which is
+-- fast for a long one, too.
 WITH placed AS MATERIALIZED (
     SELECT id, (place - 1)::integer AS place FROM unnest(:entities::bytea[]) WITH ORDINALITY AS e (id, place)
 )
@@ -72,7 +76,8 @@ WHERE d.archived_at IS NULL AND (d.memory_id IS NULL OR NOT is_restricted(ARRAY[
 ORDER BY d.strength DESC, d.id LIMIT :limit;
 
 -- name: drawn_assertions
--- The newest active quotes about some entities that the reader may see; with the joins in order, as above.
+-- The newest active assertions about the given entities that the reader may see; the join order is
+-- fixed as in `drawn_claims`.
 WITH placed AS MATERIALIZED (
     SELECT id FROM epistemic_assertions WHERE entity_id = ANY (:entities::bytea[])
 )
@@ -87,7 +92,8 @@ LEFT JOIN ontology_proposals o ON o.id = s.proposal_id
 ORDER BY s.asserted_at DESC, s.id LIMIT :limit;
 
 -- name: count_proposals
--- Operations that wait, and those that were applied and that failed since a time, each up to a number.
+-- The numbers of pending operations, and of those applied and failed since a time; each at most
+-- `most`.
 SELECT count(*) FILTER (WHERE status = 'pending') AS pending, count(*) FILTER (WHERE status = 'applied') AS applied,
        count(*) FILTER (WHERE status = 'failed') AS failed
 FROM (VALUES ('pending', '-infinity'), ('applied', :since::timestamptz), ('failed', :since)) s (state, since)

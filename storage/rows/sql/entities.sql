@@ -1,5 +1,7 @@
+-- Entities of the knowledge graph, their aliases, and their aspects, which group claims by topic.
+
 -- name: insert_entities
--- Insert entities; a parameter for each column is an array.
+-- Insert entities; each column is passed as an array.
 INSERT INTO entities (id, graph_id, name, canonical_name, entity_type, description, pinned_at, proposal_id, created_at,
                       updated_at)
 SELECT r.id, :graph, r.name, r.canonical_name, r.entity_type, r.description, r.pinned_at, r.proposal_id, r.created_at,
@@ -13,7 +15,7 @@ FROM unnest(:id::bytea[], :name::text[], :canonical_name::text[], :entity_type::
 SELECT * FROM entities WHERE id = :id AND graph_id = ANY (:graphs::integer[]);
 
 -- name: entities_named
--- Active entities with some canonical names, then those with these aliases; `wanted` is the name of each.
+-- Active entities by canonical name, then by alias; `wanted` is the name that matched.
 SELECT e.*, e.canonical_name AS wanted, false AS is_alias FROM entities e
 WHERE e.graph_id = ANY (:graphs::integer[]) AND e.canonical_name = ANY (:names::text[]) AND e.archived_at IS NULL
 UNION ALL
@@ -50,7 +52,7 @@ DELETE FROM entity_aliases WHERE id = :id AND entity_id = :entity_id;
 SELECT id, alias, proposal_id, created_at FROM entity_aliases WHERE entity_id = :entity_id ORDER BY canonical_alias;
 
 -- name: move_aliases
--- Give the aliases of an entity to another one, or only some of them; their ids.
+-- Reassign an entity's aliases, or only `ids`, to another entity; returns their ids.
 UPDATE entity_aliases SET entity_id = :target
 WHERE entity_id = :source AND (:ids::bytea[] IS NULL OR id = ANY (:ids::bytea[]))
 RETURNING id;
@@ -64,7 +66,7 @@ FROM unnest(:id::bytea[], :entity_id::bytea[], :name::text[], :canonical_name::t
     AS r (id, entity_id, name, canonical_name, weight, proposal_id, created_at, updated_at);
 
 -- name: aspects_of
--- All aspects of some entities, archived ones included, by weight.
+-- All aspects of the given entities, archived ones included, by weight.
 SELECT * FROM entity_aspects WHERE entity_id = ANY (:entities::bytea[]) AND graph_id = ANY (:graphs::integer[])
 ORDER BY weight DESC, canonical_name;
 

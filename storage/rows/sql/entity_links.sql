@@ -1,5 +1,7 @@
+-- Directed links between entities of the knowledge graph.
+
 -- name: put_links
--- Insert links, or change and reactivate those with these ends and types.
+-- Insert links, or update and reactivate those with the same source, target and type.
 INSERT INTO entity_dependencies (id, graph_id, source_entity_id, target_entity_id, dependency_type, strength,
                                  confidence, reason, memory_id, proposal_id, created_at, updated_at)
 SELECT r.id, :graph, r.source, r.target, r.type, r.strength, r.confidence, r.reason, r.memory_id, r.proposal_id,
@@ -15,7 +17,7 @@ ON CONFLICT (source_entity_id, target_entity_id, dependency_type) DO UPDATE
         archive_reason = NULL;
 
 -- name: links_between
--- Links with some ends and types, in any state.
+-- Links by source, target and type, archived ones included.
 SELECT d.* FROM unnest(:sources::bytea[], :targets::bytea[], :types::text[]) AS k (source, target, type)
 JOIN entity_dependencies d
     ON d.source_entity_id = k.source AND d.target_entity_id = k.target AND d.dependency_type = k.type;
@@ -45,7 +47,7 @@ FROM unnest(:id::bytea[], :source_entity_id::bytea[], :target_entity_id::bytea[]
 WHERE d.id = r.id;
 
 -- name: link_exists
--- Whether a link with these ends and type exists.
+-- Whether a link with this source, target and type exists.
 SELECT EXISTS (SELECT FROM entity_dependencies
                WHERE (source_entity_id, target_entity_id, dependency_type) = (:source::bytea, :target::bytea, :link_type));
 

@@ -1,3 +1,6 @@
+-- The plan of an erasure: the records to remove, in batches, and those under a legal hold. A tier
+-- is a table, file or cache; `rid` is a record's id; a leaf is its keyed hash in the Merkle tree.
+
 -- name: add_batch
 -- Add records of a tier that are removed together.
 INSERT INTO erasure_batches (erasure_id, tier, plan, rids, leaves) VALUES (:erasure_id, :tier, :plan, :rids, :leaves);
@@ -9,11 +12,11 @@ SELECT :erasure_id, :tier, i.rid, i.leaf FROM unnest(:rids::text[], :leaves::byt
 ON CONFLICT DO NOTHING;
 
 -- name: discard
--- Delete the plan of an erasure that is not sealed yet, or is verified.
+-- Delete the plan of an erasure, when it is not final yet or has been verified.
 DELETE FROM erasure_batches WHERE erasure_id = :erasure_id;
 
 -- name: forget_held
--- Delete the records under a hold, before a plan finds those that still are.
+-- Clear the list of held records; the next plan lists those that are still held.
 DELETE FROM erasure_items WHERE erasure_id = :erasure_id;
 
 -- name: unremoved
@@ -25,7 +28,7 @@ SELECT tier, n FROM erasure_batches WHERE erasure_id = :erasure_id AND NOT remov
 SELECT rids, leaves FROM erasure_batches WHERE erasure_id = :erasure_id AND tier = :tier AND n = :n;
 
 -- name: keep_in_batch
--- Leave only some records in a batch.
+-- Replace the records of a batch by those that remain in it.
 UPDATE erasure_batches SET rids = :rids, leaves = :leaves WHERE erasure_id = :erasure_id AND tier = :tier AND n = :n;
 
 -- name: mark_removed
@@ -33,7 +36,7 @@ UPDATE erasure_batches SET rids = :rids, leaves = :leaves WHERE erasure_id = :er
 UPDATE erasure_batches SET removed = true WHERE erasure_id = :erasure_id AND tier = :tier AND n = :n;
 
 -- name: mark_tiers
--- Mark all batches of some tiers as removed.
+-- Mark all batches of the given tiers as removed.
 UPDATE erasure_batches SET removed = true
 WHERE erasure_id = :erasure_id AND tier = ANY (:tiers::text[]) AND NOT removed;
 
@@ -49,7 +52,7 @@ SELECT tier, 'retain', string_agg(leaf::bytea, ''::bytea ORDER BY leaf), false F
 WHERE erasure_id = :erasure_id GROUP BY tier;
 
 -- name: keep_leaves
--- Keep the leaves of removed records, after those that are kept already.
+-- Append the leaves of removed records to those that are already stored.
 INSERT INTO erasure_leaves (erasure_id, tier, leaves) VALUES (:erasure_id, :tier, :leaves)
 ON CONFLICT (erasure_id, tier) DO UPDATE SET leaves = erasure_leaves.leaves || excluded.leaves;
 
@@ -66,7 +69,8 @@ DELETE FROM erasure_items WHERE erasure_id = :erasure_id AND tier = :tier AND le
 SELECT tier, count(*) AS n FROM erasure_items WHERE erasure_id = :erasure_id GROUP BY tier;
 
 -- name: held
--- Memories that an erasure left under a hold, each with its oldest hold; `hold_id` is null after the release.
+-- Memories that an erasure left under a hold, each with its oldest hold; `hold_id` is null after
+-- the release.
 SELECT DISTINCT ON (m.id) m.id, h.hold_id, h.ground
 FROM erasure_items i JOIN memories m ON m.id = decode(i.rid, 'hex')
 LEFT JOIN (erasure_holds h LEFT JOIN scopes s ON s.scope_id = h.scope_id)
@@ -76,15 +80,17 @@ WHERE i.erasure_id = :erasure_id AND i.tier = ANY (:tiers::text[])
 ORDER BY m.id, h.hold_id;
 
 -- name: with_released
--- Certified erasures with a record whose hold was released; another erasure may have removed it since.
+-- Certified erasures with a record whose hold was released; another erasure may have removed it
+-- since.
 SELECT DISTINCT i.erasure_id FROM erasure_items i JOIN erasures e ON e.erasure_id = i.erasure_id
 LEFT JOIN memories m ON m.id = decode(i.rid, 'hex')
 WHERE i.tier = ANY (:tiers::text[]) AND (m.id IS NOT NULL OR i.tier = 'pg.memories')
   AND e.state IN ('certified', 'closed') AND NOT is_held(m.id, m.agent_id, m.project_id);
 
 -- name: released
--- Records of an erasure whose hold was released: memories and their events, events first. An event or summary
--- that is gone does not tell whether its hold has ended, so it goes with the next memory that is released.
+-- Records of an erasure whose hold was released: memories and their events, events first. The hold
+-- of an event or summary that no longer exists cannot be checked, so it is returned together with
+-- the next released memory.
 SELECT i.tier, i.rid, i.leaf FROM erasure_items i
 LEFT JOIN memory_history h ON h.id = CASE WHEN i.tier = 'pg.memory_history' THEN i.rid::bigint END
 LEFT JOIN memories m ON m.id = CASE WHEN i.tier = 'pg.memory_history' THEN h.memory_id ELSE decode(i.rid, 'hex') END

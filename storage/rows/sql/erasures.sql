@@ -1,5 +1,9 @@
+-- An erasure deletes a scope: an agent, a project or selected memories. Its origin sends a notice
+-- to each recipient, a peer that answers with a signed receipt. An epoch is a generation of a
+-- scope, ended by an erasure; a fence is the signed record that blocks writes of that epoch.
+
 -- name: insert_erasure
--- The durable intent of an erasure: once it is committed, the erasure runs to its end.
+-- Insert an erasure as `intended`; once that is committed, it runs to completion.
 INSERT INTO erasures (erasure_id, scope_id, epoch, role, state, basis, request_digest, requester, requested_by,
                       requested_at, due_by, started_at, config, intent_seq, notice_sha256, sealed_name, name_until)
 VALUES (:erasure_id, :scope_id, :epoch, :role, 'intended', :basis, :request_digest, :requester, :requested_by,
@@ -20,7 +24,8 @@ FROM erasures e JOIN scopes s ON s.scope_id = e.scope_id WHERE e.erasure_id = :e
 SELECT erasure_id FROM erasures WHERE erasure_id = :erasure_id FOR UPDATE;
 
 -- name: page
--- Erasures before a (time, id) cursor, newest request first; of one scope, or of selections within it.
+-- Erasures before a (time, id) cursor, newest request first; of one scope, or of selections within
+-- it.
 SELECT e.erasure_id, e.epoch, e.role, e.state, e.requested_at, e.due_by, s.kind, e.sealed_name
 FROM erasures e JOIN scopes s ON s.scope_id = e.scope_id
 WHERE (:handle::bytea IS NULL OR s.handle = :handle OR e.config ->> 'within' = encode(:handle::bytea, 'hex'))
@@ -35,12 +40,14 @@ WHERE state NOT IN ('certified', 'closed') OR (state = 'certified' AND role = 'o
 ORDER BY started_at, erasure_id;
 
 -- name: counts
--- The number of erasures by state, and the start of the oldest that still runs or waits for receipts.
+-- The number of erasures by state, and the start of the oldest that still runs or waits for
+-- receipts.
 SELECT state, count(*) AS n, min(started_at) FILTER (WHERE state <> 'closed' AND (state <> 'certified' OR role = 'origin')) AS open_since
 FROM erasures GROUP BY state ORDER BY state;
 
 -- name: overdue
--- Erasures that still run or wait for receipts after the promised end, and the number of nodes without an answer.
+-- Erasures past `due_by` that still run or wait for receipts, and the number of nodes without an
+-- answer.
 SELECT e.erasure_id, e.due_by, (SELECT count(*) FROM erasure_recipients r
                                 WHERE r.erasure_id = e.erasure_id AND r.settled_at IS NULL) AS waiting
 FROM erasures e
@@ -48,7 +55,7 @@ WHERE e.due_by < :now AND e.state <> 'closed' AND (e.state <> 'certified' OR e.r
 ORDER BY e.due_by, e.erasure_id LIMIT :limit;
 
 -- name: known_ids
--- Those of some erasure ids that have a row.
+-- Those of the given erasure ids that have a row.
 SELECT erasure_id FROM erasures WHERE erasure_id = ANY (:ids::text[]);
 
 -- name: unknown_fences
@@ -58,14 +65,15 @@ JOIN scopes s ON s.kind = f.scope_kind AND s.handle = f.scope_handle AND s.ext_i
 WHERE NOT EXISTS (SELECT FROM erasures e WHERE e.erasure_id = f.erasure_id) ORDER BY f.recv_seq;
 
 -- name: lost
--- Erasures that the ledger knows and the database does not, of scopes with records here: a backup was restored.
+-- Erasures that are in the ledger but have no row, as after the restore of a backup; only of scopes
+-- with records here.
 SELECT i.entry ->> 'erasure_id' AS erasure_id, s.scope_id, (i.entry ->> 'epoch')::integer AS epoch, s.handle
 FROM (SELECT seq, convert_from(payload, 'UTF8')::jsonb AS entry FROM ledger WHERE kind = 'intent') i
 JOIN scopes s ON s.handle = decode(i.entry ->> 'scope_handle', 'hex') AND s.ext_id IS NOT NULL
 WHERE NOT EXISTS (SELECT FROM erasures e WHERE e.erasure_id = i.entry ->> 'erasure_id') ORDER BY i.seq;
 
 -- name: repeated
--- Erasures that were begun without a notice, since a backup was restored, oldest first.
+-- Erasures that were repeated without a notice after the restore of a backup, oldest first.
 SELECT erasure_id, state FROM erasures WHERE role = 'peer' AND notice_sha256 IS NULL ORDER BY started_at, erasure_id;
 
 -- name: newest_of_scope
@@ -78,7 +86,7 @@ ORDER BY epoch DESC LIMIT 1;
 UPDATE erasures SET state = :state WHERE erasure_id = :erasure_id AND state <> :state;
 
 -- name: set_graph
--- How the scope was removed from the hot graph.
+-- Record how the scope was removed from the hot graph, the HNSW index in memory.
 UPDATE erasures SET tiers = jsonb_build_object('graph', :graph::text) WHERE erasure_id = :erasure_id;
 
 -- name: set_verified
@@ -88,11 +96,11 @@ UPDATE erasures SET state = 'verified', completed_at = greatest(started_at, :com
 WHERE erasure_id = :erasure_id;
 
 -- name: set_counted
--- The recipients that the certificate counts.
+-- Store the recipients that the certificate counts.
 UPDATE erasures SET tiers = tiers || jsonb_build_object('counted', :counted::jsonb) WHERE erasure_id = :erasure_id;
 
 -- name: set_notice
--- The digest of the first notice that a peer sent for this erasure.
+-- Store the digest of the first notice that a peer sent for this erasure.
 UPDATE erasures SET notice_sha256 = :sha256 WHERE erasure_id = :erasure_id AND notice_sha256 IS NULL;
 
 -- name: insert_request
@@ -116,7 +124,7 @@ ON CONFLICT DO NOTHING
 RETURNING node_id;
 
 -- name: settle_recipient
--- The outcome at a recipient: its answer, or that none will come.
+-- Store the outcome at a recipient: its answer, or that none will come.
 UPDATE erasure_recipients SET status = :status, receipt_sha256 = coalesce(:receipt_sha256::bytea, receipt_sha256),
     settled_at = :now
 WHERE erasure_id = :erasure_id AND node_id = :node_id;
@@ -127,7 +135,7 @@ SELECT node_id, status, source, receipt_sha256, settled_at FROM erasure_recipien
 WHERE erasure_id = :erasure_id ORDER BY node_id;
 
 -- name: document_receivers
--- The recipients of an own erasure; at a peer, the origins of its notices.
+-- The recipients of an erasure that started here; at a peer, the origins of its notices.
 SELECT r.node_id FROM erasures e JOIN erasure_recipients r ON r.erasure_id = e.erasure_id
 WHERE e.erasure_id = :erasure_id AND e.role = 'origin'
 UNION
@@ -142,7 +150,7 @@ WHERE r.node_id = :node_id AND e.role = 'origin' AND r.status IN ('pending', 'pa
 ORDER BY r.erasure_id;
 
 -- name: awaited_nodes
--- Nodes among some for whose answer an erasure of this node waits.
+-- Those of the given nodes for whose answer an erasure of this node waits.
 SELECT DISTINCT r.node_id FROM erasure_recipients r JOIN erasures e ON e.erasure_id = r.erasure_id
 WHERE r.node_id = ANY (:nodes::bytea[]) AND e.role = 'origin'
   AND r.status IN ('pending', 'partial', 'unreachable')
@@ -189,7 +197,8 @@ WHERE (h.agent_id = :agent OR h.project_id = :project OR h.memory_id = ANY (:sel
 SELECT set_config('mnemesh.purging', 'on', true);
 
 -- name: begin_removal
--- As `allow_purging` and `block_holds`, in a transaction whose commit need not be on disk before the next state of the erasure.
+-- As `allow_purging` plus `block_holds` of holds.sql, with an asynchronous commit: it need not be
+-- on disk before the next state of the erasure is.
 SELECT set_config('mnemesh.purging', 'on', true), set_config('synchronous_commit', 'off', true),
        set_config('enable_seqscan', 'off', true), set_config('jit', 'off', true), pg_advisory_xact_lock_shared(776116);
 
@@ -200,7 +209,8 @@ FROM memories m LEFT JOIN embeddings e ON e.memory_id = m.id
 WHERE m.id = ANY (:ids::bytea[]);
 
 -- name: newer_rows
--- Whether rows of a scope exist that are newer than an epoch. For EXISTS the planner would scan the whole table.
+-- Whether rows of a scope exist that are newer than an epoch. For EXISTS the planner would scan the
+-- whole table.
 SELECT (SELECT count(*) > 0 FROM memories
         WHERE (agent_id = :agent AND agent_epoch > :epoch) OR (project_id = :project AND project_epoch > :epoch))
     OR (SELECT count(*) > 0 FROM diffs

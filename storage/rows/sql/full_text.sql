@@ -46,7 +46,8 @@ FROM matches m CROSS JOIN typical t
 GROUP BY m.id ORDER BY rank DESC, m.id LIMIT :limit;
 
 -- name: visible_rows
--- Of some ranked rows the first, and for a third of the limit the best by cosine and rank, if they are visible.
+-- Up to `limit` of the ranked rows, if they are visible: the first two thirds by BM25 rank, the
+-- last third by the weighted sum of cosine and rank.
 SELECT m.*, b.rank, b.score FROM (
     SELECT r.id, r.rank, e.score
     FROM unnest(:ids::bytea[], :ranks::float8[]) WITH ORDINALITY AS r (id, rank, place)
@@ -66,7 +67,7 @@ SELECT m.*, b.rank, b.score FROM (
 ORDER BY b.rank DESC, m.id;
 
 -- name: old_rows
--- Texts after an id that full-text search covers.
+-- Searchable texts after an id, locked, for the backfill of their terms.
 SELECT id, content FROM memories WHERE id::bytea > :after::bytea AND indexed_chars > 0
 ORDER BY id LIMIT :limit FOR UPDATE;
 

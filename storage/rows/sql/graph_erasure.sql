@@ -1,7 +1,8 @@
 -- For `erasure/tier_registry.py`: the rows of the knowledge graph that an erasure removes.
 
 -- name: plan_records
--- Rows of one table of the graph that belong to a scope, or were made of selected memories.
+-- Rows of the table `place` that belong to the erased agent or project, or were derived from
+-- selected memories.
 WITH made AS (
     SELECT 'entity_attributes' AS place, id::bytea AS id FROM entity_attributes WHERE id = ANY (:selected::bytea[])
     UNION ALL
@@ -25,12 +26,12 @@ WHERE r.place = :place
            SELECT h.id::text FROM entity_dependency_history h JOIN made m ON m.id = h.dependency_id)));
 
 -- name: remove_memory_entity_mentions
--- Delete links between texts and entities.
+-- Delete mentions of entities in memories.
 DELETE FROM memory_entity_mentions m USING unnest(:rids::text[]) AS r
 WHERE m.memory_id = substr(decode(r, 'hex'), 1, 16) AND m.entity_id = substr(decode(r, 'hex'), 17);
 
 -- name: remove_derived_memories
--- Delete what says which memories were made of others.
+-- Delete the records of which memories were derived from which.
 DELETE FROM derived_memories WHERE memory_id = ANY (SELECT decode(r, 'hex') FROM unnest(:rids::text[]) AS r);
 
 -- name: remove_task_meta
@@ -42,7 +43,7 @@ DELETE FROM task_meta WHERE entity_id = ANY (SELECT decode(r, 'hex') FROM unnest
 DELETE FROM entity_communities WHERE entity_id = ANY (SELECT decode(r, 'hex') FROM unnest(:rids::text[]) AS r);
 
 -- name: remove_entity_dependency_history
--- Delete changes of links.
+-- Delete history rows of links.
 DELETE FROM entity_dependency_history WHERE id = ANY (SELECT r::bigint FROM unnest(:rids::text[]) AS r);
 
 -- name: remove_ontology_contradictions
@@ -54,7 +55,7 @@ DELETE FROM ontology_contradictions WHERE id = ANY (SELECT decode(r, 'hex') FROM
 DELETE FROM entity_dependencies WHERE id = ANY (SELECT decode(r, 'hex') FROM unnest(:rids::text[]) AS r);
 
 -- name: remove_entity_attributes
--- Delete claims; their texts go with the memories.
+-- Delete claims; their texts are deleted with the memories.
 DELETE FROM entity_attributes WHERE id = ANY (SELECT decode(r, 'hex') FROM unnest(:rids::text[]) AS r);
 
 -- name: remove_entity_aspects
@@ -78,5 +79,5 @@ DELETE FROM ontology_proposals WHERE id = ANY (SELECT decode(r, 'hex') FROM unne
 DELETE FROM graphs WHERE graph_id = ANY (SELECT r::integer FROM unnest(:rids::text[]) AS r);
 
 -- name: remove_epistemic_assertions
--- Delete assertions; their texts go with the memories.
+-- Delete assertions; their texts are deleted with the memories.
 DELETE FROM epistemic_assertions WHERE id = ANY (SELECT decode(r, 'hex') FROM unnest(:rids::text[]) AS r);

@@ -1,8 +1,9 @@
 -- name: walk
--- Entities where a walk begins, and those that they link to, each with its active claims. It begins at pinned ones
--- always; of the given ones, the projects with a folder in their name, and those with a name or alias, at the first kind
--- that there is. Constraints come first and count for no limit; then what is known of the nearer entities, texts that
--- name them after their claims.
+-- A traversal of the knowledge graph: the start entities and those that they link to, each with its
+-- active claims. Start entities are the pinned ones plus the first of these sets that is not empty:
+-- the given ids, projects with a folder in their name, matches of a name or alias. Constraints come
+-- first and count toward no limit. Then nearer entities come first, and claims before the memories
+-- that mention an entity.
 WITH readable AS MATERIALIZED (
     SELECT open_graphs(:agent_id, :project_id, :projects, :confined) AS ids
 ), starts AS MATERIALIZED (

@@ -1,3 +1,6 @@
+-- A row of `graphs` is the knowledge graph of one agent in one project and epoch. An epoch is a
+-- generation of an agent or project, ended by an erasure.
+
 -- name: ensure_graph
 -- Insert the graph of an agent in a project, unless it exists.
 INSERT INTO graphs (agent_id, project_id, agent_epoch, project_epoch)
@@ -5,7 +8,8 @@ VALUES (:agent_id, :project_id, :agent_epoch, :project_epoch)
 ON CONFLICT DO NOTHING;
 
 -- name: open_graphs
--- Graphs of an agent that were not erased, in projects of the node; for a confined one only that of its project.
+-- Graphs of an agent that were not erased, in projects of this node or without one; with
+-- `confined`, only those of `project_id`.
 SELECT open_graphs(:agent_id, :project_id, :projects, :confined);
 
 -- name: owners
@@ -19,7 +23,7 @@ SELECT graph_id, project_id IS NOT DISTINCT FROM :project_id::bytea AND agent_ep
 FROM graphs WHERE agent_id = :agent_id ORDER BY graph_id FOR UPDATE;
 
 -- name: lock_all
--- Lock the graphs of some agents until the commit, in order.
+-- Lock the graphs of the given agents until the commit, in order.
 SELECT FROM graphs WHERE agent_id = ANY (:agents::bytea[]) ORDER BY graph_id FOR UPDATE;
 
 -- name: count_rows

@@ -6,8 +6,8 @@ VALUES (:memory_id, :agent_id, :project_id, :event, :old_content, :new_content,
         :changed_by, :reason, :metadata::jsonb, :created_at);
 
 -- name: of_memory
--- Events of a memory after the `number`th one of a time, oldest first. Ids are not returned, since they count
--- the events of all agents. A restricted memory has none to show.
+-- Events of a memory after a (time, number within that time) cursor, oldest first; none for a
+-- restricted memory. Ids are not returned, since they would reveal the event counts of all agents.
 SELECT memory_id, agent_id, project_id, event, old_content, new_content, changed_by, reason,
        metadata::text AS metadata, created_at, number
 FROM (SELECT *, row_number() OVER (PARTITION BY created_at ORDER BY id) AS number
@@ -16,7 +16,7 @@ WHERE (created_at, number) > (:time::timestamptz, :number::bigint)
 ORDER BY created_at, number LIMIT :limit OFFSET :offset;
 
 -- name: deleted
--- Those of some memories whose last event is a deletion.
+-- Those of the given memories whose last event is a deletion.
 SELECT DISTINCT e.memory_id, e.agent_id, e.project_id FROM memory_history e
 WHERE e.memory_id = ANY (:ids::bytea[]) AND e.event = 'deleted'
   AND NOT EXISTS (SELECT FROM memory_history l WHERE l.memory_id = e.memory_id AND l.id > e.id);

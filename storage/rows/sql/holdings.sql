@@ -1,6 +1,6 @@
 -- name: memories
--- Memories of an agent, or some by id, by agent, kind, visibility, project and state. Deleted ones, and those
--- that a tombstone or an erasure hides, are no `live_rows`.
+-- Counts of an agent's memories and of those in `ids`, by agent, kind, visibility, project and
+-- state. Rows that a tombstone or an erasure hides are not in `live_rows` and count as deleted.
 SELECT m.agent_id, m.kind, m.visibility, m.project_id, s.state, count(*) AS n, min(m.created_at) AS oldest,
        max(m.created_at) AS newest, count(m.expires_at) AS expiring
 FROM memories m LEFT JOIN live_rows l ON l.id = m.id
@@ -16,7 +16,8 @@ GROUP BY m.agent_id, m.kind, m.visibility, m.project_id, s.state
 ORDER BY m.agent_id, m.kind, m.visibility, m.project_id, s.state;
 
 -- name: copies
--- Peers that have copies of these memories (`stored`), or were sent some without an answer (`possible`).
+-- Peers that have copies of these memories (`stored`), or were sent them without an answer
+-- (`possible`).
 SELECT peer_id, count(*) FILTER (WHERE state = 'stored') AS stored,
        count(*) FILTER (WHERE state = 'possible') AS possible
 FROM holders WHERE (agent_id = :agent OR memory_id = ANY (:ids::bytea[])) AND state IN ('stored', 'possible')

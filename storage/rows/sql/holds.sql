@@ -1,5 +1,8 @@
+-- Legal holds, which keep the memories that they cover from being deleted.
+
 -- name: block_removal
--- Wait for transactions that delete rows which may come under a hold, and block new ones until commit.
+-- Wait for transactions that delete rows which may come under a hold, and block new ones until
+-- commit.
 SELECT pg_advisory_xact_lock(776116);
 
 -- name: block_holds
@@ -16,23 +19,24 @@ INSERT INTO erasure_holds (hold_id, scope_id, ground, placed_by, placed_at, revi
 VALUES (:hold_id, :scope_id, :ground, :placed_by, :now, :review_at);
 
 -- name: place_on_memories
--- Place a hold on those of some memories that exist, and lock them.
+-- Place a hold on those of the given memories that exist, and lock them.
 INSERT INTO erasure_holds (hold_id, memory_id, ground, placed_by, placed_at, review_at)
 SELECT :hold_id, id, :ground, :placed_by, :now, :review_at FROM memories
 WHERE id = ANY (:ids::bytea[]) ORDER BY id FOR KEY SHARE
 RETURNING memory_id;
 
 -- name: release
--- Release a hold; nothing for one that is released already.
+-- Release a hold; no effect on one that is already released.
 UPDATE erasure_holds SET released_at = :now WHERE hold_id = :hold_id AND released_at IS NULL;
 
 -- name: review_due
--- The number of open holds whose review is due, and the first day of one.
+-- The number of open holds whose review is due, and the earliest review date.
 SELECT count(DISTINCT hold_id)::int AS holds, min(review_at) AS since FROM erasure_holds
 WHERE released_at IS NULL AND review_at <= :now;
 
 -- name: page
--- Holds, newest first: one, the open ones, or all before a number.
+-- Holds, newest first: the one with `hold_id`, or those below `before`; released ones only with
+-- `released`.
 SELECT h.hold_id, coalesce(s.kind, 'memory') AS covers, s.ext_id, count(h.memory_id)::int AS memories,
        h.ground, h.placed_by, h.placed_at, h.review_at, h.released_at
 FROM erasure_holds h LEFT JOIN scopes s ON s.scope_id = h.scope_id

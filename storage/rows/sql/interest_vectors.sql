@@ -8,7 +8,7 @@ WHERE m.agent_id = :agent_id AND m.kind = 'cell' AND m.deleted_at IS NULL
 ORDER BY m.created_at DESC LIMIT :limit;
 
 -- name: announced_vectors
--- Vectors of memories that an agent wrote on this node and that peers in a project may know, newest first.
+-- Vectors of memories that an agent wrote on this node and shares in a project, newest first.
 SELECT e.vector FROM live_rows m CROSS JOIN LATERAL (
     SELECT vector FROM embeddings WHERE memory_id = m.id AND model = :model OFFSET 0
 ) e
@@ -17,7 +17,7 @@ WHERE m.agent_id = :agent_id AND m.kind = 'cell' AND m.origin_node = :origin
 ORDER BY m.created_at DESC LIMIT :limit;
 
 -- name: sample_vectors
--- Vectors that peers in a project may know, in id order, which is random.
+-- Vectors of memories shared in a project, in id order, which is random.
 SELECT e.vector FROM embeddings e JOIN live_rows m ON m.id = e.memory_id
 WHERE e.project_id = :project_id AND e.model = :model AND memory_announced(m, :project_id, :now)
 ORDER BY e.memory_id LIMIT :limit;

@@ -1,5 +1,8 @@
+-- Items of the key-value store: memories whose `scope_label` is the namespace and whose `source_id`
+-- is the key.
+
 -- name: by_keys
--- The items of an agent under some keys, each by the index.
+-- The items of an agent by namespace and key, with one index lookup each.
 SELECT m.* FROM unnest((SELECT :namespaces::text[]), (SELECT :keys::text[])) AS k (namespace, key)
 CROSS JOIN LATERAL (
     SELECT i.* FROM items i
@@ -9,8 +12,8 @@ CROSS JOIN LATERAL (
 ) m;
 
 -- name: newest
--- The items in a namespace and below that meet the conditions, by their last change. Versions keep its order
--- when the clock is set back.
+-- The items in a namespace and below that meet the conditions, last changed first. The order is by
+-- hybrid logical clock, so it holds when the wall clock is set back.
 WITH found AS MATERIALIZED (
     SELECT m.id, m.hlc FROM items m
     WHERE m.agent_id = :agent_id AND m.project_id IS NOT DISTINCT FROM :project_id
@@ -25,7 +28,7 @@ SELECT m.*, NULL::float8 AS score FROM found f JOIN memory_rows m ON m.id = f.id
 ORDER BY f.hlc DESC;
 
 -- name: nearest
--- The same by their cosine to a vector; without those that have no vector.
+-- As `newest`, by cosine to a vector; items without a vector are left out.
 WITH found AS MATERIALIZED (
     SELECT m.id, e.vector <#> :vector AS distance
     FROM items m JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
@@ -41,8 +44,8 @@ SELECT m.*, -f.distance AS score FROM found f JOIN memory_rows m ON m.id = f.id
 ORDER BY f.distance, m.id;
 
 -- name: namespaces
--- The namespaces with items, cut to `depth` labels, each once, in the order of their labels. The index gives
--- the next one after each, so that items of the same namespace are not read.
+-- The distinct namespaces with items, cut to `depth` labels, in the order of their labels. A skip
+-- scan of the index avoids reading all items of a namespace.
 WITH RECURSIVE stored AS (
     SELECT min(m.scope_label COLLATE "C") AS name FROM memories m
     WHERE m.agent_id = :agent_id AND m.source_type = 'store-item' AND m.deleted_at IS NULL AND m.content_hash IS NOT NULL
@@ -66,15 +69,15 @@ ORDER BY labels
 LIMIT :limit OFFSET :offset;
 
 -- name: extend
--- Set the expiry of live items.
+-- Postpone the expiry of live items.
 UPDATE memories m SET expires_at = e.expires_at
 FROM unnest(:ids::bytea[], :ends::timestamptz[]) AS e (id, expires_at)
 WHERE m.id = e.id AND m.deleted_at IS NULL AND m.expires_at < e.expires_at;
 
 -- name: replace
--- Give items new values, each with its vector and an event; the ids of those that have them. Leaves out what
--- was changed since its version was read, what was ever announced, and what is under a hold. Changes nothing
--- when a scope is not in its expected epoch.
+-- Store new values of items, each with its vector and an event; returns the ids of the updated
+-- ones. Skips items that changed since their version was read, were ever announced to peers, or are
+-- under a legal hold. Changes nothing when the agent or project is not in its expected epoch.
 WITH open_scopes AS MATERIALIZED (
     SELECT s.scope_id FROM scopes s
     JOIN unnest((SELECT :kinds::text[]), (SELECT :handles::bytea[]), (SELECT :epochs::integer[]))

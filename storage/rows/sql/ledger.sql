@@ -1,9 +1,12 @@
+-- The ledger is the node's append-only audit log, a Merkle tree. Peers witness (cosign) its signed
+-- tree heads; a fork is two heads of one log that contradict each other.
+
 -- name: lock_ledger
 -- Serialise appends. An advisory lock, because an empty ledger has no head row to lock.
 SELECT pg_advisory_xact_lock(776116);
 
 -- name: head
--- Size, root and frontier of the tree.
+-- Size, root, newest leaf and frontier (the roots of the complete subtrees) of the tree.
 SELECT size, root, last_leaf, frontier FROM ledger_head WHERE singleton;
 
 -- name: append
@@ -51,16 +54,16 @@ SELECT peer_id, cosigned_size FROM peers WHERE cosigned_size > 0 ORDER BY peer_i
 UPDATE peers SET cosigned_size = :size WHERE peer_id = :node_id AND cosigned_size < :size;
 
 -- name: forget_cosigned
--- Take no peer as a witness any more.
+-- Discard the record of which peers cosigned this node's log.
 UPDATE peers SET cosigned_size = 0 WHERE cosigned_size > 0;
 
 -- name: forks
--- Contradicting heads, those that wait for a person first.
+-- All forks, unresolved ones first.
 SELECT log_id, size, root, head, rival, seen_at, settled_at FROM ledger_forks
 ORDER BY settled_at IS NOT NULL, seen_at DESC, log_id, size;
 
 -- name: has_open_fork
--- Whether a fork of a log waits for a person.
+-- Whether a log has a fork that an operator must resolve.
 SELECT EXISTS (SELECT FROM ledger_forks WHERE log_id = :log_id AND settled_at IS NULL);
 
 -- name: insert_fork
@@ -70,15 +73,15 @@ VALUES (:log_id, :size, :root, :head, :rival, :now, :settled_at)
 ON CONFLICT (log_id, size, root) DO NOTHING;
 
 -- name: restored_at
--- The time of the newest entry after which the log went on from an older state.
+-- When the ledger last resumed from an older state: the time of its newest `restored` entry.
 SELECT convert_from(payload, 'UTF8')::jsonb ->> 'at' FROM ledger WHERE kind = 'restored' ORDER BY seq DESC LIMIT 1;
 
 -- name: settle_forks
--- A person has looked at the open forks of a log.
+-- Mark the open forks of a log as resolved by an operator.
 UPDATE ledger_forks SET settled_at = :now WHERE log_id = :log_id AND settled_at IS NULL RETURNING size;
 
 -- name: delete_witnessed
--- Take the next head of a log as its first.
+-- Delete the stored head of a log, so that its next head is accepted as the first.
 DELETE FROM witnessed_heads WHERE log_id = :log_id;
 
 -- name: role_owns_tables

@@ -1,3 +1,5 @@
+-- The log of agents' search queries (recalls), with the ids of their hits.
+
 -- name: insert_recall
 -- Log a recall, unless one of its hits was forgotten meanwhile.
 INSERT INTO recall_log (question_id, agent_id, project_id, query, memory_ids, scores, duration_ms, created_at)
@@ -14,11 +16,11 @@ WHERE (:agent_id::bytea IS NULL OR agent_id = :agent_id::bytea)
 ORDER BY id DESC LIMIT :limit OFFSET :offset;
 
 -- name: owners
--- Whose questions some are.
+-- The agent and project of each of the given logged questions.
 SELECT question_id, agent_id, project_id FROM recall_log WHERE question_id = ANY (:ids::bytea[]);
 
 -- name: delete_recalls
--- Delete old recalls, and those above the largest number.
+-- Delete up to `limit` recalls that are older than `before` or than the newest `most`.
 DELETE FROM recall_log WHERE id IN (
     SELECT id FROM recall_log
     WHERE created_at < :before OR id <= (SELECT max(id) FROM recall_log) - :most

@@ -1,3 +1,6 @@
+-- The kind `cell` is a memory as an agent stored it. `l1`, `l2` and `beacon` are summaries of
+-- clusters, and `agent` is the description of an agent.
+
 -- name: insert_memory
 -- Insert a memory; no row when a live one has the same text, source id or idempotency key.
 INSERT INTO memories (
@@ -23,8 +26,9 @@ ON CONFLICT (memory_id, model) DO UPDATE
     SET vector = excluded.vector, cluster_id = excluded.cluster_id;
 
 -- name: find_duplicate
--- The other live row that conflicts in a unique index, locked: by idempotency key, else by source or text.
--- A source keeps its memory when that has another visibility by now, an item in any case.
+-- The other live row that conflicts in a unique index, locked: by idempotency key, else by source
+-- or text. A source id matches by the visibility that its import gave, even if that was changed
+-- since; an item of the key-value store matches with any visibility.
 SELECT m.* FROM memory_rows m
 WHERE m.agent_id = :agent_id
   AND m.project_id IS NOT DISTINCT FROM :project_id
@@ -55,8 +59,8 @@ SELECT m.* FROM memory_rows m WHERE m.id = ANY (:ids::bytea[]);
 SELECT m.* FROM memory_rows m WHERE m.id = ANY (:ids::bytea[]) ORDER BY m.id FOR UPDATE OF m;
 
 -- name: plan_for_values
--- Plan the queries of this transaction with their parameter values: an isolated agent's rows are
--- best read by index, those that all agents share are not.
+-- Plan the queries of this transaction with their parameter values: an index is best for the rows
+-- of one isolated agent, but not for those that all agents share.
 SET LOCAL plan_cache_mode = force_custom_plan;
 
 -- name: search_vectors
@@ -92,8 +96,8 @@ WHERE memory_announced(m, :project_id, :now) AND m.origin_node = :node_id AND m.
 ORDER BY m.id LIMIT :limit;
 
 -- name: load_order
--- Ids of unexpired live rows with vectors, concatenated, in the order in which they are loaded: kinds
--- that are never evicted, then by recalls, then newest.
+-- Ids of unexpired live rows with vectors, concatenated, in the order in which they are loaded:
+-- kinds that are never evicted, then by recalls, then newest.
 SELECT coalesce(string_agg(f.id, ''::bytea), ''::bytea) FROM (
     SELECT m.id::bytea FROM live_rows m JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
     WHERE (m.expires_at IS NULL OR m.expires_at > :now)
@@ -117,13 +121,13 @@ FOR KEY SHARE OF m
 ON CONFLICT (memory_id) DO UPDATE SET n = memory_accesses.n + excluded.n;
 
 -- name: soft_delete
--- Mark rows as deleted; retention removes them later. `version` NULL keeps the stamps.
+-- Mark rows as deleted; retention removes them later. A `version` of NULL keeps `hlc`.
 UPDATE memories SET deleted_at = :now, updated_at = :now, updated_by = :actor, hlc = coalesce(:version::bigint, hlc)
 WHERE id = ANY (:ids::bytea[]) AND deleted_at IS NULL
 RETURNING id;
 
 -- name: supersede
--- Note the memories that replace others; NULL makes them current again.
+-- Record the memories that replace others; a successor of NULL makes a memory current again.
 UPDATE memories m SET superseded_by = s.successor, updated_at = :now, updated_by = :actor, hlc = :version
 FROM unnest(:ids::bytea[], :successors::bytea[]) AS s (id, successor) WHERE m.id = s.id;
 
@@ -154,13 +158,13 @@ WHERE m.deleted_at IS NULL
 ORDER BY m.created_at DESC LIMIT 1;
 
 -- name: ids_of_agents
--- Memories of some agents in a project, without deleted ones that a legal hold keeps.
+-- Memories of the given agents in a project, without deleted ones that a legal hold keeps.
 SELECT id FROM memories WHERE project_id = :project_id AND agent_id = ANY (:agents::bytea[])
 AND (deleted_at IS NULL OR NOT is_held(id, agent_id, project_id))
 ORDER BY id LIMIT :limit FOR UPDATE;
 
 -- name: take_over
--- Make this node the origin of some memories of an agent; their number.
+-- Make this node the origin of up to `limit` memories of an agent.
 UPDATE memories SET origin_node = :node_id WHERE id IN (
     SELECT id FROM memories WHERE agent_id = :agent_id AND kind = 'cell' AND origin_node <> :node_id
     ORDER BY id LIMIT :limit FOR UPDATE);
@@ -173,7 +177,8 @@ AND (deleted_at IS NULL OR NOT is_held(id, agent_id, project_id))
 ORDER BY id LIMIT :limit FOR UPDATE;
 
 -- name: usage_of_agent
--- The number of an agent's memories, and the bytes of their texts, tags, metadata and labels, and of earlier texts.
+-- The number of an agent's memories, and the bytes of their texts, tags, metadata and labels, and
+-- of earlier texts.
 SELECT count(*) AS memories,
        coalesce(sum(octet_length(coalesce(m.original, m.content)) + coalesce(octet_length(m.metadata::text), 0)
                     + octet_length(array_to_string(m.tags, ''))
@@ -182,7 +187,7 @@ SELECT count(*) AS memories,
 FROM memories m WHERE m.agent_id = :id AND m.kind = 'cell' AND m.origin_node = :node_id;
 
 -- name: usage_of_project
--- The same for the memories of this node's agents in a project.
+-- As `usage_of_agent`, for the memories of this node's agents in a project.
 SELECT count(*) AS memories,
        coalesce(sum(octet_length(coalesce(m.original, m.content)) + coalesce(octet_length(m.metadata::text), 0)
                     + octet_length(array_to_string(m.tags, ''))

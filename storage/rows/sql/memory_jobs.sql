@@ -1,9 +1,11 @@
+-- The queue of new memories that `node/pipeline` compares with earlier ones.
+
 -- name: newest
 -- When the newest memory with a job was stored.
 SELECT max(created_at) FROM memory_jobs;
 
 -- name: enqueue
--- Add jobs for memories of some agents that were stored since a time and have none.
+-- Add jobs for memories of the given agents that were stored since a time and have none.
 INSERT INTO memory_jobs (memory_id, agent_id, project_id, kind, created_at)
 SELECT h.memory_id, h.agent_id, h.project_id, 'judge', h.created_at FROM memory_history h
 WHERE h.created_at >= :since AND h.event = 'created' AND h.agent_id = ANY (:agents::bytea[])
@@ -13,7 +15,7 @@ ON CONFLICT (memory_id) DO NOTHING
 RETURNING created_at;
 
 -- name: release
--- Return leased jobs to the queue; those that had all their attempts are dead.
+-- Return leased jobs to the queue; those that used up their attempts become dead.
 UPDATE memory_jobs SET
     status = CASE WHEN attempts >= :attempts THEN 'dead' ELSE 'pending' END,
     failed_at = CASE WHEN attempts >= :attempts THEN :now::timestamptz END,
@@ -28,12 +30,12 @@ WHERE id IN (SELECT id FROM memory_jobs WHERE status = 'pending' AND kind = 'jud
 RETURNING id, memory_id, agent_id;
 
 -- name: complete
--- Note what was decided about some memories.
+-- Complete jobs and store the decision.
 UPDATE memory_jobs SET status = 'completed', completed_at = :now, target_id = :target_id, payload = :payload::jsonb
 WHERE id = ANY (:ids::bigint[]);
 
 -- name: settle
--- Note the answer of a person to the decision about a memory.
+-- Record a reviewer's verdict on the decision about a memory.
 UPDATE memory_jobs SET payload = payload || jsonb_build_object('review', false, 'settled', :settled::text)
 WHERE memory_id = :memory_id AND status = 'completed';
 
@@ -52,7 +54,7 @@ ORDER BY j.completed_at DESC, j.id DESC LIMIT :limit OFFSET :offset;
 SELECT status, count(*) AS jobs FROM memory_jobs GROUP BY status;
 
 -- name: dead
--- The newest jobs that failed for good.
+-- The newest jobs that failed permanently.
 SELECT memory_id, payload->>'error' AS error, attempts, failed_at FROM memory_jobs
 WHERE status = 'dead' ORDER BY failed_at DESC, id DESC LIMIT :limit;
 

@@ -1,5 +1,9 @@
+-- The kind `cell` is a memory as an agent stored it. A sequence is the conversation or file that a
+-- memory is a part of. A map is a plot of memories as points.
+
 -- name: visible_by_ids
--- Rows by id that the reader may see. The ids are a sub-select for the reason that `insert_memories` has.
+-- Rows by id that the reader may see. The sub-select hides the number of ids from the planner, so
+-- that it keeps one generic plan.
 SELECT m.* FROM live_rows m
 WHERE m.id = ANY ((SELECT :ids::bytea[])::bytea[])
   AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded);
@@ -18,7 +22,8 @@ ORDER BY m.created_at DESC, m.first_hlc DESC, m.id DESC
 LIMIT :limit OFFSET :offset;
 
 -- name: sequence_page
--- Visible memories of a sequence after a (position, first_hlc, id) cursor; those without a position are last.
+-- Visible memories of a sequence after a (position, first_hlc, id) cursor; those without a position
+-- are last.
 SELECT m.* FROM live_rows m
 WHERE memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded)
   AND m.kind = 'cell'
@@ -31,8 +36,8 @@ ORDER BY coalesce(m.position, 2147483647), m.first_hlc, m.id
 LIMIT :limit OFFSET :offset;
 
 -- name: around
--- For each place in a sequence, the visible memories of the same agent, project and scope beside it: the first of
--- each position. `place` counts from 1.
+-- For each given position in a sequence, the visible neighbours with the same agent, project and
+-- scope label: the first memory at each position. `place` is the index into the arrays, from 1.
 SELECT p.place, n.*
 FROM unnest(:agents::bytea[], :in_projects::bytea[], :labels::text[], :sequences::text[], :positions::bigint[])
      WITH ORDINALITY AS p (agent_id, project_id, scope_label, sequence, position, place)
@@ -57,7 +62,8 @@ WHERE memory_visible(m, :reader, :policy, :group, :projects, :project, :confined
 ORDER BY m.created_at, m.first_hlc, m.id LIMIT :limit;
 
 -- name: matching
--- Memories of an agent that match the filters, after an id: in any state, or without the deleted ones.
+-- Memories of an agent that match the filters, after an id: in any state, or without the deleted
+-- ones.
 SELECT m.id FROM memories m
 WHERE m.agent_id = :agent_id AND m.kind = 'cell' AND m.id::bytea > :after::bytea
   AND (:with_deleted::boolean OR m.deleted_at IS NULL) AND m.restricted_at IS NULL
@@ -87,7 +93,7 @@ WHERE agent_id = :agent_id AND kind = 'cell' AND id::bytea > :after::bytea
 ORDER BY id LIMIT :limit;
 
 -- name: map_ids
--- The newest memories of an agent, or of all, with a vector that the reader may see, and how many there are.
+-- The newest visible memories with a vector, of one agent or of all, and their total number.
 SELECT m.id, count(*) OVER () AS total FROM live_rows m
 WHERE (:agent_id::bytea IS NULL OR m.agent_id = :agent_id::bytea) AND m.kind = 'cell'
   AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded)
@@ -95,7 +101,7 @@ WHERE (:agent_id::bytea IS NULL OR m.agent_id = :agent_id::bytea) AND m.kind = '
 ORDER BY m.created_at DESC, m.first_hlc DESC, m.id LIMIT :limit;
 
 -- name: map_matches
--- Those of the memories on a map that the reader may see, match the filters and have a text in a field.
+-- Those of the memories on a map that are visible, match the filters and contain `text` in a field.
 SELECT m.id FROM live_rows m
 WHERE m.id = ANY ((SELECT :ids::bytea[])::bytea[])
   AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded)
@@ -111,7 +117,7 @@ WHERE m.id = ANY ((SELECT :ids::bytea[])::bytea[])
 SELECT memory_id, vector FROM embeddings WHERE memory_id = ANY (:ids::bytea[]) AND model = :model;
 
 -- name: map_labels
--- What is written beside the places of memories that the reader may see.
+-- The labels on a map of those of the given memories that the reader may see.
 SELECT m.id, left(m.content, :characters) AS content, m.who, m.importance, m.type, m.tags, m.pinned,
        m.source_type, m.source_id, m.created_at, m.project_id, m.agent_id
 FROM live_rows m
@@ -119,7 +125,8 @@ WHERE m.id = ANY ((SELECT :ids::bytea[])::bytea[])
   AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded);
 
 -- name: for_summary
--- Memories of an agent to read first: pinned ones, then the important and often recalled of the newest.
+-- Memories for the summary of an agent: pinned ones, then the newest `among` by importance and
+-- recall count.
 WITH newest AS MATERIALIZED (
     SELECT m.id FROM memories m
     WHERE m.agent_id = :agent_id AND m.deleted_at IS NULL ORDER BY m.created_at DESC, m.first_hlc DESC LIMIT :among

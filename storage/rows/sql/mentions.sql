@@ -1,5 +1,8 @@
+-- A mention links a memory to an entity of the knowledge graph whose name it contains.
+
 -- name: named_entities
--- Entities with some names or aliases in the graph of one scope; at most some for each name.
+-- Entities by name or alias in the graph of one agent, project and epoch; at most `most` for each
+-- name.
 SELECT n.name, e.id::bytea AS id, g.graph_id
 FROM graphs g CROSS JOIN unnest(:names::text[]) AS n (name)
 CROSS JOIN LATERAL (
@@ -17,7 +20,7 @@ SELECT m.id, m.entity_id, :graph FROM unnest(:ids::bytea[], :entities::bytea[]) 
 ON CONFLICT DO NOTHING;
 
 -- name: link_texts
--- Link entities with new names to the memories of their graph that have all words of the name in a row.
+-- Link entities with new names to the memories of their graph that contain the name as a phrase.
 INSERT INTO memory_entity_mentions (memory_id, entity_id, graph_id)
 SELECT m.id, n.entity_id, g.graph_id
 FROM unnest(:entities::bytea[], :names::text[], :terms::text[]) AS n (entity_id, name, terms)
@@ -34,7 +37,7 @@ CROSS JOIN LATERAL (
 ON CONFLICT DO NOTHING;
 
 -- name: unlink
--- Delete the links of memories; their entities.
+-- Delete the mentions of memories; returns the entity of each.
 DELETE FROM memory_entity_mentions WHERE memory_id = ANY (:ids::bytea[]) RETURNING entity_id;
 
 -- name: copy_links
@@ -44,16 +47,17 @@ SELECT memory_id, :target::bytea, graph_id, :source::bytea FROM memory_entity_me
 ON CONFLICT DO NOTHING;
 
 -- name: drop_copies
--- Delete the links that an entity got by a merge.
+-- Delete the mentions that an entity got by a merge.
 DELETE FROM memory_entity_mentions WHERE entity_id = :target AND merged_from = :source;
 
 -- name: lock_graphs_of
--- Lock the graphs of some entities until the commit, in order.
+-- Lock the graphs of the given entities until the commit, in order.
 SELECT graph_id FROM graphs WHERE graph_id IN (SELECT graph_id FROM entities WHERE id = ANY (:ids::bytea[]))
 ORDER BY graph_id FOR UPDATE;
 
 -- name: drop_unknown
--- Delete those of some entities of which nothing is known: no text, aspect, claim, link, quote or task. Pinned ones stay.
+-- Delete those of the given entities that have no mention, aspect, claim, link, assertion or task
+-- left. Pinned and archived ones stay.
 DELETE FROM entities e
 WHERE e.id = ANY (:ids::bytea[]) AND e.pinned_at IS NULL AND e.archived_at IS NULL
   AND NOT EXISTS (SELECT FROM memory_entity_mentions m WHERE m.entity_id = e.id)

@@ -1,8 +1,12 @@
+-- A diff is one signed version of a memory. A scope is an agent or a project; its epoch is a
+-- generation that an erasure ends.
+
 -- name: insert_memories
--- Insert memories with their vectors, first events and diffs. Inserts nothing when a scope is not in
--- its expected epoch; skips memories that conflict with a live text, source id or idempotency key.
--- Arrays come from sub-selects, so that their length is unknown to the planner: it keeps one generic
--- plan instead of planning again for each length, which costs more than the insert of a row.
+-- Insert memories with their vectors, first events and diffs. Inserts nothing when a scope is not
+-- in its expected epoch; skips memories that conflict with a live text, source id or idempotency
+-- key. Arrays come from sub-selects, so that their length is unknown to the planner: it keeps one
+-- generic plan instead of planning again for each length, which costs more than the insert of a
+-- row.
 WITH open_scopes AS MATERIALIZED (
     SELECT s.scope_id FROM scopes s
     JOIN unnest((SELECT :kinds::text[]), (SELECT :handles::bytea[]), (SELECT :epochs::integer[]))
@@ -55,21 +59,21 @@ SELECT id FROM added;
 SELECT request_digest FROM memories WHERE id = :id;
 
 -- name: source_digests
--- Digests of the fields that the last import from its source gave to a memory.
+-- The hash of the fields from the last import of each memory, where known.
 SELECT id, source_digest FROM memories WHERE id = ANY (:ids::bytea[]) AND source_digest IS NOT NULL;
 
 -- name: set_source_digest
--- Replace the digest of the fields that the last import from its source gave to a memory.
+-- Replace the hash of the fields from the last import of a memory.
 UPDATE memories SET source_digest = :digest WHERE id = :id;
 
 -- name: source_states
--- What the sources of memories gave last; without memories whose source is not known.
+-- The hash of the fields and the visibility from the last import of each memory, where known.
 SELECT id, source_digest AS digest, coalesce(source_visibility, visibility) AS visibility
 FROM memories WHERE id = ANY (:ids::bytea[]) AND source_digest IS NOT NULL;
 
 -- name: set_source_states
--- Set what the sources of new memories gave last. The visibility only where no other live memory is
--- that of the source already.
+-- Set the hash and the visibility from the last import of new memories. The visibility is set only
+-- where no other live memory has the same source and visibility.
 UPDATE memories m SET source_digest = g.digest,
     source_visibility = CASE WHEN NOT EXISTS (
         SELECT FROM memory_rows o

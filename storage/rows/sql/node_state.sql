@@ -7,21 +7,22 @@ SELECT value FROM node_state WHERE key = :key;
 INSERT INTO node_state (key, value) VALUES (:key, :value) ON CONFLICT (key) DO UPDATE SET value = excluded.value;
 
 -- name: put_clock
--- Replace the reserve of the clock and the time at which the node was last seen.
+-- Store the reserve (upper bound) of the hybrid logical clock, and the wall time at which the node
+-- last ran.
 INSERT INTO node_state (key, value) VALUES ('hlc_reserve', :reserve::bytea), ('last_seen_wall', :seen::bytea)
 ON CONFLICT (key) DO UPDATE SET value = excluded.value;
 
 -- name: put_new
--- Insert the value of a key that has none; waits for another transaction that does.
+-- Insert a key unless it exists; waits for a concurrent insert of it.
 INSERT INTO node_state (key, value) VALUES (:key, :value) ON CONFLICT (key) DO NOTHING;
 
 -- name: server_state
--- What the operator's checks compare: version, durability, role and clock of the server.
+-- Version, durability, standby state and clock of the server, for status checks.
 SELECT current_setting('server_version') AS version, current_setting('fsync')::boolean AS fsync,
        pg_is_in_recovery() AS standby, clock_timestamp() AS now;
 
 -- name: newest_stamp
--- The largest clock stamp of any row.
+-- The largest hybrid logical clock timestamp of any memory, diff, tombstone or fence.
 SELECT greatest(
     coalesce((SELECT max(hlc) FROM memories), 0),
     coalesce((SELECT max(hlc) FROM diffs), 0),
@@ -34,7 +35,7 @@ SELECT greatest(
 SELECT current_setting('transaction_read_only') = 'off';
 
 -- name: sort_on_disk
--- Let the sorts of this transaction use files from 64 kB on.
+-- Make the sorts of this transaction spill to disk above 64 kB.
 SELECT set_config('work_mem', '64kB', true);
 
 -- name: probe_space
@@ -46,7 +47,7 @@ SELECT count(DISTINCT repeat('x', 1900) || number) FROM generate_series(1, 4200)
 DELETE FROM node_state WHERE key = :key;
 
 -- name: describe
--- What a backup states about the database; the snapshot is valid until the transaction ends.
+-- The database's metadata for a backup; the snapshot is valid until the transaction ends.
 SELECT pg_export_snapshot() AS snapshot, current_setting('server_version_num')::int AS postgresql,
        m.version AS schema, m.compat,
        (SELECT count(*) FROM memories WHERE deleted_at IS NULL AND kind = 'cell') AS memories,
@@ -55,5 +56,6 @@ SELECT pg_export_snapshot() AS snapshot, current_setting('server_version_num')::
 FROM public.schema_migrations m ORDER BY m.version DESC LIMIT 1;
 
 -- name: skip_numbers
--- Leave a gap in the numbers of deletions, so that none is given twice after a restore.
+-- Advance the sequence that numbers deletions by `gap`, so that no number is reused after a
+-- restore.
 SELECT setval('recv_seq', nextval('recv_seq') + :gap);

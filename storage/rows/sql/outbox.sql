@@ -1,3 +1,5 @@
+-- The transactional outbox: frames that are sent to a peer until it acknowledges them.
+
 -- name: insert_frame
 -- Add a frame for a peer, unless one about the same subject exists.
 INSERT INTO outbox (topic, peer, project_id, subject, body, priority, not_before, created_at)
@@ -26,7 +28,8 @@ UPDATE outbox SET state = 'sent', attempts = attempts + 1, not_before = :retry_a
 WHERE id = ANY (:ids::bigint[]) AND state IN ('ready', 'sent');
 
 -- name: mark_done
--- Record the peer's acknowledgement. For a head that was not sent, it is that of the one which it replaced.
+-- Record the peer's acknowledgement. A ledger head that was not sent yet stays: the acknowledgement
+-- is for the head that it replaced.
 UPDATE outbox SET state = 'done', done_at = :now
 WHERE topic = :topic AND peer = :peer AND subject = ANY (:subjects::bytea[]) AND state <> 'done'
   AND (topic <> 'ledger.head' OR state = 'sent')
@@ -42,7 +45,7 @@ WHERE topic = 'gossip.revision' AND peer = :peer AND subject = :memory_id AND bo
 UPDATE outbox SET not_before = :now WHERE peer = :peer AND state IN ('ready', 'sent') AND not_before > :now;
 
 -- name: release
--- Give up the frames of peers that left for good.
+-- Abandon the frames of peers that left permanently.
 UPDATE outbox SET state = 'released', done_at = :now
 WHERE peer = ANY (:peers::bytea[]) AND state IN ('ready', 'sent');
 
@@ -61,7 +64,7 @@ GROUP BY peer ORDER BY oldest, peer LIMIT :limit;
 SELECT peer, state FROM outbox WHERE topic = :topic AND subject = :subject ORDER BY peer;
 
 -- name: delete_done
--- Delete frames that were acknowledged or given up before a time.
+-- Delete frames that were acknowledged or abandoned before a time.
 DELETE FROM outbox WHERE id IN (
     SELECT id FROM outbox WHERE state IN ('done', 'released') AND done_at < :before ORDER BY id LIMIT :limit
 ) RETURNING id;

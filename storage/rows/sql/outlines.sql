@@ -1,11 +1,14 @@
+-- Summaries of the knowledge graph. An entity has aspects (topics), an aspect has claims
+-- (statements); a slot is a group and claim key with all its values.
+
 -- name: resembling_entity
--- The active entity whose name begins with a text, or contains it; the one that changed last of several.
+-- The active entity whose name begins with `name`, else contains it; of several, the last changed.
 SELECT * FROM entities
 WHERE graph_id = ANY (:graphs::integer[]) AND archived_at IS NULL AND position(:name::text IN canonical_name) > 0
 ORDER BY position(:name::text IN canonical_name) = 1 DESC, updated_at DESC, canonical_name, id LIMIT 1;
 
 -- name: ranked_entities
--- Active entities, pinned ones first, then by the number of texts that name them, or by their last change.
+-- Active entities, pinned ones first, then the most mentioned; with `latest`, last changed first.
 SELECT id::bytea AS id FROM entities
 WHERE graph_id = ANY (:graphs::integer[]) AND archived_at IS NULL
   AND (:types::text[] IS NULL OR entity_type = ANY (:types::text[]))
@@ -16,7 +19,8 @@ ORDER BY CASE WHEN NOT :latest::boolean THEN pinned_at END DESC NULLS LAST,
 LIMIT :limit OFFSET :offset;
 
 -- name: entity_summaries
--- Entities with the numbers of texts that name them, of their active aspects, claims and links, and the state of tasks.
+-- Entities with the counts of their mentions and active aspects, claims and links, and their task
+-- state.
 SELECT e.*, t.status, t.expires_at, t.retention_until, t.completed_at, a.n AS aspects, c.attributes, c.constraints,
        i.incoming, o.outgoing
 FROM unnest(:ids::bytea[]) WITH ORDINALITY AS r (id, place) JOIN entities e ON e.id = r.id
@@ -36,7 +40,8 @@ CROSS JOIN LATERAL (SELECT count(*) AS outgoing FROM entity_dependencies d
 ORDER BY r.place;
 
 -- name: slots_of
--- The slots of some aspects with the numbers of their values; the preview is the most important active one.
+-- The slots of the given aspects with the numbers of their values; the preview is the most
+-- important active one.
 SELECT aspect_id, group_key, claim_key, count(*) FILTER (WHERE status = 'active' AND kind = 'attribute') AS attributes,
        count(*) FILTER (WHERE status = 'active' AND kind = 'constraint') AS constraints,
        count(*) FILTER (WHERE status = 'superseded') AS superseded, max(updated_at) AS updated_at,
@@ -46,7 +51,7 @@ FROM claims WHERE aspect_id = ANY (:aspects::bytea[]) AND graph_id = ANY (:graph
 GROUP BY aspect_id, group_key, claim_key ORDER BY group_key, claim_key;
 
 -- name: claims_page
--- Claims of an aspect, or of one path in it, the newest first.
+-- Claims of an aspect, newest first; a filter of NULL matches all.
 SELECT * FROM claims
 WHERE aspect_id = :aspect_id AND graph_id = ANY (:graphs::integer[])
   AND (:group_key::text IS NULL OR group_key = :group_key) AND (:claim_key::text IS NULL OR claim_key = :claim_key)
@@ -55,7 +60,7 @@ WHERE aspect_id = :aspect_id AND graph_id = ANY (:graphs::integer[])
 ORDER BY created_at DESC, version DESC, id LIMIT :limit OFFSET :offset;
 
 -- name: links_page
--- Active links of an entity to active ones, the strongest first.
+-- Active links between an entity and other active entities, strongest first.
 SELECT d.id, d.dependency_type, d.strength, d.confidence, d.reason, d.source_entity_id, s.name AS source_entity_name,
        d.target_entity_id, t.name AS target_entity_name, d.created_at, d.updated_at
 FROM entity_dependencies d JOIN entities s ON s.id = d.source_entity_id JOIN entities t ON t.id = d.target_entity_id
@@ -65,7 +70,8 @@ WHERE ((d.source_entity_id = :entity_id AND :outgoing::boolean) OR (d.target_ent
 ORDER BY d.strength DESC, d.id LIMIT :limit;
 
 -- name: graph_totals
--- Numbers of active rows, and of texts that name an entity; `used` are those that are a claim or gave one.
+-- Counts of active rows, and of memories that mention an entity; `used` counts those of them that
+-- are a claim or the source of one.
 WITH texts AS MATERIALIZED (
     SELECT DISTINCT memory_id FROM memory_entity_mentions WHERE graph_id = ANY (:graphs::integer[])
 )

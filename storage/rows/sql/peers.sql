@@ -1,3 +1,6 @@
+-- `recv_seq` numbers the deletions that a node has stored; `sync_marks` has the cursors of their
+-- sync with each peer. A profile lists a node's interests as vectors.
+
 -- name: upsert_profile
 -- Store the interest profile of a peer in a project unless a newer one is stored.
 INSERT INTO profiles (project_id, node_id, version, body) VALUES (:project_id, :node_id, :version, :body)
@@ -9,7 +12,8 @@ ON CONFLICT (project_id, node_id) DO UPDATE SET version = excluded.version, body
 SELECT body FROM profiles ORDER BY project_id, node_id;
 
 -- name: drop_profiles
--- Delete profiles in a project that are too old, or older than the deletion of a memory of their node.
+-- Delete profiles in a project that are older than `oldest`, or than the deletion of a memory that
+-- their node wrote.
 WITH deletions AS MATERIALIZED (
     SELECT home_node, max(hlc) AS hlc FROM tombstones
     WHERE project_id = :project_id AND created_at < :before
@@ -21,8 +25,8 @@ DELETE FROM profiles p WHERE p.project_id = :project_id AND (p.version < :oldest
 RETURNING p.node_id;
 
 -- name: upsert_keys
--- Store the public keys of a peer for erasure documents and tree heads. Those that they replace are appended
--- to a value of `node_state`, 64 bytes for each change.
+-- Store the public keys of a peer for erasure documents and tree heads. The replaced keys are
+-- appended to a value of `node_state`, 64 bytes for each change.
 WITH replaced AS (
     INSERT INTO node_state (key, value)
     SELECT 'former_keys:' || encode(peer_id, 'hex'), erasure_key::bytea || ledger_key::bytea FROM peers
@@ -47,7 +51,7 @@ SELECT pg_advisory_xact_lock(hashtextextended('mnemesh.peer_keys', 0));
 SELECT peer_id, erasure_key, ledger_key FROM peers ORDER BY peer_id;
 
 -- name: insert_members
--- Add members of a project that do not exist.
+-- Add members of a project, skipping existing ones.
 INSERT INTO members (project_id, node_id)
 SELECT :project_id::bytea, node_id FROM unnest(:nodes::bytea[]) AS n (node_id) ON CONFLICT DO NOTHING;
 
@@ -57,17 +61,17 @@ UPDATE members SET status = :status
 WHERE node_id = :node_id AND status <> 'decommissioned' AND status <> :status;
 
 -- name: decommission
--- Remove members from a project for good.
+-- Remove members from a project permanently.
 UPDATE members SET status = 'decommissioned'
 WHERE project_id = :project_id AND node_id = ANY (:nodes::bytea[]) AND status <> 'decommissioned';
 
 -- name: members_among
--- Those of some nodes that have not been removed from a project here.
+-- Those of the given nodes that have not been removed from a project here.
 SELECT node_id FROM members
 WHERE project_id = :project_id AND node_id = ANY (:ids::bytea[]) AND status <> 'decommissioned' ORDER BY node_id;
 
 -- name: dead_members
--- Nodes that were judged dead.
+-- Nodes with the status `dead`.
 SELECT DISTINCT node_id FROM members WHERE status = 'dead';
 
 -- name: synced_before
@@ -79,11 +83,12 @@ SELECT peer_id FROM sync_marks WHERE project_id = :project_id;
 SELECT received_recv_seq FROM sync_marks WHERE peer_id = :peer_id AND project_id = :project_id;
 
 -- name: set_acked
--- The newest local `recv_seq` that a peer confirmed; smaller after the peer restored a backup.
+-- Store the newest local `recv_seq` that a peer acknowledged; it falls when the peer restored a
+-- backup.
 INSERT INTO sync_marks (peer_id, project_id, acked_recv_seq) VALUES (:peer_id, :project_id, :seq)
 ON CONFLICT (peer_id, project_id) DO UPDATE SET acked_recv_seq = excluded.acked_recv_seq;
 
 -- name: set_received
--- The newest `recv_seq` of a peer whose tombstones are stored here.
+-- Store the newest `recv_seq` of a peer whose tombstones are stored here.
 INSERT INTO sync_marks (peer_id, project_id, received_recv_seq) VALUES (:peer_id, :project_id, :seq)
 ON CONFLICT (peer_id, project_id) DO UPDATE SET received_recv_seq = excluded.received_recv_seq;

@@ -1,5 +1,7 @@
+-- Proposals: pending and past operations on the knowledge graph.
+
 -- name: insert_proposals
--- Insert proposals. A parameter for each column is an array, so that a batch is one statement.
+-- Insert proposals. Each column is passed as an array, so that a batch is one statement.
 INSERT INTO ontology_proposals (id, graph_id, operation, status, payload, confidence, rationale, evidence, risk,
                                 source_kind, source_id, source_path, source_root, created_by, settled_by, result,
                                 memory_ids, created_at, updated_at)
@@ -24,14 +26,14 @@ WHERE memory_ids @> ARRAY[:memory_id::bytea] AND source_id = :text AND graph_id 
   AND NOT is_restricted(memory_ids) ORDER BY created_at, id;
 
 -- name: proposals_page
--- Proposals, those that changed last first.
+-- Proposals, last changed first.
 SELECT * FROM ontology_proposals
 WHERE graph_id = ANY (:graphs::integer[]) AND (:status::text IS NULL OR status = :status)
   AND (:operation::text IS NULL OR operation = :operation) AND NOT is_restricted(memory_ids)
 ORDER BY updated_at DESC, id LIMIT :limit OFFSET :offset;
 
 -- name: settle_proposal
--- Store the end of a pending proposal.
+-- Store the outcome of a pending proposal.
 UPDATE ontology_proposals
 SET status = :status, settled_by = :settled_by, result = :result::text::json, memory_ids = :memory_ids, updated_at = :now
 WHERE id = :id AND status = 'pending';

@@ -18,8 +18,8 @@ DELETE FROM reembeddings;
 SELECT model, count(*) AS n FROM embeddings GROUP BY model ORDER BY model;
 
 -- name: remaining
--- The number and total length of memories with a vector of the old model and none of the new. Those of an
--- unfinished erasure are left out.
+-- The number and total length of memories with a vector of the old model and none of the new. Those
+-- of an unfinished erasure are left out.
 SELECT count(*) AS rows, coalesce(sum(length(m.content)), 0) AS characters
 FROM embeddings e JOIN memories m ON m.id = e.memory_id
 WHERE e.model = :old_model
@@ -31,7 +31,7 @@ WHERE e.model = :old_model
                   WHERE s.kind = 'project' AND s.ext_id = m.project_id AND s.closed_epoch >= m.project_epoch);
 
 -- name: page
--- Such memories after an id.
+-- The memories that `remaining` counts, after an id.
 SELECT m.id, m.content FROM embeddings e JOIN memories m ON m.id = e.memory_id
 WHERE e.model = :old_model AND e.memory_id > :after
   AND NOT EXISTS (SELECT FROM embeddings n WHERE n.memory_id = e.memory_id AND n.model = :new_model)
@@ -43,7 +43,7 @@ WHERE e.model = :old_model AND e.memory_id > :after
 ORDER BY e.memory_id LIMIT :limit;
 
 -- name: insert_vector
--- The new vector of a memory, if the memory still exists.
+-- Insert the new vector of a memory, if the memory still exists.
 INSERT INTO embeddings (memory_id, agent_id, project_id, model, vector)
 SELECT m.id, m.agent_id, m.project_id, :model, :vector FROM memories m WHERE m.id = :id
 ON CONFLICT DO NOTHING;

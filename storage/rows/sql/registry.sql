@@ -1,3 +1,5 @@
+-- A card is the signed record of an agent's public key and its home, the node that hosts it.
+
 -- name: upsert_agent
 -- Insert or update an agent of this node.
 INSERT INTO agents (agent_id, name, description, read_policy, policy_group, project_id)
@@ -31,7 +33,8 @@ RETURNING project_id;
 SELECT project_id, name, public_key, acl, acl_version FROM projects ORDER BY name;
 
 -- name: upsert_card
--- Replace an agent card by a newer one, or insert it unless its home node has too many.
+-- Replace an agent card by a newer one, or insert it unless its home node has `limit` cards in the
+-- project.
 INSERT INTO agent_cards (agent_id, agent_handle, project_id, home_node, public_key, hlc, wire, name)
 SELECT :agent_id::bytea, :agent_handle, :project_id::bytea, :home_node::bytea, :public_key, :hlc, :wire, :name
 WHERE (SELECT count(*) FROM agent_cards WHERE project_id = :project_id::bytea AND home_node = :home_node::bytea)

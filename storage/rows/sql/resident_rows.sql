@@ -1,3 +1,5 @@
+-- Comparisons of the stored rows with the hot graph, the HNSW index in memory.
+
 -- name: stamp
 -- The state of the database for a snapshot of the hot graph: cluster identity, oldest running
 -- transaction, newest tombstone or fence, ledger size.
@@ -14,9 +16,9 @@ FROM live_rows m JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
 WHERE m.expires_at IS NULL OR m.expires_at > :now;
 
 -- name: changed
--- Live rows that were written by a transaction that had not ended at `xid`. A vector changes only with its
--- memory; its own row also changes with its cluster. Beyond 2 * 10^9 transactions the comparison would wrap
--- around, so all rows are returned.
+-- Live rows that were written by a transaction that had not ended at `xid`. Only the memory's row
+-- is checked: a vector changes only with its memory, while its own row also changes with its
+-- cluster. Beyond 2 * 10^9 transactions the comparison would wrap around, so all rows are returned.
 SELECT m.id FROM memories w CROSS JOIN LATERAL (
     SELECT m.id FROM live_rows m JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
     WHERE m.id = w.id OFFSET 0
@@ -31,8 +33,8 @@ WHERE :after::bytea IS NULL OR m.id > :after
 ORDER BY m.id LIMIT :limit;
 
 -- name: without_vector
--- Live rows without a vector of the model, after an id. Summaries, and items of which nothing is searched,
--- have none and are left out.
+-- Live rows without a vector of the model, after an id. Summaries, and key-value items without
+-- searchable text, never have one and are left out.
 SELECT m.* FROM live_rows m
 WHERE m.storage_form IS DISTINCT FROM ''
   AND NOT EXISTS (SELECT FROM embeddings e WHERE e.memory_id = m.id AND e.model = :model)
@@ -59,7 +61,7 @@ UPDATE embeddings e SET agent_id = m.agent_id, project_id = m.project_id
 FROM memories m WHERE m.id = e.memory_id AND e.memory_id = ANY (:ids::bytea[]);
 
 -- name: states
--- Why memories are not live: no row, deleted, tombstoned, or of a closed epoch.
+-- Why memories are not live: no row, soft-deleted, tombstoned, or of an erased agent or project.
 SELECT asked.id,
        m.id IS NOT NULL AS has_row,
        m.deleted_at IS NOT NULL AS deleted,

@@ -1,6 +1,9 @@
+-- Corrects hybrid logical clock timestamps (`hlc`) that lie in the future because this node's clock
+-- was ahead. `latest` is the newest timestamp that is valid.
+
 -- name: restamp_memories
--- Give this node's memories with a later stamp than one new stamps after `base`, in the same order. Times
--- after now become earlier by `ahead`.
+-- Renumber this node's memories after `latest`, in the same order, to follow `base`. Times after
+-- `now` are moved back by `ahead`.
 WITH due AS MATERIALIZED (
     SELECT id, hlc FROM memories WHERE hlc > :latest AND origin_node = :node_id ORDER BY hlc, id LIMIT :limit FOR UPDATE
 ), ranked AS MATERIALIZED (
@@ -17,22 +20,23 @@ FROM ranked r WHERE m.id = r.id
 RETURNING m.id;
 
 -- name: unstamp_held
--- Give memories with a later stamp that are under a legal hold the earliest one, and delete their diffs.
+-- Set the timestamps of memories after `latest` that are under a legal hold to 0, and delete their
+-- diffs.
 WITH held AS (
     UPDATE memories SET hlc = 0, first_hlc = 0 WHERE hlc > :latest AND is_held(id, agent_id, project_id) RETURNING id
 )
 DELETE FROM diffs WHERE memory_id IN (SELECT id FROM held);
 
 -- name: memories_after
--- Memories with a later stamp, locked.
+-- Memories with a timestamp after `latest`, locked.
 SELECT id FROM memories WHERE hlc > :latest ORDER BY id LIMIT :limit FOR UPDATE;
 
 -- name: drop_withdrawals
--- Delete withdrawals with a later stamp.
+-- Delete withdrawals (revocations of sharing) with a timestamp after `latest`.
 DELETE FROM withdrawals WHERE hlc > :latest;
 
 -- name: limit_deletions
--- Lower the stored stamps of tombstones and fences to a latest one; their signed records stay.
+-- Lower the stored timestamps of tombstones and fences to `latest`; their signed records stay.
 WITH fenced AS (
     UPDATE fences SET hlc = least(hlc, :latest), hlc_floor = least(hlc_floor, :latest)
     WHERE hlc > :latest OR hlc_floor > :latest
@@ -40,5 +44,5 @@ WITH fenced AS (
 UPDATE tombstones SET hlc = :latest WHERE hlc > :latest;
 
 -- name: drop_cards
--- Delete cards with a later stamp.
+-- Delete agent cards with a timestamp after `latest`.
 DELETE FROM agent_cards WHERE hlc > :latest;

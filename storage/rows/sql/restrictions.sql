@@ -1,11 +1,15 @@
+-- Restriction of processing (GDPR). `restricted_at = deleted_at` marks a memory that was
+-- soft-deleted only to restrict it.
+
 -- name: restrict
--- Restrict memories; `hidden` are those that this transaction deleted for it, the others were deleted before.
+-- Restrict memories; `hidden` are those that this transaction soft-deleted, the others were deleted
+-- before.
 UPDATE memories SET restricted_at = CASE WHEN id = ANY (:hidden::bytea[]) THEN deleted_at
                                          ELSE greatest(:now, deleted_at + interval '1 microsecond') END
 WHERE id = ANY (:ids::bytea[]) AND restricted_at IS NULL RETURNING id;
 
 -- name: lift
--- Lift the restriction of a memory; whether it was deleted for that alone.
+-- Lift the restriction of a memory; returns whether it was soft-deleted only for the restriction.
 WITH due AS MATERIALIZED (
     SELECT id, deleted_at = restricted_at AS was_live FROM memories
     WHERE id = :id AND restricted_at IS NOT NULL FOR UPDATE
@@ -13,7 +17,7 @@ WITH due AS MATERIALIZED (
 UPDATE memories m SET restricted_at = NULL FROM due WHERE m.id = due.id RETURNING due.was_live;
 
 -- name: among
--- Those of some memories that are restricted.
+-- Those of the given memories that are restricted.
 SELECT id FROM memories WHERE id = ANY (:ids::bytea[]) AND restricted_at IS NOT NULL;
 
 -- name: page

@@ -1,3 +1,7 @@
+-- The steps of retention. A row is exempt while it is under a legal hold or restricted, or its
+-- agent or project is being erased. A diff is one signed version of a memory; a holder is a peer
+-- with a copy.
+
 -- name: expired
 -- Expired live rows that are not exempt, oldest first, locked.
 WITH exempt AS MATERIALIZED (SELECT memory_id, kind, ext_id FROM retention_exemptions)
@@ -21,7 +25,7 @@ LIMIT :limit
 FOR UPDATE OF m SKIP LOCKED;
 
 -- name: agents_of
--- The agent of each of some memories.
+-- The agent of each of the given memories.
 SELECT id, agent_id FROM memories WHERE id = ANY (:ids::bytea[]);
 
 -- name: count_deferred
@@ -73,7 +77,7 @@ WITH exempt AS MATERIALIZED (SELECT kind, ext_id FROM retention_exemptions), due
 DELETE FROM ontology_proposals p USING due WHERE p.id = due.id AND p.updated_at < :before;
 
 -- name: delete_link_events
--- Delete old changes of links, unless they are exempt.
+-- Delete old history rows of links between entities, unless they are exempt.
 WITH exempt AS MATERIALIZED (SELECT kind, ext_id FROM retention_exemptions), due AS MATERIALIZED (
     SELECT h.id FROM entity_dependency_history h JOIN graphs g ON g.graph_id = h.graph_id
     WHERE h.created_at < :before
@@ -84,14 +88,15 @@ WITH exempt AS MATERIALIZED (SELECT kind, ext_id FROM retention_exemptions), due
 DELETE FROM entity_dependency_history h USING due WHERE h.id = due.id AND h.created_at < :before;
 
 -- name: delete_erasure_names
--- Delete the names of erased agents and projects whose time is over.
+-- Delete the encrypted names of erased agents and projects after `name_until`.
 UPDATE erasures SET sealed_name = NULL, name_until = NULL WHERE erasure_id IN (
     SELECT erasure_id FROM erasures WHERE name_until < :before
     ORDER BY name_until LIMIT :limit FOR UPDATE SKIP LOCKED
 );
 
 -- name: delete_leaves
--- Delete what the leaf keys of old erasures open, unless the erasure waits for receipts or a legal hold.
+-- Delete the Merkle leaves and encrypted names of old erasures, unless the erasure waits for
+-- receipts or a legal hold. `keyed` are the erasures that still have a leaf key.
 WITH ended AS (
     SELECT e.erasure_id FROM erasures e
     WHERE e.completed_at < :before AND (e.state = 'closed' OR (e.state = 'certified' AND e.role = 'peer'))
@@ -106,14 +111,14 @@ UPDATE erasures SET sealed_name = NULL, name_until = NULL WHERE erasure_id IN (S
 RETURNING erasure_id;
 
 -- name: delete_requests
--- Delete requests of persons that were answered long ago.
+-- Delete data subject requests that were answered before a time.
 DELETE FROM subject_requests WHERE number IN (
     SELECT number FROM subject_requests WHERE decided_at < :before
     ORDER BY decided_at LIMIT :limit FOR UPDATE SKIP LOCKED
 );
 
 -- name: delete_holds
--- Delete holds that were released long ago.
+-- Delete legal holds that were released before a time.
 DELETE FROM erasure_holds WHERE hold_id IN (
     SELECT DISTINCT hold_id FROM erasure_holds WHERE released_at < :before ORDER BY hold_id LIMIT :limit
 );
@@ -146,7 +151,7 @@ WITH due AS MATERIALIZED (
 DELETE FROM diffs d USING due WHERE d.diff_id = due.diff_id AND d.drop_after < :before;
 
 -- name: delete_seen
--- Delete the state of walks past `drop_after`.
+-- Delete the forwarding state of diffs past `drop_after`.
 WITH due AS MATERIALIZED (
     SELECT diff_id FROM seen WHERE drop_after < :before
     ORDER BY drop_after, diff_id LIMIT :limit FOR UPDATE SKIP LOCKED
@@ -158,8 +163,8 @@ DELETE FROM seen s USING due WHERE s.diff_id = due.diff_id AND s.drop_after < :b
 SELECT set_config('mnemesh.purging', 'on', true);
 
 -- name: compact_deliveries
--- Delete old deliveries that no other row depends on: the diff is deleted and marked, the copy has a
--- holder row, and the memory has no tombstone.
+-- Delete old deliveries that no other row depends on: the diff is deleted and marked, the copy has
+-- a holder row, and the memory has no tombstone.
 WITH due AS MATERIALIZED (
     SELECT d.seq FROM deliveries d
     WHERE d.at < :before
@@ -188,7 +193,7 @@ WHERE k.diff_id = due.diff_id AND k.mark = due.mark
   AND NOT EXISTS (SELECT FROM deliveries d WHERE d.diff_id = k.diff_id);
 
 -- name: end_idle_a2a_tasks
--- End open tasks that did not change for 7 days: nobody follows them.
+-- Fail open tasks that did not change for 7 days: no client follows them.
 UPDATE a2a_tasks SET state = 'failed', updated_at = :now::timestamptz
 WHERE task_id IN (SELECT task_id FROM a2a_tasks
                   WHERE state = 'working' AND updated_at < :now::timestamptz - interval '7 days'
@@ -206,10 +211,10 @@ WHERE a.task_id = due.task_id AND a.state IN ('completed', 'failed', 'canceled',
   AND a.updated_at < :before;
 
 -- name: collect_tombstones
--- Delete stable tombstones and raise the floor of their project. A tombstone is stable when it is old
--- enough, its memory is purged here, all members and the home node of the memory acknowledged it, and
--- each recipient of its erasure has a final status. The floor is the largest stamp below which all are
--- stable; only tombstones up to the floor are deleted.
+-- Delete stable tombstones and raise the floor of their project. A tombstone is stable when it is
+-- old enough, its memory is purged here, all members and the home node of the memory acknowledged
+-- it, and each recipient of its erasure has a final status. The floor is the largest timestamp
+-- below which all are stable; only tombstones up to the floor are deleted.
 WITH acked AS MATERIALIZED (
     SELECT m.project_id, min(coalesce(s.acked_recv_seq, 0)) AS seq
     FROM members m LEFT JOIN sync_marks s ON s.peer_id = m.node_id AND s.project_id = m.project_id
@@ -252,7 +257,7 @@ WHERE t.recv_seq = due.recv_seq AND t.purged_at IS NOT NULL AND t.created_at < :
 RETURNING t.memory_id;
 
 -- name: delete_selected
--- Delete the entries of memories in selections.
+-- Delete the records that these memories were selected for an erasure.
 DELETE FROM selected_memories WHERE memory_id = ANY (:ids::bytea[]);
 
 -- name: delete_holders
@@ -264,8 +269,8 @@ DELETE FROM holders WHERE memory_id = ANY (:ids::bytea[]);
 DELETE FROM deliveries WHERE memory_id = ANY (:ids::bytea[]);
 
 -- name: count_due
--- Rows past their time by step, and those of them that stay: under a legal hold, of a scope that is being
--- erased, or needed until every member has the deletion.
+-- Overdue rows by step, and how many of them are deferred: exempt, or needed until every member has
+-- the deletion.
 WITH exempt AS MATERIALIZED (SELECT memory_id, kind, ext_id FROM retention_exemptions), due AS (
     SELECT CASE WHEN m.deleted_at IS NULL THEN 'expired_memories' ELSE 'soft_deleted' END AS step,
            EXISTS (SELECT FROM exempt k WHERE k.memory_id = m.id
@@ -331,7 +336,7 @@ WITH exempt AS MATERIALIZED (SELECT memory_id, kind, ext_id FROM retention_exemp
 SELECT step, count(*) AS due, count(*) FILTER (WHERE stays) AS held FROM due GROUP BY step;
 
 -- name: oldest_unacknowledged
--- When the oldest tombstone was written that a member does not have yet.
+-- The write time of the oldest tombstone that a member has not acknowledged.
 SELECT min(t.created_at) FROM tombstones t
 JOIN members m ON m.project_id = t.project_id AND m.node_id <> :node_id AND m.status <> 'decommissioned'
 LEFT JOIN sync_marks s ON s.peer_id = m.node_id AND s.project_id = m.project_id

@@ -1,3 +1,8 @@
+-- A scope is an agent or a project; `ext_id` is its raw id, its handle a keyed hash of that. An
+-- epoch is a generation of a scope, closed by an erasure; a fence is the signed record that blocks
+-- its writes. `plan_*` lists the record ids (`rid`) that an erasure removes, `remove_*` deletes
+-- them.
+
 -- name: ensure_scope
 -- Insert a scope in its first epoch, unless it exists.
 INSERT INTO scopes (kind, ext_id, handle, open_epoch) VALUES (:kind, :ext_id, :handle, 1)
@@ -8,7 +13,8 @@ ON CONFLICT DO NOTHING;
 SELECT scope_id, open_epoch, closed_epoch, moved_to FROM scopes WHERE kind = :kind AND handle = :handle FOR SHARE;
 
 -- name: closed_epochs
--- The last closed epoch of each of some scopes, by this node's erasures and by fences of peers.
+-- The last closed epoch of each of the given scopes, by this node's erasures and by fences of
+-- peers.
 SELECT handle, max(epoch) AS epoch FROM (
     SELECT handle, closed_epoch AS epoch FROM scopes WHERE handle = ANY (:handles::bytea[]) AND closed_epoch > 0
     UNION ALL
@@ -30,7 +36,8 @@ UPDATE scopes SET open_epoch = closed_epoch + 1, ext_id = :ext_id WHERE scope_id
 RETURNING open_epoch;
 
 -- name: follow_reopening
--- Open the epoch of a project that another node reopened, if the one before is closed or nothing is in it.
+-- Open the epoch of a project that another node reopened, if the previous epoch is closed here or
+-- the project has no memories.
 UPDATE scopes SET open_epoch = :epoch, closed_epoch = :epoch - 1, ext_id = :ext_id::bytea
 WHERE scope_id = :scope_id
   AND (open_epoch IS NULL AND closed_epoch = :epoch - 1
@@ -47,7 +54,8 @@ UPDATE scopes s SET ext_id = NULL WHERE s.scope_id = :scope_id AND s.open_epoch 
 AND NOT EXISTS (SELECT FROM erasure_holds h WHERE h.scope_id = s.scope_id AND h.released_at IS NULL);
 
 -- name: set_move
--- The node that an agent moves to, and the stamp that the cards of that home exceed; NULL: it is here.
+-- Store the node that an agent moves to, and the timestamp that the cards of that node must exceed;
+-- NULL: the agent is hosted here.
 UPDATE scopes SET moved_to = :home, moved_hlc = :hlc WHERE scope_id = :scope_id;
 
 -- name: moves
@@ -86,12 +94,12 @@ SELECT scope_id, kind, ext_id, handle, open_epoch, closed_epoch FROM scopes WHER
 SELECT scope_id, kind, ext_id, handle, open_epoch, closed_epoch FROM scopes ORDER BY scope_id FOR UPDATE;
 
 -- name: set_handle
--- Replace the handle of a scope; that of its name is of the old key, too.
+-- Replace the handle of a scope, and clear the hash of its name, which was made with the old key.
 UPDATE scopes SET handle = :handle, name_handle = NULL WHERE scope_id = :scope_id;
 
 -- name: plan_memories
--- Memories of a scope, or selected ones; descriptions of agents included, summaries not. Those under a
--- legal hold are kept; without any hold no row is checked.
+-- Memories of a scope, or selected ones; descriptions of agents included, summaries not. Those
+-- under a legal hold are kept; without any hold no row is checked.
 SELECT encode(id, 'hex') AS rid,
        CASE WHEN NOT EXISTS (SELECT FROM erasure_holds WHERE released_at IS NULL) THEN 'remove'
             WHEN is_held(id, agent_id, project_id) THEN 'retain' ELSE 'remove' END AS plan
@@ -101,9 +109,9 @@ WHERE kind NOT IN ('l1', 'l2', 'beacon')
        OR id = ANY (:selected::bytea[]));
 
 -- name: plan_summaries
--- Summaries of a scope, summaries with a member of it, and summaries without a cluster in projects
--- of the agent or of a selected memory, whose members are unknown. No hold keeps one with such a member:
--- a trigger deletes it with the member's vector.
+-- Summaries of a scope, summaries with a member in the scope, and summaries without a cluster,
+-- whose members are unknown, in projects of the agent or of a selected memory. A legal hold cannot
+-- keep a summary with a member in the scope: a trigger deletes it with the member's vector.
 WITH RECURSIVE inputs AS (
     SELECT DISTINCT e.cluster_id FROM embeddings e
     WHERE e.cluster_id IS NOT NULL
@@ -192,7 +200,8 @@ WHERE h.memory_id IN (SELECT memory_id FROM planned_memories WHERE erasure_id = 
                       UNION ALL SELECT unnest(:selected::bytea[]));
 
 -- name: remove_recalls
--- Delete logged recalls. No tombstone follows for a selected one, so its selection ends here.
+-- Delete logged recalls. A selected one gets no tombstone, so its `selected_memories` row is
+-- deleted here.
 WITH gone AS (
     DELETE FROM recall_log WHERE id = ANY (SELECT r::bigint FROM unnest(:rids::text[]) AS r) RETURNING question_id
 )
@@ -207,7 +216,7 @@ SELECT task_id AS rid, 'remove' AS plan FROM a2a_tasks WHERE agent_id = :agent O
 DELETE FROM a2a_tasks WHERE task_id = ANY (:rids::text[]);
 
 -- name: plan_diffs
--- Diffs of a scope and of planned memories.
+-- Diffs (signed versions of memories) of a scope and of planned memories.
 SELECT encode(diff_id, 'hex') AS rid, 'remove' AS plan FROM diffs
 WHERE (agent_id = :agent AND agent_epoch <= :epoch) OR (project_id = :project AND project_epoch <= :epoch)
    OR memory_id = ANY (:selected::bytea[])
@@ -240,7 +249,8 @@ FROM planned_memories JOIN memory_accesses USING (memory_id) WHERE erasure_id = 
 DELETE FROM memory_accesses WHERE memory_id = ANY (SELECT decode(r, 'hex') FROM unnest(:rids::text[]) AS r);
 
 -- name: plan_withdrawals
--- Withdrawals of a scope, and those that others signed for planned memories.
+-- Withdrawals (revocations of sharing) of a scope, and those that other agents signed for planned
+-- memories.
 SELECT encode(memory_id, 'hex') || ':' || encode(agent_id, 'hex') AS rid, 'remove' AS plan FROM withdrawals
 WHERE (agent_id = :agent AND agent_epoch <= :epoch) OR (project_id = :project AND project_epoch <= :epoch)
 UNION
@@ -248,7 +258,7 @@ SELECT encode(memory_id, 'hex') || ':' || encode(agent_id, 'hex'), 'remove'
 FROM planned_memories JOIN withdrawals USING (memory_id) WHERE erasure_id = :erasure_id;
 
 -- name: remove_withdrawals
--- Delete withdrawals; the fence of the erasure refuses what they refused.
+-- Delete withdrawals; the fence of the erasure refuses the same copies.
 DELETE FROM withdrawals w USING unnest(:rids::text[]) AS r
 WHERE w.memory_id = decode(left(r, 32), 'hex') AND w.agent_id = decode(substr(r, 34), 'hex');
 
@@ -287,7 +297,8 @@ DELETE FROM agent_cards c USING unnest(:rids::text[]) AS r
 WHERE c.agent_id = decode(left(r, 32), 'hex') AND c.project_id = decode(substr(r, 34), 'hex');
 
 -- name: plan_profiles
--- Interest profiles in the project, and those of the agent's home in its projects.
+-- Interest profiles in the project, and those of the node that hosts the agent, in the agent's
+-- projects.
 SELECT encode(p.node_id, 'hex') || ':' || encode(p.project_id, 'hex') AS rid, 'remove' AS plan
 FROM profiles p
 WHERE p.project_id = :project OR EXISTS (
@@ -303,7 +314,8 @@ DELETE FROM profiles p USING unnest(:rids::text[]) AS r
 WHERE p.node_id = decode(left(r, 32), 'hex') AND p.project_id = decode(substr(r, 34), 'hex');
 
 -- name: scoped_tables
--- Tables that have a scope column or a column of type memory_id, and tables with a foreign key to one.
+-- Tables that have a scope column or a column of type memory_id, and tables with a foreign key to
+-- one.
 WITH RECURSIVE tables AS (
     SELECT c.oid, c.relname::text AS name FROM pg_class c
     WHERE c.relnamespace = current_schema()::regnamespace AND c.relkind IN ('r', 'p')
@@ -326,7 +338,7 @@ LEFT JOIN pg_type y ON y.oid = a.atttypid
 GROUP BY m.name ORDER BY m.name;
 
 -- name: missing_tables
--- Those of some tables that do not exist.
+-- Those of the given tables that do not exist.
 SELECT DISTINCT name FROM unnest(:names::text[]) AS n (name) WHERE to_regclass(name) IS NULL ORDER BY name;
 
 -- name: count_references
@@ -340,7 +352,7 @@ SELECT count(*) FROM erasure_batches b CROSS JOIN unnest(b.rids) AS r JOIN diff_
 WHERE b.erasure_id = :erasure_id AND b.tier = 'pg.diffs';
 
 -- name: count_profiles
--- Interest profiles of an erased agent's home that are older than the fence.
+-- The number of interest profiles of an erased agent's home node that are older than the fence.
 SELECT count(*) FROM profiles p JOIN fences f ON f.home = p.node_id AND p.project_id = ANY (f.projects)
 WHERE f.erasure_id = :erasure_id AND p.version < f.hlc;
 

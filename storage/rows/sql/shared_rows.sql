@@ -1,5 +1,6 @@
 -- name: described
--- What a digest describes: memories that this node has announced in a project, newest first.
+-- The memories that this node has announced in a project, newest first; the input of the digest
+-- (compact summary) by which members route questions.
 SELECT m.id, m.hlc, m.expires_at, left(coalesce(m.storage_form, m.content), :characters) AS text, e.vector
 FROM live_rows m JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
 WHERE memory_announced(m, :project_id, :now) AND m.announced_at IS NOT NULL AND m.origin_node = :node_id
@@ -14,7 +15,8 @@ LEFT JOIN LATERAL (SELECT body, sig FROM diffs WHERE memory_id = m.id AND hlc = 
 WHERE m.id = ANY (:ids::bytea[]) AND memory_announced(m, :project_id, :now) AND m.announced_at IS NOT NULL;
 
 -- name: outdated
--- Those of some memories of a project that were forgotten, erased or withdrawn, or have a newer version here.
+-- Those of the given memories of a project that were forgotten, erased or withdrawn, or have a
+-- newer version here.
 SELECT t.id
 FROM unnest(:ids::bytea[], :agents::bytea[], :handles::bytea[], :agent_epochs::int[], :project_epochs::int[],
             :versions::bigint[]) AS t (id, agent_id, handle, agent_epoch, project_epoch, version)

@@ -1,5 +1,7 @@
+-- The register of data subject requests (GDPR).
+
 -- name: insert
--- Enter a request; it is due a month after it was received.
+-- Insert a request; it is due a month after it was received.
 INSERT INTO subject_requests (reference, basis, received_at, due_at, identity_checked_at)
 VALUES (:reference, :basis, :received_at,
         (:received_at::timestamptz AT TIME ZONE 'UTC' + interval '1 month') AT TIME ZONE 'UTC', :identity_checked_at)
@@ -10,8 +12,8 @@ RETURNING number;
 SELECT FROM subject_requests WHERE number = :number FOR UPDATE;
 
 -- name: page
--- Requests, newest first: one, or those below a number; answered ones only if asked for. `last_at` is the latest
--- day to which an extension can go.
+-- Requests, newest first: the one with `number`, or those below `before`; answered ones only with
+-- `answered`. `last_at` is the latest date to which `due_at` can be extended.
 SELECT number, reference, basis, received_at, due_at, identity_checked_at, extension_reason, decision,
        refusal_ground, decided_at, erasures,
        (received_at AT TIME ZONE 'UTC' + interval '3 months') AT TIME ZONE 'UTC' AS last_at
@@ -21,11 +23,11 @@ WHERE (:number::bigint IS NULL OR number = :number) AND (:answered OR decided_at
 ORDER BY number DESC LIMIT :limit;
 
 -- name: check_identity
--- Record when the identity of the person was checked first.
+-- Record when the identity of the person was first checked.
 UPDATE subject_requests SET identity_checked_at = coalesce(identity_checked_at, :now) WHERE number = :number;
 
 -- name: extend
--- Set a later due day, and why.
+-- Extend the due date, with the reason.
 UPDATE subject_requests SET due_at = :due_at, extension_reason = :reason WHERE number = :number;
 
 -- name: decide
@@ -39,7 +41,7 @@ UPDATE subject_requests SET erasures = erasures || :erasure_id::text
 WHERE number = :number AND NOT :erasure_id::text = ANY (erasures);
 
 -- name: waiting
--- Unanswered requests, the first due first, and whether four fifths of their time, or all of it, are over.
+-- Unanswered requests by due date; `due_soon` once four fifths of their time have passed.
 SELECT number, due_at,
        CASE WHEN due_at <= :now THEN 'overdue'
             WHEN :now - received_at >= (due_at - received_at) * 0.8 THEN 'due_soon'

@@ -1,5 +1,8 @@
+-- The suppression list: keyed hashes of erased texts, which are refused until `expires_at`.
+
 -- name: text_hashes
--- SHA-256 of the normalised texts of some memories. Summaries are left out: they quote other memories.
+-- SHA-256 of the normalised texts of the given memories. Summaries are left out: they quote other
+-- memories.
 SELECT sha256(convert_to(normalized_content, 'UTF8')) AS hash FROM memories
 WHERE id = ANY (:ids::bytea[]) AND kind = 'cell' AND normalized_content <> '';
 
@@ -9,7 +12,7 @@ INSERT INTO suppressed_texts (digest, erasure_id, expires_at)
 SELECT d, :erasure_id, :expires_at FROM unnest(:digests::bytea[]) AS d ON CONFLICT DO NOTHING;
 
 -- name: in_force
--- Those of some keyed hashes that are stored and not expired.
+-- Those of the given keyed hashes that are stored and not expired.
 SELECT digest FROM suppressed_texts WHERE digest = ANY (:digests::bytea[]) AND expires_at > :now;
 
 -- name: count_of

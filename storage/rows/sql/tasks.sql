@@ -1,5 +1,7 @@
+-- Entities of the knowledge graph that are tasks.
+
 -- name: task_of
--- The task that an entity is.
+-- The task state of an entity.
 SELECT status, expires_at, retention_until, completed_at FROM task_meta WHERE entity_id = :entity_id;
 
 -- name: put_task
@@ -11,7 +13,8 @@ ON CONFLICT (entity_id) DO UPDATE
         completed_at = excluded.completed_at;
 
 -- name: lock_due_graphs
--- Lock the graphs of finished tasks that are due and not exempt, in order.
+-- Lock, in order, the graphs that are not exempt from retention and have tasks past
+-- `retention_until`.
 WITH exempt AS MATERIALIZED (SELECT kind, ext_id FROM retention_exemptions)
 SELECT g.graph_id FROM graphs g
 WHERE g.graph_id IN (SELECT graph_id FROM task_meta WHERE retention_until < :before)
@@ -19,18 +22,18 @@ WHERE g.graph_id IN (SELECT graph_id FROM task_meta WHERE retention_until < :bef
 ORDER BY g.graph_id FOR UPDATE OF g;
 
 -- name: due_tasks
--- Finished tasks whose time is over.
+-- Finished or expired tasks past `retention_until`.
 SELECT entity_id FROM task_meta
 WHERE retention_until < :before AND (status IN ('done', 'cancelled') OR expires_at < :before)
   AND graph_id = ANY (:graphs::integer[])
 ORDER BY retention_until, entity_id LIMIT :limit;
 
 -- name: texts_of
--- The claims and quotes about some entities.
+-- The memory ids of the claims and assertions about the given entities.
 SELECT c.id FROM entity_attributes c JOIN entity_aspects p ON p.id = c.aspect_id WHERE p.entity_id = ANY (:entities::bytea[])
 UNION ALL
 SELECT id FROM epistemic_assertions WHERE entity_id = ANY (:entities::bytea[]);
 
 -- name: delete_tasks
--- Delete entities with all that belongs to them; texts stay as they are.
+-- Delete entities and their dependent rows, except their memories.
 DELETE FROM entities WHERE id = ANY (:entities::bytea[]);

@@ -1,5 +1,10 @@
+-- A tombstone refuses late copies of a deleted memory, a withdrawal those of one that is no longer
+-- shared, a fence those of an erased agent or project. `recv_seq` numbers all three on this node;
+-- `wire` is the signed record. A handle is the keyed hash of an agent's or project's id.
+
 -- name: lock_recv_seq
--- Serialise inserts of tombstones and fences, so that `recv_seq` becomes visible in ascending order.
+-- Serialise inserts of tombstones and fences, so that `recv_seq` becomes visible in ascending
+-- order.
 SELECT pg_advisory_xact_lock(776115);
 
 -- name: share_recv_seq
@@ -16,8 +21,8 @@ ON CONFLICT (memory_id, agent_handle, project_id) DO NOTHING
 RETURNING recv_seq;
 
 -- name: insert_erased
--- Insert unsigned tombstones for the memories of an erasure that still exist. The raw id of an erased
--- agent is deleted at its closure; its handle is that of the erasure.
+-- Insert unsigned tombstones for the memories of an erasure that still exist. An agent whose raw id
+-- was already deleted is not found in `scopes`; `scope_handle`, that of the erasure, is used.
 INSERT INTO tombstones (memory_id, agent_handle, project_id, hlc, origin_node, home_node, cause, erasure_id,
                         recv_seq, created_at)
 SELECT id, handle, project_id, :hlc, :node_id, origin_node, 'erase', :erasure_id, nextval('recv_seq'), :now
@@ -27,12 +32,12 @@ FROM (SELECT m.id, coalesce(s.handle, :scope_handle) AS handle, m.project_id, m.
 ON CONFLICT (memory_id, agent_handle, project_id) DO NOTHING;
 
 -- name: select_memories
--- Enter the memories of a selection.
+-- Record memories as selected for an erasure.
 INSERT INTO selected_memories (erasure_id, memory_id)
 SELECT :erasure_id, id FROM unnest(:ids::bytea[]) AS id ON CONFLICT DO NOTHING;
 
 -- name: selected_memories
--- The memories of a selection that have a tombstone.
+-- The memories selected for an erasure, until their tombstones are garbage-collected.
 SELECT memory_id FROM selected_memories WHERE erasure_id = :erasure_id;
 
 -- name: ids_of_erasure
@@ -41,13 +46,14 @@ SELECT memory_id FROM tombstones WHERE erasure_id = :erasure_id
 UNION SELECT memory_id FROM selected_memories WHERE erasure_id = :erasure_id ORDER BY 1;
 
 -- name: signed_of_selection
--- The signed tombstones of selected memories in some projects.
+-- The signed tombstones of selected memories in the given projects.
 SELECT t.wire FROM tombstones t JOIN selected_memories s ON s.memory_id = t.memory_id
 WHERE s.erasure_id = :erasure_id AND t.project_id = ANY (:projects::bytea[]) AND t.wire IS NOT NULL
 ORDER BY t.memory_id;
 
 -- name: count_evidence
--- Rows without content that remain after an erasure: its tombstones, and the records of copies at peers.
+-- Rows without content that remain after an erasure: its tombstones, and the records of copies at
+-- peers.
 SELECT (SELECT count(*) FROM tombstones
         WHERE erasure_id = :erasure_id OR memory_id = ANY (:selected::bytea[])) AS tombstones,
        (SELECT count(*) FROM holders
@@ -57,21 +63,21 @@ SELECT (SELECT count(*) FROM tombstones
             AND d.recipient_kind = 'peer') AS copies;
 
 -- name: existing
--- Those of some memories that are tombstoned.
+-- Those of the given memories that are tombstoned.
 SELECT memory_id FROM tombstones WHERE memory_id = ANY (:ids::bytea[]);
 
 -- name: of_memories
--- The tombstones of some memories: whose memory they are about.
+-- Memory, agent handle and project of the tombstones of the given memories.
 SELECT memory_id, agent_handle, project_id FROM tombstones WHERE memory_id = ANY (:ids::bytea[]);
 
 -- name: known
--- Those of some (memory, agent, project) that are tombstoned.
+-- Those of the given (memory, agent, project) that are tombstoned.
 SELECT t.memory_id, t.agent_handle, t.project_id FROM tombstones t
 JOIN unnest(:ids::bytea[], :handles::bytea[], :projects::bytea[]) AS asked (memory_id, agent_handle, project_id)
   ON (t.memory_id, t.agent_handle, t.project_id) = (asked.memory_id, asked.agent_handle, asked.project_id);
 
 -- name: delete_others
--- Delete the tombstones of a memory by other agents or in other projects than its own.
+-- Delete a memory's tombstones that name another agent or project than its actual one.
 DELETE FROM tombstones
 WHERE memory_id = :memory_id AND (agent_handle, project_id) IS DISTINCT FROM (:agent_handle::bytea, :project_id::bytea);
 
@@ -80,15 +86,16 @@ WHERE memory_id = :memory_id AND (agent_handle, project_id) IS DISTINCT FROM (:a
 SELECT memory_id, cause, origin_node, home_node, hlc, purged_at, recv_seq, wire FROM tombstones WHERE memory_id = :id;
 
 -- name: under_hold
--- Those of some memories that are under an open hold, directly or by agent or project.
+-- Those of the given memories that are under an open hold, directly or by agent or project.
 SELECT id FROM memories
 WHERE EXISTS (SELECT FROM erasure_holds WHERE released_at IS NULL)
   AND id = ANY (:ids::bytea[]) AND is_held(id, agent_id, project_id);
 
 -- name: purge
--- Delete memories with their vectors, diffs, recalls that found them, and texts in the history and in the log of
--- the graph, reasons included; operations that wait for a decision are rejected. Record each deletion, without a reason, if
--- `changed_by` is given. The subselects hide the number of ids from the planner, which would read a whole log for many.
+-- Delete memories with their vectors, diffs, the logged recalls that found them, and their texts
+-- and reasons in the history and in the operations on the knowledge graph; pending operations are
+-- rejected. With `changed_by`, record each deletion as an event. The sub-selects hide the number of
+-- ids from the planner, which would scan a whole table for many.
 WITH gone AS (
     DELETE FROM memories WHERE id = ANY (:ids::bytea[]) RETURNING id, agent_id, project_id
 ), vectors AS (
@@ -116,14 +123,15 @@ WITH gone AS (
 SELECT id FROM gone;
 
 -- name: mark_purged
--- Record that the rows of tombstoned memories were deleted.
--- The CASE keeps the planner from reading all unpurged tombstones, of which an erasure has just written many.
+-- Record that the rows of tombstoned memories were deleted. The CASE keeps the planner from reading
+-- all unpurged tombstones, of which an erasure has just written many.
 UPDATE tombstones SET purged_at = :now
 WHERE memory_id = ANY (:ids::bytea[]) AND CASE WHEN purged_at IS NULL THEN true END;
 
 -- name: unpurged
--- Tombstones whose memory was not deleted, soft-deleted memories left out. One of an erasure is among them when
--- it came before `no_notice_since` and no notice has followed, which starts the erasure here.
+-- Tombstones that are not marked as purged, except those of soft-deleted memories. Those of an
+-- erasure count only if they arrived before `no_notice_since` and no notice has started the erasure
+-- here.
 SELECT t.memory_id FROM tombstones t LEFT JOIN memories m ON m.id = t.memory_id
 WHERE t.purged_at IS NULL AND (m.id IS NULL OR m.deleted_at IS NULL)
   AND (t.cause <> 'erase' OR (t.created_at < :no_notice_since
@@ -158,7 +166,7 @@ SELECT recv_seq, memory_id, agent_handle, agent_id FROM (
 ORDER BY recv_seq LIMIT :limit;
 
 -- name: acked_by
--- Whether a peer has a tombstone: it acknowledged the frame, or pulled past the number.
+-- Whether a peer has a tombstone: it acknowledged the frame, or synced past its `recv_seq`.
 SELECT EXISTS (SELECT FROM outbox o
                WHERE o.topic = 'gossip.tombstone' AND o.peer = :peer AND o.subject = :id AND o.state = 'done')
     OR EXISTS (SELECT FROM tombstones t JOIN sync_marks s
@@ -183,15 +191,15 @@ SELECT scope_kind, scope_handle, epoch_floor, hlc_floor, erasure_id, wire, hlc, 
 WHERE scope_kind = :kind AND scope_handle = :handle AND epoch_floor = :epoch;
 
 -- name: count_fences
--- The number of fences that a node vouched for; NULL counts those without such a node.
+-- The number of fences with this `home` node; NULL counts those without one.
 SELECT count(*) FROM fences WHERE home IS NOT DISTINCT FROM :home::bytea;
 
 -- name: fenced_after
--- Whether an agent of a node was erased in a project after a stamp.
+-- Whether an agent of a node was erased in a project after a timestamp.
 SELECT EXISTS (SELECT FROM fences WHERE home = :home AND :project_id = ANY (projects) AND hlc > :hlc);
 
 -- name: fence_covers
--- Whether a fence refuses a row by its epoch or stamp.
+-- Whether a fence refuses a row by its epoch or timestamp.
 SELECT EXISTS (
     SELECT FROM fences
     WHERE (scope_kind = 'agent' AND scope_handle = :agent_handle
@@ -201,6 +209,6 @@ SELECT EXISTS (
 );
 
 -- name: newer
--- Whether an announced memory of a node was deleted after a stamp.
+-- Whether an announced memory of a node was deleted after a timestamp.
 SELECT EXISTS (SELECT FROM tombstones WHERE project_id = :project_id AND hlc > :hlc AND home_node = :home
                AND wire IS NOT NULL);

@@ -1,5 +1,9 @@
+-- A withdrawal revokes the sharing of a memory up to a version (`hlc`); `wire` is the signed
+-- record.
+
 -- name: upsert_withdrawal
--- Insert a withdrawal or replace an older one of the memory; no row when the stored one is as new.
+-- Insert a withdrawal or replace an older one of the memory; no row when the stored one is at least
+-- as new.
 INSERT INTO withdrawals (memory_id, agent_id, project_id, agent_epoch, project_epoch, hlc, wire, recv_seq)
 VALUES (:memory_id, :agent_id, :project_id, :agent_epoch, :project_epoch, :hlc, :wire, nextval('recv_seq'))
 ON CONFLICT (memory_id, agent_id) DO UPDATE SET
@@ -20,15 +24,16 @@ SELECT greatest((SELECT m.hlc FROM memories m WHERE m.id = :memory_id AND m.agen
                 (SELECT w.hlc FROM withdrawals w WHERE w.memory_id = :memory_id AND w.agent_id = :agent_id));
 
 -- name: wire_of_version
--- The signed withdrawal of a memory with this stamp.
+-- The signed withdrawal of a memory with this timestamp.
 SELECT wire FROM withdrawals WHERE memory_id = :memory_id AND hlc = :hlc;
 
 -- name: delete_withdrawals
--- Delete the withdrawals of some memories.
+-- Delete the withdrawals of the given memories.
 DELETE FROM withdrawals WHERE memory_id = ANY (:ids::bytea[]);
 
 -- name: collect_withdrawals
--- Delete withdrawals older than a stamp that all members acknowledged, without a memory here.
+-- Delete withdrawals older than `before` that all members acknowledged and whose memory has no row
+-- here.
 WITH acked AS MATERIALIZED (
     SELECT m.project_id, min(coalesce(s.acked_recv_seq, 0)) AS seq
     FROM members m LEFT JOIN sync_marks s ON s.peer_id = m.node_id AND s.project_id = m.project_id

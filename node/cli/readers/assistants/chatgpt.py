@@ -11,8 +11,8 @@ from node.cli.readers.piece import ExportReader, Found
 
 _SPEAKERS: Final = ("user", "assistant")
 _FRAGMENTS: Final = {"REQUEST": "user", "RESPONSE": "assistant"}
-"""Speakers by the type of a part of a DeepSeek message."""
-_UNSEEN: Final = frozenset(
+"""Speaker for each fragment type of a DeepSeek message."""
+_HIDDEN_TYPES: Final = frozenset(
     {"thoughts", "reasoning_recap", "user_editable_context", "model_editable_context"}
 )
 
@@ -45,7 +45,7 @@ def _time(node: Mapping[str, Any]) -> float:
 
 
 def _seen(message: Any) -> dict[str, Any]:
-    """The message with its speaker; hidden messages have no text."""
+    """The message's id, speaker, text and time; empty for a hidden message."""
     if not isinstance(message, dict):
         return {}
     if isinstance(message.get("fragments"), list):
@@ -59,7 +59,7 @@ def _seen(message: Any) -> dict[str, Any]:
         or is_hidden
         or message.get("recipient") not in (None, "all")
         or not isinstance(content, dict)
-        or content.get("content_type") in _UNSEEN
+        or content.get("content_type") in _HIDDEN_TYPES
     ):
         return {}
     return {

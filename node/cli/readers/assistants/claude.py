@@ -31,7 +31,7 @@ def _read(conversation: Any, file: Path) -> Iterator[Found]:
 
 
 def _parts(message: dict[str, Any]) -> Iterator[dict[str, Any]]:
-    """A message, and each text file or long paste that came with it, below its name."""
+    """Yield a message, then each attachment with text, headed by its file name."""
     said = {"who": message.get("sender"), "time": message.get("created_at")}
     text = text_of(message.get("content")) or message.get("text")
     yield said | {"id": message.get("uuid"), "text": text}

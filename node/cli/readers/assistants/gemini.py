@@ -25,7 +25,7 @@ def _conversations(value: Any) -> list[Any]:
 
 
 def _read(activity: Any, file: Path) -> Iterator[Found]:
-    """A question and its answer; other activities have none."""
+    """The prompt and answer of an activity; nothing for other kinds of activity."""
     if not _is_of_gemini(activity):
         return
     title, time = str(activity["title"]), activity.get("time")

@@ -20,7 +20,7 @@ def _conversations(value: Any) -> list[Any]:
 
 
 def _read(conversation: Any, file: Path) -> Iterator[Found]:
-    """The messages on the branch that was seen last, else on that of the newest message."""
+    """The messages on the current branch, else on that of the last message."""
     about = conversation["conversation"]
     messages = {}
     for each in (each["response"] for each in conversation["responses"]):

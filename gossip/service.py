@@ -46,6 +46,8 @@ SWEEP_S = 1.0
 SWEEP_PAGE = 1_000
 """Tombstones that are read per batch."""
 WALK_POLL_S = 1.0
+WALK_POLL_SHARE = 0.01
+"""Share of the time that polls without a result may take; each one reads all unexpired diffs."""
 
 
 async def run(
@@ -256,16 +258,17 @@ async def drop_profiles(mesh: GossipContext) -> None:
 
 
 async def _start_walks(mesh: GossipContext, walks: WalkDriver) -> None:
-    """Start a walk for each committed diff of this node; polls on wakeup and every second."""
+    """Start a walk for each committed diff of this node; polls on wakeup and every 1 to 30 s."""
     while True:
-        due = mesh.diffs_due.event
+        due, begun = mesh.diffs_due.event, trio.current_time()
         started = 0
         try:
             started = await walks.start_walks()
         except MnemeshError as error:
             log.warning("walks could not start: %s", error)
         if not started:
-            with trio.move_on_after(WALK_POLL_S):
+            pause = (trio.current_time() - begun) / WALK_POLL_SHARE if walks.is_idle else 0.0
+            with trio.move_on_after(min(max(pause, WALK_POLL_S), 30 * WALK_POLL_S)):
                 await due.wait()
 
 

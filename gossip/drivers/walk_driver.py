@@ -78,6 +78,11 @@ class WalkDriver:
     _idle_at: tuple[int, list[ProjectId]] | None = None
     """The database's write counter and the quarantined projects when no diff was last due."""
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether the last `start_walks` found no diff, not even of a rate-limited agent."""
+        return self._idle_at is not None
+
     async def receive_copy(
         self, peer: NodeId, inbound: Inbound, hop: Hop, read_ms: int, content: str | None
     ) -> None:
@@ -120,6 +125,7 @@ class WalkDriver:
         state = mesh.db.writes, quarantined
         if state == self._idle_at:
             return 0
+        self._idle_at = None
         ids = await mesh.db.read_committed(
             diffs.without_walk, mesh.node.node_id, mesh.node.wall(), BATCH, quarantined
         )

@@ -10,6 +10,8 @@ from __future__ import annotations
 import contextlib
 from collections import deque
 from collections.abc import Iterable, Sequence
+from itertools import starmap
+from struct import Struct
 from typing import Any, Final
 
 import hnswlib
@@ -219,9 +221,11 @@ class LabelIndex:
         if not labels:
             return np.empty((0, self._dim), np.float32)
         try:
-            return np.array(self.hnsw.get_items(labels, return_type="list"), np.float32)
+            rows = self.hnsw.get_items(labels, return_type="list")
         except RuntimeError as error:
             raise IndexFault from error
+        packed = bytearray().join(starmap(Struct(f"{self._dim}f").pack, rows))  # np.array is slower
+        return np.frombuffer(packed, np.float32).reshape(len(rows), self._dim)
 
     def labels(self) -> list[int]:
         """All labels, live and deleted."""

@@ -79,16 +79,9 @@ async def _soft_delete(
     reason: str | None,
     version: Hlc | None = None,
 ) -> list[MemoryId]:
-    now = node.wall()
-    deleted = await memories.soft_delete(tx, [row.id for row in rows], now, actor, version)
-    for row in rows:
-        await history.record(
-            tx,
-            row,
-            "deleted",
-            now=now,
-            changed_by=actor,
-            old_content=row.content,
-            reason=reason,
-        )
+    if not rows:
+        return []
+    now, ids = node.wall(), [row.id for row in rows]
+    deleted = await memories.soft_delete(tx, ids, now, actor, version)
+    await history.record_deletions(tx, ids, now=now, changed_by=actor, reason=reason)
     return deleted

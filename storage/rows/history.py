@@ -69,6 +69,15 @@ async def record(
     )
 
 
+async def record_deletions(
+    tx: Tx, ids: Sequence[MemoryId], *, now: datetime, changed_by: str, reason: str | None
+) -> None:
+    """Append a `deleted` event with the text of each memory, in one statement."""
+    await tx.execute(
+        SQL.insert_deletions, ids=list(ids), changed_by=changed_by, reason=reason, created_at=now
+    )
+
+
 async def of_memory(tx: Tx, memory_id: MemoryId, *, limit: int = 1000) -> list[Event]:
     """Events of a memory, oldest first."""
     return await _events(tx, memory_id, limit, START, 0)

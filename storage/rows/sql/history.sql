@@ -5,6 +5,12 @@ INSERT INTO memory_history (memory_id, agent_id, project_id, event, old_content,
 VALUES (:memory_id, :agent_id, :project_id, :event, :old_content, :new_content,
         :changed_by, :reason, :metadata::jsonb, :created_at);
 
+-- name: insert_deletions
+-- Append a `deleted` event with the present text for each of these memories.
+INSERT INTO memory_history (memory_id, agent_id, project_id, event, old_content, changed_by, reason, created_at)
+SELECT id, agent_id, project_id, 'deleted', content, :changed_by, :reason, :created_at
+FROM memories WHERE id = ANY (:ids::bytea[]) ORDER BY id;
+
 -- name: of_memory
 -- Events of a memory after a (time, number within that time) cursor, oldest first; none for a
 -- restricted memory. Ids are not returned, since they would reveal the event counts of all agents.

@@ -291,7 +291,11 @@ class Residency:
     async def forget(self, ids: Sequence[MemoryId]) -> None:
         """Remove memories from the graph and overwrite their vectors. Not cancellable."""
         self.forgotten_total += len(ids)
-        await self._remove(self.forget_now, ids)
+        if len(ids) <= INLINE_ROWS:
+            await self._remove(self.forget_now, ids)
+            return
+        await self.hide(ids)  # searches are slower while `removing` is set, and a purge takes long
+        await self._after_inserts(self.forget_now, list(ids))
 
     async def make_cold(self, ids: Sequence[MemoryId]) -> None:
         """Hide memories whose rows may have changed until they are read again. Not cancellable."""

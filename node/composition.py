@@ -110,7 +110,6 @@ def compose(
             node,
             db,
             parts.residency,
-            parts.access,
             lambda: retention_settings(reloader.current),
             parts.metrics.retention,
         ),

@@ -30,7 +30,6 @@ from storage.rows import memories, node_state, outbox
 from storage.rows.knowledge import derived_memories, tasks
 from storage.rows.maintenance import logged_recalls, retention
 from storage.rows.privacy import suppressed_texts
-from storage.rows.registry import LiveAccess
 
 log = logging.getLogger(__name__)
 
@@ -210,7 +209,6 @@ class Retention:
         node: LocalNode,
         db: Database,
         residency: Residency,
-        access: LiveAccess,
         settings: Callable[[], RetentionSettings],
         metrics: RetentionMetrics | None = None,
     ) -> None:
@@ -218,7 +216,6 @@ class Retention:
         self._node = node
         self._db = db
         self._residency = residency
-        self._access = access
         self._settings = settings
         self._metrics = metrics
         self._last_lifecycle: datetime | None = None

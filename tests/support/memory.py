@@ -140,13 +140,8 @@ class World(Opened):
 
     def retention(self) -> Retention:
         """The worker of this node; it reads `retention_settings` anew for each step."""
-        return Retention(
-            self.node,
-            self.db,
-            self.context.residency,
-            self.access,
-            lambda: self.retention_settings,
-        )
+        residency = self.context.residency
+        return Retention(self.node, self.db, residency, lambda: self.retention_settings)
 
     def ms(self) -> int:
         """The wall clock in milliseconds."""

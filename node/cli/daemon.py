@@ -175,6 +175,7 @@ def up(path: str | None, port: int | None, bind: str | None, detach: bool) -> No
     gc.disable()  # saves a tenth of the import time
     from node.run import run_node
 
+    gc.freeze()  # modules are never garbage
     gc.enable()
 
     def announce(line: str) -> None:

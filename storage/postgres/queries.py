@@ -33,9 +33,9 @@ _TOKEN = re.compile(
     | (?P<cast> ::)
     | (?P<assign> :=)
     | :(?P<param> [A-Za-z_][A-Za-z0-9_]*)
-    | (?P<word> [A-Za-z_][A-Za-z0-9_$]*)
+    | (?P<plain> (?: (?![eE]') [A-Za-z_][A-Za-z0-9_$]* | [\s(),.=<>0-9]+ )++)
     | (?P<end> ;)
-    | (?P<other> [\s(),.=<>0-9]+ | .)
+    | (?P<other> .)
     """,
     re.VERBOSE | re.DOTALL,
 )

@@ -19,6 +19,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from statistics import median
@@ -127,6 +128,7 @@ def running(root: Path, size: int) -> Iterator[list[Node]]:
         port = free_port()
         config = settings(port, 2 * RESIDENTS * size)
         config["auth"].pop("mode")
+        del config["gossip"]["repair"]  # the default period, as in production
         nodes.append(Node(name, root / name, root / f"{name}.log", port, config))
         nodes[-1].write_config()
     try:
@@ -398,12 +400,12 @@ def recalls_during(node: Node, texts: Sequence[str], work: Callable[[], object])
             latencies.extend(over_http(node.api, RECALL, [body], 1).latencies)
             time.sleep(PAUSE_S)
 
-    thread = threading.Thread(target=ask)
     begun = time.monotonic()
-    thread.start()
-    try:
-        work()
-    finally:
-        stopping.set()
-        thread.join()
+    with ThreadPoolExecutor(1) as pool:
+        asking = pool.submit(ask)
+        try:
+            work()
+        finally:
+            stopping.set()
+        asking.result()
     return Timing(tuple(latencies), time.monotonic() - begun)

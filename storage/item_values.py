@@ -33,9 +33,9 @@ MAX_LEVELS: Final = 100
 Parsers have their own limits, Python's depending on the call stack; within this one, a stored value
 can be read anywhere.
 """
-_STEP: Final = r"(?:[^.\[\]]+|\[(?:\*|\d{1,6})\])"
-FIELD_PATH: Final = rf"\$|{_STEP}(?:\.?{_STEP})*"
-"""Regular expression of a path for `select`."""
+_SEGMENT: Final = r"(?:[^.\[\]]|\[(?:\*|\d{1,6})\])+"
+FIELD_PATH: Final = rf"\$|{_SEGMENT}(?:\.{_SEGMENT})*"
+"""Regular expression of a path for `select`; unambiguous, so it matches in linear time."""
 _STEPS: Final = re.compile(r"([^.\[\]]+)|\[(\*|\d+)\]")
 
 
@@ -122,7 +122,9 @@ def _paths(given: Any) -> list[str] | None:
     """Validate the paths in an item's metadata, which may come from an import or a peer."""
     if given is None:
         return None
-    if not isinstance(given, list) or len(given) > MAX_FIELDS:
+    if not isinstance(given, list):
+        raise InvalidInput("index must be a list")
+    if len(given) > MAX_FIELDS:
         raise InvalidInput(f"index has more than {MAX_FIELDS} fields")
     if not all(isinstance(path, str) and re.fullmatch(FIELD_PATH, path) for path in given):
         raise InvalidInput("index has a field that is no path like `a.b[0].c`")

@@ -110,3 +110,13 @@ def test_a_path_of_another_form_is_refused(path: str) -> None:
 def test_a_namespace_that_could_be_mistaken_for_another_is_refused(labels: list[str]) -> None:
     with pytest.raises(InvalidInput, match=r"^namespace "):
         namespace_text(labels)
+
+
+def test_a_long_invalid_path_is_refused_without_backtracking() -> None:
+    with pytest.raises(InvalidInput, match="no path"):
+        item_options(["a" * 100_000 + "]"], None)
+
+
+def test_an_index_that_is_no_list_is_refused_as_such() -> None:
+    with pytest.raises(InvalidInput, match="index must be a list"):
+        item_content('{"a":1}', '{"index":"a"}')

@@ -127,7 +127,7 @@ _REFUSED: Final[Mapping[str, str]] = MappingProxyType(
 _ROLE_PREFIX: Final = re.compile(rf"(?:{'|'.join(_ROLES.split())}):")
 _HEADING: Final = ("current ", "pending ", "primary ")
 _OTHERS: Final = re.compile(r"[^a-z0-9]+")
-_EDGES: Final = re.compile(r"^[^\w]+|[^\w+#]+$")
+_EDGES: Final = re.compile(r"^[^\w]+|(?<![^\w+#])[^\w+#]+$")
 """Punctuation around a word; `C++` and `C#` keep theirs."""
 _QUOTES: Final = "\"'`\u2018\u2019\u201c\u201d\u00ab\u00bb"
 

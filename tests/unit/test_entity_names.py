@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from node.knowledge import entity_names
 from node.knowledge.entity_names import canonical, refusal_of_name, slot_key, stored_name
 from storage.errors import InvalidInput
 
@@ -56,3 +57,8 @@ def test_words_that_name_nothing_are_refused(
 def test_a_name_that_cannot_be_stored_is_refused(name: str, complaint: str) -> None:
     with pytest.raises(InvalidInput, match=complaint):
         stored_name(name, "name")
+
+
+def test_punctuation_inside_a_word_is_searched_in_linear_time() -> None:
+    word = "a" + "!" * 500_000 + "b"
+    assert entity_names._EDGES.sub("", f"({word}).") == word

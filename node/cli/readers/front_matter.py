@@ -16,7 +16,7 @@ _FRONT: Final = re.compile(
     r"(---|\+\+\+)[ \t]*\n(.*?)^(?:\1|\.\.\.)[ \t]*(?:\n|\Z)", re.DOTALL | re.MULTILINE
 )
 _KEY: Final = re.compile(r"\s*[\w-]+[ \t]*[:=](?:\s|$)")
-_PLAIN: Final = re.compile(r"^([\w-]+):[ \t]+(\S.*?)[ \t]*$", re.MULTILINE)
+_PLAIN: Final = re.compile(r"^([\w-]+):[ \t]+(\S(?:.*[^ \t\n])?)[ \t]*$", re.MULTILINE)
 _DATES: Final = ("date", "created", "created_at")
 
 

@@ -17,8 +17,9 @@ from node.cli.readers.splitter import Block, Heading, Kind, block_of, has_text, 
 
 _PARSER: Final = MarkdownIt("commonmark").enable("table").disable("inline")
 """Parses blocks only, which halves the time; `_strip_markup` parses titles inline."""
-_ANCHOR: Final = re.compile(r"\s*\{[#.:][^}]*\}$")
-_TAGS: Final = re.compile(r"<!--.*?-->|<[^>]*>", re.DOTALL)
+_ANCHOR: Final = re.compile(r"\{[#.:][^{}]*\}$")
+_TAGS: Final = re.compile(r"<!--.*?-->|(<!--.*)|<[^<>]*>", re.DOTALL)
+"""Comments and tags. Group 1 is a comment that is never closed, which counts as text."""
 _ITEMS: Final = ("list_item_open", "tr_open")
 _KINDS: Final = {
     "fence": Kind.CODE,
@@ -105,7 +106,7 @@ def line_of(token: Token) -> int:
 def _is_invisible(token: Token) -> bool:
     """Whether a token is a horizontal rule, or HTML without text such as a comment."""
     is_html = token.type == "html_block"
-    return token.type == "hr" or (is_html and not _TAGS.sub("", token.content).strip())
+    return token.type == "hr" or (is_html and not _TAGS.sub(r"\1", token.content).strip())
 
 
 def _strip_markup(title: str, env: dict[str, Any]) -> str:

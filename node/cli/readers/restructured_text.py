@@ -23,7 +23,7 @@ _SIGNATURE: Final = re.compile(
 _INVISIBLE: Final = re.compile(
     r"\.\.(?:\s*| _.*:.*| (?:index|module|currentmodule|highlight|sectionauthor|moduleauthor)::.*)"
 )
-_ROLE: Final = re.compile(r"(?::[\w:+-]+:)?`+([^`]+)`+")
+_ROLE: Final = re.compile(r"(?::(?:[\w+-]+:){1,3})?(?<!`)`+([^`]+)`+")
 _BELOW_SECTIONS: Final = 100
 """Heading level of top-level signatures."""
 

@@ -11,7 +11,8 @@ from node.cli.readers import whatsapp
 from node.cli.readers.piece import Found, Piece
 
 _ADDED: Final = re.compile(
-    r"(?:^|\n)\(- .* -\)(?=\s|\Z)|(?:^|\n)\(\( .* \)\)(?=\s|\Z)|!?\[[^\]\n]*\]\(\./media/[^)\n]*\)"
+    r"(?:^|\n)\(- .* -\)(?=\s|\Z)|(?:^|\n)\(\( .* \)\)(?=\s|\Z)"
+    r"|!?\[[^\[\]\n]*\]\(\./media/[^\[)\n]*\)"
 )
 """Reactions, stickers and attachments, which signal-export writes into the text."""
 _NOTICES: Final = frozenset({"", "Incoming call", "Outgoing call"})

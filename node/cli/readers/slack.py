@@ -15,7 +15,7 @@ from node.cli.readers.piece import ExportReader, Found
 
 _NOTICES: Final = ("channel_", "group_", "bot_add", "bot_remove", "pinned_item", "tombstone")
 """Subtype prefixes of system messages."""
-_MARKUP: Final = re.compile(r"<([@#!]?)([^>|]+)(?:\|([^>]*))?>")
+_MARKUP: Final = re.compile(r"<([@#!]?)([^<>|]+)(?:\|([^<>]*))?>")
 
 
 def _conversations(value: Any) -> list[Any]:

@@ -19,12 +19,18 @@ _MARK: Final = "\u200e"
 
 It also occurs in user text that mixes writing directions.
 """
-_ADDED: Final = re.compile(rf"(?:\s*{_MARK}<[^<>\n]*>|\s*•\s{_MARK}[^\n]*)+\Z|\A{_MARK}[^\n]*\Z")
+_ADDED: Final = re.compile(
+    rf"\A{_MARK}[^\n]*\Z|(?<!\s)(?:\s*+(?:{_MARK}<[^<>\n]*>|•\s{_MARK}[^\n]*))+"
+)
+"""A run of inserted texts; only one that ends the message is removed.
+
+With an anchor at its end, each run would be searched again from every part of it.
+"""
 _QUOTED: Final = re.compile('["“„«][^"”“»]*["”“»]')
 _MARKS: Final = f"{_MARK}\u200f\u202a\u202b\u202c\ufeff"
 _HEAD: Final = re.compile(
     r"(?:\[(?=.{6,40}\]\s)|(?=.{6,40}(?:\s[-–]|,)\s))"
-    r"(?P<date>(\d{1,4})[./年년-]\s?(\d{1,2})[./月월-]\s?(\d{1,4}))[.日일]?[,،]?\s+"
+    r"(?P<date>(\d{1,4})[./年년-]\s?(\d{1,2})[./月월-]\s?(\d{1,4}))[.日일]?[,،]?\s++"
     r"(?P<before>[^\W\d_]{1,4}\.?)?\s*"  # `um`, `à`, `kl.`, or AM/PM
     r"(?P<hour>\d{1,2})[:.](?P<minute>\d{2})(?:[:.](?P<second>\d{2}))?"
     r"(?:\s*(?:(?P<half>[AaPp])(?:\.?\s?[Mm]\.?)?|(?P<after>[صم])|Uhr|h))?"
@@ -63,13 +69,17 @@ def read(text: str) -> Iterator[Found]:
         # A system message may have a colon inside quotes: `Ann created group "Trip: Rome"`.
         if speaker is None or re.search('["“„«]', _QUOTED.sub("", speaker[1])):
             continue
-        said = _ADDED.sub("", "\n".join([speaker[2] or "", *more]).strip()).strip()
+        said = _without_added("\n".join([speaker[2] or "", *more]).strip())
         said = said.removeprefix(_MARK).replace(f"\n{_MARK}", "\n")
         if time is None:
             yield Fault(f":{line}", "the time is invalid")
         elif said and _OMITTED.fullmatch(said) is None:
             who = speaker[1].strip(f"~ \u202f\u00a0{_MARKS}")
             yield turn(f":{line}", said, who, time.astimezone().isoformat(timespec="milliseconds"))
+
+
+def _without_added(text: str) -> str:
+    return _ADDED.sub(lambda run: run[0] if run.end() < len(text) else "", text).strip()
 
 
 def _heads(lines: Sequence[str]) -> list[_Head]:

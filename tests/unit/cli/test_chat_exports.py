@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import time
 from collections.abc import Iterator
 from copy import deepcopy
@@ -14,6 +15,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from node.cli.imports.sources import Entry, ImportFault, ImportItem, SkippedFile, read_items
+from node.cli.readers import front_matter, markdown, restructured_text, signal, slack, whatsapp
 
 Turn = tuple[str | None, str, str | None]
 """Speaker, text and time."""
@@ -537,6 +539,42 @@ def test_marks_in_a_text_of_whatsapp_do_not_end_it(tmp_path: Path) -> None:
         encoding="utf-8",
     )
     assert [text for _, text, _ in turns(tmp_path)] == ["שלום \u200e(Ann) ok", "a.pdf", "look"]
+
+
+def test_many_marks_in_a_line_of_whatsapp_are_read_without_backtracking(tmp_path: Path) -> None:
+    text = "a" + " • \u200eb" * 60 + "\nc"
+    (tmp_path / "_chat.txt").write_text(f"[05.01.24, 10:00:00] Ann: {text}\n", encoding="utf-8")
+    assert [said for _, said, _ in turns(tmp_path)] == [text]
+
+
+@pytest.mark.parametrize(
+    ("pattern", "start", "repeated"),
+    [
+        (front_matter._PLAIN, "a: b", " "),
+        (markdown._ANCHOR, "", " "),
+        (markdown._ANCHOR, "", "{#"),
+        (markdown._TAGS, "", "<"),
+        (markdown._TAGS, "", "<!-- >"),
+        (restructured_text._ROLE, "", ":a"),
+        (restructured_text._ROLE, "", "`"),
+        (signal._ADDED, "", "["),
+        (signal._ADDED, "", "[](./media/"),
+        (slack._MARKUP, "", "<"),
+        (slack._MARKUP, "", "<a|"),
+        (whatsapp._ADDED, "", " "),
+        (whatsapp._ADDED, "a", "\u200e<>"),
+    ],
+)
+def test_markup_that_is_never_closed_is_searched_in_linear_time(
+    pattern: re.Pattern[str], start: str, repeated: str
+) -> None:
+    """In quadratic time these texts take from minutes to hours."""
+    text = start + repeated * (500_000 // len(repeated)) + "x"
+    assert len(pattern.findall(text)) <= 1
+
+
+def test_a_date_before_many_blanks_begins_no_message_of_whatsapp() -> None:
+    assert not whatsapp.fits("1/5/24, " + " " * 500_000 + "x")
 
 
 def test_a_notice_of_whatsapp_with_a_colon_has_no_speaker(tmp_path: Path) -> None:

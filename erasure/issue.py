@@ -328,6 +328,12 @@ def pending(ctx: ErasureContext, row: ErasureRow, at: datetime, *, found: bool) 
     return Pending(physical, "beyond-use", (at + timedelta(milliseconds=window)).date())
 
 
+async def not_covered(tx: Tx, ctx: ErasureContext) -> tuple[str, ...]:
+    """What no search of this node covers, whatever the scope."""
+    one_role = [ONE_ROLE] if await ledger.role_owns_tables(tx) else []
+    return (*NOT_COVERED, *ctx.not_covered, *one_role)
+
+
 async def _enqueue(
     tx: Tx, topic: OutboxTopic, nodes: list[NodeId], subject: bytes, body: bytes, now: datetime
 ) -> None:
@@ -374,9 +380,7 @@ async def _summary(tx: Tx, ctx: ErasureContext, row: ErasureRow, entry: LedgerRe
         verification=Verification(**{**done, "scanned": tuple(done["scanned"])}),
         ledger=entry,
         not_covered=(
-            *NOT_COVERED,
-            *ctx.not_covered,
-            *([ONE_ROLE] if await ledger.role_owns_tables(tx) else []),
+            *await not_covered(tx, ctx),
             *(NOT_SELECTED if row.kind == ScopeKind.SELECTION else ()),
             *(
                 f"node {one}, which was not searched completely"

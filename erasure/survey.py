@@ -13,7 +13,7 @@ from typing import Any
 import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from erasure import journal, removal
+from erasure import issue, journal, removal
 from erasure.certificates import Absence, seal
 from erasure.erasure_context import ErasureContext, ScopePresent
 from erasure.log_entries import LedgerKind
@@ -122,6 +122,7 @@ async def _sign_absence(
             searched=(*(tier.name for tier in TABLE_TIERS), *OTHER_TIERS),
             verification=Verification(paths, paths, 0, 0, ()),
             ledger=entry,
+            not_covered=await issue.not_covered(tx, ctx),
         ),
         key,
     )

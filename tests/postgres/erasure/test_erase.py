@@ -7,8 +7,9 @@ from dataclasses import replace
 import pytest
 import trio
 
-from erasure import bundle, requests
+from erasure import bundle, issue, requests
 from erasure.erasure_context import RequestIdConflict
+from erasure.offline.schema import NOT_COVERED
 from erasure.offline.signed_json import Envelope
 from erasure.requests import InvalidScope, parse_scope
 from storage.errors import Conflict, InvalidInput, NotFound, ScopeErased
@@ -263,6 +264,16 @@ async def test_an_unknown_scope_never_gets_a_certificate(origin: ErasureNode) ->
         assert await origin.one("SELECT count(*) FROM erasures") == 0
         kinds = [row["kind"] for row in await origin.sql("SELECT kind FROM ledger ORDER BY seq")]
         assert kinds == ["log_opened", "absence"]
+
+
+async def test_a_statement_of_absence_names_what_this_node_cannot_search(
+    origin: ErasureNode,
+) -> None:
+    ctx = replace(origin.ctx, not_covered=(issue.SERVER_LOG,))
+    with trio.fail_after(LIMIT):
+        answer = await requests.erase(ctx, request(agent(bytes(range(16))), assert_absent=True))
+    expected = sorted([*NOT_COVERED, issue.SERVER_LOG, issue.ONE_ROLE])
+    assert expected == predicate(answer.absence)["not_covered"]
 
 
 async def test_a_dry_run_counts_and_changes_nothing(origin: ErasureNode) -> None:

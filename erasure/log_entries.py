@@ -145,31 +145,18 @@ def cosign(head: Envelope, key: Ed25519PrivateKey) -> bytes:
     return sign(HEAD_PAYLOAD, head.payload, key).sig
 
 
-def proof(
-    payload: bytes, leaves: Sequence[bytes], *, witnessed: Sequence[int] = ()
-) -> dict[str, Json]:
-    """The inclusion proof of an entry, with consistency proofs from older sizes.
+def proof(payload: bytes, leaves: Sequence[bytes]) -> dict[str, Json]:
+    """The inclusion proof of an entry.
 
-    `leaves` are all leaf hashes under the tree head that belongs to the proof. `witnessed` are
-    smaller sizes whose heads are signed by witnesses. Raises InvalidEntry for an entry or size
-    that is not in the log.
+    `leaves` are all leaf hashes under the tree head that belongs to the proof. Raises InvalidEntry
+    for an entry that is not in the log.
     """
     wanted = hashes.leaf_hash(payload)
     if wanted not in leaves:
         raise InvalidEntry("the entry is not in this log")
     index = leaves.index(wanted)
-    sizes = sorted(set(witnessed) - {len(leaves)})
-    if any(not 0 < size < len(leaves) for size in sizes):
-        raise InvalidEntry("a witnessed size is not in this log")
     return {
-        "consistency": [
-            {
-                "from": size,
-                "path": [one.hex() for one in hashes.consistency_path(leaves, size)],
-                "to": len(leaves),
-            }
-            for size in sizes
-        ],
+        "consistency": [],
         "entry": payload.decode("utf-8"),
         "inclusion": {
             "index": index,

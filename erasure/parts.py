@@ -11,7 +11,7 @@ The origin is the node that started the erasure. Roots and leaves are those of M
 from __future__ import annotations
 
 from base64 import b64encode
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import date, datetime
 
@@ -77,38 +77,6 @@ class Tier:
     def __post_init__(self) -> None:
         if self.n < 0 or min(self.found, self.retained) < 0:
             raise InvalidDocument("a tier has a negative count")
-
-    @classmethod
-    def empty(cls, level: str, how: str, *, after: int = 0) -> Tier:
-        """A tier without records."""
-        none = hashes.EMPTY_ROOT
-        return cls(0, 0, 0, 0, 0, after, level, how, none, none)
-
-    @classmethod
-    def of(
-        cls,
-        *,
-        level: str,
-        how: str,
-        after: int,
-        removed: Iterable[bytes] = (),
-        recomputed: Iterable[bytes] = (),
-        dropped: Iterable[bytes] = (),
-        retained: Iterable[bytes] = (),
-    ) -> Tier:
-        """Counts and roots of these leaves, in any order.
-
-        Loads all leaves into memory; erasures use `verification.TierRecords` instead. Raises
-        InvalidDocument for a repeated leaf.
-        """
-        groups = [list(group) for group in (removed, recomputed, dropped, retained)]
-        unreachable = [one for group in groups[:3] for one in group]
-        n, root = hashes.tier_root(unreachable)
-        found, plan_root = hashes.tier_root(unreachable + groups[3])
-        if n != len(unreachable) or found != n + len(groups[3]):
-            raise InvalidDocument("a leaf is counted twice in one tier")
-        removals, updates, drops, kept = (len(group) for group in groups)
-        return cls(found, removals, updates, drops, kept, after, level, how, root, plan_root)
 
     @property
     def n(self) -> int:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from base64 import b64decode
+from collections.abc import Sequence
 from datetime import date, datetime
 from pathlib import Path
 from typing import Any
@@ -109,7 +110,7 @@ def tiers(
                 continue
             done = "removed" if how != "recompute" else "recomputed"
             groups["dropped" if rid in dropped else done].append(hashes.leaf(leaf_key, name, rid))
-        built[name] = Tier.of(
+        built[name] = tier_of(
             level=level,
             how=how,
             after=len(kept),
@@ -117,6 +118,24 @@ def tiers(
             **groups,
         )
     return built
+
+
+def tier_of(
+    *,
+    level: str,
+    how: str,
+    after: int,
+    removed: Sequence[bytes] = (),
+    recomputed: Sequence[bytes] = (),
+    dropped: Sequence[bytes] = (),
+    retained: Sequence[bytes] = (),
+) -> Tier:
+    """Counts and roots of these leaves, in any order."""
+    gone = [*removed, *recomputed, *dropped]
+    _, root = hashes.tier_root(gone)
+    found, plan_root = hashes.tier_root([*gone, *retained])
+    removals, updates, drops, kept = map(len, (removed, recomputed, dropped, retained))
+    return Tier(found, removals, updates, drops, kept, after, level, how, root, plan_root)
 
 
 def verification(probes: int) -> Verification:

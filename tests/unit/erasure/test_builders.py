@@ -16,7 +16,7 @@ from erasure.log_entries import InvalidEntry, LedgerBroken, LedgerKind, LogState
 from erasure.offline import hashes, signed_json
 from erasure.offline.rules import examine
 from erasure.offline.schema import AddendumKind, ReceiptStatus, RecipientStatus
-from erasure.parts import InvalidDocument, LedgerRef, Pending, Recipient, Tier
+from erasure.parts import InvalidDocument, LedgerRef, Pending, Recipient
 from storage.model import ScopeKind
 from tests.unit.erasure import example
 
@@ -85,27 +85,9 @@ def test_a_time_without_a_zone_is_refused() -> None:
         seal(changed_run(started_at=datetime(2026, 1, 1)), example.key("erasure_origin"))
 
 
-@given(COUNTS, st.data())
-def test_tier_equations_hold_for_any_split(all_leaves: list[bytes], data: st.DataObject) -> None:
-    groups: dict[str, list[bytes]] = {
-        name: [] for name in ("removed", "recomputed", "dropped", "retained")
-    }
-    for one in all_leaves:
-        groups[data.draw(st.sampled_from(sorted(groups)))].append(one)
-    tier = Tier.of(level="L1", how="row-delete", after=len(groups["retained"]), **groups)
-    assert tier.found == len(all_leaves)
-    assert tier.n == tier.found - tier.retained
-    assert (tier.root == tier.plan_root) == (tier.retained == 0)
-
-
 def test_negative_counts_are_refused() -> None:
     with pytest.raises(InvalidDocument, match="negative"):
         changed_tier(found=-1)
-
-
-def test_a_leaf_in_two_groups_is_refused() -> None:
-    with pytest.raises(InvalidDocument):
-        Tier.of(level="L1", how="drop", after=0, removed=[b"a" * 32], dropped=[b"a" * 32])
 
 
 @given(COUNTS)
@@ -218,10 +200,8 @@ def test_a_changed_entry_breaks_the_chain() -> None:
         log_entries.replay([first.payload.replace(b'"n":1', b'"n":3'), second.payload])
 
 
-def test_proof_of_a_foreign_entry_or_size_is_refused() -> None:
+def test_proof_of_a_foreign_entry_is_refused() -> None:
     entry, state = log_entries.append(LogState(), LedgerKind.OPENED, NOW, {})
     with pytest.raises(InvalidEntry):
         log_entries.proof(b"{}", [entry.leaf])
-    with pytest.raises(InvalidEntry):
-        log_entries.proof(entry.payload, [entry.leaf], witnessed=[2])
     assert state.size == 1

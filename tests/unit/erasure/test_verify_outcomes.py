@@ -13,10 +13,11 @@ import pytest
 from erasure import log_entries
 from erasure.certificates import seal
 from erasure.offline import hashes, signed_json
-from erasure.offline.report import PendingKind
+from erasure.offline.crosscheck import Crosscheck, SignedDocument
+from erasure.offline.report import PendingKind, Report
 from erasure.offline.schema import AddendumKind, ReceiptStatus, RecipientStatus
 from erasure.offline.verify import verify_files
-from erasure.parts import Recipient, Tier
+from erasure.parts import Recipient
 from tests.unit.erasure import example, files
 from tests.unit.erasure.example import EXAMPLE
 from tests.unit.erasure.files import Folder
@@ -199,6 +200,26 @@ def test_a_node_that_got_a_forward_is_pending(folder: Folder) -> None:
     assert "ee" * 16 in {item.node_id for item in report.pending if item.kind is K.RECIPIENT}
 
 
+def test_a_partial_receipt_of_a_node_added_after_the_closure_is_pending(folder: Folder) -> None:
+    late = example.receipt_b()
+    late = dataclasses.replace(
+        late,
+        run=dataclasses.replace(late.run, node_id=b"\xee" * 16),
+        status=ReceiptStatus.PARTIAL,
+        unsupported=("agg.new",),
+    )
+    documents = [
+        SignedDocument.from_envelope(seal(one, example.key("erasure_origin")).as_json(), "file")
+        for one in (example.certificate(), example.closure(), late)
+    ]
+    check = Crosscheck(documents[0], Report())
+    for one in documents[1:]:
+        check.add(one)
+    check.check()
+    pending = {(item.node_id, item.what) for item in check.report.pending}
+    assert ("ee" * 16, "cannot clean agg.new") in pending
+
+
 def test_receipts_that_the_closure_names_but_are_not_here_are_pending(folder: Folder) -> None:
     del folder.files["receipts/c.json"]
     report = folder.verify()
@@ -219,7 +240,9 @@ def test_a_wrong_count_with_a_valid_signature_is_an_error(folder: Folder) -> Non
 
 def test_retained_rows_are_counted_separately() -> None:
     rows = [hashes.leaf(b"k" * 32, "pg.memories", str(n)) for n in range(10)]
-    tier = Tier.of(level="L1", how="row-delete", after=3, removed=rows[3:], retained=rows[:3])
+    tier = example.tier_of(
+        level="L1", how="row-delete", after=3, removed=rows[3:], retained=rows[:3]
+    )
     assert (tier.found, tier.removed, tier.retained, tier.n) == (10, 7, 3, 7)
 
 

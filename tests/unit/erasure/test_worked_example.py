@@ -121,11 +121,10 @@ def test_tree_head_is_the_published_one(size: int, when: str) -> None:
 def test_ledger_proof_holds_the_published_paths() -> None:
     entries = example.ledger_entries()
     leaves = [entry.leaf for entry in entries]
-    shown = log_entries.proof(entries[2].payload, leaves, witnessed=[5])
+    shown = log_entries.proof(entries[2].payload, leaves)
     assert shown["inclusion"] == EXAMPLE["ledger"]["inclusion_certificate_in_8"]
-    assert shown["consistency"] == [
-        {"from": 5, "path": EXAMPLE["ledger"]["consistency_5_8"], "to": 8}
-    ]
+    path = [one.hex() for one in hashes.consistency_path(leaves, 5)]
+    assert path == EXAMPLE["ledger"]["consistency_5_8"]
 
 
 def test_opening_of_mem_3_is_the_published_one() -> None:

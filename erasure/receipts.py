@@ -200,7 +200,6 @@ async def _record_receipt(
     )
     if row.state == State.CLOSED:
         await _add_late_receipt(tx, ctx, row, before, status, receipt.sha256, key)
-        return
     forwarded.pop(ctx.node.node_id, None)
     new = await erasures.add_recipients(tx, row.erasure_id, forwarded)
     await issue.send_all(tx, ctx, row, new)
@@ -241,12 +240,22 @@ async def _release(
     kind = LedgerKind.DECOMMISSIONED if decommissioned else LedgerKind.EXPELLED
     await journal.append(tx, ctx.node, kind, now, {"erasure_id": erasure_id, "node_id": peer})
     await erasures.settle_recipient(tx, erasure_id, peer, "expelled", None, now)
-    if row.state == State.CLOSED:
+    if await _is_in_closure(tx, ctx, row, peer):
         expelled = Recipient(peer, RecipientStatus.EXPELLED, before.receipt_sha256, now)
         cause = "an unreachable recipient left the mesh"
         change = LateChange(AddendumKind.RECIPIENT_EXPELLED, cause, recipients=(expelled,))
         await addenda.add(tx, ctx, row, key, change)
     return True
+
+
+async def _is_in_closure(tx: Tx, ctx: ErasureContext, row: ErasureRow, peer: NodeId) -> bool:
+    """Whether an addendum may name a recipient: not one that a late receipt added."""
+    return any(
+        entry["node_id"] == peer.hex()
+        for one in await erasures.documents(tx, row.erasure_id)
+        if one.doc == "closure" and one.node_id == ctx.node.node_id
+        for entry in certificates.read(one.envelope).predicate["recipients"]
+    )
 
 
 async def _store(

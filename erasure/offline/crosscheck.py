@@ -258,6 +258,8 @@ class Crosscheck:
 
     def _find_pending_recipients(self) -> None:
         final, missing = self._statuses()
+        for node_id in self.receipts.keys() - final:  # also recipients added after the closure
+            missing.setdefault(node_id, None)
         for node_id, until in sorted(missing.items()):
             receipt = self.receipts.get(node_id)
             partial = receipt is not None and receipt.predicate["status"] == ReceiptStatus.PARTIAL

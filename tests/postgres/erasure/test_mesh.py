@@ -334,6 +334,27 @@ async def test_a_receipt_after_the_due_date_is_added_as_an_addendum(
         assert PendingKind.RECIPIENT not in {item.kind for item in report.pending}
 
 
+async def test_a_node_that_a_late_receipt_names_is_notified_and_named_by_no_addendum(
+    origin: ErasureNode, peer: ErasureNode, third: ErasureNode, tmp_path: Path
+) -> None:
+    with trio.fail_after(LIMIT):
+        _, a1 = await shared_agent(origin, peer)
+        await join([origin, third], "p2")
+        erasure_id = (await requests.erase(origin.ctx, request(agent(a1)))).erasure_id or ""
+        origin.wall.pass_(days=31)
+        await driver.drive(origin.ctx, erasure_id)
+        await carry(origin, peer)
+        await peer.db.transact(erasures.add_recipients, erasure_id, {third.id: "holder"})
+        await drive_all(peer)
+        await carry(peer, origin)
+
+        sent = await origin.db.read(outbox.ready, third.id, origin.wall(), 500)
+        assert {OutboxTopic.FENCE, OutboxTopic.NOTICE} <= {OutboxTopic(one.topic) for one in sent}
+        assert await receipts.release_recipient(origin.ctx, third.id, decommissioned=True) == 1
+        report = verify(tmp_path / "files", await bundle.collect(origin.ctx, erasure_id))
+        assert report.causes == []
+
+
 async def test_a_memory_under_a_legal_hold_at_a_peer_is_in_its_receipt(
     origin: ErasureNode, peer: ErasureNode
 ) -> None:

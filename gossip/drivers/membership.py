@@ -386,10 +386,11 @@ def update_liveness(mesh: GossipContext, event: LivenessEvent) -> list[NodeId]:
 
 
 async def save_states(mesh: GossipContext) -> None:
-    """Commit changed member states."""
-    while mesh.unsaved_states:
-        node_id, state = mesh.unsaved_states.popitem()
+    """Commit changed member states; after a failure they stay unsaved."""
+    for node_id, state in [*mesh.unsaved_states.items()]:
         await mesh.db.transact(peers.set_status, node_id, state.value)
+        if mesh.unsaved_states.get(node_id) is state:
+            del mesh.unsaved_states[node_id]
 
 
 async def save_quarantines(mesh: GossipContext) -> None:

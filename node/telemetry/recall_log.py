@@ -16,6 +16,7 @@ from node.memory.recall import RecallResult
 from node.workers.periodic import every
 from storage.content import normal_label
 from storage.model import AgentProfile
+from storage.postgres.database_errors import DatabaseUnavailable
 from storage.postgres.pool import Database
 from storage.rows.maintenance import logged_recalls
 from storage.rows.maintenance.logged_recalls import LoggedRecall
@@ -69,4 +70,8 @@ class RecallLog:
             return
         waiting, self._waiting = self._waiting, deque(maxlen=MAX_WAITING)
         known = [each for each in waiting if self._agents.get(each.agent_id) is not None]
-        await self._db.transact(logged_recalls.insert, known)
+        try:
+            await self._db.transact(logged_recalls.insert, known)
+        except DatabaseUnavailable:  # nothing was stored, and a retry can succeed
+            self._waiting = deque([*known, *self._waiting], maxlen=MAX_WAITING)
+            raise

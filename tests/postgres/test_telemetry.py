@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -13,6 +14,8 @@ from node.telemetry.call_times import CallTimes, summary
 from node.telemetry.logs import RECENT
 from node.workers.memory_summary import HEAD, SummaryFile
 from storage.model import id_text
+from storage.postgres.database_errors import DatabaseUnavailable
+from storage.rows.maintenance import logged_recalls
 from tests.support.erasure_nodes import agent as scope_of
 from tests.support.erasure_nodes import predicate, request
 from tests.support.services import Edge, edge
@@ -54,6 +57,17 @@ async def test_the_log_of_recalls_keeps_nothing_of_a_forgotten_memory(edge: Edge
     assert [row[0] for row in await world.rows("SELECT query FROM recall_log")] == ["zzz"]
     world.pass_time(days=91)
     assert (await world.retention().sweep())["recallQaPurged"] == 1
+
+
+async def test_recalls_are_logged_after_the_database_was_unavailable(edge: Edge) -> None:
+    edge.configure(telemetry={"recall_qa_enabled": True})
+    await edge.post("/api/memory/recall", {"query": "zzz"})
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(logged_recalls, "insert", AsyncMock(side_effect=DatabaseUnavailable()))
+        with pytest.raises(DatabaseUnavailable):
+            await edge.services.recall_log.store()
+    await edge.services.recall_log.store()
+    assert [row[0] for row in await edge.world.rows("SELECT query FROM recall_log")] == ["zzz"]
 
 
 async def test_calls_and_errors_are_counted_for_operators(edge: Edge) -> None:

@@ -6,6 +6,7 @@ import ssl
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 import trio
@@ -199,6 +200,17 @@ async def test_rows_follow_who_lives_and_a_silent_link_is_cut(town: Town) -> Non
     await a.stop()
     await a.start()
     assert a.mesh.liveness.state(b.id) is PeerState.DEAD
+
+
+async def test_a_member_state_stays_unsaved_until_its_commit() -> None:
+    states = {bytes(16): PeerState.DEAD}
+    transact = AsyncMock(side_effect=[DatabaseUnavailable(), None])
+    mesh = Mock(unsaved_states=dict(states), db=Mock(transact=transact))
+    with pytest.raises(DatabaseUnavailable):
+        await membership.save_states(mesh)
+    assert states == mesh.unsaved_states
+    await membership.save_states(mesh)
+    assert mesh.unsaved_states == {}
 
 
 async def test_a_jump_of_the_clock_holds_content_back_until_the_next_sync(town: Town) -> None:

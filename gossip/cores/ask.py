@@ -152,7 +152,8 @@ class AskWave:
         if sent is None or sent.status != LATE:
             return False
         sent.status, sent.ms = status, now.mono_ms - sent.sent_ms
-        self._round_trips.measure(member, sent.ms)
+        if status == ANSWERED:  # a failure says nothing about the duration of a search
+            self._round_trips.measure(member, sent.ms)
         return True
 
     def _finish(self, now: Moment) -> Finish:

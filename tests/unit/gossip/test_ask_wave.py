@@ -144,6 +144,14 @@ def test_a_slow_member_gets_more_time_but_never_more_than_250_ms() -> None:
         assert wave(0.9, 0.5, wanted=1, trips=trips).handle(Begin(), at())[-1] == WakeAt(wait)
 
 
+def test_a_failure_is_no_round_trip() -> None:
+    trips = RoundTrips()
+    trips.measure(node(1), 60)
+    before = trips.wait_ms(node(1), 0)
+    finished(wave(0.9, wanted=1, trips=trips), (0, Begin()), (0, Failed(node(1), "unreachable")))
+    assert before == trips.wait_ms(node(1), 0)
+
+
 def test_the_first_answer_of_a_member_counts() -> None:
     answers = [(1, told(1, 4)), (2, told(1, 5)), (3, Failed(node(1), "busy")), (4, told(2))]
     end = finished(wave(0.9, 0.8), (0, Begin()), *answers)

@@ -137,7 +137,7 @@ class FanoutPlanner:
         if self.header.hop > 0 and self.rng.randrange(PPM) >= min(PPM, 6 * self.settings.eps_ppm):
             return []
         taken = {pick.peer for pick in picked}
-        others = [each for each in pool if each[0].random and each[0].peer not in taken]
+        others = [each for each in pool if each[0].peer not in taken]
         if not others:
             return []
         nearest = self.rng.randrange(2) == 0

@@ -242,7 +242,6 @@ class Candidate:
 
     peer: NodeId
     profile: Profile | None  # None when unknown or older than 21 min
-    random: bool = True  # may be chosen to explore
 
 
 @dataclass(frozen=True, slots=True)

@@ -42,7 +42,6 @@ class _Fetch:
     version: int
     digest: bytes
     asked_ms: int
-    waiting: bool = True  # for a page
     members: dict[bytes, AclNode] = field(default_factory=dict)
 
 
@@ -130,7 +129,7 @@ class AccessExchange:
         """Add a page of members and store the list once complete; returns the next request."""
         own = self.mesh.access.current.projects.get(page.project)
         fetch = self._fetches.get(page.project)
-        if own is None or fetch is None or not fetch.waiting or fetch.digest != page.digest:
+        if own is None or fetch is None or fetch.digest != page.digest:
             return None
         fault, stored = None, False
         if not keyring.verify(own.public_key, page.sig, records.DOMAIN_ACL + page.digest):
@@ -184,7 +183,7 @@ class AccessExchange:
 
     def _pull(self, own: ProjectAccess) -> AclPull:
         fetch = self._fetches[own.project_id]
-        fetch.asked_ms, fetch.waiting = self.mesh.mono_ms(), True
+        fetch.asked_ms = self.mesh.mono_ms()
         known = [*_by_short_id(fetch.digest, own.acl.nodes), *fetch.members]
         return AclPull(own.project_id, fetch.digest, tuple(known[-MAX_MEMBERS:]))
 

@@ -200,7 +200,7 @@ SELECT set_config('mnemesh.purging', 'on', true);
 -- As `allow_purging` plus `block_holds` of holds.sql, with an asynchronous commit: it need not be
 -- on disk before the next state of the erasure is.
 SELECT set_config('mnemesh.purging', 'on', true), set_config('synchronous_commit', 'off', true),
-       set_config('enable_seqscan', 'off', true), set_config('jit', 'off', true), pg_advisory_xact_lock_shared(776116);
+       set_config('enable_seqscan', 'off', true), set_config('jit', 'off', true), pg_advisory_xact_lock_shared(776117);
 
 -- name: sample
 -- Contents, cut at 500 characters, and vectors of memories, as probes for the verification.

@@ -3,11 +3,11 @@
 -- name: block_removal
 -- Wait for transactions that delete rows which may come under a hold, and block new ones until
 -- commit.
-SELECT pg_advisory_xact_lock(776116);
+SELECT pg_advisory_xact_lock(776117);
 
 -- name: block_holds
 -- Block new holds until commit; shared among transactions that delete rows.
-SELECT pg_advisory_xact_lock_shared(776116);
+SELECT pg_advisory_xact_lock_shared(776117);
 
 -- name: next_number
 -- The number of a new hold.

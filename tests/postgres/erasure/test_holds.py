@@ -10,6 +10,10 @@ import trio
 from erasure import driver, requests
 from erasure.erasure_context import HoldInForce
 from storage.model import Memory
+from storage.postgres.pool import Tx
+from storage.postgres.queries import compile_query
+from storage.rows import erasures, ledger
+from storage.rows.privacy import holds
 from tests.postgres.erasure.test_aggregates import worker
 from tests.support.erasure_nodes import (
     ErasureNode,
@@ -166,3 +170,22 @@ async def test_a_summary_that_went_with_its_inputs_is_no_release_of_a_hold(
         await origin.sql("UPDATE erasure_holds SET released_at = now()")
         await driver.resume(origin.ctx)
         assert await origin.one("SELECT count(*) FROM erasure_items") == 0
+
+
+async def test_removals_share_the_lock_of_holds_and_not_that_of_the_ledger(
+    origin: ErasureNode,
+) -> None:
+    locks = compile_query(
+        "locks",
+        "SELECT array_agg(mode ORDER BY mode) FROM pg_locks"
+        " WHERE locktype = 'advisory' AND pid = pg_backend_pid() GROUP BY objid ORDER BY 1",
+    )
+
+    async def modes_by_lock(tx: Tx) -> list[list[str]]:
+        await erasures.begin_removal(tx)
+        await holds.block_holds(tx)
+        await ledger.lock_head(tx)
+        return [row[0] for row in await tx.fetch(locks)]
+
+    with trio.fail_after(LIMIT):
+        assert await origin.db.transact(modes_by_lock) == [["ExclusiveLock"], ["ShareLock"]]

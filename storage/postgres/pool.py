@@ -176,13 +176,14 @@ class Tx:
 
     @asynccontextmanager
     async def savepoint(self) -> AsyncIterator[None]:
-        """Undo what the body did when it raises; the transaction can go on."""
+        """Undo what the body did when it raises; the transaction can go on. May be nested."""
         await _translated(self._connection.execute, "SAVEPOINT body")
         try:
             yield
         except Exception:
-            await _translated(self._connection.execute, "ROLLBACK TO SAVEPOINT body")
+            await _translated(self._connection.execute, "ROLLBACK TO body; RELEASE body")
             raise
+        await _translated(self._connection.execute, "RELEASE body")
 
 
 class Database:

@@ -560,3 +560,21 @@ async def test_a_connection_is_whole_after_a_look_that_was_cancelled_anywhere(
                 cut += scope.cancelled_caught
                 assert await database.read(value, PID) > 0
     assert cut > 100
+
+
+async def test_a_savepoint_undoes_its_whole_body_after_inner_ones(notes: Database) -> None:
+    async def work(tx: Tx) -> None:
+        await insert(tx, id=1, text="kept")
+        with suppress(ConstraintViolated):
+            async with tx.savepoint():
+                await insert(tx, id=2, text="undone")
+                async with tx.savepoint():
+                    await insert(tx, id=3, text="inner")
+                with suppress(ConstraintViolated):
+                    async with tx.savepoint():
+                        await insert(tx, id=1, text="refused")
+                await insert(tx, id=1, text="refused")
+
+    with trio.fail_after(60):
+        await notes.transact(work)
+        assert await notes.read(value, COUNT) == 1

@@ -85,7 +85,7 @@ def _run(tool: str, target: Target, options: Sequence[str], tick: Callable[[], N
             errors.seek(0)
             reasons.append(_first_error(errors.read().decode("utf-8", "replace")))
     raise DumpFailed(
-        f"{tool}: {reasons[0] if reasons else 'not found'}"
+        f"{tool}: {'; on PATH: '.join(dict.fromkeys(reasons)) or 'not found'}"
         + (f". Put the {tool} of the server's version on PATH" if isinstance(target, str) else "")
     )
 

@@ -122,7 +122,8 @@ class EmbeddedServer:
             )
             try:
                 await trio.to_thread.run_sync(self._restart, abandon_on_cancel=True)
-            except (StartRefused, OSError):  # the disk may be full
+            except (StartRefused, OSError) as error:  # the disk may be full
+                log.error("PostgreSQL did not restart", extra={"data": {"problem": str(error)}})
                 await trio.sleep(RESTART_PAUSE_S)
 
     def _restart(self) -> None:
@@ -350,9 +351,12 @@ def _pid_file(data_dir: Path) -> list[str]:
 
 
 def _last_error(log_file: Path) -> str:
-    with log_file.open("rb") as log:
-        log.seek(max(0, log_file.stat().st_size - 8_192))
-        lines = log.read().decode("utf-8", errors="replace").splitlines()
+    try:
+        with log_file.open("rb") as file:
+            file.seek(max(0, log_file.stat().st_size - 8_192))
+            lines = file.read().decode("utf-8", errors="replace").splitlines()
+    except OSError as error:
+        return f"its log cannot be read: {error.strerror}"
     fatal = [line for line in lines if "FATAL:" in line or "PANIC:" in line]
     return fatal[-1].partition("]")[2].strip() if fatal else "it gave no reason"
 

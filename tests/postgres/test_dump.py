@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -65,3 +66,12 @@ def test_a_password_is_no_argument(address: str) -> None:
     assert environment == {"PGPASSWORD": "p@ss"}
     assert "ss@" not in option.replace("me@", "")
     assert "p%40ss" not in option
+
+
+def test_the_error_of_the_tool_on_path_is_named_too(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(dump, "_programs", lambda name, external: ["/bin/false"] * 2)
+    monkeypatch.setattr(dump, "_first_error", Mock(side_effect=["no TLS", "wrong password"]))
+    with pytest.raises(dump.DumpFailed, match="no TLS; on PATH: wrong password"):
+        dump.dump("postgresql://me@a/x", "00000003-1", tmp_path / "dump", lambda: None)

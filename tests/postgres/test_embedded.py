@@ -10,6 +10,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -319,6 +320,24 @@ async def test_a_server_that_is_stopped_is_no_failure_to_who_watches_it(folder: 
         ):
             watching.start_soon(server.watch)
     assert server.process.poll() is not None
+
+
+async def test_a_failed_restart_is_logged_even_without_the_servers_log(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def launch() -> tuple[subprocess.Popen[bytes], int]:
+        server._leaving = True
+        raise OSError("no space")
+
+    monkeypatch.setattr(embedded, "RESTART_PAUSE_S", 0)
+    exited = Mock(poll=lambda: 1)
+    server = embedded.EmbeddedServer(
+        {}, tmp_path, tmp_path, tmp_path / "deleted.log", SETTINGS, launch, exited, -1
+    )
+    with trio.fail_after(BOUND):
+        await server.watch()
+    problems = [vars(each)["data"]["problem"] for each in caplog.records]
+    assert problems == ["its log cannot be read: No such file or directory", "no space"]
 
 
 def test_a_long_path_gets_a_short_private_socket_folder(made: Path, tmp_path: Path) -> None:

@@ -88,9 +88,8 @@ async def delete_memories(call: Call, given: DeletionInput) -> Deletion:
     deleted_now = await soft_delete(
         call.services.memory, agent, ids, actor=call.credential.actor, reason=given.reason
     )
-    return DeletionResult(
-        tuple(deleted_now), tuple(each for each in ids if each not in set(deleted_now))
-    )
+    deleted = set(deleted_now)
+    return DeletionResult(tuple(deleted_now), tuple(each for each in ids if each not in deleted))
 
 
 async def forget_memories(call: Call, given: DeletionInput) -> Deletion:

@@ -40,7 +40,8 @@ async def derive(tx: Tx, graph: int, made: Sequence[tuple[MemoryId, MemoryId]]) 
 async def made_of(tx: Tx, ids: Sequence[MemoryId]) -> list[MemoryId]:
     """The memories derived from `ids`, directly or transitively."""
     found = await tx.fetch(SQL.derived_from, ids=list(ids))
-    return [row["memory_id"] for row in found if row["memory_id"] not in set(ids)]
+    given = set(ids)
+    return [row["memory_id"] for row in found if row["memory_id"] not in given]
 
 
 async def take(tx: Tx, ids: Sequence[MemoryId]) -> tuple[list[MemoryId], OrphanCandidates]:

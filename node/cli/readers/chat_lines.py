@@ -17,7 +17,11 @@ _MESSAGE: Final = re.compile(
 
 def read(file: SourceFile) -> Iterator[Found]:
     """Yield one message per line, or a Fault for an invalid line."""
-    for number, line in file.read_lines():
+    for each in file.read_lines():
+        if isinstance(each, Fault):
+            yield each
+            return
+        number, line = each
         at = f":{number}"
         message = _MESSAGE.fullmatch(line.strip())
         if line.lstrip().startswith("{"):

@@ -13,7 +13,11 @@ from node.cli.readers.record import read_record
 
 def read(file: SourceFile) -> Iterator[Found]:
     """Yield each line's memory or messages; a file that starts with `[` is read as JSON."""
-    for number, line in file.read_lines():
+    for each in file.read_lines():
+        if isinstance(each, Fault):
+            yield each
+            return
+        number, line = each
         if number == 1 and line.lstrip().startswith("["):
             yield from json_file.read(file)
             return

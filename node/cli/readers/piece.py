@@ -102,16 +102,21 @@ class SourceFile:
             return "", [Fault("", NO_TEXT)]
         return text, []
 
-    def read_lines(self) -> Iterator[tuple[int, str]]:
+    def read_lines(self) -> Iterator[tuple[int, str] | Fault]:
         """Yield the non-blank lines with their numbers, without line endings.
 
-        A UTF-8 file is streamed, unless its lines end with a bare `\\r`.
+        A UTF-8 file is streamed, unless its lines end with a bare `\\r`. An undecodable file
+        gives one Fault.
         """
         with self.path.open("rb") as stream:
             head = stream.read(HEAD)
             has_only_returns = b"\r" in head and b"\n" not in head
             if self.encoding is not None or head.startswith(_UTF16) or has_only_returns:
-                lines = enumerate(self.read().split("\n"), 1)
+                try:
+                    lines = enumerate(self.read().split("\n"), 1)
+                except UnicodeDecodeError:
+                    yield Fault("", self.damage)
+                    return
                 yield from ((number, line) for number, line in lines if line.strip())
                 return
             stream.seek(0)

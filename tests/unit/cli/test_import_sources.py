@@ -276,6 +276,12 @@ def test_a_line_that_is_too_long_is_one_fault(
     assert [one.place for one in found] == ["a.jsonl:1", "a.jsonl:2"]
 
 
+@pytest.mark.parametrize("name", ["a.jsonl", "a.chat"])
+def test_a_truncated_utf16_file_of_lines_is_one_fault(tmp_path: Path, name: str) -> None:
+    (tmp_path / name).write_bytes('{"content": "x"}\n'.encode("utf-16")[:-1])
+    assert faults(items(tmp_path)) == {name: NOT_UTF8}
+
+
 def test_lines_end_at_the_line_feed_only(tmp_path: Path) -> None:
     text = "a\u2028b\u2029c\x85d\x0ce"
     (tmp_path / "a.jsonl").write_text(json.dumps({"content": text}, ensure_ascii=False) + "\n")

@@ -157,9 +157,9 @@ def _given(conditions: dict[str, Any]) -> dict[str, Any]:
 def _show(node: Node, wanted: dict[str, Any], as_json: bool) -> SubjectList:
     """Print the first 50 memories; returns the nodes that were searched."""
     listed = SubjectList()
-    found = [*islice(_new_lines(node, wanted, listed, SHOWN), SHOWN + 1)]
-    rows = [each for each in found if each["kind"] != "node"][:SHOWN]
-    has_more = len(found) > SHOWN
+    lines = _new_lines(node, wanted, listed, SHOWN)
+    found = [*islice((each for each in lines if each["kind"] != "node"), SHOWN + 1)]
+    rows, has_more = found[:SHOWN], len(found) > SHOWN
     if as_json:
         print_json({"memories": rows, "nodes": [*listed.nodes.values()], "more": has_more})
         return SubjectList()

@@ -92,18 +92,18 @@ class SubjectList:
 def memories_here(node: Node, file: Path) -> list[str]:
     """The listed memories that this node holds, sorted, without logged queries.
 
-    Prints how many others there are. Raises Failure as `read_list`, or if all are elsewhere.
+    Prints how many others there are. Raises Failure as `read_list`, or if none is here.
     """
     listed = list_at(node, file)
     others = Counter(place for places in listed.found.values() for place in places if place)
     for place, number in others.items():
         click.echo(f"left out: {number} memories of node {safe(place)}; run it there", err=True)
-    here = {each for each, places in listed.found.items() if None in places}
+    here = {each for each, places in listed.found.items() if None in places} - listed.questions
     if not here:
         raise Failure(
             f"{file} lists no memory of this node; a search here finds its copies", ERASURE_USAGE
         )
-    return sorted(here - listed.questions)
+    return sorted(here)
 
 
 def list_at(node: Node, file: Path) -> SubjectList:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 from typing import Any
 
 import pytest
 from click.testing import CliRunner
 
+from node.cli.command_group import ERASURE_USAGE
 from node.cli.main import cli
 from node.cli.privacy.subject_list import read_list
 from storage.model import id_text
@@ -91,3 +93,23 @@ def test_a_member_that_pages_without_end_is_not_searched(
     listed = read_list(file)
     assert ([*listed.not_searched], listed.found[FOREIGN]) == ([LIAR], {THERE})
     assert listed.last[LIAR] == OWN
+
+
+def test_a_hold_on_a_list_of_only_questions_is_refused(tmp_path: Path) -> None:
+    file = tmp_path / "ann.jsonl"
+    file.write_text(json.dumps({"id": OWN, "kind": "question"}))
+    hold = ["hold", "selection", str(file), "--ground", "gdpr-17-3-e", "--by", "file 12/26"]
+    with a_node_that_says([(200, [{"node_id": HERE}])]) as (url, _):
+        done = CliRunner().invoke(cli, [*hold, "--url", url])
+    assert (done.exit_code, "lists no memory" in done.stderr) == (ERASURE_USAGE, True)
+
+
+@pytest.mark.parametrize(("ids", "more"), [((FOREIGN,), False), ((FOREIGN, COPY), True)])
+def test_only_memories_count_towards_those_that_a_search_shows(
+    monkeypatch: pytest.MonkeyPatch, ids: tuple[str, ...], more: bool
+) -> None:
+    monkeypatch.setattr("node.cli.privacy.subject_commands.SHOWN", 2)
+    with a_node_that_says([answer(HERE, OWN, members=(THERE,)), answer(THERE, *ids)]) as (url, _):
+        done = CliRunner().invoke(cli, ["subject", "search", "ann", "--json", "--url", url])
+    shown = json.loads(done.stdout)
+    assert ([each["id"] for each in shown["memories"]], shown["more"]) == ([OWN, FOREIGN], more)

@@ -346,8 +346,8 @@ class SearchSection(Section):
     @classmethod
     def _min_score_for_alpha(cls, data: object) -> object:
         """Default `min_score` to 0.3 if only `alpha` is set."""
-        if isinstance(data, dict) and "alpha" in data and "min_score" not in data:
-            return data | {"min_score": 0.3}
+        if isinstance(data, dict) and data.get("alpha") is not None:
+            return {"min_score": 0.3} | data
         return data
 
 

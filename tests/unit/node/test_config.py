@@ -415,6 +415,10 @@ def test_search_floor_rises_when_only_the_weight_is_set() -> None:
     assert config_of({"search": {"alpha": 0.5}}).search.min_score == 0.3
 
 
+def test_search_floor_stays_when_the_weight_is_null() -> None:
+    assert config_of({"search": {"alpha": None}}).search.min_score == 0.1
+
+
 def test_rate_limit_keeps_the_default_it_does_not_name() -> None:
     limits = config_of({"auth": {"rate_limits": {"forget": {"window": "5m"}}}}).auth.rate_limits
     assert (limits.forget.window, limits.forget.max, limits.modify.max) == (300_000, 30, 60)

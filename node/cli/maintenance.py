@@ -370,6 +370,7 @@ async def _reembed(
     from node.app import wall
     from node.config.load import load_config
     from node.embed.choose import open_embedder
+    from node.secret_store import with_secret
     from node.workers import embedding_migration
     from storage.postgres.owner_role import migrate_as_owner
     from storage.postgres.pool import open_database
@@ -377,6 +378,7 @@ async def _reembed(
 
     config = load_config(workspace.root, os.environ).config
     embedding = config.embedding.settings()
+    environ = with_secret(os.environ, embedding.api_key_env, workspace.secrets)
     settings = DatabaseSettings(statement_timeout=STATEMENT_S)
 
     def say(text: str, end: str = "\n") -> None:
@@ -388,7 +390,7 @@ async def _reembed(
         await migrate_as_owner(asyncio_thread, target, workspace.pg)
         async with (
             open_database(asyncio_thread, target, settings) as db,
-            open_embedder(embedding, os.environ) as embedder,
+            open_embedder(embedding, environ) as embedder,
         ):
             name = embedder.model_id.partition("@")[0]
             if model not in {None, embedder.model_id, name, embedding.provider, embedding.model}:

@@ -13,14 +13,18 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlencode
 
 import numpy as np
 import pytest
 import trio
 from numpy.typing import NDArray
 
+from node.cli.maintenance import _reembed
 from node.memory import forget as ending
+from node.secret_store import SecretStore
 from node.workers.embedding_migration import DiskTooSmall, Estimate, Step, estimate, reembed
+from node.workspace import Workspace
 from storage.model import AgentProfile, Memory, Visibility
 from storage.postgres.pool import Database
 from storage.rows import memories
@@ -247,3 +251,20 @@ async def test_kills_at_random_points_end_as_an_undisturbed_run(
         kept = np.array(json.loads(stored[embedder.model_id, row["id"]]), np.float32)
         np.testing.assert_allclose(kept, vector.astype(np.float16).astype(np.float32), rtol=1e-3)
     assert await world.value("SELECT count(*) FROM reembeddings") == 0
+
+
+async def test_the_command_finds_a_stored_key(
+    database_target: dict[str, Any], tmp_path: Path
+) -> None:
+    workspace = Workspace(tmp_path / "ws")
+    workspace.prepare()
+    remote = {"provider": "remote", "model": "m", "dimensions": 2, "base_url": "http://h"}
+    config = {
+        "database": {"dsn": f"postgresql://?{urlencode(database_target)}"},
+        "embedding": remote | {"api_key_env": "A_KEY"},
+    }
+    (workspace.root / "agent.yaml").write_text(json.dumps(config))
+    SecretStore(workspace.secrets, {}).put("A_KEY", b"stored")
+    with trio.fail_after(30):
+        result = await _reembed(workspace, None, dry_run=True, as_json=True)
+    assert result["embedded"] == 0

@@ -76,5 +76,8 @@ def owner(port: int) -> str:
             if connection.pid == os.getpid():
                 return "another key of agent.yaml"
             if connection.pid is not None:
-                return f"pid {connection.pid} ({psutil.Process(connection.pid).name()})"
+                try:
+                    return f"pid {connection.pid} ({psutil.Process(connection.pid).name()})"
+                except psutil.Error:  # it has ended, or is hidden from this user
+                    return f"pid {connection.pid}"
     return "a program of another user"

@@ -32,7 +32,7 @@ async def examine(
         return results
     results += local_checks.check_ports(config, pid)
     results.append(local_checks.check_snapshot(workspace))
-    model, loaded = await local_checks.check_model(config)
+    model, loaded = await local_checks.check_model(workspace, config)
     results.append(loaded)
     return results + await database_checks.check_database(
         workspace, config, model, identity, running=pid is not None

@@ -11,6 +11,7 @@ from typing import Literal, TypeAlias
 from node.config.load import Config, ConfigError, load_config
 from node.embed.choose import open_embedder
 from node.ports import listen_addresses, owner, try_listen
+from node.secret_store import with_secret
 from node.telemetry.log_lines import reason
 from node.telemetry.node_problems import disk_problems
 from node.workspace import Workspace
@@ -123,11 +124,12 @@ def check_snapshot(workspace: Workspace) -> CheckResult:
     return CheckResult("snapshot", "ok", f"{residents:,} memories, the file is whole")
 
 
-async def check_model(config: Config) -> tuple[str | None, CheckResult]:
+async def check_model(workspace: Workspace, config: Config) -> tuple[str | None, CheckResult]:
     """Check the embedding model with one word; also returns its id, or None on failure."""
     settings = config.embedding.settings()
     try:
-        async with open_embedder(settings, os.environ) as embedder:
+        environ = with_secret(os.environ, settings.api_key_env, workspace.secrets)
+        async with open_embedder(settings, environ) as embedder:
             if settings.provider != "precomputed":
                 await embedder.embed(["memory"])
             return embedder.model_id, CheckResult("model", "ok", f"{embedder.model_id} works")

@@ -6,11 +6,16 @@ import json
 import socket
 from collections.abc import Callable
 from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
+import httpx
+import psutil
 import pytest
 from click.testing import CliRunner
 
 from node.cli.main import cli
+from node.ports import owner
+from node.secret_store import SecretStore
 from node.workspace import Workspace
 
 
@@ -111,3 +116,27 @@ def test_a_busy_port_is_found_with_the_program_that_has_it(workspace: Workspace)
         code, found = run(workspace)
     assert code == 3
     assert f"cannot listen on 127.0.0.1:{port}: Address already in use" in found["port"]["text"]
+
+
+@pytest.mark.parametrize("error", [psutil.NoSuchProcess, psutil.AccessDenied])
+def test_the_owner_of_a_port_without_a_readable_name_is_its_pid(
+    monkeypatch: pytest.MonkeyPatch, error: type[Exception]
+) -> None:
+    listener = Mock(status=psutil.CONN_LISTEN, laddr=Mock(port=80), pid=0)
+    monkeypatch.setattr(psutil, "net_connections", lambda kind: [listener])
+    monkeypatch.setattr(psutil, "Process", Mock(side_effect=error(0)))
+    assert owner(80) == "pid 0"
+
+
+def test_the_model_is_checked_with_a_stored_key(
+    workspace: Workspace, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    remote = "provider: remote, model: m, dimensions: 2, base_url: 'http://h', api_key_env: A_KEY"
+    (workspace.root / "agent.yaml").write_text(f"network: {{port: 0}}\nembedding: {{{remote}}}\n")
+    SecretStore(workspace.secrets, {}).put("A_KEY", b"stored")
+    server = AsyncMock(return_value=httpx.Response(401))
+    monkeypatch.setattr(httpx.AsyncHTTPTransport, "handle_async_request", server)
+    run(workspace)
+    assert [each.args[0].headers["authorization"] for each in server.mock_calls] == [
+        "Bearer stored"
+    ]

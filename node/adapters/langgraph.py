@@ -11,6 +11,7 @@ them too, including agents on other nodes.
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
@@ -67,6 +68,7 @@ class MnemeshStore(BaseStore):
         self._open_blocking = partial(BlockingClient, address, **connection)
         self._open_async = partial(AsyncClient, address, **connection)
         self._blocking: BlockingClient | None = None
+        self._blocking_lock = threading.Lock()
         self._by_loop: WeakKeyDictionary[
             asyncio.AbstractEventLoop, tuple[AsyncClient, dict[Kinds, JoinedCalls[Op, Result]]]
         ] = WeakKeyDictionary()
@@ -74,9 +76,11 @@ class MnemeshStore(BaseStore):
     def batch(self, ops: Iterable[Op]) -> list[Result]:
         """The result of each operation; reads see the state before the writes of the batch."""
         given = [*ops]
-        if self._blocking is None:
-            self._blocking = self._open_blocking()
-        return self._blocking.run(lambda client: self._run(client, given))
+        with self._blocking_lock:
+            if self._blocking is None:
+                self._blocking = self._open_blocking()
+            blocking = self._blocking
+        return blocking.run(lambda client: self._run(client, given))
 
     async def abatch(self, ops: Iterable[Op]) -> list[Result]:
         """`batch` for asyncio. Concurrent calls of the same kind share requests."""
@@ -92,7 +96,8 @@ class MnemeshStore(BaseStore):
 
     def close(self) -> None:
         """Close the connection of the blocking calls. Idempotent; the next call opens another."""
-        client, self._blocking = self._blocking, None
+        with self._blocking_lock:
+            client, self._blocking = self._blocking, None
         if client is not None:
             client.close()
 

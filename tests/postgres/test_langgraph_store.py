@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
+from unittest.mock import DEFAULT, Mock
 
 import pytest
 import trio
@@ -152,3 +155,15 @@ async def test_event_loops_share_a_store_and_other_agents_recall_what_is_global(
     assert [await trio.to_thread.run_sync(asyncio.run, work(n)) for n in range(2)] == [1, 2]
     async with port.client("bob") as bob:
         assert len((await bob.recall("figs")).hits) == 2
+
+
+def test_threads_that_share_a_store_open_one_connection(monkeypatch: pytest.MonkeyPatch) -> None:
+    def slowly(address: None) -> object:
+        time.sleep(0.1)
+        return DEFAULT
+
+    connect = Mock(side_effect=slowly)
+    monkeypatch.setattr("node.adapters.langgraph.BlockingClient", connect)
+    with MnemeshStore() as store, ThreadPoolExecutor(2) as pool:
+        list(pool.map(store.batch, [[], []], timeout=10))
+    assert connect.call_count == 1

@@ -47,14 +47,19 @@ class NodeLink:
         return body
 
     def _response(self, request: dict[str, Any]) -> httpx.Response:
-        """Send a request; reconnects once, since a restart changes credential and maybe port."""
+        """Send a request; reconnects once, since a restart changes credential and maybe port.
+
+        A request that may have reached the node is not repeated: not all calls are idempotent.
+        """
         if self._node is not None:
             try:
                 response = self._send(self._node, request)
                 if response.status_code != httpx.codes.UNAUTHORIZED:
                     return response
-            except Failure:
+            except Failure as error:
                 self._node = None
+                if not isinstance(error.__cause__, httpx.ConnectError | httpx.ConnectTimeout):
+                    raise
         self._node = open_node(*self._selected, timeout_s=TIMEOUT_S)
         return self._send(self._node, request)
 

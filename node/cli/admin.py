@@ -19,7 +19,7 @@ from node.cli.command_group import (
     json_option,
     node_options,
 )
-from node.cli.node_api import Node, find_workspace, open_node, print_json, with_node
+from node.cli.node_api import Node, find_workspace, open_node, print_json, read_json, with_node
 from node.cli.output_file import output_options, write_document
 from node.cli.terminal import facts, safe, table
 from node.cli.times import up_to_a_year
@@ -185,7 +185,7 @@ def reload(node: Node, as_json: bool) -> None:
     as a whole, with exit code 1.
     """
     response = node.request("POST", "/api/reload")
-    answer = response.json()
+    answer = read_json(response)
     if "status" not in answer:
         raise Failure(str(answer.get("error", f"HTTP {response.status_code}")))
     if as_json:

@@ -214,7 +214,7 @@ def agent_adopt(
         first |= {key: value for key, value in (("name", name), ("project", project)) if value}
         if "name" not in first:
             raise Failure("--name is required: a key file has none")
-        for batch in _batches(_memory_lines(file, opened) if "home" in first else ()):
+        for batch in _batches(file, _memory_lines(file, opened) if "home" in first else ()):
             answer = node.post("/api/agents/adopt", first | {"memories": batch})
             if answer["refused"]:
                 raise Failure(f"{file}: {answer['refused']} lines are no memories of the agent")
@@ -293,16 +293,21 @@ def _memory_lines(file: Path, lines: Iterable[bytes]) -> Iterator[bytes]:
         raise Failure(f"{file}: its end is missing, so the agent was not adopted; copy it again")
 
 
-def _batches(lines: Iterable[bytes]) -> Iterator[list[Any]]:
-    """Batches of up to 200 JSON lines and 1 MiB; a single line may be larger."""
+def _batches(file: Path, lines: Iterable[bytes]) -> Iterator[list[Any]]:
+    """Batches of up to 200 JSON lines and 1 MiB; a single line may be larger. Raises Failure."""
     batch: list[Any] = []
     size = 0
-    for line in lines:
+    for number, line in enumerate(lines, 2):  # line 1 is the header
         size += len(line)
         if batch and (len(batch) == BATCH_LINES or size > BATCH_BYTES):
             yield batch
             batch, size = [], len(line)
-        batch.append(json.loads(line))
+        try:
+            batch.append(json.loads(line))
+        except (ValueError, RecursionError) as error:
+            raise Failure(
+                f"{file}:{number}: is not JSON, so the agent was not adopted; copy it again"
+            ) from error
     if batch:
         yield batch
 

@@ -276,10 +276,7 @@ def open_node(
     is_named = path or os.environ.get("MNEMESH_WORKSPACE") or workspace.root.exists()
     if not address and published is None and is_named:
         raise Failure(_not_running_text(workspace), unreachable)
-    address = address or published or DEFAULT_URL
-    if not address.startswith(("http://", "https://")):
-        address = f"http://{address}"
-    address = address.rstrip("/")
+    address = _base_url(address or published or DEFAULT_URL)
     if address != published:
         return Node(address, token, unreachable=unreachable)
     return Node(
@@ -288,6 +285,14 @@ def open_node(
         unreachable=unreachable,
         certificate=_read_daemon_file(workspace, workspace.url_certificate),
     )
+
+
+def _base_url(address: str) -> str:
+    """The address with its scheme in lower case, by default `http`. Raises Failure for others."""
+    scheme, rest = address.split("://", 1) if "://" in address else ("http", address)
+    if scheme.lower() not in ("http", "https"):
+        raise Failure(f"{address} is not a URL of a node: its scheme must be http or https")
+    return f"{scheme.lower()}://{rest.rstrip('/')}"
 
 
 def with_node(command: Callable[..., None]) -> Callable[..., None]:

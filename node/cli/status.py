@@ -100,12 +100,13 @@ def _print_problems(problems: list[dict[str, Any]]) -> None:
 def _print_state(answer: dict[str, Any]) -> None:
     mesh, hot = answer["mesh"], answer["hot"]
     cold = "yes, older memories only in the database" if answer["cold"] else "no"
-    nested = ("mesh", "hot", "cold", "problems", "database")
+    nested = ("mesh", "hot", "cold", "problems", "disk")
     facts(
         [
             *((name, value) for name, value in answer.items() if name not in nested),
             ("cold", cold),
             *((key.replace("_", " "), value) for key, value in hot.items()),
+            *((f"disk {key.replace('_', ' ')}", value) for key, value in answer["disk"].items()),
             *((f"mesh {key}", value) for key, value in mesh.items()),
         ]
     )

@@ -11,7 +11,7 @@ from typing import Any
 import click
 
 from node.cli.command_group import UNREACHABLE, Failure, agent_option, json_option, node_options
-from node.cli.node_api import NodeBusy, open_node
+from node.cli.node_api import Node, NodeBusy, open_node
 from node.cli.terminal import json_text, one_line, safe, writer
 
 PAUSE_S = 1.0
@@ -59,7 +59,7 @@ def watch(
             with node.stream_lines("/api/memory/watch", agent_id=agent, after=after) as lines:
                 connected = True
                 for line in lines:
-                    message: dict[str, Any] = json.loads(line) if line.strip() else {}
+                    message = _parse(node, line)
                     if "watching" in message and after is None:
                         after = message["after"]
                     if "memory" not in message:
@@ -92,6 +92,14 @@ def _is_closed() -> bool:
     except OSError:  # not a file
         return False
     return any(event & select.POLLERR for _, event in poll.poll(0))
+
+
+def _parse(node: Node, line: str) -> dict[str, Any]:
+    try:
+        message: dict[str, Any] = json.loads(line) if line.strip() else {}
+    except ValueError as error:
+        raise Failure(f"{node.url} sent a line that is not JSON") from error
+    return message
 
 
 def _line(message: dict[str, Any]) -> str:

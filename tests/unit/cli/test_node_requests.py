@@ -7,18 +7,23 @@ import os
 import time
 from pathlib import Path
 
+import httpx
 import pytest
 from click.testing import CliRunner
 
 from node.cli import node_api, progress
 from node.cli.command_group import Failure
 from node.cli.main import cli
+from node.cli.model_hosts import NodeLink
 from node.cli.node_api import Node
 from node.cli.progress import shown_progress
+from node.mcp.stdio_server import NoNode
 from tests.unit.cli.test_watch_resumes import SILENCE, a_node_that_says
 
 BREAKS = "a\u2028b\u2029c\x85d"
 """Characters at which Python's `splitlines` splits, too."""
+URL = "http://127.0.0.1:1"
+RESULT = '{"jsonrpc": "2.0", "result": {}}'
 
 
 @pytest.fixture(autouse=True)
@@ -96,6 +101,7 @@ def test_an_argument_that_is_no_utf8_is_not_taken_for_a_dead_node(command: tuple
     [
         (("--token", "é"), "the token has characters that no token has"),
         (("--url", "http://[::1"), "http://[::1 is not a URL of a node: Invalid port: ':1'"),
+        (("--url", "ftp://h"), "ftp://h is not a URL of a node: its scheme must be http or https"),
     ],
 )
 def test_an_invalid_address_or_token_is_one_line(option: tuple[str, str], text: str) -> None:
@@ -129,3 +135,77 @@ def test_a_recall_marks_what_came_without_a_signature() -> None:
         done = CliRunner().invoke(cli, ["recall", "x", "--reach", "mesh", "--url", url])
     tiers = [line.split()[-2:] for line in done.stdout.splitlines() if " ago " in line]
     assert tiers == [["mesh", "True"], ["unsigned", "False"]]
+
+
+def answer_with(
+    monkeypatch: pytest.MonkeyPatch, *answers: str | httpx.TransportError
+) -> list[httpx.Request]:
+    """Give each request the next body or error, without a socket; returns the requests."""
+    sent: list[httpx.Request] = []
+
+    def handle(_: httpx.HTTPTransport, request: httpx.Request) -> httpx.Response:
+        answer = answers[len(sent)]
+        sent.append(request)
+        if isinstance(answer, Exception):
+            raise answer
+        return httpx.Response(200, text=answer)
+
+    monkeypatch.setattr(httpx.HTTPTransport, "handle_request", handle)
+    return sent
+
+
+@pytest.mark.parametrize("error", [httpx.ReadTimeout, httpx.RemoteProtocolError])
+def test_an_mcp_call_that_may_have_run_is_not_sent_again(
+    monkeypatch: pytest.MonkeyPatch, error: type[httpx.TransportError]
+) -> None:
+    sent = answer_with(monkeypatch, RESULT, error(""), RESULT)
+    link = NodeLink(None, URL, None, None)
+    link.ask({"id": 1})
+    with pytest.raises(NoNode):
+        link.ask({"id": 2})
+    assert [json.loads(each.content)["id"] for each in sent] == [1, 2]
+
+
+@pytest.mark.parametrize("error", [httpx.ConnectError, httpx.ConnectTimeout])
+def test_an_mcp_call_that_got_no_connection_is_sent_again(
+    monkeypatch: pytest.MonkeyPatch, error: type[httpx.TransportError]
+) -> None:
+    answer_with(monkeypatch, RESULT, error(""), RESULT)
+    link = NodeLink(None, URL, None, None)
+    assert [link.ask({"id": 1}), link.ask({"id": 2})] == [json.loads(RESULT)] * 2
+
+
+@pytest.mark.parametrize(
+    ("command", "text"),
+    [
+        ("reload", "the server at 127.0.0.1 is not a mnemesh node"),
+        ("watch", f"{URL} sent a line that is not JSON"),
+    ],
+)
+def test_an_answer_that_is_not_json_is_one_line(
+    monkeypatch: pytest.MonkeyPatch, command: str, text: str
+) -> None:
+    answer_with(monkeypatch, "<html>")
+    done = CliRunner().invoke(cli, [command, "--url", URL])
+    assert (done.exit_code, done.stderr) == (1, f"Error: {text}\n")
+
+
+def test_a_damaged_line_of_a_move_file_is_named(tmp_path: Path) -> None:
+    file = tmp_path / "ann.move"
+    file.write_text('{"key": "00", "name": "ann", "home": "00"}\n{"id\n{"memories":1}\n')
+    done = CliRunner().invoke(cli, ["agent", "adopt", str(file), "--url", URL])
+    text = f"Error: {file}:2: is not JSON, so the agent was not adopted; copy it again\n"
+    assert (done.exit_code, done.stderr) == (1, text)
+
+
+def test_the_status_has_a_line_for_each_figure_of_the_disk(monkeypatch: pytest.MonkeyPatch) -> None:
+    disk = {"free_bytes": 1, "total_bytes": 2}
+    state = {"problems": [], "mesh": {}, "hot": {}, "cold": False, "disk": disk}
+    answer_with(monkeypatch, json.dumps(state))
+    lines = CliRunner().invoke(cli, ["status", "--url", URL]).stdout.splitlines()
+    assert lines[-2:] == ["disk free bytes   1", "disk total bytes  2"]
+
+
+@pytest.mark.parametrize("url", ["HTTP://h:1", "h:1/"])
+def test_the_scheme_of_a_url_has_any_case_or_is_left_out(url: str) -> None:
+    assert node_api.open_node(None, url, None).url == "http://h:1"

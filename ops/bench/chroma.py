@@ -9,6 +9,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
@@ -67,12 +68,10 @@ class Chroma:
                 with lock:
                     latencies.append(time.perf_counter() - begun)
 
-        threads = [threading.Thread(target=work) for _ in range(clients)]
         begun = time.perf_counter()
-        for thread in threads:
-            thread.start()
-        for thread in threads:
-            thread.join()
+        with ThreadPoolExecutor(max_workers=clients) as pool:
+            for each in [pool.submit(work) for _ in range(clients)]:
+                each.result()
         return Timing(tuple(latencies), time.perf_counter() - begun)
 
 

@@ -19,7 +19,6 @@ from storage.hot.graph import HotGraph
 from storage.model import Resident
 
 QUERIES: Final = 300
-SHARES: Final = {"100 %": 1.0, "10 %": 0.1, "1 %": 0.01, "0.1 %": 0.001}
 RECALL: Final = 0.95  # minimum recall@10
 SLOWER: Final = 5.0  # maximum p95 of a filtered search, relative to an unfiltered one
 

@@ -213,6 +213,7 @@ def _words_alone(node: Node) -> None:
         if hits and hits[0]["explain"]["meaning"]["weight"] == 0:
             return
         time.sleep(0.1)
+    raise TimeoutError(f"search.alpha 0 did not apply within {TIMEOUT_S:.0f} s")
 
 
 async def _sql(

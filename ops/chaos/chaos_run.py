@@ -6,9 +6,9 @@ import random
 import time
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
+from concurrent.futures import FIRST_EXCEPTION, Future, ThreadPoolExecutor, wait
 from dataclasses import asdict
-from typing import Final
+from typing import Any, Final
 
 from rich.markup import escape
 
@@ -76,10 +76,11 @@ def write_through(
             breaking = pool.submit(inflict, mesh.nodes, faults, journal, stopping)
             work = [pool.submit(write, caller, seed, stopping) for caller in callers]
             work += [pool.submit(receive, node, seed, journal, stopping) for node in mesh.nodes]
-            wait(work, timeout=seconds, return_when=FIRST_EXCEPTION)
+            running: list[Future[Any]] = [breaking, *work]
+            wait(running, timeout=seconds, return_when=FIRST_EXCEPTION)
         finally:
             stopping.set()
-    for each in work:
+    for each in running:
         each.result()
     return breaking.result()
 

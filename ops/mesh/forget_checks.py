@@ -123,20 +123,19 @@ def check_reload(mesh: MeshRun) -> None:
         row = node.api.remember(agent, PROJECT, "A memory that is deleted and recovered later.")
         node.api.post("/api/memory/delete", {"agent_id": agent, "id": row["id"]})
         time.sleep(0.1)
-        steps = {
-            "a recovery window of zero applies": (
-                reload_config(mesh, node, "applied", {"retention": {"soft_deleted_ttl": "0s"}})
-                and recover(node, agent, row["id"]) == "retention_expired"
-            ),
-            "an invalid file is rejected and the window stays zero": (
-                reload_config(mesh, node, "rejected", "retention: {soft_deleted_ttl: soon}\n")
-                and recover(node, agent, row["id"]) == "retention_expired"
-            ),
-            "the old file applies again and the memory is recovered": (
-                reload_config(mesh, node, "applied", {})
-                and recover(node, agent, row["id"]) == "live"
-            ),
-        }
+        steps: dict[str, bool] = {}
+        reload_config(mesh, node, "applied", {"retention": {"soft_deleted_ttl": "0s"}})
+        steps["a recovery window of zero applies"] = (
+            recover(node, agent, row["id"]) == "retention_expired"
+        )
+        reload_config(mesh, node, "rejected", "retention: {soft_deleted_ttl: soon}\n")
+        steps["an invalid file is rejected and the window stays zero"] = (
+            recover(node, agent, row["id"]) == "retention_expired"
+        )
+        reload_config(mesh, node, "applied", {})
+        steps["the old file applies again and the memory is recovered"] = (
+            recover(node, agent, row["id"]) == "live"
+        )
         for text, ok in steps.items():
             mesh.say(f"{'[green]yes[/]' if ok else '[red]no[/]'}  {text}")
         mesh.findings.check(
@@ -149,7 +148,7 @@ def check_reload(mesh: MeshRun) -> None:
         )
 
 
-def reload_config(mesh: MeshRun, node: Node, status: str, change: dict[str, Any] | str) -> bool:
+def reload_config(mesh: MeshRun, node: Node, status: str, change: dict[str, Any] | str) -> None:
     """Change the file, send SIGHUP, and wait for a reload with this status. Raises NotInTime."""
     name = "mnemesh_reload_reloads_total"
     before = counter(node.api.text("/metrics"), name, status=status)
@@ -163,7 +162,6 @@ def reload_config(mesh: MeshRun, node: Node, status: str, change: dict[str, Any]
         10.0,
         f"a reload that is {status}",
     )
-    return True
 
 
 def recover(node: Node, agent: str, memory_id: str) -> str:

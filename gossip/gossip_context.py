@@ -46,6 +46,7 @@ from gossip.drivers.tls import PinnedCertificates
 from gossip.questions.digest_pull import MemberDigests
 from gossip.questions.own_digests import OwnDigests
 from gossip.settings import PPM, AskSettings, GossipSettings
+from gossip.wire.field_limits import MAX_PROJECTS
 from gossip.wire.hello import (
     ANSWERS_OFFICERS,
     ANSWERS_QUESTIONS,
@@ -53,7 +54,7 @@ from gossip.wire.hello import (
     PROTOCOL_VERSION,
     PROVES_KEYS,
 )
-from gossip.wire.messages import MAX_PROJECTS, Ask, Hello, Message, ProfileMsg, SubjectAsk
+from gossip.wire.messages import Ask, Hello, Message, ProfileMsg, SubjectAsk
 from storage.local_node import LocalNode, Notifier
 from storage.model import Memory, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Database, Tx

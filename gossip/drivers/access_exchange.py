@@ -19,7 +19,8 @@ from gossip.drivers import membership
 from gossip.drivers.channel import PeerChannel
 from gossip.drivers.tls import check_admissible
 from gossip.gossip_context import GossipContext
-from gossip.wire.messages import MAX_FRAME, Acl, AclMember, AclPage, AclPull
+from gossip.wire.field_limits import MAX_FRAME
+from gossip.wire.messages import Acl, AclMember, AclPage, AclPull
 from storage.errors import InvalidInput
 from storage.identity import access_list, keyring, records
 from storage.identity.access_list import AclBody, AclNode, ProjectAccess, open_acl

@@ -15,7 +15,8 @@ from gossip.drivers.channel import PeerChannel
 from gossip.drivers.inbound import CopyRefused, Inbound, check_row_not_deleted, checked_content
 from gossip.drivers.pending_replies import PendingReplies
 from gossip.gossip_context import GossipContext
-from gossip.wire.messages import MAX_CHUNK, Content, WantContent
+from gossip.wire.field_limits import MAX_CHUNK
+from gossip.wire.messages import Content, WantContent
 from storage.errors import ScopeErased, Tombstoned
 from storage.identity import records
 from storage.model import ProjectId

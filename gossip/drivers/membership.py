@@ -23,8 +23,9 @@ from gossip.cores.quarantine import MemberChanged, MemberRemoved, Synced
 from gossip.drivers.channel import LinkClosed, PeerChannel
 from gossip.gossip_context import GossipContext
 from gossip.wire.codec import paginate
+from gossip.wire.field_limits import CARDS_PER_PAGE
 from gossip.wire.hello import PROVES_KEYS
-from gossip.wire.messages import CARDS_PER_PAGE, Acl, Cards, ProfileMsg
+from gossip.wire.messages import Acl, Cards, ProfileMsg
 from storage import agent_cards, peer_keys
 from storage.errors import InvalidInput
 from storage.identity import clock, records

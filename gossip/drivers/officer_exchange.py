@@ -31,8 +31,9 @@ from gossip.drivers.channel import LinkError, PeerChannel
 from gossip.drivers.pending_replies import RunningCall
 from gossip.gossip_context import GossipContext
 from gossip.wire.codec import Unsendable, encode
+from gossip.wire.field_limits import MAX_CHUNK
 from gossip.wire.hello import ANSWERS_OFFICERS
-from gossip.wire.messages import MAX_CHUNK, OfficerStatus, OfficerTell, SelectionAsk, SubjectAsk
+from gossip.wire.messages import OfficerStatus, OfficerTell, SelectionAsk, SubjectAsk
 from storage.errors import InvalidInput, MnemeshError, Unavailable
 from storage.identity import records
 from storage.model import NodeId, ProjectId, Scope, ScopeKind

@@ -28,18 +28,8 @@ from gossip.drivers import inbound, repair
 from gossip.drivers.channel import PeerChannel
 from gossip.gossip_context import GossipContext
 from gossip.wire.codec import paginate
-from gossip.wire.messages import (
-    MAX_CHUNK,
-    MAX_OBJECT,
-    MAX_TOMB,
-    TOMBS_PER_PAGE,
-    Deliver,
-    Delivered,
-    DeliveredStatus,
-    Tombs,
-    TombsAck,
-    Topic,
-)
+from gossip.wire.field_limits import MAX_CHUNK, MAX_OBJECT, MAX_TOMB, TOMBS_PER_PAGE
+from gossip.wire.messages import Deliver, Delivered, DeliveredStatus, Tombs, TombsAck, Topic
 from storage.errors import InvalidInput, MnemeshError, ScopeErased, Tombstoned
 from storage.identity import clock, records
 from storage.identity.clock import Stamp

@@ -29,9 +29,8 @@ from gossip.drivers.inbound import (
 )
 from gossip.gossip_context import GossipContext
 from gossip.wire.codec import paginate
+from gossip.wire.field_limits import IDS_PER_FETCH, TOMBS_PER_PAGE
 from gossip.wire.messages import (
-    IDS_PER_FETCH,
-    TOMBS_PER_PAGE,
     AckStatus,
     Busy,
     Copy,

@@ -20,7 +20,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 from cryptography.x509.oid import SignatureAlgorithmOID
 
-from gossip.wire.messages import MAX_CERTIFICATE
+from gossip.wire.field_limits import MAX_CERTIFICATE
 from storage.errors import InvalidInput, Unavailable
 from storage.identity.keyring import NodeIdentity, fingerprint_of, node_id_of
 from storage.model import NodeId

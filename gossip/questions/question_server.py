@@ -18,7 +18,8 @@ from gossip.drivers.diff_signing import encode_diff
 from gossip.gossip_context import GossipContext
 from gossip.questions.remote_hits import run_beside
 from gossip.wire.codec import ITEM_BYTES, PAGE_BYTES
-from gossip.wire.messages import MAX_CHUNK, Ask, Tell, TellStatus, WireHit
+from gossip.wire.field_limits import MAX_CHUNK
+from gossip.wire.messages import Ask, Tell, TellStatus, WireHit
 from storage.errors import InvalidInput, MnemeshError
 from storage.identity import records
 from storage.model import ProjectId

@@ -12,7 +12,8 @@ from typing import get_args
 
 import msgspec
 
-from gossip.wire.messages import MAX_FRAME, Message
+from gossip.wire.field_limits import MAX_FRAME
+from gossip.wire.messages import Message
 from storage.errors import MnemeshError
 
 

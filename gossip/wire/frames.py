@@ -9,7 +9,7 @@ from __future__ import annotations
 import trio
 
 from gossip.wire.codec import EmptyFrame, FrameTooLarge, WireError
-from gossip.wire.messages import MAX_FRAME
+from gossip.wire.field_limits import MAX_FRAME
 
 HEADER_BYTES = 4
 _READ_BYTES = 16 * 1024

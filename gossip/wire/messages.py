@@ -1,8 +1,8 @@
-"""The messages between peers and the limits of their fields; see ops/protocol.md.
+"""The messages between peers; see ops/protocol.md.
 
 A frame holds one message: an array whose first item is the integer tag. Tags are never reused and a
 published message never changes its fields; another layout is a new message. Signed bodies are
-opaque here. Sizes are bytes for `bytes` and code points for `str`.
+opaque here. The limits of the fields are in `field_limits.py`.
 
 A diff is one signed version of a memory; a walk forwards it from peer to peer. Affinity is the
 similarity of a memory to a node's interests. A fence is a signed record that blocks writes of
@@ -16,53 +16,44 @@ from typing import Annotated, TypeAlias
 
 from msgspec import Meta, Struct
 
+from gossip.wire.field_limits import (
+    CARDS_PER_PAGE,
+    IDS_PER_FETCH,
+    IDS_PER_PAGE,
+    KIB,
+    MAX_BODY,
+    MAX_CERTIFICATE,
+    MAX_CHUNK,
+    MAX_FOUND,
+    MAX_PROJECTS,
+    MAX_REPLY_HITS,
+    MAX_TOMB,
+    REVISED_PER_PAGE,
+    TOMBS_PER_PAGE,
+    Address,
+    Chunk,
+    Conditions,
+    Count,
+    Cursor,
+    Digest,
+    Energy,
+    Id16,
+    Members,
+    MeshId,
+    Millis,
+    Name,
+    Pause,
+    Ppm,
+    Prefix,
+    Reason,
+    ShortReason,
+    Signature,
+    Size,
+    Texts,
+    Version,
+    Words,
+)
 from storage.identity.records import MAX_ADMITTED, MAX_MEMBERS, MAX_SELECTED
-
-KIB = 1024
-MAX_FRAME = 64 * KIB
-MAX_BODY = 48 * KIB
-MAX_CHUNK = 48 * KIB
-MAX_OBJECT = 1024 * KIB
-MAX_TOMB = 4 * KIB
-MAX_CERTIFICATE = 2 * KIB
-MAX_PROJECTS = 256
-CARDS_PER_PAGE = 64
-TOMBS_PER_PAGE = 256
-IDS_PER_PAGE = 1024
-REVISED_PER_PAGE = 512
-IDS_PER_FETCH = 64
-MAX_WORDS_ASKED = 64
-MAX_FORMS = 24
-"""Maximum terms per query word: the word as written, and its stem in each language."""
-MAX_REPLY_HITS = 50
-MAX_CONDITIONS = 32
-"""Maximum number of conditions of each kind in a search for a person."""
-MAX_FOUND = 1_000
-"""Maximum number of memories in one answer to a search for a person."""
-
-Id16: TypeAlias = Annotated[bytes, Meta(min_length=16, max_length=16)]
-Digest: TypeAlias = Annotated[bytes, Meta(min_length=32, max_length=32)]
-Signature: TypeAlias = Annotated[bytes, Meta(min_length=64, max_length=64)]
-Prefix: TypeAlias = Annotated[bytes, Meta(min_length=4, max_length=4)]
-Cursor: TypeAlias = Annotated[bytes, Meta(max_length=40)]
-Chunk: TypeAlias = Annotated[bytes, Meta(max_length=MAX_CHUNK)]
-Count: TypeAlias = Annotated[int, Meta(ge=0, le=2**63 - 1)]
-Size: TypeAlias = Annotated[int, Meta(ge=0, le=MAX_OBJECT)]
-Millis: TypeAlias = Annotated[int, Meta(ge=0, le=2**47 - 1)]
-Pause: TypeAlias = Annotated[int, Meta(ge=0, le=3_600_000)]
-Energy: TypeAlias = Annotated[int, Meta(ge=0, le=10**9)]
-Ppm: TypeAlias = Annotated[int, Meta(ge=-1_000_000, le=1_000_000)]
-Name: TypeAlias = Annotated[str, Meta(min_length=1, max_length=64, pattern=r"\A[ -~]+\Z")]
-Reason: TypeAlias = Annotated[str, Meta(max_length=64, pattern=r"\A[ -~]*\Z")]
-ShortReason: TypeAlias = Annotated[str, Meta(max_length=48, pattern=r"\A[ -~]*\Z")]
-Address: TypeAlias = Annotated[str, Meta(max_length=255)]
-Texts: TypeAlias = Annotated[
-    tuple[Annotated[str, Meta(min_length=1, max_length=256)], ...], Meta(max_length=MAX_CONDITIONS)
-]
-Version: TypeAlias = Annotated[int, Meta(ge=0, le=2**31 - 1)]
-ShortId: TypeAlias = Annotated[bytes, Meta(min_length=8, max_length=8)]
-Members: TypeAlias = Annotated[tuple[ShortId, ...], Meta(max_length=MAX_MEMBERS)]
-MeshId: TypeAlias = Annotated[str, Meta(min_length=1, max_length=64)]
 
 
 class _Fields(Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -369,28 +360,8 @@ class Ask(_Fields, frozen=True, tag=62):
     project: Id16
     model: Name  # embedding model of `vector`, first 64 characters of the id
     vector: Annotated[bytes, Meta(max_length=2 * 4096)]  # little-endian f16; empty: only words
-    # for each word its forms and stems, see `storage/words/terms.py`
-    words: Annotated[
-        tuple[
-            Annotated[
-                tuple[Annotated[str, Meta(min_length=1, max_length=256)], ...],
-                Meta(max_length=MAX_FORMS),
-            ],
-            ...,
-        ],
-        Meta(max_length=MAX_WORDS_ASKED),
-    ]
-    # name and value of each condition that hits must meet
-    filters: Annotated[
-        tuple[
-            tuple[
-                Annotated[str, Meta(max_length=32)],
-                Annotated[str, Meta(max_length=4 * KIB)],
-            ],
-            ...,
-        ],
-        Meta(max_length=64),
-    ]
+    words: Words  # for each word its forms and stems, see `storage/words/terms.py`
+    filters: Conditions  # name and value of each condition that hits must meet
     limit: Annotated[int, Meta(ge=1, le=MAX_REPLY_HITS)]  # maximum number of hits
     budget_ms: Annotated[int, Meta(ge=1, le=60_000)]  # the sender's timeout
 

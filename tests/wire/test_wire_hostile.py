@@ -20,8 +20,8 @@ from gossip.wire.codec import (
     encode,
     paginate,
 )
+from gossip.wire.field_limits import MAX_FRAME
 from gossip.wire.messages import (
-    MAX_FRAME,
     Bye,
     Cards,
     Content,

@@ -16,7 +16,8 @@ from gossip.drivers.outbox_sync import MAX_DOCUMENTS, MAX_INCOMING, PartialDocum
 from gossip.drivers.pending_replies import FetchTracker, PendingReplies, RunningQuestion
 from gossip.drivers.relay_cache import RelayedDiff
 from gossip.drivers.send_queue import MAX_WAITING, WINDOW, SendQueue
-from gossip.wire.messages import MAX_CHUNK, MAX_OBJECT, Copy, Deliver, Hop, Message, Ping, Topic
+from gossip.wire.field_limits import MAX_CHUNK, MAX_OBJECT
+from gossip.wire.messages import Copy, Deliver, Hop, Message, Ping, Topic
 
 PEER = b"p" * 16
 HOP = Hop(1_000, 1, 50, 0, 0, ())

@@ -1,0 +1,68 @@
+"""Size limits of frames and fields, and the bounded field types of the messages between peers.
+
+Sizes are bytes for `bytes` and code points for `str`.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, TypeAlias
+
+from msgspec import Meta
+
+from storage.identity.records import MAX_MEMBERS
+
+KIB = 1024
+MAX_FRAME = 64 * KIB
+MAX_BODY = 48 * KIB
+MAX_CHUNK = 48 * KIB
+MAX_OBJECT = 1024 * KIB
+MAX_TOMB = 4 * KIB
+MAX_CERTIFICATE = 2 * KIB
+MAX_PROJECTS = 256
+CARDS_PER_PAGE = 64
+TOMBS_PER_PAGE = 256
+IDS_PER_PAGE = 1024
+REVISED_PER_PAGE = 512
+IDS_PER_FETCH = 64
+MAX_WORDS_ASKED = 64
+MAX_FORMS = 24
+"""Maximum terms per query word: the word as written, and its stem in each language."""
+MAX_REPLY_HITS = 50
+MAX_CONDITIONS = 32
+"""Maximum number of conditions of each kind in a search for a person."""
+MAX_FOUND = 1_000
+"""Maximum number of memories in one answer to a search for a person."""
+
+Id16: TypeAlias = Annotated[bytes, Meta(min_length=16, max_length=16)]
+Digest: TypeAlias = Annotated[bytes, Meta(min_length=32, max_length=32)]
+Signature: TypeAlias = Annotated[bytes, Meta(min_length=64, max_length=64)]
+Prefix: TypeAlias = Annotated[bytes, Meta(min_length=4, max_length=4)]
+Cursor: TypeAlias = Annotated[bytes, Meta(max_length=40)]
+Chunk: TypeAlias = Annotated[bytes, Meta(max_length=MAX_CHUNK)]
+Count: TypeAlias = Annotated[int, Meta(ge=0, le=2**63 - 1)]
+Size: TypeAlias = Annotated[int, Meta(ge=0, le=MAX_OBJECT)]
+Millis: TypeAlias = Annotated[int, Meta(ge=0, le=2**47 - 1)]
+Pause: TypeAlias = Annotated[int, Meta(ge=0, le=3_600_000)]
+Energy: TypeAlias = Annotated[int, Meta(ge=0, le=10**9)]
+Ppm: TypeAlias = Annotated[int, Meta(ge=-1_000_000, le=1_000_000)]
+Name: TypeAlias = Annotated[str, Meta(min_length=1, max_length=64, pattern=r"\A[ -~]+\Z")]
+Reason: TypeAlias = Annotated[str, Meta(max_length=64, pattern=r"\A[ -~]*\Z")]
+ShortReason: TypeAlias = Annotated[str, Meta(max_length=48, pattern=r"\A[ -~]*\Z")]
+Address: TypeAlias = Annotated[str, Meta(max_length=255)]
+Texts: TypeAlias = Annotated[
+    tuple[Annotated[str, Meta(min_length=1, max_length=256)], ...], Meta(max_length=MAX_CONDITIONS)
+]
+Version: TypeAlias = Annotated[int, Meta(ge=0, le=2**31 - 1)]
+ShortId: TypeAlias = Annotated[bytes, Meta(min_length=8, max_length=8)]
+Members: TypeAlias = Annotated[tuple[ShortId, ...], Meta(max_length=MAX_MEMBERS)]
+MeshId: TypeAlias = Annotated[str, Meta(min_length=1, max_length=64)]
+Forms: TypeAlias = Annotated[
+    tuple[Annotated[str, Meta(min_length=1, max_length=256)], ...], Meta(max_length=MAX_FORMS)
+]
+Words: TypeAlias = Annotated[tuple[Forms, ...], Meta(max_length=MAX_WORDS_ASKED)]
+Conditions: TypeAlias = Annotated[
+    tuple[
+        tuple[Annotated[str, Meta(max_length=32)], Annotated[str, Meta(max_length=4 * KIB)]], ...
+    ],
+    Meta(max_length=64),
+]

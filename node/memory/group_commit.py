@@ -96,6 +96,8 @@ class GroupCommit(Generic[I, R]):
         try:
             if items:
                 await self._commit(items, batch == [mine], commit, publish)
+            else:
+                self._wake_next()
         except Exception as error:  # noqa: BLE001 - raised by each caller
             if len(items) == 1:
                 items[0].error = error

@@ -14,7 +14,6 @@ from typing import Final
 
 import trio
 
-from storage.errors import MnemeshError
 from storage.hot.graph import HotGraph
 from storage.hot.reports import HotHit
 from storage.hot.searcher import VectorQuery
@@ -92,7 +91,7 @@ class QueryBatcher:
             else:
                 with trio.CancelScope(shield=True):
                     answers = await trio.to_thread.run_sync(self._graph.search_many, queries)
-        except MnemeshError as error:
+        except Exception as error:  # noqa: BLE001 - raised in each waiting task
             return [error] * len(batch)
         return answers
 

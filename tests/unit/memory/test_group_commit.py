@@ -187,3 +187,16 @@ async def test_an_error_of_publish_is_raised_and_the_next_commit_runs() -> None:
 
     assert await share(shared, [1], disk.write, fail) == ["no room"]
     assert await share(shared, [2], disk.write) == ["stored 2"]
+
+
+async def test_a_batch_of_only_dropped_items_wakes_the_next_one() -> None:
+    shared, disk = GroupCommit[int, str](), Disk()
+    dropped = range(100, 100 + MAX_COMMIT_ITEMS)
+    with trio.fail_after(10):
+        async with trio.open_nursery() as nursery:
+            await start(nursery, shared, disk, [1])
+            nursery.start_soon(share, shared, dropped, disk.write, follow, dropped)
+            await trio.testing.wait_all_tasks_blocked()
+            await start(nursery, shared, disk, [2])
+            disk.gate.set()
+    assert disk.seen == [[1], [2]]

@@ -166,3 +166,23 @@ async def test_the_loop_runs_on_while_a_search_waits_for_the_lock(graph: HotGrap
         nursery.start_soon(QueryBatcher(graph).search, questions(1)[0])
         await trio.sleep(0.01)
         assert graph.is_busy
+
+
+async def test_an_unexpected_error_reaches_every_search_of_the_batch(
+    graph: HotGraph, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def broken(*_: object, **__: object) -> None:
+        raise RuntimeError
+
+    monkeypatch.setattr(graph, "search", broken)
+    monkeypatch.setattr(graph, "search_many", broken)
+    batcher = QueryBatcher(graph)
+
+    async def failing(asked: VectorQuery) -> None:
+        with pytest.raises(RuntimeError):
+            await batcher.search(asked)
+
+    with trio.fail_after(10):
+        async with trio.open_nursery() as nursery:
+            for each in questions(12):
+                nursery.start_soon(failing, each)

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 import msgspec
 import numpy as np
@@ -52,6 +52,8 @@ OVERFETCH: Final = 3
 """Candidates that each search returns per requested hit."""
 SAME_TEXT: Final = 0.9999
 """Cosine from which a memory's text is taken to equal the query; it gets the best word score."""
+
+_Work: TypeAlias = Callable[[], Awaitable[None]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -229,27 +231,38 @@ async def search_only(
     return list(_rank(context, wide, search.wanted, found))
 
 
-async def _search(
-    context: MemoryContext,
-    search: PreparedQuery,
-    limit: int,
-    deadline_s: float,
-    walk: GraphWalk | None = None,
-) -> _Found:
-    """Run all searches that can find anything, and a walk over the knowledge graph beside them.
+@dataclass(slots=True)
+class _Searches:
+    """The searches of one recall; each stores its result in `found`."""
 
-    Raises the first error that is not retryable.
-    """
-    found = _Found()
-    residency, lookup = context.residency, context.residency.graph.lookup
+    context: MemoryContext
+    search: PreparedQuery
+    limit: int
+    found: _Found
 
-    async def hot() -> None:
-        found.hot = await search_vectors(context, search)
+    def needed(self) -> tuple[dict[str, _Work], dict[str, _Work]]:
+        """The searches that can find anything, by name: those in memory, and those in rows."""
+        search, residency = self.search, self.context.residency
+        by_vector = bool(search.vector.any())  # all zeros in a query of a peer with another model
+        in_memory: dict[str, _Work] = {"hot": self.hot} if by_vector else {}
+        in_rows: dict[str, _Work] = {}
+        if search.text or search.words:
+            in_memory["words"] = self.words
+            if not residency.is_whole:
+                in_rows["text"] = self.text
+        if by_vector and residency.has_cold:
+            in_rows["cold"] = self.cold
+        return in_memory, in_rows
 
-    async def resident_words() -> None:
-        found.words = await search_words(context, search)
+    async def hot(self) -> None:
+        self.found.hot = await search_vectors(self.context, self.search)
 
-    async def cold() -> None:
+    async def words(self) -> None:
+        self.found.words = await search_words(self.context, self.search)
+
+    async def cold(self) -> None:
+        context, search, found = self.context, self.search, self.found
+        lookup = context.residency.graph.lookup
         # A row that the word search does not find is a hit only if it is among the `limit` nearest.
         found.cold = await context.db.read(
             context.cold.search,
@@ -257,13 +270,14 @@ async def _search(
             context.embedder.model_id,
             search.reader,
             context.now(),
-            limit=limit,
+            limit=self.limit,
             filters=search.filters,
             superseded=search.superseded,
             known=frozenset(each.id for each in lookup.records(found.hot.labels) if each),
         )
 
-    async def text() -> None:
+    async def text(self) -> None:
+        context, search, found = self.context, self.search, self.found
         if not found.words.weights:
             return
         found.text, counts = await context.db.read_committed(
@@ -279,30 +293,35 @@ async def _search(
             pool=word_pool(context.cold.count_rows(None)),
             filters=search.filters,
             superseded=search.superseded,
-            resident=residency.graph if residency.has_words else (),
+            resident=context.residency.graph if context.residency.has_words else (),
         )
         if counts and not search.filters.beyond_agents:
             found.words = with_row_counts(context, search, found.words, counts)
 
-    async def graph() -> None:
-        if walk is not None:
-            await walk.run(context)
-            found.graph = walk.claims
+    async def graph(self, walk: GraphWalk) -> None:
+        await walk.run(self.context)
+        self.found.graph = walk.claims
 
-    by_vector = bool(search.vector.any())  # all zeros if a peer with another model sent the query
-    in_memory: dict[str, Callable[[], Awaitable[None]]] = {"hot": hot} if by_vector else {}
-    in_rows: dict[str, Callable[[], Awaitable[None]]] = {}
-    if search.text or search.words:
-        in_memory["words"] = resident_words
-        if not residency.is_whole:
-            in_rows["text"] = text
-    if by_vector and residency.has_cold:
-        in_rows["cold"] = cold
-    walks: dict[str, Callable[[], Awaitable[None]]] = {} if walk is None else {"graph": graph}
+
+async def _search(
+    context: MemoryContext,
+    search: PreparedQuery,
+    limit: int,
+    deadline_s: float,
+    walk: GraphWalk | None = None,
+) -> _Found:
+    """Run all searches that can find anything, and a walk over the knowledge graph beside them.
+
+    Raises the first error that is not retryable.
+    """
+    found = _Found()
+    searches = _Searches(context, search, limit, found)
+    in_memory, in_rows = searches.needed()
+    walks: dict[str, _Work] = {} if walk is None else {"graph": partial(searches.graph, walk)}
     missing = dict.fromkeys((*in_memory, *in_rows, *walks), "deadline")
     errors: list[MnemeshError] = []
 
-    async def run(name: str, work: Callable[[], Awaitable[None]]) -> None:
+    async def run(name: str, work: _Work) -> None:
         started = trio.current_time()
         try:
             await work()

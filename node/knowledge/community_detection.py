@@ -69,8 +69,8 @@ async def _louvain(pairs: Sequence[Pair]) -> dict[bytes, bytes] | None:
             done = await trio.run_process(
                 PROGRAM, stdin=json.dumps(links).encode(), capture_stdout=True, capture_stderr=True
             )
-    except (trio.TooSlowError, CalledProcessError):
-        log.warning("the detection of communities failed or took too long; the former ones stay")
+    except (trio.TooSlowError, CalledProcessError) as error:
+        log.warning("the detection of communities failed, the former ones stay: %s", error)
         return None
     found: dict[bytes, bytes] = {}
     for members in json.loads(done.stdout):

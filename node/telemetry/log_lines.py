@@ -16,6 +16,7 @@ from collections.abc import Hashable, Iterator, Mapping
 from datetime import UTC, datetime
 from enum import Enum
 from pathlib import Path
+from subprocess import CalledProcessError
 from typing import Any, Final
 
 from storage.errors import MnemeshError, system_reason
@@ -38,6 +39,7 @@ DATA_KEYS: Final = frozenset(
 """Keys whose string values are logged. They may hold ids of peers and requests, never of agents."""
 _SENTENCES = frozenset({"path", "problem", "reason", "todo", "warning"})
 _TOKEN = re.compile(r"[\w.:/@#+\-\[\]]{1,128}", re.ASCII)
+_RAISED = re.compile(rb"^([\w.]{1,128}(?:Error|Exception))(?::|$)", re.MULTILINE)
 _PLACEHOLDER = re.compile(r"%(?:\((\w+)\))?([-+ #0]*\d*(?:\.\d+)?[a-zA-Z])|%%")
 
 
@@ -107,9 +109,18 @@ def reason(error: BaseException) -> str:
     """The text of a MnemeshError, or the type of another error, with the system's reason."""
     if isinstance(error, BaseExceptionGroup):
         return "; ".join(dict.fromkeys(reason(inner) for inner in error.exceptions[:8]))[:MAX_TEXT]
+    if isinstance(error, CalledProcessError):
+        return _exit_reason(error)
     words = str(error)[:MAX_TEXT] if isinstance(error, MnemeshError) else type(error).__name__
     cause = system_reason(error)
     return words if cause is None or cause in words else f"{words}: {cause}"
+
+
+def _exit_reason(error: CalledProcessError) -> str:
+    """The exit status of a subprocess and the type of the last exception in its stderr."""
+    raised = _RAISED.findall(error.stderr) if isinstance(error.stderr, bytes) else []
+    status = f"exit status {error.returncode}"
+    return f"{status}: {raised[-1].decode()}" if raised else status
 
 
 def _quoted(value: object) -> str:

@@ -9,6 +9,8 @@ from typing import Any
 import pytest
 
 from erasure import driver
+from node.knowledge import community_detection
+from node.telemetry.log_lines import describe
 from storage.model import ReadPolicy
 from tests.postgres.test_cli_node import done, run
 from tests.support.mcp_calls import tool
@@ -466,3 +468,13 @@ async def test_the_command_line_builds_and_shows_a_graph(served: Edge) -> None:
     await done(served, "ontology", "aspect", "merge", "Mnemesh", "runtime", "platform")
     shown = await run(served, "knowledge", "tree", "Mnemesh")
     assert ("platform" in shown.stdout, "os: Linux" in shown.stdout) == (False, True)
+
+
+async def test_a_failed_detection_of_communities_logs_its_reason(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(community_detection, "PROGRAM", ("sh", "-c", "exit 3"))
+    assert await community_detection._louvain([]) is None
+    assert [describe(each)["message"] for each in caplog.records] == [
+        "the detection of communities failed, the former ones stay: exit status 3"
+    ]

@@ -14,6 +14,7 @@ from contextlib import contextmanager
 from datetime import UTC, datetime
 from enum import StrEnum
 from pathlib import Path
+from subprocess import CalledProcessError
 from typing import Any
 
 import pytest
@@ -356,3 +357,9 @@ def test_pretty_shows_the_error_below() -> None:
 def test_json_line_is_one_line() -> None:
     record = logging.LogRecord("node", 20, "x.py", 1, "a\nb", (), None)
     assert "\n" not in JsonLines().format(record)
+
+
+def test_a_failed_subprocess_is_logged_with_status_and_exception_type_only() -> None:
+    stderr = f"Traceback (most recent call last):\n  File 'x.py'\nValueError: {SECRET}\n"
+    error = CalledProcessError(1, ["python", SECRET], stderr=stderr.encode())
+    assert line_of("failed: %s", error)["message"] == "failed: exit status 1: ValueError"

@@ -119,6 +119,8 @@ def _error_text(kind: type[Payload], text: str) -> str:
     if place is None:
         return "payload is invalid"
     field, length = f"payload.{place[1]}", _LENGTH.search(text)
+    if length is not None and text.startswith("Expected `str`"):
+        return f"{field} is longer than {length[1]} characters"
     if length is not None:
         return f"{field} has more than {length[1]} items"
     wanted = _wanted(get_type_hints(kind, include_extras=True)[place[1]])

@@ -234,6 +234,12 @@ async def test_forget_takes_the_text_of_a_claim_out_of_the_log(world: World) -> 
             InvalidInput,
             "payload.entity is longer than 256 characters",
         ),
+        (
+            "create_entity",
+            {"name": "Good", "description": "x" * 2_001},
+            InvalidInput,
+            "payload.description is longer than 2000 characters",
+        ),
         ("fly", {"a": 1}, InvalidInput, "Unsupported ontology proposal operation: fly"),
         (
             "rename_entity",

@@ -202,7 +202,12 @@ class Chunked:
 
     group_id: str
     parts: tuple[Memory, ...]
-    deduped: bool
+    duplicates: int
+    """Number of parts that existed already."""
+
+    @property
+    def deduped(self) -> bool:
+        return self.duplicates == len(self.parts)
 
 
 async def remember_chunks(context: MemoryContext, draft: Draft, texts: Sequence[str]) -> Chunked:
@@ -240,7 +245,7 @@ async def _remember_chunks(context: MemoryContext, draft: Draft, texts: Sequence
         for number, text in enumerate(texts)
     ]
     parts = await _remember_whole(context, drafts)
-    return Chunked(group, tuple(p.memory for p in parts), all(part.deduped for part in parts))
+    return Chunked(group, tuple(p.memory for p in parts), sum(part.deduped for part in parts))
 
 
 async def _remember_whole(
@@ -281,7 +286,12 @@ class Conversation:
     sequence: str
     next_position: int
     turns: tuple[Memory, ...]
-    deduped: bool
+    duplicates: int
+    """Number of turns that existed already."""
+
+    @property
+    def deduped(self) -> bool:
+        return self.duplicates == len(self.turns)
 
 
 async def remember_conversation(
@@ -324,7 +334,7 @@ async def remember_conversation(
         sequence,
         first + len(turns),
         tuple(result.memory for result in results),
-        all(result.deduped for result in results),
+        sum(result.deduped for result in results),
     )
 
 

@@ -262,7 +262,9 @@ async def remember_one(call: Call, given: RememberInput) -> Stored:
         raise InvalidInput("content and chunks exclude each other")
     if given.facts is not None:
         raise InvalidInput("facts and chunks exclude each other")
-    return await remember_chunks(call.services.memory, make_draft(call, given), given.chunks)
+    done = await remember_chunks(call.services.memory, make_draft(call, given), given.chunks)
+    call.services.metrics.memory.deduped_total.inc(done.duplicates)
+    return done
 
 
 async def _remember_facts(call: Call, given: RememberInput, facts: FactsInput) -> Stored:
@@ -273,7 +275,9 @@ async def _remember_facts(call: Call, given: RememberInput, facts: FactsInput) -
     payloads = {"entities": facts.entities, "claims": facts.claims, "links": facts.links}
     draft = make_draft(call, given)
     if not any(payloads.values()):
-        return await remember(call.services.memory, draft)
+        result = await remember(call.services.memory, draft)
+        count_deduped(call, [result])
+        return result
     agent = call.agent(given.agent_id)
     done = await remember_facts(call.services.memory, agent, draft, payloads, apply=facts.apply)
     count_deduped(call, [done.stored])
@@ -292,7 +296,9 @@ async def _remember_messages(
         Turn(each.name or each.role, each.role, each.content or "", each.created_at)
         for each in messages
     ]
-    return await remember_conversation(call.services.memory, make_draft(call, given), turns)
+    done = await remember_conversation(call.services.memory, make_draft(call, given), turns)
+    call.services.metrics.memory.deduped_total.inc(done.duplicates)
+    return done
 
 
 async def remember_group(

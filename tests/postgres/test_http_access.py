@@ -306,3 +306,19 @@ async def test_use_cases_are_counted_with_their_result(edge: Edge) -> None:
     name = "mnemesh_memory_operations_total"
     few = (await edge.get("/metrics", params={"name": name})).text.splitlines()
     assert {line.partition("{")[0] for line in few if not line.startswith("#")} == {name}
+
+
+@pytest.mark.parametrize(
+    "body, duplicates",
+    [
+        ({"content": "x", "facts": {}}, 1),
+        ({"chunks": ["x", "y"]}, 2),
+        ({"messages": [{"role": "user", "content": text} for text in "xy"]}, 2),
+    ],
+)
+async def test_duplicates_are_counted_in_every_form_of_remember(
+    edge: Edge, body: dict[str, object], duplicates: int
+) -> None:
+    for _ in range(2):
+        await edge.post("/api/memory/remember", body)
+    assert f"mnemesh_memory_deduped_total {duplicates}.0" in (await edge.get("/metrics")).text

@@ -87,12 +87,16 @@ class MapMaker:
                     is_kept = await self._make(key, agent)
                 except (MnemeshError, OSError, CalledProcessError, trio.TooSlowError) as error:
                     log.warning("a map of memories failed: %s", error)
-                    self._failed = {each: at for each, at in self._failed.items() if each != key}
-                    self._failed[key] = trio.current_time()
+                    self._note_failure(key)
                 finally:
                     del self._waiting[key]
                 if not is_kept:
                     self._waiting[key] = agent  # to the back of the queue
+
+    def _note_failure(self, key: MapKey) -> None:
+        now = trio.current_time()
+        self._failed = {each: at for each, at in self._failed.items() if now - at < RETRY_S}
+        self._failed[key] = now
 
     async def _make(self, key: MapKey, agent: AgentProfile) -> bool:
         """Make one map; False if one of its memories was removed meanwhile."""

@@ -10,8 +10,9 @@ from typing import Any
 import numpy as np
 import pytest
 import trio
+import trio.testing
 
-from node.projection.make_maps import MapMaker
+from node.projection.make_maps import RETRY_S, MapMaker
 from node.projection.map_cache import MapCache, MapKey, MemoryMap
 from storage.model import AgentProfile, Reader
 
@@ -50,3 +51,22 @@ def test_an_erasure_counts_each_map_of_an_agent() -> None:
         made = MemoryMap((NOTE,), places, edges, "none", 1, datetime.now(UTC))
         cache.finish(MapKey(Reader(bytes(16)), 2, others), made)
     assert len(set(cache.holding([NOTE]))) == 2
+
+
+async def test_a_failure_drops_the_expired_ones(
+    monkeypatch: pytest.MonkeyPatch, autojump_clock: trio.testing.MockClock
+) -> None:
+    context: Any = SimpleNamespace(agents=SimpleNamespace(reader=lambda agent: Reader(agent.id)))
+    maker = MapMaker(context, MapCache(), Path())
+
+    async def lay_out(*_: object) -> MemoryMap:
+        raise OSError
+
+    monkeypatch.setattr(MapMaker, "_lay_out", lay_out)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(maker.run)
+        for agent_id in (b"a" * 16, b"b" * 16):
+            maker.find(AgentProfile(agent_id, "ann"), 2, first_page=True)
+            await trio.sleep(RETRY_S + 1)
+        nursery.cancel_scope.cancel()
+    assert [key.reader.agent_id for key in maker._failed] == [b"b" * 16]

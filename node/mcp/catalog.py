@@ -29,6 +29,7 @@ class ToolDescription:
     required: tuple[str, ...] = ()
     writes: bool = False
     destroys: bool = False
+    idempotent: bool = True
 
     @property
     def schema(self) -> dict[str, Any]:
@@ -219,6 +220,7 @@ TOOLS: Final = (
         },
         ("entity", "aspect", "claim", "value"),
         writes=True,
+        idempotent=False,
     ),
     ToolDescription(
         "memory_status",

@@ -169,7 +169,7 @@ def _tool(given: ToolDescription) -> types.Tool:
         annotations=types.ToolAnnotations(
             read_only_hint=not given.writes,
             destructive_hint=given.destroys,
-            idempotent_hint=True,
+            idempotent_hint=given.idempotent,
             open_world_hint=False,
         ),
     )

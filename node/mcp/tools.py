@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, Literal
+from typing import Any, Final, Literal
 
 import msgspec
 
@@ -31,9 +31,6 @@ from node.operations.search import RECALL
 from node.operations.status import READY, STATUS, NodeStatus
 from storage.errors import InvalidInput
 from storage.model import id_text, iso_time
-
-if TYPE_CHECKING:
-    pass
 
 BYTES_PER_TOKEN: Final = 4
 """Approximate, for English text."""
@@ -142,7 +139,8 @@ async def _run(call: ToolCall, name: str, arguments: Mapping[str, Any]) -> ToolA
 
 
 async def _remember(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
-    if "apply" in (given.get("facts") or ()):
+    facts = given.get("facts")
+    if isinstance(facts, dict) and "apply" in facts:
         raise InvalidInput("unknown field: facts.apply")  # facts need human approval
     result: RememberResult | WithFacts = await call.run(REMEMBER, _draft(given))
     if isinstance(result, RememberResult):
@@ -315,7 +313,12 @@ def _with_around(hit: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _without_empty(fields: Mapping[str, Any]) -> dict[str, Any]:
-    return {name: value for name, value in fields.items() if value not in (None, "", [], {}, False)}
+    """The fields that are not None, False or empty; the number 0 stays."""
+    return {
+        name: value
+        for name, value in fields.items()
+        if value is not False and value not in (None, "", [], {})
+    }
 
 
 def _fitting(memories: Sequence[dict[str, Any]], tokens: int) -> list[dict[str, Any]]:

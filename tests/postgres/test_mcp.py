@@ -275,3 +275,22 @@ def test_the_sdk_is_imported_only_where_it_is_used() -> None:
     code = "import sys, node.cli.main, node.run; print('mcp' in sys.modules)"
     ended = subprocess.run([sys.executable, "-c", code], cwd=ROOT, capture_output=True, check=True)
     assert ended.stdout.strip() == b"False"
+
+
+async def test_facts_that_are_no_object_are_invalid(edge: Edge) -> None:
+    refused = await tool(edge, "remember", {"content": "x", "facts": 5})
+    assert refused == {"error": "facts is invalid", "code": "invalid"}
+
+
+async def test_an_answer_keeps_zeros_and_omits_false(edge: Edge) -> None:
+    zeros = {"importance": 0.0, "position": 0}
+    stored = await edge.post("/api/memory/remember", {"content": "x", "sequence": "talk"} | zeros)
+    shown = await tool(edge, "get_memory", {"id": stored.json()["id"]})
+    assert {name: shown[name] for name in (*zeros, "pinned") if name in shown} == zeros
+
+
+async def test_every_tool_but_propose_fact_is_marked_idempotent(served: Edge) -> None:
+    async with over_http(served, "legacy") as client:
+        listed = (await client.list_tools()).tools
+    others = [one.name for one in listed if one.annotations and not one.annotations.idempotent_hint]
+    assert others == ["propose_fact"]

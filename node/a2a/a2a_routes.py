@@ -24,14 +24,13 @@ from node.http.endpoint import (
     ClientGone,
     InFlightRequests,
     announced_size,
-    count_refusal,
     has_body,
     identify,
     read_body,
     refusal,
     until_gone,
 )
-from node.http.problems import BodyTooLarge, WrongMediaType
+from node.http.problems import BodyTooLarge, WrongMediaType, count_refusal
 from storage.errors import NotFound
 
 if TYPE_CHECKING:

@@ -42,7 +42,6 @@ from node.a2a import skills
 from node.a2a.skills import Sender, ShownTask
 from node.a2a.task_feed import TaskFeed, subscribe
 from node.http import problems
-from node.http.endpoint import count_refusal
 from node.operations.a2a import CANCEL_TASK, LIST_TASKS, TaskListInput
 from node.operations.inputs import parse
 from storage.errors import Conflict, NotFound
@@ -244,7 +243,7 @@ class NodeTasks(RequestHandler):
         try:
             return await self._services.asyncio_thread.to_trio(work, sender, *given)
         except Exception as error:  # noqa: BLE001 - becomes the answer, logged when unexpected
-            count_refusal(self._services, error)
+            problems.count_refusal(self._services, error)
             raise refusal_of(error, sender.request_id) from None
 
 

@@ -15,7 +15,7 @@ from erasure.erasure_context import State, reached
 from erasure.requests import ErasureStatus
 from node.access.authority import Authority, Credential
 from node.http import problems, views
-from node.http.endpoint import Exchange, Reply, count_refusal
+from node.http.endpoint import Exchange, Reply
 from node.http.erasures import erasure_view
 from node.memory.delivery_feed import Feed
 from node.memory.reads import MAX_PAGE
@@ -99,7 +99,7 @@ async def start(sender: Sender, name: object, given: Mapping[str, Any], context:
             raise InvalidInput(f"skill must be one of {', '.join(SKILLS)}")
         return await skill.start(sender, given, context)
     except Exception as error:  # noqa: BLE001 - becomes the answer, logged when unexpected
-        count_refusal(sender.services, error)
+        problems.count_refusal(sender.services, error)
         problem = problems.problem(error, sender.request_id)
         state = "failed" if problem.status >= 500 else "rejected"
         task_id = id_text(sender.services.local.new_id())

@@ -10,7 +10,7 @@ import asyncio
 import json
 import logging
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
@@ -21,10 +21,10 @@ from starlette.responses import Response
 from starlette.types import Message, Receive, Scope, Send
 
 from node.access.authority import NO_CREDENTIAL, OPEN, SCRAPER, Authority, Credential
-from node.access.refusals import TooManyConnections, TooManyRequests, Unauthenticated
+from node.access.refusals import TooManyConnections, Unauthenticated
 from node.http import problems
 from node.http.problems import BodyTooLarge, BodyTooSlow, WrongMediaType
-from node.operations.inputs import Input, Nothing, parse, parse_json, printable_name
+from node.operations.inputs import Input, Nothing, parse, parse_json, parse_query, printable_name
 from node.operations.operation import Call, Operation
 from node.operations.status import METRICS
 from node.operations.transfer import MAX_LINES
@@ -204,7 +204,7 @@ def endpoint(
         except ClientGone:
             return Response(status_code=CLIENT_GONE)
         except Exception as error:  # noqa: BLE001 - becomes the answer, logged when unexpected
-            count_refusal(services, error)
+            problems.count_refusal(services, error)
             return refusal(error, request.state.request_id)
 
     return serve
@@ -305,16 +305,6 @@ async def _refuse_fields(request: Request) -> None:
     parse(Nothing, parse_json(await _read(request, MAX_EMPTY)))
 
 
-def parse_query(pairs: Iterable[tuple[str, str]]) -> dict[str, str]:
-    """The query string as a map. Raises InvalidInput for a duplicate name."""
-    found: dict[str, str] = {}
-    for name, value in pairs:
-        if name in found:
-            raise InvalidInput(f"duplicate filter: {printable_name(name)}")
-        found[name] = value
-    return found
-
-
 def parse_lines(raw: bytes) -> dict[int, dict[str, Any] | InvalidInput]:
     """Parse JSON Lines into objects or errors by line number, from 1; skips blank lines.
 
@@ -402,15 +392,6 @@ def refusal(error: Exception, request_id: str) -> Response:
     """The response to any exception of a request."""
     problem = problems.problem(error, request_id)
     return json_response(problem.body, problem.status, problem.headers)
-
-
-def count_refusal(services: Services, error: Exception) -> None:
-    """Update the metrics for a rate-limited or unauthenticated request."""
-    metrics = services.metrics.http
-    if isinstance(error, TooManyRequests):
-        metrics.rate_limited_total.labels(operation=error.operation).inc()
-    elif isinstance(error, Unauthenticated):
-        metrics.auth_refused_total.labels(reason=str(error)).inc()
 
 
 async def _respond(reply: Reply, asyncio_thread: AsyncioThread) -> Response:

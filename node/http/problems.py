@@ -10,7 +10,7 @@ import errno
 import logging
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any, ClassVar, Final
+from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from node.access.refusals import (
     TooManyConnections,
@@ -36,6 +36,9 @@ from storage.errors import (
 )
 from storage.model import id_text, version_text
 from storage.postgres.database_errors import CommitUnknown, NoSpace
+
+if TYPE_CHECKING:
+    from node.services import Services
 
 log = logging.getLogger(__name__)
 
@@ -132,6 +135,15 @@ def problem(error: Exception, request_id: str) -> Problem:
         code = error.code if isinstance(error, MnemeshError) else "internal"
         return Problem(500, {"error": "internal error", "code": code, "requestId": request_id})
     return Problem(status, body_of(error), _headers(error, status))
+
+
+def count_refusal(services: Services, error: Exception) -> None:
+    """Update the metrics for a rate-limited or unauthenticated request."""
+    metrics = services.metrics.http
+    if isinstance(error, TooManyRequests):
+        metrics.rate_limited_total.labels(operation=error.operation).inc()
+    elif isinstance(error, Unauthenticated):
+        metrics.auth_refused_total.labels(reason=str(error)).inc()
 
 
 def _headers(error: MnemeshError, status: int) -> dict[str, str]:

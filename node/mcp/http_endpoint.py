@@ -23,18 +23,17 @@ from node.http.endpoint import (
     ClientGone,
     InFlightRequests,
     announced_size,
-    count_refusal,
     encode,
     identify,
-    parse_query,
     read_body,
     refusal,
     until_gone,
 )
+from node.http.problems import count_refusal
 from node.mcp.catalog import HEADERS
 from node.mcp.tool_call import ToolCall
 from node.mcp.tools import answer_call, read_call
-from node.operations.inputs import printable_name
+from node.operations.inputs import parse_query, printable_name
 from storage.errors import InvalidInput
 
 if TYPE_CHECKING:

@@ -15,7 +15,6 @@ import msgspec
 
 from node.access.tokens import Permission
 from node.http import problems, views
-from node.http.endpoint import count_refusal
 from node.knowledge.remember_facts import WithFacts
 from node.mcp.catalog import TOOLS
 from node.mcp.knowledge_tools import propose_fact, show_knowledge
@@ -84,7 +83,7 @@ async def _or_error(
     try:
         return await work()
     except Exception as error:  # noqa: BLE001 - becomes the answer, logged when unexpected
-        count_refusal(call.services, error)
+        problems.count_refusal(call.services, error)
         body = problems.problem(error, request_id).body
         return ToolAnswer(body, f"{body['code']}: {body['error']}", failed=True)
 

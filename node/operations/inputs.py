@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Annotated, Any, ClassVar, Final, TypeAlias, TypeVar
@@ -374,6 +374,16 @@ Vector: TypeAlias = Annotated[
         lambda numbers: np.asarray(numbers, np.float32),
     ),
 ]
+
+
+def parse_query(pairs: Iterable[tuple[str, str]]) -> dict[str, str]:
+    """The query string as a map. Raises InvalidInput for a duplicate name."""
+    found: dict[str, str] = {}
+    for name, value in pairs:
+        if name in found:
+            raise InvalidInput(f"duplicate filter: {printable_name(name)}")
+        found[name] = value
+    return found
 
 
 def parse_json(raw: bytes) -> dict[str, Any]:

@@ -11,9 +11,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pydantic_core import PydanticCustomError
 
-from node.http.endpoint import parse_query
 from node.http.routes import SearchQuery
-from node.operations.inputs import parse, parse_json
+from node.operations.inputs import parse, parse_json, parse_query
 from node.operations.memory import MemoryInput
 from node.operations.memory_reads import read_cursor, write_cursor
 from storage.errors import InvalidInput

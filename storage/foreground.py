@@ -29,8 +29,6 @@ PAUSED_SHARE: Final = 0.5
 """Maximum share of its time that background work pauses, so that it finishes under any load."""
 BURST_S: Final = 0.2
 """Seconds over which PAUSED_SHARE is averaged."""
-BUSY_S: Final = 1.0
-"""Seconds after a recall in which background work leaves a core free."""
 
 
 class Foreground:
@@ -86,7 +84,6 @@ def slices(items: Sequence[T], size: int) -> Iterator[Sequence[T]]:
 
 def spare_threads(wanted: int) -> int:
     """How many of `wanted` threads may compute; background work leaves a core to recalls."""
-    foreground = PAUSES_FOR.get()
-    if foreground is None or time.perf_counter() - foreground.until > BUSY_S:
+    if PAUSES_FOR.get() is None:
         return wanted
     return max(1, min(wanted, (os.cpu_count() or 1) - 1))

@@ -87,14 +87,11 @@ async def test_only_threads_of_background_work_pause(
 
 def test_background_work_leaves_a_core_to_recalls(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("os.cpu_count", lambda: 4)
-    recalls = Foreground()
-    token = PAUSES_FOR.set(recalls)
-    idle = foreground.spare_threads(4)
-    recalls.until = time.perf_counter() + 60
+    token = PAUSES_FOR.set(Foreground())
     busy = [foreground.spare_threads(wanted) for wanted in (1, 2, 4)]
     PAUSES_FOR.reset(token)
 
-    assert (idle, busy, foreground.spare_threads(4)) == (4, [1, 2, 3], 4)
+    assert (busy, foreground.spare_threads(4)) == ([1, 2, 3], 4)
 
 
 def test_workers_that_pause_together_have_the_share_of_one(clock: Clock) -> None:

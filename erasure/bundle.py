@@ -85,7 +85,7 @@ async def read_part(tx: Tx, first: int, limit: int | None) -> list[bytes]:
     return list(write_range(first, before, [row.payload for row in rows]))
 
 
-async def open_memory(
+async def prove_inclusion(
     ctx: ErasureContext, erasure_id: str, memory_id: MemoryId, requester: bytes
 ) -> hashes.Opening:
     """The inclusion proof of a memory in this node's certificate; it reveals no other id.

@@ -105,7 +105,7 @@ async def resume(ctx: ErasureContext) -> None:
     UnknownTier, RestoredDatabase and LedgerBroken.
     """
     await ctx.db.read(check_catalog)
-    check_other_tiers(removal.memory_tiers(ctx))
+    check_other_tiers(removal.external_tiers(ctx))
     await ledger_check.check(ctx)
     await journal.extend_file(ctx)
     await _remove_unused_keys(ctx)
@@ -254,7 +254,7 @@ async def _verify(ctx: ErasureContext, run: ErasureRun) -> None:
         log.warning("residue, removed once more: %s", error, extra={"data": {"erasure": run.id}})
         graph = await _remove_again(ctx, run)
         result = await verification.verify(ctx, run)
-    await verification.fix_counts(ctx, run, graph, result)
+    await verification.finalize_counts(ctx, run, graph, result)
 
 
 async def _remove_again(ctx: ErasureContext, run: ErasureRun) -> Graph:

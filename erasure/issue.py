@@ -73,7 +73,7 @@ SERVER_LOG, SERVER_COPIES = "database server log", "replicas of the database ser
 """Listed in `not_covered` by a node that uses an external PostgreSQL server."""
 ONE_ROLE = "changes of the ledger by the node's database role, which owns the tables"
 """Listed in `not_covered` by a node whose role can switch off the triggers of the ledger."""
-LATE = timedelta(days=1)
+MIN_RECEIPT_WAIT = timedelta(days=1)
 """Minimum wait for receipts, from the start of an erasure, even if its due date has passed."""
 
 
@@ -408,7 +408,7 @@ async def _close(tx: Tx, ctx: ErasureContext, erasure_id: str, key: Ed25519Priva
     now = ctx.node.wall()
     recipients = await erasures.recipients(tx, erasure_id)
     missing = [one for one in recipients if one.status not in FINAL]
-    if missing and now < max(row.due_by, row.started_at + LATE):
+    if missing and now < max(row.due_by, row.started_at + MIN_RECEIPT_WAIT):
         return False
     await _sign_closure(tx, ctx, row, recipients, key, now)
     for one in missing:

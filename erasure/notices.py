@@ -143,7 +143,7 @@ async def _accept_selection(
     try:
         received = await trio.to_thread.run_sync(verify, wires)
     except Unverifiable:
-        left, erased = await ctx.db.read(selection.split_erased, ctx, wires)
+        left, erased = await ctx.db.read(selection.partition_by_fence, ctx, wires)
         received = await trio.to_thread.run_sync(verify, left)
     if not await ctx.db.transact(_store_selection, ctx, fence, signed, received, erased):
         return ALREADY

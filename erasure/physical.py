@@ -29,7 +29,7 @@ from storage.rows.maintenance.rewrite import WalRetention
 
 log = logging.getLogger(__name__)
 
-PATIENCE_S: Final = 30
+TRANSACTION_WAIT_S: Final = 30
 """Seconds to wait for older transactions that can still see deleted rows."""
 MAX_AT_ONCE: Final = 200
 """Number of newest erasures that one rewrite covers, besides the requested one."""
@@ -127,7 +127,7 @@ async def _rewrite_tables(
 
 
 async def _await_transactions(ctx: ErasureContext, since: datetime) -> None:
-    for _ in range(PATIENCE_S):
+    for _ in range(TRANSACTION_WAIT_S):
         if not await ctx.db.read(rewrite.older_transactions, since):
             return
         await trio.sleep(1)

@@ -28,7 +28,7 @@ from erasure.tier_registry import (
     SLOTS,
     TABLE_TIERS,
     VECTORS,
-    MemoryTier,
+    ExternalTier,
     TableTier,
     Target,
     tier_named,
@@ -217,12 +217,12 @@ def _has_cards(access: AccessList, scope: Scope) -> bool:
     return scope.id in access.projects and bool(access.projects[scope.id].cards)
 
 
-def memory_tiers(ctx: ErasureContext) -> list[MemoryTier]:
+def external_tiers(ctx: ErasureContext) -> list[ExternalTier]:
     """The caches, queues and files outside PostgreSQL and the hot graph."""
     return [*ctx.tiers.memory, _agent_key(ctx.node.keys)]
 
 
-def remove_from_tier(tier: MemoryTier, target: Target, rids: Collection[str]) -> None:
+def remove_from_tier(tier: ExternalTier, target: Target, rids: Collection[str]) -> None:
     """Remove records from a tier and check that none remain, for callers that do not verify.
 
     Raises ResidueFound otherwise. Call it in a worker thread.
@@ -234,7 +234,7 @@ def remove_from_tier(tier: MemoryTier, target: Target, rids: Collection[str]) ->
         raise ResidueFound(f"{tier.name}: {left} records are there after the removal")
 
 
-def _agent_key(keys: KeyStore) -> MemoryTier:
+def _agent_key(keys: KeyStore) -> ExternalTier:
     """The tier of an agent's signing key, including temporary files left by a crash."""
     folder = keys.folder / "agents"
 
@@ -253,7 +253,7 @@ def _agent_key(keys: KeyStore) -> MemoryTier:
         with os.scandir(folder) as entries:
             return sum(agent is not None and agent.hex() in each.name for each in entries)
 
-    return MemoryTier("file.agent", found, remove, count)
+    return ExternalTier("file.agent", found, remove, count)
 
 
 def _find_in_memory(
@@ -270,7 +270,7 @@ def _find_in_memory(
         found[SLOTS] = [one.hex() for one in graph.occupants(target.ids)]
         found[VECTORS] = [one.hex() for one in target.ids if one in hidden or one in graph]
         graph.hide(target.ids)
-    for tier in memory_tiers(ctx):
+    for tier in external_tiers(ctx):
         if tier.name != SNAPSHOTS:
             found[tier.name] = {*found.get(tier.name, ()), *tier.enumerate(target)}
     return found
@@ -324,7 +324,7 @@ async def _remove_from_graphs(tx: Tx, node: LocalNode, run: ErasureRun) -> Count
 
 async def _clear(ctx: ErasureContext, run: ErasureRun, target: Target, *, files: bool) -> None:
     """Clear the file tiers, or else caches and queues, including records added since the plan."""
-    tiers = [one for one in memory_tiers(ctx) if one.name.startswith(FILES) == files]
+    tiers = [one for one in external_tiers(ctx) if one.name.startswith(FILES) == files]
     for tier in tiers:
         rids = await trio.to_thread.run_sync(tier.enumerate, target)
         if rids:

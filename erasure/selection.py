@@ -22,7 +22,7 @@ from erasure.offline import hashes
 from erasure.tombstone import NoSigningKey, SignedTombstone
 from storage.errors import InvalidInput
 from storage.identity import clock, records
-from storage.identity.record_verification import Unverifiable, Void, verify_record
+from storage.identity.record_verification import Unverifiable, WrongOwner, verify_record
 from storage.identity.records import (
     DOMAIN_SELECTION,
     BadSignature,
@@ -114,7 +114,7 @@ def read_consent(
     given = records.decode(data, SelectionConsent)
     signed = _verified(ctx, given.tombstones)
     if any(each.body.target not in ids for each in signed):
-        raise Void("the node was not asked for this memory")
+        raise WrongOwner("the node was not asked for this memory")
     return Consent(node_id, given.found, tuple(signed), max(len(ids) - given.found, 0))
 
 
@@ -135,7 +135,7 @@ async def insert_fence(
     theirs = [stone for each in consents for stone in each.tombstones]
     _, signed, void = await tombstone.check_rows(tx, node, theirs)
     if void:
-        raise Void("a node consents for a memory of another agent")
+        raise WrongOwner("a node consents for a memory of another agent")
     rows = await memories.by_ids(tx, ids, lock=True)
     done = {each.body.target for each in signed}
     signed += [
@@ -174,7 +174,7 @@ def verify_fence(
 ) -> list[SignedTombstone]:
     """The tombstones of a peer's fence, each signed by a key that may delete its memory.
 
-    For a worker thread. Raises Unverifiable, Void, BadSignature, InvalidRecord.
+    For a worker thread. Raises Unverifiable, WrongOwner, BadSignature, InvalidRecord.
     """
     origin = ctx.access.current.nodes().get(fence.origin)
     if origin is None:
@@ -184,7 +184,7 @@ def verify_fence(
     return _verified(ctx, wires)
 
 
-async def split_erased(
+async def partition_by_fence(
     tx: Tx, ctx: ErasureContext, wires: Sequence[bytes]
 ) -> tuple[list[bytes], list[MemoryId]]:
     """The tombstones that need verification, and the ids of local rows that a fence covers.
@@ -252,16 +252,16 @@ async def store_fence(
 ) -> bool:
     """Store a verified fence of a peer with its tombstones; False when it is known.
 
-    The rows stay hidden until the notice of the peer arrives. Raises Void for a tombstone of a
-    memory that belongs to another agent or project here, and ConsentEnded. `erased` are the ids
-    from `split_erased`, which this node's receipt also counts.
+    The rows stay hidden until the notice of the peer arrives. Raises WrongOwner for a tombstone of
+    a memory that belongs to another agent or project here, and ConsentEnded. `erased` are the ids
+    from `partition_by_fence`, which this node's receipt also counts.
     """
     node, now = ctx.node, ctx.node.wall()
     scope = Scope(ScopeKind.SELECTION, fence.selection)
     locked = await node.scopes.lock(tx, scope)
     rows, valid, void = await tombstone.check_rows(tx, node, received)
     if void:
-        raise Void("a selected memory belongs to another agent or project")
+        raise WrongOwner("a selected memory belongs to another agent or project")
     row = _row(ctx, scope, fence, records.encode(signed))
     ids = {*erased, *(each.body.target for each in valid)}
     if locked.closed_epoch < EPOCH and fence.origin not in ctx.settings.officer_nodes:

@@ -142,7 +142,7 @@ async def _clear_memory(ctx: ErasureContext, run: ErasureRun) -> Found:
             rebuild = run.row.config["graph"] == "rebuild"
             await trio.to_thread.run_sync(partial(graph.purge, rebuild=rebuild), sorted(slots))
             found[SLOTS] = [memory_id.hex() for memory_id in slots]
-    for tier in removal.memory_tiers(ctx):
+    for tier in removal.external_tiers(ctx):
         rids = list(await trio.to_thread.run_sync(tier.enumerate, target))
         await trio.to_thread.run_sync(removal.remove_from_tier, tier, target, rids)
         if rids:

@@ -76,7 +76,7 @@ async def state_absence(ctx: ErasureContext, scope: Scope, requester: bytes | No
 
     `requester` as in `EraseRequest`. Raises ScopePresent if records of the scope exist.
     """
-    for tier in removal.memory_tiers(ctx):
+    for tier in removal.external_tiers(ctx):
         if await trio.to_thread.run_sync(tier.count, Target(scope, ())):
             raise ScopePresent(f"the scope has records in {tier.name}")
     key = await trio.to_thread.run_sync(ctx.node.keys.erasure_key)

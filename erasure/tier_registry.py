@@ -1,7 +1,7 @@
 """The tiers of a node: all tables, memory structures and files that can contain copies of memories.
 
 A table with a scope or memory column must be a tier or be listed in `EXEMPT`, and each name in
-`OTHER_TIERS` needs a MemoryTier; otherwise the node refuses to start. The composition root adds
+`OTHER_TIERS` needs a ExternalTier; otherwise the node refuses to start. The composition root adds
 the tiers of higher layers. Certificates list all searched tiers, including empty ones.
 
 A scope is the agent, project or set of memories to erase; its handle is its pseudonym (an HMAC).
@@ -176,7 +176,7 @@ class Target:
 
 
 @dataclass(frozen=True, slots=True)
-class MemoryTier:
+class ExternalTier:
     """A cache, a queue or a folder of files, with the functions that search and clean it.
 
     The functions share no code, so that an omission in one is not repeated in the others. They run
@@ -218,7 +218,7 @@ class TierRegistry:
     """The tiers of one node in addition to `TABLE_TIERS`."""
 
     graph: HotGraph | None = None
-    memory: tuple[MemoryTier, ...] = ()  # several can be parts of one tier
+    memory: tuple[ExternalTier, ...] = ()  # several can be parts of one tier
     probes: tuple[Probe, ...] = ()
 
     def treatments(self, graph: str) -> dict[str, tuple[str, str]]:
@@ -243,7 +243,7 @@ def check_tables(tables: Sequence[ScopedTable]) -> None:
         raise UnknownTier(f"tables that are no tier and not exempt: {', '.join(unknown)}")
 
 
-def check_other_tiers(tiers: Iterable[MemoryTier]) -> None:
+def check_other_tiers(tiers: Iterable[ExternalTier]) -> None:
     """Raises UnknownTier when the names of these tiers are not those of OTHER_TIERS."""
     wrong = {tier.name for tier in tiers} ^ set(OTHER_TIERS)
     if wrong:

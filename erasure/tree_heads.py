@@ -171,7 +171,7 @@ async def publish(ctx: ErasureContext, erasure_id: str) -> None:
     ctx.outbox_due.notify()
 
 
-async def settle(ctx: ErasureContext, log_of: bytes) -> int:
+async def resolve_fork(ctx: ErasureContext, log_of: bytes) -> int:
     """Resolve the open forks of a log at an operator's request; returns their number.
 
     The log's next head is accepted without a proof. The conflicting heads stay as evidence, and the

@@ -25,7 +25,7 @@ from erasure.erasure_context import ErasureContext, ErasureRun, ResidueFound, St
 from erasure.offline import hashes
 from erasure.offline.schema import FENCE, Graph
 from erasure.parts import Retained, Tier, Verification
-from erasure.removal import memory_tiers, target_of
+from erasure.removal import external_tiers, target_of
 from erasure.tier_registry import (
     MEMORY_TIERS,
     Target,
@@ -100,7 +100,7 @@ async def verify(ctx: ErasureContext, run: ErasureRun) -> Verification:
     if graph is not None:
         left = await trio.to_thread.run_sync(_count_residents, graph, target)
         counts.add_residue("hot graph records", 1, left)
-    for tier in memory_tiers(ctx):
+    for tier in external_tiers(ctx):
         counts.add_residue(tier.name, 1, await trio.to_thread.run_sync(tier.count, target))
     await _search_samples(ctx, run, frozenset(target.ids), counts)
     scanned = await _scan_bytes(ctx, run, counts)
@@ -288,7 +288,7 @@ def _count_records(planned: dict[str, list[LeafBatch]]) -> defaultdict[str, Tier
     return found
 
 
-async def fix_counts(
+async def finalize_counts(
     ctx: ErasureContext, run: ErasureRun, graph: Graph, verification: Verification
 ) -> None:
     """Store the counts for the certificate or receipt, and set the state `verified`.

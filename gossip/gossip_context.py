@@ -288,12 +288,12 @@ class GossipContext:
         """The signed records of a peer that are not applied here."""
         return self.skipped.setdefault(peer, SkippedRecords())
 
-    def ask_again(self) -> None:
+    def retry_unverified(self) -> None:
         """Pull unverified records again; call it when keys or erasure fences have changed.
 
         Triggers a repair at most every 5 s; otherwise the next periodic repair pulls them.
         """
-        waiting, mono = [each.ask_again() for each in self.skipped.values()], self.mono_ms()
+        waiting, mono = [each.retry_unverified() for each in self.skipped.values()], self.mono_ms()
         if any(waiting) and mono - self.asked_again_ms >= ASK_AGAIN_MS:
             self.asked_again_ms = mono
             self.repair_due.notify()
@@ -379,7 +379,7 @@ class GossipContext:
             )
         return views
 
-    def nearness(self, peer: NodeId) -> dict[str, float]:
+    def profile_similarity(self, peer: NodeId) -> dict[str, float]:
         """The highest cosine between the profiles of this node and a peer, by project name.
 
         Projects without two profiles of one model are left out.

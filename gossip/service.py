@@ -84,7 +84,7 @@ async def start_quarantines(mesh: GossipContext, down_ms: int) -> None:
     await _start_quarantines(mesh, mesh.access.current.projects, down_ms)
 
 
-async def hold_content(tx: Tx, project_id: ProjectId) -> None:
+async def quarantine_content(tx: Tx, project_id: ProjectId) -> None:
     """Quarantine a newly joined project: no content is exchanged until its tombstones arrive."""
     await node_state.put(
         tx, membership.quarantine_key(project_id), QuarantineCause.JOINED.value.encode()
@@ -167,7 +167,7 @@ async def _publish(mesh: GossipContext, project: ProjectId) -> bool:
 async def projects_changed(mesh: GossipContext) -> None:
     """Apply the access lists after this node created, joined or changed a project.
 
-    A quarantine saved by `hold_content` starts before any link to the new members opens.
+    A quarantine saved by `quarantine_content` starts before any link to the new members opens.
     """
     known = await mesh.access.reload(mesh.db)
     new = [each for each in known.projects if each not in mesh.quarantines]

@@ -171,7 +171,7 @@ class AgentRegistry:
         self._agents.remove(agent.id)
         await self._publish(await self._db.transact(self._remove, agent))
 
-    async def leave(self, agent_id: AgentId, home: NodeId, taken: Hlc | None = None) -> Hlc:
+    async def hand_over(self, agent_id: AgentId, home: NodeId, taken: Hlc | None = None) -> Hlc:
         """Refuse writes of an agent from now on, since its home becomes `home`.
 
         Returns a timestamp later than its last write here; a retry returns the same one. `taken` is
@@ -183,7 +183,7 @@ class AgentRegistry:
         await self._publish()
         return hlc
 
-    async def take(self, agent: AgentProfile, key: Ed25519PrivateKey) -> AgentProfile:
+    async def adopt(self, agent: AgentProfile, key: Ed25519PrivateKey) -> AgentProfile:
         """Make this node the home of an agent and issue cards that replace those of the old one.
 
         Idempotent. Raises Conflict for a name that is taken, ScopeErased.
@@ -201,7 +201,7 @@ class AgentRegistry:
             if agent.description:
                 vector = (await self._embedder.embed([agent.description]))[0]
             self._node.keys.keep_agent(key)
-            deleted = await self._db.transact(self._take, agent, vector, self._node.wall())
+            deleted = await self._db.transact(self._adopt, agent, vector, self._node.wall())
             self._agents.put(agent)
         await self._publish(deleted)
         return agent
@@ -256,7 +256,7 @@ class AgentRegistry:
         return deleted
 
     def _left(self, agent_id: AgentId) -> None:
-        self._node.keys.leave_agent(agent_id)
+        self._node.keys.mark_agent_moving(agent_id)
         agent = self._agents.get(agent_id)
         if agent is not None:
             self._agents.leave(agent)
@@ -274,7 +274,7 @@ class AgentRegistry:
         await scopes.set_move(tx, row.scope_id, home, hlc)
         return hlc
 
-    async def _take(
+    async def _adopt(
         self, tx: Tx, agent: AgentProfile, vector: NDArray[np.float32] | None, now: datetime
     ) -> MemoryId | None:
         row = await self._node.scopes.lock(tx, Scope(ScopeKind.AGENT, agent.id))

@@ -79,7 +79,7 @@ async def open_node(
             keys.restore_certificate(each.certificate for each in known.nodes().values())
             log.warning("%s was missing and is restored", workspace.keys / "node.crt")
         place = f"{platform.node()}:{workspace.root}"
-        await node_state.take(db, keys.node().node_id, place)
+        await node_state.claim_database(db, keys.node().node_id, place)
         embedder = await stack.enter_async_context(
             open_embedder(
                 config.embedding.settings(),

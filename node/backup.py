@@ -43,7 +43,7 @@ STOPPED: Final = "the backup was stopped"
 REMOVALS: Final = 100
 """Attempts to remove an unfinished backup while a thread may still be copying into it."""
 
-Say = Callable[[str], None]
+ProgressCallback = Callable[[str], None]
 """Progress callback; called several times a second."""
 
 
@@ -53,7 +53,7 @@ class BackupRefused(InvalidInput):
     code = "backup_refused"
 
 
-class FileFact(msgspec.Struct, frozen=True):
+class FileChecksum(msgspec.Struct, frozen=True):
     """The size and checksum of a file in a backup."""
 
     bytes: int
@@ -76,7 +76,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     memories: int
     ledger_size: int
     ledger_root: str
-    files: dict[str, FileFact]  # by path in the backup
+    files: dict[str, FileChecksum]  # by path in the backup
     sha256: str = ""  # of this manifest with this field empty
 
     def digest(self) -> str:
@@ -92,7 +92,7 @@ async def write_backup(
     target: Target,
     folder: Path,
     now: datetime,
-    say: Say,
+    say: ProgressCallback,
 ) -> Manifest:
     """Write a backup into `folder`, which appears when it is complete. The node may run meanwhile.
 
@@ -134,7 +134,7 @@ async def write_backup(
     return manifest
 
 
-def read_backup(folder: Path, say: Say) -> Manifest:
+def read_backup(folder: Path, say: ProgressCallback) -> Manifest:
     """The manifest, after a check of every file. Blocking; raises BackupRefused naming the file."""
     file = folder / MANIFEST
     try:
@@ -183,7 +183,7 @@ def _staging_path(folder: Path, workspace: Workspace) -> Path:
 
 
 async def _dump(
-    tx: Tx, workspace: Workspace, target: Target, building: Path, say: Say
+    tx: Tx, workspace: Workspace, target: Target, building: Path, say: ProgressCallback
 ) -> tuple[DatabaseFacts, HeadRow | None]:
     """Dump the snapshot of this transaction, and copy the workspace's files while it is open.
 
@@ -227,19 +227,19 @@ def _copy_files(workspace: Workspace, folder: Path) -> None:
         raise dump.DumpFailed(STOPPED) from None
 
 
-def _measure(folder: Path, say: Say) -> dict[str, FileFact]:
+def _measure(folder: Path, say: ProgressCallback) -> dict[str, FileChecksum]:
     files = sorted(file for file in folder.rglob("*") if file.is_file())
     return {file.relative_to(folder).as_posix(): _checksum(file, say) for file in files}
 
 
-def _checksum(file: Path, say: Say) -> FileFact:
+def _checksum(file: Path, say: ProgressCallback) -> FileChecksum:
     digest, size = hashlib.sha256(), 0
     with file.open("rb") as opened:
         while chunk := opened.read(CHUNK):
             digest.update(chunk)
             size += len(chunk)
             say(f"checking {file.name}: {size >> 20:,} MiB")
-    return FileFact(size, digest.hexdigest())
+    return FileChecksum(size, digest.hexdigest())
 
 
 @contextmanager

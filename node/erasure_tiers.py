@@ -18,7 +18,7 @@ from typing import Final
 
 import trio
 
-from erasure.tier_registry import MemoryTier, Probe, Target, TierRegistry
+from erasure.tier_registry import ExternalTier, Probe, Target, TierRegistry
 from gossip.cores.profile import KnownProfiles
 from gossip.drivers.pending_replies import RunningQuestion
 from gossip.drivers.relay_cache import RelayCache
@@ -110,7 +110,7 @@ async def drop_scope(
         await agents.erase(scope.id)
 
 
-def _relayed(relay: RelayCache) -> MemoryTier:
+def _relayed(relay: RelayCache) -> ExternalTier:
     def named(target: Target) -> list[str]:
         diffs = set(relay.ids_of_memories(target.ids))
         if target.scope is not None and target.whole_scope:
@@ -127,10 +127,10 @@ def _relayed(relay: RelayCache) -> MemoryTier:
             for each in relay.diffs()
         )
 
-    return MemoryTier("mem.gossip", named, remove, count)
+    return ExternalTier("mem.gossip", named, remove, count)
 
 
-def _profiles(profiles: KnownProfiles) -> MemoryTier:
+def _profiles(profiles: KnownProfiles) -> ExternalTier:
     """Interest profiles: all of an erased project, or those of an erased agent's home.
 
     The home is known from the fence, since the agent's cards are deleted first.
@@ -162,10 +162,10 @@ def _profiles(profiles: KnownProfiles) -> MemoryTier:
             for (node_id, project_id), (profile, _) in [*profiles.known.items()]
         )
 
-    return MemoryTier("mem.profiles", named, remove, count)
+    return ExternalTier("mem.profiles", named, remove, count)
 
 
-def _digests(own: OwnDigests, members: MemberDigests) -> MemoryTier:
+def _digests(own: OwnDigests, members: MemberDigests) -> ExternalTier:
     """Digests: all of an erased project, or those of an erased agent's home, as in `_profiles`.
 
     The fence of an agent or project already invalidates this node's own digests, which are then
@@ -206,10 +206,10 @@ def _digests(own: OwnDigests, members: MemberDigests) -> MemoryTier:
         )
         return old + len(own.holding(target.ids))
 
-    return MemoryTier("mem.digests", named, remove, count)
+    return ExternalTier("mem.digests", named, remove, count)
 
 
-def _questions(questions: dict[bytes, RunningQuestion]) -> MemoryTier:
+def _questions(questions: dict[bytes, RunningQuestion]) -> ExternalTier:
     """Mesh queries begun before the fence, whose replies may contain data of the scope.
 
     Hits of later ones are checked against the fence.
@@ -236,10 +236,10 @@ def _questions(questions: dict[bytes, RunningQuestion]) -> MemoryTier:
         began = sorted(each.began for each in [*questions.values()])
         return len(began) if target.fence is None else bisect_right(began, target.fence.hlc)
 
-    return MemoryTier("mem.questions", named, remove, count)
+    return ExternalTier("mem.questions", named, remove, count)
 
 
-def _words(words: WordIndex) -> MemoryTier:
+def _words(words: WordIndex) -> ExternalTier:
     """Postings of the word index, also those of memories that are not resident any more."""
 
     def held(target: Target) -> list[str]:
@@ -251,16 +251,16 @@ def _words(words: WordIndex) -> MemoryTier:
     def count(target: Target) -> int:
         return sum(map(frozenset(target.ids).__contains__, words.ids()))
 
-    return MemoryTier("mem.words", held, remove, count)
+    return ExternalTier("mem.words", held, remove, count)
 
 
-def _maps(maps: MapCache) -> MemoryTier:
+def _maps(maps: MapCache) -> ExternalTier:
     """Cached projections that include a memory of the target."""
 
     def remove(target: Target, _: Collection[str]) -> None:
         maps.removed(target.ids)
 
-    return MemoryTier(
+    return ExternalTier(
         "mem.maps",
         lambda target: maps.holding(target.ids),
         remove,
@@ -268,7 +268,7 @@ def _maps(maps: MapCache) -> MemoryTier:
     )
 
 
-def _snapshot(snapshots: Snapshots) -> MemoryTier:
+def _snapshot(snapshots: Snapshots) -> ExternalTier:
     """Snapshots of the hot graph; those that contain the target are deleted.
 
     Erasing a selection also deletes snapshots with forgotten memories, which no search can list.
@@ -277,7 +277,7 @@ def _snapshot(snapshots: Snapshots) -> MemoryTier:
 
     def holding(target: Target) -> list[str]:
         if snapshots.has_forgotten and target.scope and target.scope.kind is ScopeKind.SELECTION:
-            return folder.generations()
+            return folder.file_names()
         return folder.holders_of({*target.ids, *_whole(target)})
 
     def remove(_: Target, names: Collection[str]) -> None:
@@ -290,10 +290,10 @@ def _snapshot(snapshots: Snapshots) -> MemoryTier:
             sum(_contains(path, needles) for path in folder.path.parent.iterdir()) if needles else 0
         )
 
-    return MemoryTier("file.snapshot", holding, remove, count)
+    return ExternalTier("file.snapshot", holding, remove, count)
 
 
-def _agent_files(folder: Path) -> MemoryTier:
+def _agent_files(folder: Path) -> ExternalTier:
     """Identity files of an agent of this node, in a folder with the agent's id as its name."""
 
     def found(target: Target) -> list[str]:
@@ -326,10 +326,10 @@ def _agent_files(folder: Path) -> MemoryTier:
             for each in (*folders, *files)
         )
 
-    return MemoryTier("file.agent", found, remove, count)
+    return ExternalTier("file.agent", found, remove, count)
 
 
-def _summary(summary: SummaryFile) -> MemoryTier:
+def _summary(summary: SummaryFile) -> ExternalTier:
     """`MEMORY.md`, if it names a memory of the target."""
 
     def found(target: Target) -> list[str]:
@@ -339,7 +339,7 @@ def _summary(summary: SummaryFile) -> MemoryTier:
         if names:
             trio.from_thread.run_sync(summary.drop)
 
-    return MemoryTier("file.agent", found, remove, lambda target: summary.count(target.ids))
+    return ExternalTier("file.agent", found, remove, lambda target: summary.count(target.ids))
 
 
 def _whole(target: Target) -> tuple[bytes, ...]:

@@ -26,7 +26,7 @@ log = logging.getLogger(__name__)
 
 PAGE = 200
 """Memories that are changed in one transaction."""
-ROOM = clock.from_millis(1_000)
+RESTAMP_WINDOW = clock.from_millis(1_000)
 """New timestamps fall in the next second: after all correct ones, yet accepted by peers."""
 
 
@@ -46,8 +46,8 @@ async def replace_future_stamps(context: MemoryContext) -> bool:
         "the clock was %s ahead when this node last ran; its memories since then get new stamps",
         timedelta(seconds=ahead_ms // 1000),
     )
-    latest = clock.from_millis(now_ms) + ROOM
-    node.clock.set_back(latest - ROOM)
+    latest = clock.from_millis(now_ms) + RESTAMP_WINDOW
+    node.clock.set_back(latest - RESTAMP_WINDOW)
     while await context.db.transact(_move_page, context, latest, timedelta(milliseconds=ahead_ms)):
         node.clock.set_back(node.clock.last + PAGE)
     await context.db.transact(restamp.unstamp_held, latest)

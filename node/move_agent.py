@@ -22,7 +22,7 @@ from node.memory.memory_context import MemoryContext
 from storage.content import check_text
 from storage.errors import Conflict, InvalidInput, NotHome
 from storage.identity import clock
-from storage.identity.clock import Stamp
+from storage.identity.clock import ObserveResult
 from storage.identity.keyring import agent_id_of, public_bytes
 from storage.metadata import parse_metadata
 from storage.model import (
@@ -82,7 +82,7 @@ class MovingAgent:
     hlc: Hlc
 
 
-async def leave(context: MemoryContext, agent: AgentProfile, home: NodeId) -> MovingAgent:
+async def hand_over(context: MemoryContext, agent: AgentProfile, home: NodeId) -> MovingAgent:
     """Stop being the home of an agent, and return what `home` needs to take it.
 
     Can be repeated until `home` has taken it. Raises Conflict unless `home` is another member of
@@ -100,8 +100,8 @@ async def leave(context: MemoryContext, agent: AgentProfile, home: NodeId) -> Mo
             raise Conflict(f"the agent can move to another member of {name} only")
     if await context.db.read(restrictions.page, agent=agent.id, limit=1):
         raise Conflict("the agent has restricted memories; lift the restriction, or erase them")
-    hlc = await context.registry.leave(agent.id, home)
-    key = context.node.keys.left_agent(agent.id)
+    hlc = await context.registry.hand_over(agent.id, home)
+    key = context.node.keys.moving_agent_key(agent.id)
     if key is None:
         raise NotHome()
     return MovingAgent(agent, key, home, hlc)
@@ -139,9 +139,9 @@ async def take_memories(
 ) -> tuple[int, int]:
     """Store memories of an agent that moves here; returns the stored and refused counts.
 
-    Call it before `take`. Lines that are not memories of the agent are refused; up-to-date,
-    forgotten and erased ones are skipped. Raises Conflict as `take`, and when a legal hold keeps
-    another text of a memory.
+    Call it before `adopt_agent`. Lines that are not memories of the agent are refused; up-to-date,
+    forgotten and erased ones are skipped. Raises Conflict as `adopt_agent`, and when a legal
+    hold keeps another text of a memory.
     """
     given = [each for line in lines if (each := _read(agent_id, line)) is not None]
     if not given:
@@ -243,7 +243,7 @@ async def _ended(
     }
 
 
-async def take(
+async def adopt_agent(
     context: MemoryContext, profile: AgentProfile, key: Ed25519PrivateKey, after: Hlc
 ) -> AgentProfile:
     """Make this node the home of an agent, with cards that are newer than `after`.
@@ -254,7 +254,7 @@ async def take(
     agent_id = agent_id_of(public_bytes(key))
     newest = max([after, *(card.hlc for card in context.access.current.cards_of(agent_id))])
     _check_clock(context, newest)
-    agent = await context.registry.take(replace(profile, id=agent_id), key)
+    agent = await context.registry.adopt(replace(profile, id=agent_id), key)
     node_id = context.node.node_id
     while await context.db.transact(memories.take_over, agent_id, node_id, PAGE):
         continue
@@ -264,7 +264,7 @@ async def take(
 
 def _check_clock(context: MemoryContext, newest: Hlc) -> None:
     """Raise Conflict for a future timestamp, which would advance the clock at the next start."""
-    if context.node.clock.observe(newest) is not Stamp.ACCEPTED:
+    if context.node.clock.observe(newest) is not ObserveResult.ACCEPTED:
         ahead = clock.millis(newest) - clock.wall_ms(context.now)
         raise Conflict(f"this node's clock is {ahead / 1000:,.0f} s behind that of the old home")
 
@@ -285,9 +285,9 @@ async def follow_cards(context: MemoryContext) -> None:
         if card is None or card.home_node not in members:
             continue
         if node.keys.has_agent(agent_id):
-            await context.registry.leave(agent_id, card.home_node, card.hlc)
+            await context.registry.hand_over(agent_id, card.home_node, card.hlc)
         move = (await context.db.read(scopes.moves)).get(agent_id)
-        if move is None or card.hlc <= move.hlc or node.keys.left_agent(agent_id) is None:
+        if move is None or card.hlc <= move.hlc or node.keys.moving_agent_key(agent_id) is None:
             continue
         while gone := await context.db.transact(_delete_unshared, context, agent_id):
             await context.residency.forget(gone)

@@ -194,7 +194,7 @@ class ProjectDirectory:
         if parsed.handle_key == self._node.scopes.handle_key:
             project = _project(parsed)
             if project.project_id not in self._access.current.projects:
-                await self._db.transact(service.hold_content, project.project_id)
+                await self._db.transact(service.quarantine_content, project.project_id)
             await self._keep(project)
             await self._registry.issue_cards(project.project_id)
             return {"joined": project.name, "pending": False}
@@ -320,7 +320,7 @@ async def _join(tx: Tx, invitation: Invitation) -> None:
         raise Conflict("something was erased on this node; it cannot move to another mesh")
     await node_state.put(tx, "mesh_id", invitation.mesh_id.encode("utf-8"))
     project = _project(invitation)
-    await service.hold_content(tx, project.project_id)
+    await service.quarantine_content(tx, project.project_id)
     await registry.put_project(tx, project)
 
 

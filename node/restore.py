@@ -23,7 +23,15 @@ from erasure import journal, ledger_check, notices
 from erasure.erasure_context import State
 from erasure.log_entries import LedgerKind
 from gossip import service
-from node.backup import DUMP, FILES, BackupRefused, Manifest, Say, copy_file, read_backup
+from node.backup import (
+    DUMP,
+    FILES,
+    BackupRefused,
+    Manifest,
+    ProgressCallback,
+    copy_file,
+    read_backup,
+)
 from node.config.load import load_config
 from node.services import Services
 from node.workers.settings import retention_settings
@@ -101,7 +109,7 @@ async def restore_backup(
     folder: Path,
     environ: Mapping[str, str],
     now: datetime,
-    say: Say,
+    say: ProgressCallback,
     *,
     catch_up: bool,
 ) -> Manifest:
@@ -155,7 +163,7 @@ async def finish_restore(
         copy.rename(copy.with_name(f"ledger-until-{now:%Y%m%dT%H%M%SZ}.jsonl"))
 
 
-async def hold_content(services: Services) -> None:
+async def quarantine_content(services: Services) -> None:
     """Make a restored node resync as a new member of its projects; call it before gossip starts.
 
     The restore is recorded in the ledger, since peers may hold signed heads newer than the backup.
@@ -164,7 +172,7 @@ async def hold_content(services: Services) -> None:
         local = services.local
         await services.db.transact(journal.append, local, LedgerKind.RESTORED, local.wall(), {})
         for project in services.access.current.projects:
-            await services.db.transact(service.hold_content, project)
+            await services.db.transact(service.quarantine_content, project)
 
 
 async def catch_up(services: Services, stop: trio.Event, announce: Callable[[str], None]) -> bool:
@@ -195,7 +203,7 @@ def _without_deletions(services: Services) -> list[str]:
     return sorted(project.name for key, project in projects if not may_take(key))
 
 
-async def _fill(target: Target, folder: Path, say: Say, *, catch_up: bool) -> None:
+async def _fill(target: Target, folder: Path, say: ProgressCallback, *, catch_up: bool) -> None:
     async with open_asyncio_thread() as asyncio_thread:
         if len(await migrate.pending(asyncio_thread, target)) < len(migrate.read_migrations()):
             raise Conflict("the database is not empty; name a new one in MNEMESH_DSN")

@@ -38,7 +38,7 @@ async def restrict(context: MemoryContext, ids: Sequence[MemoryId], *, actor: st
     """
 
     async def work(tx: Tx) -> tuple[Restricted, list[MemoryId]]:
-        derived = await derived_memories.made_of(tx, ids)
+        derived = await derived_memories.derived_from(tx, ids)
         rows = await memories.by_ids(tx, sorted({*ids, *derived}), lock=True)
         found = {row.id for row in rows}
         for memory_id in ids:
@@ -64,7 +64,7 @@ async def lift(context: MemoryContext, ids: Sequence[MemoryId], *, actor: str) -
     A memory stays deleted if it was deleted before the restriction, has expired, or its text was
     stored again meanwhile. Idempotent.
     """
-    derived = await context.db.read(derived_memories.made_of, ids)
+    derived = await context.db.read(derived_memories.derived_from, ids)
     restored = []
     for memory_id in sorted({*ids, *derived}):
         recipients = await context.db.transact(_lift, context, memory_id, actor)

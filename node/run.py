@@ -177,7 +177,7 @@ async def _serve(services: Services, signals: Signals, announce: Announce) -> No
     last_seen = services.clock_start.last_seen_ms
     # A clock that was set back hides how long the node was down.
     down_ms = abs(wall_ms(services.local.wall) - last_seen) if last_seen is not None else 0
-    await restore.hold_content(services)
+    await restore.quarantine_content(services)
     async with trio.open_nursery() as workers:
         _start_workers(workers, services, signals)
         async with trio.open_nursery() as listeners:

@@ -62,7 +62,7 @@ class Filters:
     metadata: str | None = None
 
     @property
-    def beyond_agents(self) -> bool:
+    def has_other_filters(self) -> bool:
         """Whether a condition other than `agents` is set."""
         return self is not NO_FILTERS and self != Filters(agents=self.agents)
 

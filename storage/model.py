@@ -112,7 +112,7 @@ class ReadPolicy(StrEnum):
     GROUP = "group"
 
 
-class Place(NamedTuple):
+class SortKey(NamedTuple):
     """The sort key of a memory in lists and exports, for keyset pagination."""
 
     created_at: datetime
@@ -176,15 +176,15 @@ class Memory:
         return None if self.storage_form is None else self.content
 
     @property
-    def place(self) -> Place:
+    def place(self) -> SortKey:
         """Its sort key in lists: the cursor for the next page."""
-        return Place(self.created_at, self.first_hlc, self.id)
+        return SortKey(self.created_at, self.first_hlc, self.id)
 
     @property
-    def place_in_sequence(self) -> Place:
+    def place_in_sequence(self) -> SortKey:
         """Its sort key within its sequence; the position is encoded as microseconds since 1970."""
         position = LAST_POSITION if self.position is None else self.position
-        return Place(EPOCH + timedelta(microseconds=position), self.first_hlc, self.id)
+        return SortKey(EPOCH + timedelta(microseconds=position), self.first_hlc, self.id)
 
     @property
     def is_shared(self) -> bool:

@@ -20,10 +20,10 @@ from erasure.offline.schema import (
     BY_TYPE,
     FENCE,
     KNOWN_CRIT,
-    LEAST_TIERS,
     LEFT_BYTES,
     NOT_COVERED,
     NOT_SELECTED,
+    REQUIRED_TIERS,
     REWRITES,
     ROWS,
     SCHEMAS,
@@ -131,7 +131,7 @@ def _removal_rules(run: dict[str, Any], subject: str) -> Iterator[str]:
 def _claim_rules(run: dict[str, Any]) -> Iterator[str]:
     """Report impossible claims, and required tiers and locations that are missing."""
     tiers, left = run["tiers"], run["pending"]["physical"]
-    if missing := sorted(LEAST_TIERS - set(tiers)):
+    if missing := sorted(REQUIRED_TIERS - set(tiers)):
         yield f"tiers lacks {', '.join(missing)}"
     for name, entry in tiers.items():
         prefixes, level = TREATMENTS[entry["how"]]

@@ -56,7 +56,7 @@ REWRITES = frozenset({"vacuum-full"})
 """Methods by which an addendum may raise deleted rows to level L2."""
 LEFT_BYTES = ("pg.heap", "pg.index", "pg.statistic", "pg.toast", "pg.wal")
 """Files of the database that have the bytes of deleted rows until they are rewritten."""
-LEAST_TIERS = frozenset(
+REQUIRED_TIERS = frozenset(
     {
         *("agg.l1", "agg.l2", "file.snapshot", "hnsw.slot", "mem.gossip", "mem.vector"),
         *("pg.deliveries", "pg.diffs", "pg.embeddings", "pg.memories", "pg.memory_history"),

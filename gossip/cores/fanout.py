@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from gossip.cores.affinity import distance
 from gossip.cores.energy import UNIT, cost, explorer_weight, split
 from gossip.cores.profile import Candidate
-from gossip.cores.walk_events import FINAL_STOPS, Facts, SeenWalk, StopReason, WalkDiff
+from gossip.cores.walk_events import FINAL_STOPS, SeenWalk, StopReason, WalkContext, WalkDiff
 from gossip.settings import PPM, GossipSettings
 from gossip.wire.messages import Hop
 from storage.model import NodeId
@@ -66,7 +66,7 @@ class FanoutPlanner:
     diff: WalkDiff
     seen: SeenWalk  # the walk so far, at this node
     header: Hop  # as received, clamped
-    facts: Facts
+    facts: WalkContext
 
     def plan(self, energy: int) -> Fanout:
         """The copies that `energy` milli-units pay for, or the reason for sending none."""

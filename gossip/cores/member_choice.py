@@ -31,7 +31,7 @@ from gossip.cores.digest import DigestHead, MemberDigest
 from gossip.cores.digest_index import DigestIndex, Question, Scores
 from gossip.cores.moment import Moment
 from gossip.cores.profile import Profile
-from gossip.cores.wanted_copies import WantedCopies
+from gossip.cores.wanted_copies import ReplicaEstimator
 from storage.model import Hlc, NodeId, ProjectId
 
 ASKED: Final = 3
@@ -109,7 +109,7 @@ class KnownDigests:
         self._oldest: dict[NodeId, Hlc] = {}
         """By node, the time of its last known deletion; older digests are refused."""
         self._indexes: dict[ProjectId, DigestIndex] = {}
-        self._wanted: WantedCopies | None = None
+        self._wanted: ReplicaEstimator | None = None
         self._answers: dict[NodeId, _AnswerCounts] = {}
 
     def version(self, member: NodeId, project: ProjectId) -> Hlc | None:
@@ -207,7 +207,7 @@ class KnownDigests:
         if not len(groups) or not any(profiles):
             return np.zeros((len(profiles), len(groups)), np.float32)
         if self._wanted is None or not self._wanted.is_built_from(profiles, dimension):
-            self._wanted = WantedCopies(profiles, dimension)
+            self._wanted = ReplicaEstimator(profiles, dimension)
         wanting = self._wanted.probabilities(index.signs(groups))
         return (
             wanting * index.is_single[groups].astype(np.float32) * np.float32(REPLICA_PROBABILITY)

@@ -65,7 +65,7 @@ class SkippedRecords:
         self._positions.pop(project, None)
         self._again.discard(project)
 
-    def ask_again(self) -> bool:
+    def retry_unverified(self) -> bool:
         """Restart pulls at the saved sequence numbers; False if all records are verified."""
         self._again |= self._positions.keys()
         return bool(self._again)

@@ -35,7 +35,6 @@ from gossip.cores.walk_events import (
     STOP_REASONS,
     CopyStorage,
     DeliveryIntent,
-    Facts,
     InEvent,
     Metric,
     OutEvent,
@@ -53,6 +52,7 @@ from gossip.cores.walk_events import (
     StartWalk,
     StopReason,
     TimerExpired,
+    WalkContext,
     WalkDiff,
 )
 from gossip.settings import PPM, GossipSettings
@@ -191,7 +191,7 @@ class Walk:
         return effects
 
     def _clamp(
-        self, peer: NodeId, diff: WalkDiff, hop: Hop, facts: Facts
+        self, peer: NodeId, diff: WalkDiff, hop: Hop, facts: WalkContext
     ) -> tuple[int, list[OutEvent]]:
         """The energy that this copy adds, and any penalty for its sender.
 
@@ -214,7 +214,7 @@ class Walk:
         self,
         diff: WalkDiff,
         header: Hop,
-        facts: Facts,
+        facts: WalkContext,
         storage: CopyStorage,
         sender: NodeId | None,
         now: Moment,
@@ -334,7 +334,7 @@ def _age_ms(event: RecvCopy, now: Moment) -> int:
     return event.hop.age_ms + max(0, waited)
 
 
-def _score_sender(peer: NodeId, facts: Facts, wanted: bool) -> list[OutEvent]:
+def _score_sender(peer: NodeId, facts: WalkContext, wanted: bool) -> list[OutEvent]:
     """The change to the score of the peer that sent the first copy.
 
     An unwanted copy is penalised only when the interests of all members are known, since the

@@ -135,7 +135,7 @@ class SeenWalk:
 
 
 @dataclass(frozen=True, slots=True)
-class Facts:
+class WalkContext:
     """The state that the driver read for one event."""
 
     seen: SeenWalk | None  # None for a diff that is new here
@@ -152,7 +152,7 @@ class StartWalk:
     """Start the walk of a diff that was signed on this node. Ignored when a seen row exists."""
 
     diff: WalkDiff
-    facts: Facts
+    facts: WalkContext
     holders: tuple[NodeId, ...] = ()  # peers with an older version, which get this one directly
 
 
@@ -164,7 +164,7 @@ class RecvCopy:
     diff_id: bytes
     hop: Hop  # as received, not yet clamped
     diff: WalkDiff | None  # None when the copy could not be decoded or verified
-    facts: Facts
+    facts: WalkContext
     read_ms: int | None = None  # monotonic time of its arrival, None when it did not wait
 
 

@@ -21,7 +21,7 @@ RAMP: Final = 0.2
 """Range of estimated cosines around the threshold in which the probability rises from 0 to 1."""
 
 
-class WantedCopies:
+class ReplicaEstimator:
     """The interests of members as one matrix."""
 
     def __init__(self, profiles: Sequence[Profile | None], dimension: int) -> None:

@@ -26,8 +26,8 @@ from gossip.gossip_context import GossipContext
 from storage.content import check_text, normalize
 from storage.errors import Conflict, InvalidInput, ScopeErased, Tombstoned
 from storage.identity import clock, records
-from storage.identity.clock import Stamp
-from storage.identity.record_verification import Unverifiable, Void, verify_record
+from storage.identity.clock import ObserveResult
+from storage.identity.record_verification import Unverifiable, WrongOwner, verify_record
 from storage.identity.records import (
     BadSignature,
     DiffBody,
@@ -102,7 +102,7 @@ def verify_copy(mesh: GossipContext, body: bytes, sig: bytes, peer: NodeId) -> I
         raise CopyRefused(Refusal.JOINING)
     if inbound.record.model != mesh.model or len(inbound.vector) != mesh.dim:
         raise CopyRefused(Refusal.MODEL)
-    if mesh.node.clock.observe(inbound.hlc) is not Stamp.ACCEPTED:
+    if mesh.node.clock.observe(inbound.hlc) is not ObserveResult.ACCEPTED:
         raise CopyRefused(Refusal.DRIFT)
     return inbound
 
@@ -376,13 +376,13 @@ async def apply_withdrawal(
     """Delete older versions of a withdrawn memory and refuse them from now on; returns the ids.
 
     Stored even if this node never had the memory. Idempotent. Raises ScopeErased and Tombstoned,
-    and Void if the memory belongs to another agent.
+    and WrongOwner if the memory belongs to another agent.
     """
     version = clock.from_bytes(record.hlc)
     await derived_memories.lock_graphs(tx, [record.memory])
     rows = await memories.by_ids(tx, [record.memory], lock=True)
     if any(row.agent_id != record.agent for row in rows):
-        raise Void("the memory is another agent's")
+        raise WrongOwner("the memory is another agent's")
     await mesh.node.scopes.check_not_deleted(
         tx,
         agent_id=record.agent,

@@ -30,7 +30,7 @@ from storage import agent_cards, peer_keys
 from storage.errors import InvalidInput
 from storage.identity import clock, records
 from storage.identity.access_list import Card, ProjectAccess
-from storage.identity.clock import Stamp
+from storage.identity.clock import ObserveResult
 from storage.identity.keyring import public_bytes
 from storage.identity.record_verification import Unverifiable, open_card
 from storage.identity.records import BadSignature, InvalidRecord, NodeCard
@@ -177,7 +177,7 @@ async def handle_profile(mesh: GossipContext, channel: PeerChannel, message: Pro
         mesh.record(channel.peer_id, PeerEvent.MALFORMED)
         return
     is_shared = received.project in channel.shared_projects
-    if not is_shared or mesh.node.clock.observe(received.version) is Stamp.REFUSED:
+    if not is_shared or mesh.node.clock.observe(received.version) is ObserveResult.REFUSED:
         mesh.hooks.count("refused_total", "profile")
         return
     if await mesh.db.transact(_keep_profile, mesh, received, message.body):
@@ -213,16 +213,18 @@ async def handle_cards(mesh: GossipContext, channel: PeerChannel, message: Cards
         known = mesh.access.current.projects[card.project_id].cards.get(card.agent_id)
         if known == card:
             continue
-        if mesh.node.clock.observe(card.hlc) is not Stamp.ACCEPTED:
+        if mesh.node.clock.observe(card.hlc) is not ObserveResult.ACCEPTED:
             mesh.hooks.count("refused_total", "card")  # its timestamp would override later moves
             continue
         if await mesh.db.transact(_keep_card, mesh, card):
             changed = True
-            taken |= keys.has_agent(card.agent_id) or keys.left_agent(card.agent_id) is not None
+            taken |= (
+                keys.has_agent(card.agent_id) or keys.moving_agent_key(card.agent_id) is not None
+            )
     if changed:
         await mesh.access.reload(mesh.db)
         await _purge_agents_without_home(mesh)
-        mesh.ask_again()
+        mesh.retry_unverified()
     if taken:
         await mesh.hooks.agents_taken()
 
@@ -271,7 +273,7 @@ async def admit_members(mesh: GossipContext) -> None:
     mesh.digests.drop_non_members(mesh)
     await _purge_agents_without_home(mesh)
     await _decommission(mesh)
-    mesh.ask_again()
+    mesh.retry_unverified()
     dead = await mesh.db.read(peers.dead_members)
     for node_id in others:
         known = node_id in mesh.liveness
@@ -333,7 +335,7 @@ async def _purge_page(tx: Tx, mesh: GossipContext, project_id: ProjectId) -> lis
     agents = [
         agent_id
         for agent_id in _agents_without_home(project)
-        if not keys.has_agent(agent_id) and keys.left_agent(agent_id) is None
+        if not keys.has_agent(agent_id) and keys.moving_agent_key(agent_id) is None
     ]
     await graphs.lock_all(tx, *agents)  # lock order: knowledge graphs before rows
     ids = await memories.ids_of_agents(tx, project_id, agents, PURGE_PAGE)

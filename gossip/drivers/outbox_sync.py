@@ -32,8 +32,8 @@ from gossip.wire.field_limits import MAX_CHUNK, MAX_OBJECT, MAX_TOMB, TOMBS_PER_
 from gossip.wire.messages import Deliver, Delivered, DeliveredStatus, Tombs, TombsAck, Topic
 from storage.errors import InvalidInput, MnemeshError, ScopeErased, Tombstoned
 from storage.identity import clock, records
-from storage.identity.clock import Stamp
-from storage.identity.record_verification import Unverifiable, Void, verify_record
+from storage.identity.clock import ObserveResult
+from storage.identity.record_verification import Unverifiable, WrongOwner, verify_record
 from storage.identity.records import (
     BadSignature,
     InvalidRecord,
@@ -203,7 +203,7 @@ async def accept_fence(mesh: GossipContext, peer: NodeId, wire: bytes) -> str:
     """Apply a fence and return the verdict. A new fence triggers a retry of unverified records."""
     verdict = await notices.accept_fence(mesh.erasure, wire, peer)
     if verdict == notices.APPLIED:
-        mesh.ask_again()
+        mesh.retry_unverified()
         fence, *_ = records.open_fence(wire)
         mesh.digests.forget_older(mesh, fence.origin, clock.from_bytes(fence.hlc))
     return verdict
@@ -223,7 +223,7 @@ async def _apply_tombstones(
     if not valid:
         return refused
     done = await mesh.db.transact(tombstone.apply_tombstones, mesh.node, valid, peer=peer)
-    refused |= dict.fromkeys(done.void, Void.code)
+    refused |= dict.fromkeys(done.void, WrongOwner.code)
     mesh.relay.drop_memories([(each.body.target, each.body.agent) for each in valid])
     for each in valid:
         mesh.digests.forget_older(mesh, each.body.home, clock.from_bytes(each.body.hlc))
@@ -314,7 +314,7 @@ async def _apply_withdrawal(
     agent = mesh.node.handle(Scope(ScopeKind.AGENT, body.agent))
     try:
         verify_record(body, signed, mesh.access.current, mesh.node.scopes.handle_key)
-        if mesh.node.clock.observe(clock.from_bytes(body.hlc)) is not Stamp.ACCEPTED:
+        if mesh.node.clock.observe(clock.from_bytes(body.hlc)) is not ObserveResult.ACCEPTED:
             return DRIFT
         gone = await mesh.db.transact(inbound.apply_withdrawal, mesh, body, wire, peer)
     except (ScopeErased, Tombstoned):

@@ -216,7 +216,7 @@ class PeerSession:
             self.synced.add(project)
             await membership.tombstones_synced(mesh, project, self.channel.peer_id, in_sync=in_sync)
             if not mesh.quarantines.may_take_content(project):
-                mesh.skipped_of(self.channel.peer_id).ask_again()
+                mesh.skipped_of(self.channel.peer_id).retry_unverified()
                 return repair.RETRY_MS
             if self.channel.tombstones_only or mesh.model[:64] not in self.channel.hello.models:
                 return None

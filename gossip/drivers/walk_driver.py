@@ -19,7 +19,6 @@ import trio
 from gossip.cores.affinity import from_q8
 from gossip.cores.profile import View
 from gossip.cores.walk_events import (
-    Facts,
     Metric,
     OutEvent,
     Persist,
@@ -35,6 +34,7 @@ from gossip.cores.walk_events import (
     SendCopy,
     StartWalk,
     TimerExpired,
+    WalkContext,
 )
 from gossip.drivers import membership
 from gossip.drivers.inbound import (
@@ -100,7 +100,7 @@ class WalkDriver:
     async def refuse_copy(self, peer: NodeId, diff_id: bytes, hop: Hop, refusal: Refusal) -> None:
         """Ack, score and count a walk copy that failed a check."""
         mesh = self.mesh
-        facts = Facts(None, None, View(), 1, 0, False, refusal)
+        facts = WalkContext(None, None, View(), 1, 0, False, refusal)
         event = RecvCopy(peer, diff_id, hop, None, facts)
         await self._run(mesh.walk.handle(event, mesh.now()), None, None)
 
@@ -163,9 +163,9 @@ class WalkDriver:
             )
             return await self._run(mesh.walk.handle(event, mesh.now()), inbound, None)
 
-    def _facts(self, project: ProjectId, seen: SeenWalk | None) -> Facts:
+    def _facts(self, project: ProjectId, seen: SeenWalk | None) -> WalkContext:
         mesh = self.mesh
-        return Facts(
+        return WalkContext(
             seen=seen,
             own=mesh.own_profile(project),
             view=mesh.view(project),

@@ -33,7 +33,7 @@ from gossip.cores.member_choice import MemberChoice
 from gossip.cores.merge_hits import MemberReply
 from gossip.drivers.pending_replies import RunningQuestion
 from gossip.gossip_context import GossipContext
-from gossip.questions.remote_hits import MeshQuestion, open_hits, run_beside
+from gossip.questions.remote_hits import MeshQuestion, decode_hits, run_inline_or_in_thread
 from gossip.wire.codec import encode
 from gossip.wire.hello import ANSWERS_QUESTIONS
 from gossip.wire.messages import Ask, TellStatus
@@ -242,7 +242,7 @@ async def _drive(
             events.append(Failed(member, answer.status.value))
         else:
             is_cut |= bool(answer.omitted)
-            hits = await run_beside(
-                len(answer.hits), open_hits, mesh, question, member, answer.hits
+            hits = await run_inline_or_in_thread(
+                len(answer.hits), decode_hits, mesh, question, member, answer.hits
             )
             events.append(MemberReply(member, hits))

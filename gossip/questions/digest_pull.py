@@ -18,7 +18,7 @@ from gossip.cores.member_choice import KnownDigests
 from gossip.drivers.channel import PeerChannel
 from gossip.wire.messages import DigestMsg, DigestPull
 from storage.errors import InvalidInput
-from storage.identity.clock import Stamp
+from storage.identity.clock import ObserveResult
 from storage.local_node import Notifier
 from storage.model import Hlc, NodeId, ProjectId
 
@@ -90,7 +90,7 @@ class MemberDigests:
                 digest = decode_signed(message.body, message.sig, peer, entry.public_key)
                 if digest.head.project != project or digest.head.version != message.version:
                     raise InvalidInput("a digest of something else")
-                if mesh.node.clock.observe(message.version) is Stamp.REFUSED:
+                if mesh.node.clock.observe(message.version) is ObserveResult.REFUSED:
                     raise InvalidInput("a digest of the future")
                 self.known.accept(digest)
             except InvalidInput:

@@ -16,7 +16,7 @@ import trio
 from gossip.drivers.channel import PeerChannel
 from gossip.drivers.diff_signing import encode_diff
 from gossip.gossip_context import GossipContext
-from gossip.questions.remote_hits import run_beside
+from gossip.questions.remote_hits import run_inline_or_in_thread
 from gossip.wire.codec import ITEM_BYTES, PAGE_BYTES
 from gossip.wire.field_limits import MAX_CHUNK
 from gossip.wire.messages import Ask, Tell, TellStatus, WireHit
@@ -61,7 +61,7 @@ async def _search(mesh: GossipContext, asked: Ask) -> tuple[list[WireHit], int]:
     ids = await mesh.hooks.search(asked)
     now = mesh.node.wall()
     rows = await mesh.db.read_committed(shared_rows.for_reply, ids, asked.project, mesh.model, now)
-    return _fitting(await run_beside(len(rows), _wire_hits, mesh, asked.project, rows))
+    return _fitting(await run_inline_or_in_thread(len(rows), _wire_hits, mesh, asked.project, rows))
 
 
 def access_of(mesh: GossipContext, channel: PeerChannel, project: ProjectId) -> TellStatus:

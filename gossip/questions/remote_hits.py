@@ -1,7 +1,7 @@
 """Search hits returned by other members: decoded for ranking, verified before they are shown.
 
 Verifying a signature takes longer than decoding and ranking a hit, and most hits are not shown. So
-`open_hits` decodes all of them, and `forged` verifies only those that the ranking chose.
+`decode_hits` decodes all of them, and `forged` verifies only those that the ranking chose.
 
 An agent's home is the node that hosts it.
 """
@@ -39,7 +39,9 @@ FEW: Final = 16
 """Maximum number of hits processed inline; decoding, signing or verifying them takes up to 4 ms."""
 
 
-async def run_beside(hits: int, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+async def run_inline_or_in_thread(
+    hits: int, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs
+) -> T:
     """Run `work` inline for up to 16 hits, and in a worker thread for more.
 
     Python code in another thread is no faster, and waits up to 5 ms each time that it needs the
@@ -77,7 +79,7 @@ class RemoteRecord:
     inbound: Inbound
 
 
-def open_hits(
+def decode_hits(
     mesh: GossipContext, question: MeshQuestion, member: NodeId, wire_hits: Sequence[WireHit]
 ) -> tuple[MemberHit, ...]:
     """Decode the hits that belong to the project and that the agent may see; not verified yet.
@@ -158,7 +160,7 @@ async def outdated(
 
 async def forged(mesh: GossipContext, records: Collection[RemoteRecord]) -> set[RemoteRecord]:
     """Those hits whose signature or origin is invalid; a missing signature is accepted."""
-    return await run_beside(len(records), _forged, mesh, records)
+    return await run_inline_or_in_thread(len(records), _forged, mesh, records)
 
 
 def _forged(mesh: GossipContext, records: Collection[RemoteRecord]) -> set[RemoteRecord]:

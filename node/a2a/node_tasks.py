@@ -233,7 +233,7 @@ class NodeTasks(RequestHandler):
         for each in [*self._followed]:
             if each.task_id == task_id:
                 each.end()
-        return skills.without_answer(task)
+        return skills.task_view(task)
 
     async def _run(
         self, context: ServerCallContext, work: Callable[..., Awaitable[T]], *given: Any
@@ -269,7 +269,7 @@ async def _page(
     shown = [
         await skills.read_again(sender, each)
         if params.include_artifacts
-        else skills.without_answer(each)
+        else skills.task_view(each)
         for each in page.rows
     ]
     return types.ListTasksResponse(

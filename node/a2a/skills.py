@@ -134,7 +134,7 @@ async def read_again(sender: Sender, task: StoredTask) -> ShownTask:
     """A stored task, with its answer rebuilt from the current rows."""
     kept = task.payload
     if "memories" not in kept:
-        return without_answer(task, kept.get("answer"))
+        return task_view(task, kept.get("answer"))
     memories: list[Any] = []
     gone: list[str] = []
     ids: Sequence[str] = kept["memories"]
@@ -148,10 +148,10 @@ async def read_again(sender: Sender, task: StoredTask) -> ShownTask:
     answer = {"memories": memories, "gone": gone}
     if "elsewhere" in kept:
         answer["elsewhere"] = kept["elsewhere"]
-    return without_answer(task, answer)
+    return task_view(task, answer)
 
 
-def without_answer(task: StoredTask, answer: Mapping[str, Any] | None = None) -> ShownTask:
+def task_view(task: StoredTask, answer: Mapping[str, Any] | None = None) -> ShownTask:
     """A stored task with the given answer, if any; nothing is read."""
     kept = task.payload
     note = {"after": kept["after"]} if "after" in kept else None
@@ -184,7 +184,7 @@ def _answering(
         written = write(Exchange(sender.services, parsed, {}), await call.run(parsed))
         answer = written.body if isinstance(written, Reply) else written
         task = await keep_task(call, agent, "completed", keep(answer) | {"context": context})
-        return without_answer(task, answer)
+        return task_view(task, answer)
 
     return run
 
@@ -231,9 +231,7 @@ async def _watch(sender: Sender, given: Mapping[str, Any], context: str) -> Show
     parsed = parse(WATCH.input_type, given)
     agent = call.agent(parsed.agent_id)
     feed: Feed = await call.run(parsed)
-    return without_answer(
-        await keep_task(call, agent, OPEN, {"context": context, "after": feed.after})
-    )
+    return task_view(await keep_task(call, agent, OPEN, {"context": context, "after": feed.after}))
 
 
 SKILLS: Final[Mapping[str, Skill]] = {

@@ -393,7 +393,7 @@ class AgentSession:
         is_plain = is_local and not (
             request.filters or request.around or reads_graph(context, agent)
         )
-        return is_plain and context.residency.is_whole and not self._services.recall_log.is_on()
+        return is_plain and context.residency.is_complete and not self._services.recall_log.is_on()
 
     async def _answer_group(self, agent: AgentProfile, requests: Sequence[messages.Recall]) -> None:
         try:
@@ -434,7 +434,7 @@ class AgentSession:
         if requests[0].fast:
             answered, hits = self._answers.frames(prepared, degraded)
         else:
-            if not context.residency.is_whole:  # changed since the request was read
+            if not context.residency.is_complete:  # changed since the request was read
                 degraded = (*degraded, "cold: not searched")
             answered, hits = self._answers.hybrid_frames(prepared, degraded)
         frames += answered

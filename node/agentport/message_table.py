@@ -59,7 +59,7 @@ from node.operations.transfer import WATCH, WatchInput
 from storage.errors import InvalidInput
 from storage.item_values import parse_value
 from storage.metadata import parse_conditions, parse_metadata
-from storage.model import Place, Visibility
+from storage.model import SortKey, Visibility
 
 if TYPE_CHECKING:
     from node.services import Services
@@ -99,7 +99,7 @@ def _visibility(text: str) -> Visibility:
         raise InvalidInput("visibility is invalid") from None
 
 
-def _cursor(text: str) -> Place:
+def _cursor(text: str) -> SortKey:
     try:
         return read_cursor(text)
     except PydanticCustomError as error:

@@ -21,7 +21,7 @@ from node.cli.command_group import (
 )
 from node.cli.node_api import Node, find_workspace, open_node, print_json, read_json, with_node
 from node.cli.output_file import output_options, write_document
-from node.cli.terminal import facts, safe, table
+from node.cli.terminal import print_pairs, safe, table
 from node.cli.times import up_to_a_year
 
 OFFLINE_TTL_S: Final = 86_400
@@ -224,7 +224,7 @@ def audit_graph(node: Node, repair: bool, as_json: bool) -> None:
     if as_json:
         print_json(answer)
     else:
-        facts((name, answer[name]) for name in ("residents", "rows", "cold"))
+        print_pairs((name, answer[name]) for name in ("residents", "rows", "cold"))
         if answer["drift"]:
             table(
                 ("what differs", "found", "repaired", "for example"),
@@ -295,7 +295,7 @@ def retention_run(node: Node, as_json: bool) -> None:
     if as_json:
         print_json(answer)
     else:
-        facts(answer.items())
+        print_pairs(answer.items())
 
 
 COMMANDS = (token, reload, audit, retention)

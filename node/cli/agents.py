@@ -19,7 +19,7 @@ from node.cli.command_group import CommandGroup, Failure, json_option
 from node.cli.holdings import report_lines
 from node.cli.node_api import LONG_TIMEOUT_S, Node, print_json, with_node
 from node.cli.output_file import force_option, new_file, output_option
-from node.cli.terminal import facts, safe, table
+from node.cli.terminal import print_pairs, safe, table
 
 MAX_FIRST: Final = 1 << 16
 """Maximum bytes of a key file, or of the first line of an `agent move` file."""
@@ -108,7 +108,7 @@ def agent_add(
             "project": project,
         },
     )
-    print_json(answer) if as_json else facts(answer.items())
+    print_json(answer) if as_json else print_pairs(answer.items())
 
 
 @agent.command("info")
@@ -123,7 +123,7 @@ def agent_info(node: Node, name: str, as_json: bool) -> None:
       mnemesh agent info bob
     """
     answer = node.get(f"/api/agents/{quote(name, safe='')}")
-    print_json(answer) if as_json else facts(answer.items())
+    print_json(answer) if as_json else print_pairs(answer.items())
 
 
 @agent.command("report")
@@ -219,7 +219,7 @@ def agent_adopt(
             if answer["refused"]:
                 raise Failure(f"{file}: {answer['refused']} lines are no memories of the agent")
     answer = node.post("/api/agents/adopt", first, timeout=LONG_TIMEOUT_S)["agent"]
-    print_json(answer) if as_json else facts(answer.items())
+    print_json(answer) if as_json else print_pairs(answer.items())
 
 
 @agent.command("remove")

@@ -18,7 +18,7 @@ from node.cli.command_group import ERROR, Failure, json_option, path_option
 from node.cli.node_api import existing_workspace, find_workspace, print_json, with_path
 from node.cli.output_file import new_file
 from node.cli.projects import read_invitation
-from node.cli.terminal import facts, safe
+from node.cli.terminal import print_pairs, safe
 from node.workspace import Workspace
 
 PORT: Final = 3850
@@ -100,7 +100,7 @@ def init(path: str | None, port: int | None, invitation: str | None, as_json: bo
     if as_json:
         print_json(made)
     else:
-        facts(made.items())
+        print_pairs(made.items())
         click.echo(f"next: {with_path('mnemesh up', workspace)}")
 
 

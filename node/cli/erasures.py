@@ -22,7 +22,7 @@ from erasure.offline.glossary import PENDING_ITEMS, count_lines, tier_lines
 from node.cli.command_group import ERASURE_USAGE, ERROR, CommandGroup, Failure, json_option
 from node.cli.node_api import Node, error_text, print_json, read_json, with_node
 from node.cli.output_file import force_option, new_file, output_folder, output_option
-from node.cli.terminal import facts, next_page, safe, table
+from node.cli.terminal import next_page, print_pairs, safe, table
 from storage.model import name_key
 
 PENDING: Final = 2
@@ -117,7 +117,7 @@ def _print_facts(answer: dict[str, Any], pending: list[str]) -> None:
         return
     receipts, signed = answer.get("receipts") or {}, answer.get("certificate")
     tiers = stated_tiers(signed) if signed else {}
-    facts(
+    print_pairs(
         [
             ("erasure", answer["erasure_id"]),
             ("name", answer.get("name")),

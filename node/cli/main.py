@@ -30,7 +30,7 @@ GROUPS: Final[dict[str, dict[str, tuple[str, ...]]]] = {
         "transfer": ("import", "export"),
         "lifecycle.pipeline_commands": ("pipeline",),
         "lifecycle.map_command": ("map",),
-        "model_hosts": ("mcp",),
+        "mcp_command": ("mcp",),
     },
     "Knowledge": {
         "graph.knowledge_commands": ("knowledge",),

@@ -15,7 +15,7 @@ from rich.console import Console
 
 from node.cli.command_group import Failure, path_option
 from node.cli.node_api import existing_workspace, find_workspace, print_json, with_path
-from node.cli.terminal import facts
+from node.cli.terminal import print_pairs
 from node.workspace import Workspace
 from storage.errors import MnemeshError, first_error
 
@@ -122,7 +122,7 @@ def backup(folder: Path, path: str | None, as_json: bool) -> None:
     if as_json:
         print_json(msgspec.to_builtins(manifest))
         return
-    facts(
+    print_pairs(
         [
             ("backup", folder),
             ("memories", manifest.memories),
@@ -212,7 +212,7 @@ def restore(
     if as_json:
         print_json(msgspec.to_builtins(manifest))
         return
-    facts(
+    print_pairs(
         [
             ("workspace", workspace.root),
             ("node", manifest.node_id),
@@ -283,7 +283,7 @@ def restore_check(path: str | None, as_json: bool) -> None:
     else:
         repeated = [f"{each.erasure_id} ({each.state})" for each in found.repeated]
         copy = f"{found.entries} entries, {found.copied} of them in the copy in the workspace"
-        facts(
+        print_pairs(
             [
                 ("ledger", copy if found.agrees else f"{copy}: THEY DIFFER"),
                 (

@@ -12,7 +12,7 @@ import click
 from node.cli.command_group import Failure, agent_option, json_option
 from node.cli.filter_options import filter_options, metadata_option, query_filters
 from node.cli.node_api import Node, print_json, with_node
-from node.cli.terminal import MEMORY_HEADS, facts, memory_rows, next_page, safe, table
+from node.cli.terminal import MEMORY_HEADS, memory_rows, next_page, print_pairs, safe, table
 
 MAX_STDIN: Final = 2 << 20  # bytes
 _VERSION: Final = re.compile("[0-9a-f]{16}")
@@ -129,7 +129,7 @@ def get(
         shown = {name: value for name, value in row.items() if value not in (None, [], {})}
         if "metadata" in shown:
             shown["metadata"] = json.dumps(shown["metadata"], ensure_ascii=False)
-        facts(shown.items())
+        print_pairs(shown.items())
 
 
 @click.command("list")

@@ -21,7 +21,7 @@ from node.cli.command_group import (
 )
 from node.cli.node_api import Node, error_text, find_workspace, open_node, print_json, with_node
 from node.cli.output_file import output_options, write_document
-from node.cli.terminal import age, facts, safe, table
+from node.cli.terminal import age, print_pairs, safe, table
 from node.workspace import Workspace
 
 PROBLEMS: Final = 3  # exit code
@@ -101,7 +101,7 @@ def _print_state(answer: dict[str, Any]) -> None:
     mesh, hot = answer["mesh"], answer["hot"]
     cold = "yes, older memories only in the database" if answer["cold"] else "no"
     nested = ("mesh", "hot", "cold", "problems", "disk")
-    facts(
+    print_pairs(
         [
             *((name, value) for name, value in answer.items() if name not in nested),
             ("cold", cold),
@@ -189,7 +189,7 @@ def node_show(node: Node, as_json: bool) -> None:
     if as_json:
         print_json(answer)
     else:
-        facts((name, value) for name, value in answer.items() if name != "certificate_pem")
+        print_pairs((name, value) for name, value in answer.items() if name != "certificate_pem")
 
 
 @click.command()

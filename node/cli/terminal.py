@@ -93,10 +93,10 @@ def _print_blocks(heads: Sequence[str], rows: Iterable[Sequence[Text]]) -> None:
     for position, row in enumerate(rows):
         if position:
             sys.stdout.write("\n")
-        facts(zip(heads, (cell.plain for cell in row), strict=True))
+        print_pairs(zip(heads, (cell.plain for cell in row), strict=True))
 
 
-def facts(pairs: Iterable[tuple[str, object]]) -> None:
+def print_pairs(pairs: Iterable[tuple[str, object]]) -> None:
     """Print names and values, one aligned pair per line."""
     known = [(name, safe(value)) for name, value in pairs]
     width = max((len(name) for name, _ in known), default=0)

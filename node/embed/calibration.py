@@ -23,7 +23,7 @@ log = logging.getLogger(__name__)
 TEXTS: Final = "sample_texts.txt"
 """One paragraph per subject; each line has a text, optionally with ` | ` and a question on it."""
 WORD_WEIGHT: Final = 47.0
-"""The weight of the word score on the scale of `weight_of_meaning`; from `ops/dev bench text`."""
+"""The weight of the word score on the scale of `cosine_weight`; from `ops/dev bench text`."""
 ALPHAS: Final = (0.3, 0.9)
 """Bounds of the weight of the cosine, so that neither search is without effect."""
 WANTED: Final = 0.7
@@ -65,12 +65,12 @@ async def calibrate(embedder: Embedder) -> Calibration:
     texts = await embedder.embed([text for text, _, _ in lines])
     questions = await for_queries(embedder).embed([*asked.values()])
     return Calibration(
-        round(weight_of_meaning(questions @ texts.T, [*asked]), 2),
+        round(cosine_weight(questions @ texts.T, [*asked]), 2),
         round(threshold(texts.reshape(len(paragraphs), -1, embedder.dimension)), 2),
     )
 
 
-def weight_of_meaning(cosines: Vectors, answers: list[int]) -> float:
+def cosine_weight(cosines: Vectors, answers: list[int]) -> float:
     """The cosine's weight against the word score, from cosines of shape (questions, texts).
 
     As in Fisher's linear discriminant, a feature counts by the distance between the means of

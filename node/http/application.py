@@ -42,7 +42,7 @@ from node.config.sections import NetworkSection
 from node.http.browser_page import PREFIX, serve_page
 from node.http.endpoint import InFlightRequests, Route, endpoint, json_response, refusal
 from node.http.fast_recall import FastRecalls
-from node.http.openapi import DESCRIBED
+from node.http.openapi import ALL_ROUTES
 from node.http.problems import HttpProblem
 from node.mcp.http_endpoint import PATH, mcp_endpoint
 from node.operations.search import RECALL
@@ -285,7 +285,7 @@ class Application:
         fast = FastRecalls(services).answer
         self._in_flight = InFlightRequests(most_connections)
         routes: list[routing.BaseRoute] = []
-        for route in DESCRIBED:
+        for route in ALL_ROUTES:
             immediate = fast if route.operation is RECALL and route.has_body else None
             answer = endpoint(route, services, authority, self._in_flight, immediate)
             routes.append(_single_method_route(route.method, route.path, answer))
@@ -446,7 +446,7 @@ def _static_routes(routes: Sequence[Route[Any, Any]]) -> Iterator[tuple[str, str
             yield route.method, route.path
 
 
-STATIC_ROUTES: Final = frozenset(_static_routes(DESCRIBED))
+STATIC_ROUTES: Final = frozenset(_static_routes(ALL_ROUTES))
 
 
 async def _routing_error(request: Request, error: Exception) -> Response:

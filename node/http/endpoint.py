@@ -42,7 +42,7 @@ MAX_EMPTY: Final = 1024
 BODY_S: Final = 60.0
 """Timeout in seconds for reading a request body."""
 SMALL_BODY: Final = 1 << 16  # bytes
-MAX_UNDER_WAY: Final = 32 << 20
+MAX_IN_FLIGHT_BYTES: Final = 32 << 20
 """In-flight bytes per token, of bodies above SMALL_BODY; further bodies wait."""
 RESERVED: Final = 64
 """Connections that non-admin tokens cannot use."""
@@ -164,7 +164,7 @@ class InFlightRequests:
     async def _counted(self, actor: str, size: int) -> AsyncIterator[None]:
         async with self._changed:
             await self._changed.wait_for(
-                lambda: not self._bytes[actor] or self._bytes[actor] + size <= MAX_UNDER_WAY
+                lambda: not self._bytes[actor] or self._bytes[actor] + size <= MAX_IN_FLIGHT_BYTES
             )
             self._bytes[actor] += size
         try:

@@ -11,7 +11,7 @@ from node.operations.holdings import AgentHoldings
 from node.operations.memory_reads import CopiesInput, MemoryCopies
 from node.operations.operation import project_label
 from storage.model import AgentId, id_text, iso_time
-from storage.rows.holdings import HeldMemories
+from storage.rows.holdings import Inventory
 
 if TYPE_CHECKING:
     from node.services import Services
@@ -69,7 +69,7 @@ def holdings_view(exchange: Exchange[AgentName], held: AgentHoldings) -> dict[st
 
 def held_view(
     services: Services,
-    found: HeldMemories,
+    found: Inventory,
     readers: Sequence[tuple[str, int]],
     name_of: Callable[[AgentId], str],
 ) -> dict[str, Any]:

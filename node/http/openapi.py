@@ -57,7 +57,7 @@ def schema(version: str, dimension: int) -> dict[str, Any]:
     """The API as OpenAPI 3.1; cached, so do not modify it. `dimension` is that of vectors."""
     definitions: dict[str, Any] = {}
     paths: dict[str, Any] = {}
-    for route in DESCRIBED:
+    for route in ALL_ROUTES:
         paths.setdefault(route.path, {})[route.method.lower()] = _operation(route, definitions)
     made = {
         "openapi": "3.1.0",
@@ -181,7 +181,7 @@ def page(schema: dict[str, Any]) -> str:
     )
 
 
-DESCRIBED: Final[tuple[Route[Any, Any], ...]] = (
+ALL_ROUTES: Final[tuple[Route[Any, Any], ...]] = (
     *ROUTES,
     Route("GET", "/openapi.json", DESCRIBE, lambda _, api: schema(api.version, api.dimension)),
     Route(

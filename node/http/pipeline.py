@@ -14,7 +14,7 @@ from node.operations.pipeline import (
     DecisionListInput,
     PipelineState,
 )
-from node.pipeline.decisions import Decided
+from node.pipeline.decisions import DecisionWithMemories
 from storage.model import id_text, iso_time
 
 
@@ -38,7 +38,7 @@ def state_view(exchange: Exchange[Any], state: PipelineState) -> dict[str, Any]:
     }
 
 
-def decision_view(exchange: Exchange[Any], decided: Decided) -> dict[str, Any]:
+def decision_view(exchange: Exchange[Any], decided: DecisionWithMemories) -> dict[str, Any]:
     """A decision with both memories."""
     note = decided.row.payload
     return {
@@ -53,7 +53,9 @@ def decision_view(exchange: Exchange[Any], decided: Decided) -> dict[str, Any]:
     }
 
 
-def decisions_view(exchange: Exchange[DecisionListInput], found: list[Decided]) -> dict[str, Any]:
+def decisions_view(
+    exchange: Exchange[DecisionListInput], found: list[DecisionWithMemories]
+) -> dict[str, Any]:
     """A page of decisions."""
     given = exchange.given
     items = [decision_view(exchange, each) for each in found]

@@ -32,12 +32,12 @@ from node.http.telemetry import TELEMETRY_ROUTES
 from node.http.transfer import (
     EVENTS,
     MAX_IMPORT,
+    adopted_view,
     check_view,
     export_reply,
     import_view,
     move_reply,
     resumed,
-    taken_view,
     watch_reply,
 )
 from node.http.views import agent_view, project_view
@@ -423,7 +423,7 @@ ROUTES: Final[tuple[Route[Any, Any], ...]] = (
     Route("GET", "/api/agents/{name}", GET_AGENT, lambda x, agent: agent_view(x.services, agent)),
     Route("DELETE", "/api/agents/{name}", REMOVE_AGENT, removed_view),
     Route("POST", "/api/agents/{name}/move", MOVE_AGENT, move_reply, answers=(NDJSON,)),
-    Route("POST", "/api/agents/adopt", ADOPT_AGENT, taken_view, max_body=MAX_IMPORT),
+    Route("POST", "/api/agents/adopt", ADOPT_AGENT, adopted_view, max_body=MAX_IMPORT),
     Route("GET", "/api/identity", AGENT_IDENTITY, lambda _, files: {"files": dict(files)}),
     Route("GET", "/api/agents/{name}/report", REPORT_AGENT, holdings_view),
     Route(

@@ -97,7 +97,7 @@ def move_reply(
     return Reply(stream=lines(), media_type=NDJSON)
 
 
-def taken_view(exchange: Exchange[AdoptInput], taken: TakenAgent) -> dict[str, Any]:
+def adopted_view(exchange: Exchange[AdoptInput], taken: TakenAgent) -> dict[str, Any]:
     """Counts of stored and refused memories, and the agent: null until it is adopted."""
     agent = None if taken.agent is None else agent_view(exchange.services, taken.agent)
     return {"agent": agent, "stored": taken.stored, "refused": taken.refused}

@@ -27,7 +27,7 @@ from storage.rows.items import FoundItem
 
 MAX_KEYS: Final = 500
 """Maximum items per call."""
-EARLY: Final = 100
+TTL_SLACK_DIVISOR: Final = 100
 """A read extends the expiry to 101 % of the TTL, at most once per 1 % of it, so that most reads
 write nothing and no item expires early."""
 
@@ -171,7 +171,7 @@ async def _refresh(context: MemoryContext, found: Sequence[FoundItem]) -> None:
         end = item.memory.expires_at
         ttl_s = metadata_object(item.memory.metadata).get("ttl_s")
         if end and isinstance(ttl_s, int | float) and end < now + timedelta(seconds=ttl_s):
-            ends[item.memory.id] = now + timedelta(seconds=ttl_s * (1 + 1 / EARLY))
+            ends[item.memory.id] = now + timedelta(seconds=ttl_s * (1 + 1 / TTL_SLACK_DIVISOR))
     if ends:
         await context.db.transact(items.extend, ends)
         await context.residency.refresh(context.db, list(ends))

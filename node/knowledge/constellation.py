@@ -35,7 +35,7 @@ MAX_NOTES: Final = 80
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Frame:
+class SubgraphLimits:
     """Limits and filters of a visualisation."""
 
     entities: int
@@ -97,7 +97,7 @@ class GraphViewer:
 
 
 async def draw(
-    context: MemoryContext, agent: AgentProfile, frame: Frame, *, is_operator: bool
+    context: MemoryContext, agent: AgentProfile, frame: SubgraphLimits, *, is_operator: bool
 ) -> Constellation:
     """Read a subgraph of the agent's own and shared graphs; an operator sees all shared graphs.
 

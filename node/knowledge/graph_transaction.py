@@ -79,7 +79,7 @@ class GraphTransaction:
                 try:
                     done.append(await self._change(each, rows))
                 except (InvalidInput, NotFound, Conflict) as error:
-                    raise at_place(error, place) from None
+                    raise with_position(error, place) from None
             await rows.write()
         await self.log([one for one, each in zip(done, given, strict=True) if each.is_new])
         return done
@@ -198,12 +198,12 @@ def all_ready(
     ready = []
     for each, place in zip(found, places, strict=True):
         if isinstance(each, MnemeshError):
-            raise at_place(each, place)
+            raise with_position(each, place)
         ready.append(each)
     return ready
 
 
-def at_place(error: MnemeshError, place: str) -> MnemeshError:
+def with_position(error: MnemeshError, place: str) -> MnemeshError:
     """The error, prefixed with its position in the request."""
     error.args = (f"{place}{error}",)
     return error

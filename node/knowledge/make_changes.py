@@ -18,8 +18,8 @@ from node.knowledge.graph_transaction import (
     Outcome,
     PreparedChange,
     all_ready,
-    at_place,
     check_pending,
+    with_position,
 )
 from node.knowledge.navigation import read_graph
 from node.knowledge.ontology_change import TouchedMemories
@@ -165,7 +165,7 @@ def new_proposals(context: MemoryContext, given: Sequence[ChangeRequest]) -> lis
         try:
             made.append(_proposal(context.node.new_id(), each, now))
         except InvalidInput as error:
-            raise at_place(error, f"operation {number}: " if len(given) > 1 else "") from None
+            raise with_position(error, f"operation {number}: " if len(given) > 1 else "") from None
     return made
 
 

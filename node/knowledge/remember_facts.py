@@ -16,7 +16,7 @@ from node.knowledge.graph_transaction import (
     GraphTransaction,
     PreparedChange,
     all_ready,
-    at_place,
+    with_position,
 )
 from node.knowledge.make_changes import (
     ChangeRequest,
@@ -115,7 +115,7 @@ def _check(context: MemoryContext, pending: Sequence[Proposal], places: Sequence
             if text is not None:
                 normal_content(context, text)
         except InvalidInput as error:
-            raise at_place(error, place) from None
+            raise with_position(error, place) from None
 
 
 def _with_source(proposal: Proposal, stored: RememberResult) -> Proposal:

@@ -23,7 +23,7 @@ from node.memory.memory_writer import RememberResult
 from node.memory.recall import RecallResult
 from node.operations.agents import AGENT_IDENTITY
 from node.operations.deletion import FORGET, DeletionResult
-from node.operations.inputs import printable_name, whole
+from node.operations.inputs import int_if_integral, printable_name
 from node.operations.memory import MODIFY, REMEMBER, REMEMBER_BATCH, Outcome
 from node.operations.memory_reads import GET, HISTORY, LIST, HistoryPage, MemoryPage, write_cursor
 from node.operations.search import RECALL
@@ -184,7 +184,7 @@ async def _forget(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
 def _draft(given: Mapping[str, Any]) -> dict[str, Any]:
     """The input of `remember`, with `ttl_days` converted to `ttl_seconds`."""
     draft = {name: value for name, value in given.items() if value is not None}
-    days = whole(draft.pop("ttl_days", None))
+    days = int_if_integral(draft.pop("ttl_days", None))
     if days is None:
         return draft
     if isinstance(days, bool) or not isinstance(days, int) or days < 1:
@@ -209,7 +209,7 @@ def _stored_line(stored: Mapping[str, Any]) -> str:
 
 
 async def _recall(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
-    tokens = whole(given.pop("max_tokens", 4_000))
+    tokens = int_if_integral(given.pop("max_tokens", 4_000))
     if isinstance(tokens, bool) or not isinstance(tokens, int) or tokens < 1:
         raise InvalidInput("max_tokens is invalid")
     names = ("tags", "type", "since", "until", "project", "metadata")

@@ -285,7 +285,7 @@ class ColdTier:
         Falls back to an exact search for filters other than `agents`, and when too few of the
         nearest rows are visible.
         """
-        if not filters.beyond_agents:
+        if not filters.has_other_filters:
             found = await self._nearest(
                 tx, vector, model, reader, now, limit, filters.agents, superseded, known
             )

@@ -138,7 +138,7 @@ class EncodedRecords:
     def records(self, residents: Sequence[Resident]) -> list[bytes]:
         """The encoded record of each resident, from the cache where possible."""
         self._drop_old_names()
-        kept = self._searcher.kept(residents)
+        kept = self._searcher.cached_records(residents)
         pairs = zip(residents, kept, strict=True)
         made = iter(self._encode_all([resident for resident, value in pairs if value is None]))
         return [next(made) if value is None else value for value in kept]
@@ -148,7 +148,7 @@ class EncodedRecords:
         made = [(resident, self._encode(resident)) for resident in residents]
         short = [each for each in made if len(each[1]) <= MAX_CACHED_RECORD]
         if short:
-            self._searcher.keep(short)
+            self._searcher.cache_records(short)
         return [value for _, value in made]
 
     def _drop_old_names(self) -> None:

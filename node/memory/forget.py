@@ -177,7 +177,7 @@ def checked_filters(agent: AgentProfile, filters: Filters) -> Filters:
 
     Raises InvalidInput without a filter.
     """
-    if not filters.beyond_agents:
+    if not filters.has_other_filters:
         raise InvalidInput("filters must name the memories")
     if agent.confined and agent.project_id is not None:
         return replace(filters, projects=frozenset([agent.project_id]))
@@ -209,7 +209,7 @@ async def _forget_ids(
         rows = await _own_rows(tx, agent, ids)
         missing = [] if skip_missing else sorted(set(ids) - {row.id for row in rows})
         if is_known:
-            made, left = await derived_memories.take(tx, [row.id for row in rows])
+            made, left = await derived_memories.prepare_deletion(tx, [row.id for row in rows])
             rows += await _own_rows(tx, agent, made)
             touched.extend(made)
         await _check_forgotten(tx, agent, missing)

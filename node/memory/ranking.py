@@ -30,7 +30,7 @@ LEAST_MATCH: Final = 0.2
 """Minimum match between a query and a claim's path, 0 to 1; lower matches are ignored."""
 POOL_ROWS: Final = 125_000
 """Row count above which `word_pool` grows with its square root."""
-SEARCHED: Final = 0.4
+SEARCH_HIT_SHARE: Final = 0.4
 """Fraction of the results reserved for vector and full-text hits, if there are enough."""
 
 
@@ -205,12 +205,12 @@ def claim_score(cosine: float, importance: float, match: float, weight: float) -
 
 
 def best_of(from_graph: Sequence[bool], limit: int) -> list[int]:
-    """The indexes of the `limit` best hits; the share SEARCHED is reserved for search hits.
+    """The indexes of the `limit` best hits; the share SEARCH_HIT_SHARE is reserved for search hits.
 
     `from_graph` marks the hits from the knowledge graph, by descending score.
     """
     searched = [place for place, is_graph in enumerate(from_graph) if not is_graph]
-    kept = searched[: int(SEARCHED * limit)]
+    kept = searched[: int(SEARCH_HIT_SHARE * limit)]
     taken = set(kept)
     others = [place for place in range(len(from_graph)) if place not in taken]
     return sorted(kept + others[: limit - len(kept)])

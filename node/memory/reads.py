@@ -9,9 +9,9 @@ from collections.abc import AsyncIterator, Sequence
 from node.memory.memory_context import MemoryContext
 from storage.errors import InvalidInput, NotFound
 from storage.filters import NO_FILTERS, Filters
-from storage.model import AgentProfile, Memory, MemoryId, Place
+from storage.model import AgentProfile, Memory, MemoryId, SortKey
 from storage.rows import history, memory_lists
-from storage.rows.history import Event, EventPlace
+from storage.rows.history import Event, EventSortKey
 
 MAX_PAGE = 200
 EXPORT_PAGE = 500
@@ -50,7 +50,7 @@ async def page(
     *,
     limit: int = 50,
     filters: Filters = NO_FILTERS,
-    after: Place | None = None,
+    after: SortKey | None = None,
     offset: int = 0,
 ) -> tuple[list[Memory], bool]:
     """Up to `limit` memories in the order of `memory_lists.page`, and whether more follow.
@@ -89,7 +89,7 @@ async def events_page(
     memory_id: MemoryId,
     *,
     limit: int,
-    after: EventPlace | None = None,
+    after: EventSortKey | None = None,
     offset: int = 0,
 ) -> tuple[list[Event], bool]:
     """Up to `limit` of `events` after the sort key `after`, and whether more follow."""
@@ -103,7 +103,7 @@ async def events_page(
 
 async def export(context: MemoryContext, agent: AgentProfile) -> AsyncIterator[list[Memory]]:
     """All visible memories of the agent, oldest first, in pages of up to 500."""
-    after: Place | None = None
+    after: SortKey | None = None
     while True:
         rows = await context.db.read(
             memory_lists.export_page,

@@ -178,7 +178,7 @@ async def recall_fast(
     plain = {
         position: search
         for position, search in enumerate(searches)
-        if isinstance(search, PreparedQuery) and not search.filters.beyond_agents
+        if isinstance(search, PreparedQuery) and not search.filters.has_other_filters
     }
     found = dict(zip(plain, search_hot_blocking(context, list(plain.values())), strict=True))
     results: list[RecallResult | MnemeshError] = []
@@ -198,7 +198,7 @@ async def recall_fast(
 def recall_residents(
     context: MemoryContext, searches: Sequence[PreparedQuery]
 ) -> Iterator[RecallResult]:
-    """`recall` from memory alone, for unfiltered queries; valid while `Residency.is_whole`.
+    """`recall` from memory alone, for unfiltered queries; valid while `Residency.is_complete`.
 
     Blocks for about 1 ms per query. Does not update access counts.
     """
@@ -248,7 +248,7 @@ class _Searches:
         in_rows: dict[str, _Work] = {}
         if search.text or search.words:
             in_memory["words"] = self.words
-            if not residency.is_whole:
+            if not residency.is_complete:
                 in_rows["text"] = self.text
         if by_vector and residency.has_cold:
             in_rows["cold"] = self.cold
@@ -295,7 +295,7 @@ class _Searches:
             superseded=search.superseded,
             resident=context.residency.graph if context.residency.has_words else (),
         )
-        if counts and not search.filters.beyond_agents:
+        if counts and not search.filters.has_other_filters:
             found.words = with_row_counts(context, search, found.words, counts)
 
     async def graph(self, walk: GraphWalk) -> None:

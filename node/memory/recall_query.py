@@ -159,7 +159,7 @@ async def search_hot(context: MemoryContext, search: PreparedQuery) -> list[HotH
     its own thread, which stops soon after the caller is cancelled.
     """
     query = vector_query(context, search)
-    if not search.filters.beyond_agents:
+    if not search.filters.has_other_filters:
         return await context.queries.search(query)
     accept = ResidentFilter(search, now_ms(context))
     query = msgspec.structs.replace(query, accept=accept)

@@ -142,7 +142,7 @@ class Residency:
         return self._unindexed is None
 
     @property
-    def is_whole(self) -> bool:
+    def is_complete(self) -> bool:
         """Whether the in-memory indexes are complete, so that searches need no database."""
         return not self.has_cold and self.has_words
 

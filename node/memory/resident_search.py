@@ -100,7 +100,7 @@ def _near(context: MemoryContext, hits: Sequence[HotHit]) -> Near:
 
 async def search_words(context: MemoryContext, search: PreparedQuery) -> Matches:
     """`search_words_blocking`; in a thread when filters may need many records."""
-    if not search.filters.beyond_agents:
+    if not search.filters.has_other_filters:
         return search_words_blocking(context, search)
     accept = ResidentFilter(search, now_ms(context))
     try:
@@ -199,4 +199,4 @@ def _passing(
 
 def _needs_records(context: MemoryContext, search: PreparedQuery) -> bool:
     """Whether records of memories are needed to decide which may be hits."""
-    return search.filters.beyond_agents or context.residency.removing is not None
+    return search.filters.has_other_filters or context.residency.removing is not None

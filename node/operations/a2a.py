@@ -30,14 +30,14 @@ from storage.local_node import LocalNode
 from storage.model import AgentProfile, id_text
 from storage.postgres.pool import Tx
 from storage.rows.maintenance import a2a_tasks
-from storage.rows.maintenance.a2a_tasks import MAX_OPEN, StoredTask, TaskFilter, TaskPlace
+from storage.rows.maintenance.a2a_tasks import MAX_OPEN, StoredTask, TaskFilter, TaskSortKey
 
 TRIM_SUFFIX: Final = "00"
 """A new task with this id suffix (1 in 256) prunes its agent's finished tasks to the limit."""
 _CURSOR: Final = re.compile(r"([0-9]{1,17})-([0-9a-f-]{36})")
 
 
-def _read_cursor(text: str) -> TaskPlace:
+def _read_cursor(text: str) -> TaskSortKey:
     match = _CURSOR.fullmatch(text)
     if match is None:
         raise field_error("is invalid")
@@ -45,7 +45,7 @@ def _read_cursor(text: str) -> TaskPlace:
 
 
 TaskCursor: TypeAlias = Annotated[
-    TaskPlace, converted(Annotated[str, described(pattern=f"^{_CURSOR.pattern}$")], _read_cursor)
+    TaskSortKey, converted(Annotated[str, described(pattern=f"^{_CURSOR.pattern}$")], _read_cursor)
 ]
 """The cursor of a page of tasks: the sort key of the last task of the previous page."""
 

@@ -21,7 +21,7 @@ from node.operations.inputs import (
     StorableText,
     described,
     field_error,
-    whole,
+    int_if_integral,
 )
 from node.operations.operation import Call, Operation
 from node.telemetry.mesh_problems import quarantine_problems
@@ -64,7 +64,9 @@ class TokenInput(Input):
 
     role: Annotated[str, described(enum=[*ROLES])]
     scope: ScopeField
-    ttlSeconds: Annotated[int, Field(ge=1, le=MAX_TTL_S), BeforeValidator(whole)] | None = None
+    ttlSeconds: (
+        Annotated[int, Field(ge=1, le=MAX_TTL_S), BeforeValidator(int_if_integral)] | None
+    ) = None
     label: Annotated[StorableText, Field(max_length=128)] = ""
 
 
@@ -113,7 +115,9 @@ class MeshMembers:
     """The other nodes, and why memories are not exchanged with some."""
 
     members: list[MemberView]
-    nearness: dict[NodeId, dict[str, float]]  # interest similarity; `GossipContext.nearness`
+    nearness: dict[
+        NodeId, dict[str, float]
+    ]  # interest similarity; `GossipContext.profile_similarity`
     quarantines: list[NodeProblem]
 
 
@@ -121,7 +125,7 @@ async def list_members(call: Call, given: Nothing) -> MeshMembers:
     """The nodes of the mesh as this one sees them."""
     mesh = call.services.mesh
     members = mesh.members()
-    nearness = {each.node_id: mesh.nearness(each.node_id) for each in members}
+    nearness = {each.node_id: mesh.profile_similarity(each.node_id) for each in members}
     return MeshMembers(members, nearness, [*quarantine_problems(mesh)])
 
 

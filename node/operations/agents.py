@@ -22,9 +22,9 @@ from node.memory.remove_agent import RemovedAgent, remove_agent
 from node.move_agent import (
     MovedMemory,
     MovingAgent,
-    leave,
+    adopt_agent,
+    hand_over,
     leaving_memories,
-    take,
     take_memories,
 )
 from node.operations.inputs import Flag, Input, Name, NewName, Nothing, Version, described
@@ -180,7 +180,7 @@ async def move(
     if agent is call.services.agents.own:
         raise Conflict("the node's own agent cannot move")
     context = call.services.memory
-    moving = await leave(context, agent, bytes.fromhex(given.to))
+    moving = await hand_over(context, agent, bytes.fromhex(given.to))
     return moving, leaving_memories(context, agent.id)
 
 
@@ -214,7 +214,7 @@ async def adopt(call: Call, given: AdoptInput) -> TakenAgent:
         policy_group=given.policy_group,
         project_id=project_id,
     )
-    return TakenAgent(await take(services.memory, profile, key, given.after or 0))
+    return TakenAgent(await adopt_agent(services.memory, profile, key, given.after or 0))
 
 
 @dataclass(slots=True, kw_only=True)

@@ -176,7 +176,7 @@ async def erase_selection(call: Call, given: EraseSelectionInput) -> ErasureStat
 async def _with_derived(tx: Tx, call: Call, ids: Sequence[MemoryId]) -> tuple[MemoryId, ...]:
     """The memories, and their derived claims that the caller may erase. Raises InvalidInput."""
     bound = call.credential.bound
-    rows = await memories.by_ids(tx, await derived_memories.made_of(tx, ids))
+    rows = await memories.by_ids(tx, await derived_memories.derived_from(tx, ids))
     derived = [
         row.id for row in rows if bound is None or bound.id in (row.agent_id, row.project_id)
     ]

@@ -300,7 +300,7 @@ async def erasure_page(call: Call, given: ErasureId) -> bytes:
 async def open_memory(call: Call, given: OpeningInput) -> Opening:
     """Prove that the certificate counts a memory; the ledger records it."""
     requester = requests.requester_of(call.services.local, call.credential.actor)
-    return await bundle.open_memory(call.services.erasure, given.id, given.memory_id, requester)
+    return await bundle.prove_inclusion(call.services.erasure, given.id, given.memory_id, requester)
 
 
 async def clean_files(call: Call, given: ErasureId) -> ErasureStatus:

@@ -19,7 +19,7 @@ from storage.errors import NotFound, NotHome, ScopeErased
 from storage.model import AgentId, AgentProfile, Handle, Scope, ScopeKind, id_text
 from storage.postgres.pool import Tx
 from storage.rows import erasures, holdings, scopes
-from storage.rows.holdings import HeldMemories
+from storage.rows.holdings import Inventory
 from storage.rows.knowledge import graphs
 
 MAX_ERASURES: Final = 50
@@ -44,7 +44,7 @@ class AgentErasure:
 class HeldRecords:
     """The stored data about an agent, read in one snapshot."""
 
-    memories: HeldMemories = field(default_factory=HeldMemories)
+    memories: Inventory = field(default_factory=Inventory)
     records: tuple[tuple[str, int], ...] = ()  # (`pg.TABLE`, rows with the agent's id)
     erasures: Sequence[AgentErasure] = ()
 
@@ -98,7 +98,7 @@ async def _read(tx: Tx, call: Call, scope: Scope, now: datetime) -> HeldRecords:
     for table, number in (await graphs.count_rows(tx, scope.id)).items():
         counted[f"pg.{table}"] = number
     return HeldRecords(
-        memories=await holdings.held(tx, scope.id, (), now),
+        memories=await holdings.inventory(tx, scope.id, (), now),
         records=tuple((tier, n) for tier, n in counted.items() if n),
         erasures=await _erasures(tx, call.services.local.handle(scope)),
     )

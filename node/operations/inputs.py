@@ -143,7 +143,7 @@ def _read_day(value: object) -> object:
     return _read_time(f"{value}T00:00:00Z" if is_date else value)
 
 
-def whole(value: object) -> object:
+def int_if_integral(value: object) -> object:
     """Convert a float such as 2.0 to an integer, since JSON has a single number type."""
     return int(value) if isinstance(value, float) and value.is_integer() else value
 
@@ -151,7 +151,7 @@ def whole(value: object) -> object:
 def _read_ttl(value: object) -> object:
     if value is None:
         return None
-    value = whole(value)
+    value = int_if_integral(value)
     if isinstance(value, bool) or not isinstance(value, int) or not 0 < value <= MAX_TTL_S:
         raise field_error("is invalid")
     return value
@@ -193,7 +193,7 @@ def _read_visibility(value: object) -> object:
 
 def _read_digits(value: object) -> object:
     is_text = isinstance(value, str) and value.isascii() and value.isdigit()
-    return int(value) if is_text else whole(value)  # type: ignore[call-overload]
+    return int(value) if is_text else int_if_integral(value)  # type: ignore[call-overload]
 
 
 def _bounded(value: object, low: int, high: int) -> int | None:
@@ -287,7 +287,7 @@ TypeLabel: TypeAlias = Annotated[str, described(minLength=1, maxLength=64)]
 Importance: TypeAlias = Annotated[float, described(minimum=0, maximum=1)]
 NON_BLANK: Final = {"type": "string", "pattern": "^[^\x00]*[^\\s\ufeff\x00][^\x00]*$"}
 NonBlank: TypeAlias = Annotated[str, described(**NON_BLANK)]
-WHOLE: Final = BeforeValidator(whole)
+WHOLE: Final = BeforeValidator(int_if_integral)
 Flag: TypeAlias = Annotated[bool, BeforeValidator(_read_flag)]
 Fraction: TypeAlias = Annotated[
     Annotated[float, Field(ge=0, le=1)] | None, BeforeValidator(_read_number)

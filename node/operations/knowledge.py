@@ -13,7 +13,7 @@ from pydantic import Field
 
 from node.access.tokens import Permission
 from node.knowledge import community_detection, navigation
-from node.knowledge.constellation import Constellation, Frame, Network, draw, read_network
+from node.knowledge.constellation import Constellation, Network, SubgraphLimits, draw, read_network
 from node.knowledge.entity_changes import EntityType
 from node.knowledge.entity_names import ENTITY_TYPES, canonical
 from node.knowledge.navigation import (
@@ -370,7 +370,7 @@ async def draw_graph(call: Call, given: ConstellationInput) -> Constellation:
     """The knowledge graph for a drawing, with the graphs that other agents share."""
     if not set(given.types) <= set(ENTITY_TYPES):
         raise InvalidInput("types is invalid")
-    frame = Frame(
+    frame = SubgraphLimits(
         entities=given.limit,
         aspects=given.max_aspects_per_entity,
         claims=given.max_attributes_per_aspect,

@@ -124,7 +124,7 @@ async def check_ledger(call: Call, given: Nothing) -> LedgerReport:
 
 async def settle_fork(call: Call, given: LogInput) -> int:
     """Accept a ledger that contradicts a signed head; the heads are kept as evidence."""
-    return await tree_heads.settle(call.services.erasure, bytes.fromhex(given.log_id))
+    return await tree_heads.resolve_fork(call.services.erasure, bytes.fromhex(given.log_id))
 
 
 async def _newest(tx: Tx) -> EntryRow | None:

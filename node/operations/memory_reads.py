@@ -28,11 +28,11 @@ from node.operations.inputs import (
 from node.operations.operation import Call, Operation
 from node.operations.search import HitFilters, resolve_filters
 from storage.errors import InvalidInput
-from storage.model import Holder, Memory, MemoryId, Place
+from storage.model import Holder, Memory, MemoryId, SortKey
 from storage.postgres.pool import Tx
 from storage.rows import deliveries
 from storage.rows.deliveries import RecordedDelivery
-from storage.rows.history import Event, EventPlace
+from storage.rows.history import Event, EventSortKey
 
 MAX_DELIVERIES: Final = 200
 _CURSOR: Final = re.compile("[A-Za-z0-9_-]{43}")
@@ -41,28 +41,28 @@ _EVENT_CURSOR: Final = re.compile("([0-9]{1,17})-([0-9]{1,9})")
 _PLACE: Final = struct.Struct(">qq16s")
 
 
-def write_cursor(place: Place) -> str:
+def write_cursor(place: SortKey) -> str:
     """The cursor after a memory, opaque to clients."""
     micros = (place.created_at - EARLIEST) // timedelta(microseconds=1)
     raw = _PLACE.pack(micros, place.first_hlc, place.id)
     return base64.urlsafe_b64encode(raw).rstrip(b"=").decode("ascii")
 
 
-def read_cursor(text: str) -> Place:
+def read_cursor(text: str) -> SortKey:
     """The sort key in a cursor from `write_cursor`. Raises PydanticCustomError."""
     if _CURSOR.fullmatch(text) is None:
         raise field_error("is invalid")
     micros, stamp, memory_id = _PLACE.unpack(base64.urlsafe_b64decode(f"{text}="))
-    return Place(cursor_time(micros), stamp, memory_id)
+    return SortKey(cursor_time(micros), stamp, memory_id)
 
 
-def write_event_cursor(place: EventPlace) -> str:
+def write_event_cursor(place: EventSortKey) -> str:
     """The cursor after an event of a memory."""
     moment, number = place
     return f"{(moment - EARLIEST) // timedelta(microseconds=1)}-{number}"
 
 
-def _read_event_cursor(text: str) -> EventPlace:
+def _read_event_cursor(text: str) -> EventSortKey:
     match = _EVENT_CURSOR.fullmatch(text)
     if match is None:
         raise field_error("is invalid")
@@ -71,13 +71,13 @@ def _read_event_cursor(text: str) -> EventPlace:
 
 _CursorText: TypeAlias = Annotated[str, Field(max_length=256)]
 MemoryCursor: TypeAlias = Annotated[
-    Place,
+    SortKey,
     converted(Annotated[_CursorText, described(pattern="^AA[A-Za-z0-9_-]{41}$")], read_cursor),
 ]
 """A page cursor: the sort key of the previous page's last memory. Its leading bits are zero (`AA`)
 until the year 2112."""
 EventCursor: TypeAlias = Annotated[
-    EventPlace,
+    EventSortKey,
     converted(
         Annotated[_CursorText, described(pattern=f"^{_EVENT_CURSOR.pattern}$")], _read_event_cursor
     ),
@@ -170,7 +170,7 @@ class MemoryPage:
     """Memories, and the sort key for the next page; None on the last page."""
 
     rows: list[Memory]
-    next: Place | None
+    next: SortKey | None
 
 
 async def page(call: Call, given: ListInput) -> MemoryPage:

@@ -9,7 +9,7 @@ from typing import Annotated, Final
 from node.access.tokens import Permission
 from node.operations.inputs import Flag, Id, Input, Name, Nothing, clamped
 from node.operations.operation import Call, Operation
-from node.pipeline.decisions import Decided, list_decisions, settle
+from node.pipeline.decisions import DecisionWithMemories, list_decisions, resolve
 from storage.rows.maintenance import memory_jobs
 from storage.rows.maintenance.memory_jobs import DeadJob
 
@@ -63,7 +63,7 @@ async def retry_jobs(call: Call, given: Nothing) -> int:
     return await call.services.db.transact(memory_jobs.revive)
 
 
-async def page_of_decisions(call: Call, given: DecisionListInput) -> list[Decided]:
+async def page_of_decisions(call: Call, given: DecisionListInput) -> list[DecisionWithMemories]:
     """New memories that replace, deny or repeat an earlier one."""
     agent = call.agent(given.agent_id)
     return await list_decisions(
@@ -71,9 +71,9 @@ async def page_of_decisions(call: Call, given: DecisionListInput) -> list[Decide
     )
 
 
-async def settle_decision(call: Call, given: SettleInput) -> Decided:
+async def settle_decision(call: Call, given: SettleInput) -> DecisionWithMemories:
     """Let a new memory replace the earlier one that it is about, or keep both."""
-    return await settle(
+    return await resolve(
         call.services.memory,
         call.agent(given.agent_id),
         given.id,

@@ -19,7 +19,7 @@ from storage.rows.maintenance.memory_jobs import DecisionRow
 
 
 @dataclass(frozen=True, slots=True)
-class Decided:
+class DecisionWithMemories:
     """A decision with the memories that it is about."""
 
     row: DecisionRow
@@ -29,20 +29,20 @@ class Decided:
 
 async def list_decisions(
     context: MemoryContext, agent: AgentProfile, *, review: bool, limit: int, offset: int
-) -> list[Decided]:
+) -> list[DecisionWithMemories]:
     """Decisions about memories of the agent, newest first; with `review`, open ones only."""
 
-    async def look(tx: Tx) -> list[Decided]:
+    async def look(tx: Tx) -> list[DecisionWithMemories]:
         rows = await memory_jobs.decisions(tx, agent, review=review, limit=limit, offset=offset)
         return await _with_memories(tx, context, agent, rows)
 
-    found: list[Decided] = await context.db.read(look)
+    found: list[DecisionWithMemories] = await context.db.read(look)
     return found
 
 
-async def settle(
+async def resolve(
     context: MemoryContext, agent: AgentProfile, memory_id: MemoryId, *, replaces: bool, actor: str
-) -> Decided:
+) -> DecisionWithMemories:
     """Resolve a decision: supersede the earlier memory, or make it current again.
 
     Idempotent. Raises NotFound without a decision, Conflict when another memory superseded the
@@ -51,7 +51,7 @@ async def settle(
     recipients: set[AgentId] = set()
     targets: list[MemoryId] = []
 
-    async def work(tx: Tx) -> Decided:
+    async def work(tx: Tx) -> DecisionWithMemories:
         recipients.clear()
         rows = await memory_jobs.decisions(tx, agent, memory_id=memory_id)
         if not rows:
@@ -75,7 +75,7 @@ async def settle(
         return (await _with_memories(tx, context, agent, rows))[0]
 
     async with context.modifications.take(agent.id):
-        decided: Decided = await context.residency.change(context.db, targets, work)
+        decided: DecisionWithMemories = await context.residency.change(context.db, targets, work)
         with trio.CancelScope(shield=True):
             if not replaces:
                 deadline_s = context.settings.recall_deadline_s
@@ -97,7 +97,7 @@ async def _restore(tx: Tx, context: MemoryContext, old: Memory, actor: str) -> s
 
 async def _with_memories(
     tx: Tx, context: MemoryContext, agent: AgentProfile, rows: Sequence[DecisionRow]
-) -> list[Decided]:
+) -> list[DecisionWithMemories]:
     """The decisions for which the agent may see both memories, superseded or not."""
     ids = [one for row in rows for one in (row.memory_id, row.target_id)]
     reader, now = context.agents.reader(agent), context.now()
@@ -106,7 +106,7 @@ async def _with_memories(
         for each in await memory_lists.visible_by_ids(tx, ids, reader, now, superseded=True)
     }
     return [
-        Decided(row, found[row.memory_id], found[row.target_id])
+        DecisionWithMemories(row, found[row.memory_id], found[row.target_id])
         for row in rows
         if row.memory_id in found and row.target_id in found
     ]

@@ -45,9 +45,9 @@ ENQUEUED: Final = 2_000
 ATTEMPTS: Final = 3
 NEAR: Final = 20
 """Nearest neighbours that are checked for earlier memories of the same scope."""
-COMMITTED: Final = timedelta(seconds=90)
-"""Lookback of a tick every WHOLE_EVERY, which catches transactions that took up to a minute."""
-WHOLE_EVERY: Final = timedelta(seconds=30)
+FULL_LOOKBACK: Final = timedelta(seconds=90)
+"""Lookback of a tick every FULL_SCAN_INTERVAL, to catch transactions of up to a minute."""
+FULL_SCAN_INTERVAL: Final = timedelta(seconds=30)
 RECENT: Final = timedelta(seconds=5)
 """Lookback of the other ticks, from the previous tick."""
 
@@ -97,8 +97,8 @@ class Pipeline:
         db, now = self._context.db, self._context.now()
         if self._since is None:
             last = await db.read(memory_jobs.newest)
-            self._since = self._last_pass = now if last is None else last - COMMITTED
-        is_whole = now - self._since > COMMITTED + WHOLE_EVERY
+            self._since = self._last_pass = now if last is None else last - FULL_LOOKBACK
+        is_whole = now - self._since > FULL_LOOKBACK + FULL_SCAN_INTERVAL
         since = self._since if is_whole else max(self._since, self._last_pass - RECENT)
         agents = [agent.id for agent in self._context.agents.all()]  # none that is being erased
         new, is_behind = 0, True
@@ -108,7 +108,7 @@ class Pipeline:
             is_behind = len(stored) == ENQUEUED
             since = stored[-1] if is_behind else now
         if is_whole:
-            self._since = max(self._since, now - COMMITTED)
+            self._since = max(self._since, now - FULL_LOOKBACK)
         self._last_pass = now
         return new
 

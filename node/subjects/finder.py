@@ -29,7 +29,7 @@ from storage.model import AgentId, MemoryId, ProjectId
 from storage.postgres.pool import Tx
 from storage.rows import data_subjects, holdings
 from storage.rows.data_subjects import SearchedPart, SubjectMatch, SubjectTraces
-from storage.rows.holdings import HeldMemories
+from storage.rows.holdings import Inventory
 
 MAX_WHOLE: Final = 50  # maximum memories per page when full texts are requested
 MAX_TEXTS: Final = 4 << 20
@@ -65,7 +65,7 @@ class SubjectHoldings:
 
     at: datetime
     reasons: dict[str, int]  # memory counts by matching condition
-    found: HeldMemories
+    found: Inventory
     readers: tuple[tuple[str, int], ...]  # (agent of the node, live memories that it may read)
     retention: list[dict[str, str]]
     names: dict[AgentId, str] = field(default_factory=dict)
@@ -166,11 +166,11 @@ class SubjectFinder:
 
 async def _read(
     tx: Tx, traces: SubjectTraces, model: str, part: SearchedPart, now: datetime
-) -> tuple[HeldMemories, dict[str, int]]:
+) -> tuple[Inventory, dict[str, int]]:
     rows = await data_subjects.search(tx, traces, model, part, limit=MAX_REPORTED + 1)
     if len(rows) > MAX_REPORTED:
         raise InvalidInput(f"more than {MAX_REPORTED} memories match; give longer names or texts")
-    found = await holdings.held(tx, None, [row.id for row in rows], now)
+    found = await holdings.inventory(tx, None, [row.id for row in rows], now)
     return found, Counter(reason.partition(":")[0] for row in rows for reason in row.reasons)
 
 

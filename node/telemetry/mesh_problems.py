@@ -15,7 +15,7 @@ from gossip.cores.liveness import PeerState
 from gossip.cores.quarantine import QuarantineCause
 from gossip.gossip_context import GossipContext, MemberView
 from gossip.settings import parse_address
-from node.telemetry.node_problems import MOST, NodeProblem
+from node.telemetry.node_problems import MAX_LISTED, NodeProblem
 from storage.identity import clock
 from storage.identity.access_list import ProjectAccess
 from storage.model import NodeId, id_text
@@ -51,7 +51,7 @@ def quarantine_problems(mesh: GossipContext) -> Iterator[NodeProblem]:
                 "which of them can be reached",
                 project=project.name,
             )
-        for peer in sorted(mesh.quarantines.paused(project.project_id))[:MOST]:
+        for peer in sorted(mesh.quarantines.paused(project.project_id))[:MAX_LISTED]:
             yield NodeProblem(
                 "peer_paused",
                 "exchanges no memories with this node: it was unreachable, and its deletions are "
@@ -87,9 +87,9 @@ def link_problems(services: Services) -> Iterator[NodeProblem]:
     mesh = services.mesh
     if services.local.wall() - services.started_at > FIRST_CONTACT:
         silent = [each for each in mesh.members() if each.status == PeerState.DEAD]
-        for member in silent[:MOST]:
+        for member in silent[:MAX_LISTED]:
             yield _unreachable(services, member)
-    for channel in mesh.links.live()[:MOST]:
+    for channel in mesh.links.live()[:MAX_LISTED]:
         peer, own = channel.peer_id.hex(), mesh.model[:64]
         if own not in channel.hello.models:
             yield NodeProblem(
@@ -160,7 +160,7 @@ def refusal_problems(services: Services) -> Iterator[NodeProblem]:
     """Erasures of peers that were refused here, and deletions of this node that peers refused."""
     now = services.local.wall()
     recent = [each for each in services.erasure.refusals.values() if now - each.at < REFUSED]
-    for peer in list(dict.fromkeys(each.peer for each in recent))[:MOST]:
+    for peer in list(dict.fromkeys(each.peer for each in recent))[:MAX_LISTED]:
         found = [each for each in recent if each.peer == peer]
         counts = Counter(f"{each.kind} ({each.reason})" for each in found)
         yield NodeProblem(
@@ -172,7 +172,7 @@ def refusal_problems(services: Services) -> Iterator[NodeProblem]:
             min(each.at for each in found),
             peer=peer.hex(),
         )
-    for peer, records in list(services.mesh.refused.items())[:MOST]:
+    for peer, records in list(services.mesh.refused.items())[:MAX_LISTED]:
         if records.reasons:
             yield NodeProblem(
                 "deletion_refused",
@@ -186,7 +186,7 @@ def refusal_problems(services: Services) -> Iterator[NodeProblem]:
 async def deletion_problems(services: Services) -> AsyncIterator[NodeProblem]:
     """Peers that have not acknowledged deletions for an hour."""
     before = services.local.wall() - LATE
-    for peer, n, oldest in await services.db.read(outbox.late_deletions, before, MOST):
+    for peer, n, oldest in await services.db.read(outbox.late_deletions, before, MAX_LISTED):
         yield NodeProblem(
             "deletions_waiting",
             f"has not acknowledged {n} deletions; its copies stay until then",

@@ -26,7 +26,7 @@ from storage.rows.privacy import holds, subject_requests
 if TYPE_CHECKING:
     from node.services import Services
 
-MOST: Final = 20
+MAX_LISTED: Final = 20
 """Maximum problems listed per kind."""
 FULL_BYTES: Final = 64 << 20
 LOW_BYTES: Final = 10 << 30
@@ -77,7 +77,7 @@ async def database_problems(services: Services) -> AsyncIterator[NodeProblem]:
         yield problem
         return
     now = services.local.wall()
-    for erasure_id, due, waiting in await services.db.read(erasures.overdue, now, MOST):
+    for erasure_id, due, waiting in await services.db.read(erasures.overdue, now, MAX_LISTED):
         nodes = f", {waiting} nodes have not answered" if waiting else ""
         yield NodeProblem(
             "erasure_overdue",
@@ -111,7 +111,7 @@ async def ledger_problems(services: Services) -> AsyncIterator[NodeProblem]:
 async def register_problems(services: Services) -> AsyncIterator[NodeProblem]:
     """Data subject requests past 80 % of their deadline, and legal holds due for review."""
     now = services.local.wall()
-    waiting = await services.db.read(subject_requests.waiting, now, MOST)
+    waiting = await services.db.read(subject_requests.waiting, now, MAX_LISTED)
     for state, text in REQUEST_TEXTS.items():
         late = [each for each in waiting if each.state == state]
         if late:

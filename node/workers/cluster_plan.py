@@ -28,7 +28,7 @@ PER_PARENT: Final = 8
 """Target number of child clusters per parent cluster."""
 
 
-def units(vectors: Floats) -> Floats:
+def normalize_rows(vectors: Floats) -> Floats:
     """Rows scaled to length 1; a zero row, which a centroid can be, stays zero."""
     lengths = np.linalg.norm(vectors, axis=1, keepdims=True)
     scaled: Floats = (vectors / np.maximum(lengths, 1e-12)).astype(np.float32)
@@ -37,7 +37,7 @@ def units(vectors: Floats) -> Floats:
 
 def nearest(vectors: Floats, centroids: Floats) -> Places:
     """Index of the centroid with the largest cosine for each vector, shape (n,)."""
-    directions = units(centroids).T
+    directions = normalize_rows(centroids).T
     parts = [
         np.argmax(vectors[start : start + BLOCK] @ directions, axis=1)
         for start in range(0, len(vectors), BLOCK)
@@ -45,14 +45,14 @@ def nearest(vectors: Floats, centroids: Floats) -> Places:
     return np.concatenate(parts) if parts else np.empty(0, np.intp)
 
 
-def parts(vectors: Floats, count: int, seed: int = 0) -> Places:
+def spherical_kmeans(vectors: Floats, count: int, seed: int = 0) -> Places:
     """The group of each vector by spherical k-means, shape (n,), from 0 to `count` - 1.
 
     Groups may be empty; equal vectors share one.
     """
     if count <= 1 or len(vectors) <= 1:
         return np.zeros(len(vectors), np.intp)
-    directions = units(vectors)
+    directions = normalize_rows(vectors)
     rng = np.random.default_rng(seed)
     centroids = directions[rng.choice(len(vectors), min(count, len(vectors)), replace=False)]
     for _ in range(ROUNDS):
@@ -72,7 +72,7 @@ def plan_placing(vectors: Floats, centroids: Floats) -> tuple[Places, int]:
     """
     existing = len(centroids)
     if len(vectors) >= MAX_CLUSTER_SIZE * max(existing, 1) or not existing:
-        groups = parts(vectors, max(1, len(vectors) // CLUSTER_SIZE))
+        groups = spherical_kmeans(vectors, max(1, len(vectors) // CLUSTER_SIZE))
         used, dense = np.unique(groups, return_inverse=True)
         return dense.astype(np.intp) + existing, len(used)
     return nearest(vectors, centroids), 0
@@ -83,7 +83,7 @@ def plan_splitting(vectors: Floats) -> Places:
 
     All are in part 0 when their vectors are equal.
     """
-    groups = parts(vectors, max(2, round(len(vectors) / CLUSTER_SIZE)))
+    groups = spherical_kmeans(vectors, max(2, round(len(vectors) / CLUSTER_SIZE)))
     used, dense = np.unique(groups, return_inverse=True)
     return dense.astype(np.intp) if len(used) > 1 else np.zeros(len(vectors), np.intp)
 
@@ -103,7 +103,7 @@ def plan_moves(
     """
     ids = list(centroids)
     places = {each: place for place, each in enumerate(ids)}
-    scores = vectors @ units(np.stack([centroids[each] for each in ids])).T
+    scores = vectors @ normalize_rows(np.stack([centroids[each] for each in ids])).T
     mine = np.array([places[each] for each in own])
     rows = np.arange(len(vectors))
     best = np.argmax(scores, axis=1)
@@ -117,7 +117,7 @@ def plan_parents(centroids: Floats) -> list[list[int]]:
     """Groups of clusters, by index, that get a common parent; a single cluster gets none."""
     if len(centroids) < 2:
         return []
-    groups = parts(centroids, max(1, round(len(centroids) / PER_PARENT)))
+    groups = spherical_kmeans(centroids, max(1, round(len(centroids) / PER_PARENT)))
     return [
         members
         for group in np.unique(groups)

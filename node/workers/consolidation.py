@@ -1,7 +1,7 @@
 """Consolidation: clusters of similar memories, and summary texts for the clusters of a project.
 
-Each run (`Pass`) does a bounded part of every step, in small transactions, with the arithmetic in a
-thread. A trigger marks a cluster dirty when a member leaves it, so that its centroid and text are
+Each run does a bounded part of every step, in small transactions, with the arithmetic in a thread.
+A trigger marks a cluster dirty when a member leaves it, so that its centroid and text are
 recomputed. Summaries are never sent to peers: they route searches and describe the node's
 interests. A beacon is the summary of a parent cluster that was unchanged for 24 h.
 """
@@ -78,7 +78,7 @@ SOURCE: Final = "consolidation"
 
 
 @dataclass(frozen=True, slots=True)
-class Pass:
+class ConsolidationCounts:
     """Counts of one consolidation run."""
 
     recomputed: int = 0
@@ -131,7 +131,7 @@ class Consolidation:
             task_status=task_status,
         )
 
-    async def tick(self) -> Pass:
+    async def tick(self) -> ConsolidationCounts:
         """Run every step once."""
         async with self._one_pass:
             recomputed = await self._recompute_dirty()
@@ -151,8 +151,8 @@ class Consolidation:
             if self._metrics is not None:
                 self._metrics.measured_recall.set(math.nan if recall is None else recall)
                 self._metrics.row_budget.set(self._cold.row_budget)
-        done = Pass(recomputed, placed, split, moved, texts, parents, beacons)
-        if done != Pass():
+        done = ConsolidationCounts(recomputed, placed, split, moved, texts, parents, beacons)
+        if done != ConsolidationCounts():
             log.info("consolidation", extra={"data": asdict(done)})
         return done
 
@@ -469,7 +469,7 @@ class _Neighbours:
         for cluster in clusters:
             self._groups[cluster.project_id].append(cluster)
         self._units = {
-            project_id: cluster_plan.units(np.array([each.centroid for each in group]))
+            project_id: cluster_plan.normalize_rows(np.array([each.centroid for each in group]))
             for project_id, group in self._groups.items()
         }
 

@@ -61,7 +61,7 @@ PAGE: Final = 2_000
 
 
 @dataclass(frozen=True, slots=True)
-class Start:
+class GraphLoadResult:
     """How the graph was filled."""
 
     residents: int
@@ -95,7 +95,7 @@ class Snapshots:
         folder: SnapshotFolder,
         metrics: HotMetrics | None = None,
     ) -> None:
-        self.start: Start | None = None
+        self.start: GraphLoadResult | None = None
         self.last: SnapshotReport | None = None
         self.last_at: datetime | None = None
         self.failure: SnapshotFailed | None = None
@@ -113,7 +113,7 @@ class Snapshots:
         self._ticked = 0
         """The graph's change counter at the last `tick`."""
 
-    async def load(self) -> Start:
+    async def load(self) -> GraphLoadResult:
         """Fill the empty graph at the start of the node.
 
         Without a snapshot, up to 10,000 rows are loaded now. With more rows or a refused snapshot,
@@ -230,7 +230,7 @@ class Snapshots:
             "snapshot_bytes": self.last.size if self.last else None,
         }
 
-    async def _start(self, present: SnapshotStamp) -> Start:
+    async def _start(self, present: SnapshotStamp) -> GraphLoadResult:
         await trio.to_thread.run_sync(self.folder.drop_remains)
         try:
             found = await trio.to_thread.run_sync(self.folder.read)
@@ -245,18 +245,18 @@ class Snapshots:
             self._residency.degrade(
                 "the snapshot was refused and the graph is filled from the rows"
             )
-            return Start(0, "rows", refused=str(error))
+            return GraphLoadResult(0, "rows", refused=str(error))
 
-    async def _read_rows(self) -> Start:
+    async def _read_rows(self) -> GraphLoadResult:
         """Fill the graph now, or while the node serves when that would take long."""
         model, now = self._residency.model, self._node.wall()
         rows = await self._db.read(memories.load_order, model, now, MAX_RELOADED + 1)
         if len(rows) > MAX_RELOADED:
             self._residency.degrade("there is no snapshot and the graph is filled from the rows")
-            return Start(0, "rows")
-        return Start(await self._residency.load(self._db), "rows")
+            return GraphLoadResult(0, "rows")
+        return GraphLoadResult(await self._residency.load(self._db), "rows")
 
-    async def _restore(self, image: Image, stamp: SnapshotStamp) -> Start:
+    async def _restore(self, image: Image, stamp: SnapshotStamp) -> GraphLoadResult:
         """Load a snapshot, drop residents without a live row, and read changed rows again."""
         residency, graph = self._residency, self._residency.graph
         try:
@@ -279,7 +279,7 @@ class Snapshots:
             self._stamps = deque([(time.monotonic(), stamp)])
         await trio.to_thread.run_sync(graph.hide, self._changed)  # their rows may differ
         residency.has_cold = any(memory_id not in graph for memory_id in present)
-        return Start(len(graph), "snapshot", gone=len(gone), reloaded=len(changed))
+        return GraphLoadResult(len(graph), "snapshot", gone=len(gone), reloaded=len(changed))
 
     async def _reload_changed(self) -> None:
         """Reload the changed rows that `_restore` deferred; recalls search the rows until then."""

@@ -24,7 +24,7 @@ from gossip.cores.member_choice import KnownDigests
 from gossip.cores.profile import MAX_ENTRIES, Profile, ProfileEntry
 from gossip.settings import PPM
 from node.embed.embedder import BundledEmbedder, load_bundled
-from ops.bench.ask_mesh import ALPHA, MODEL, PROJECT, Held, Library, SimulatedMesh, node_id
+from ops.bench.ask_mesh import ALPHA, MODEL, PROJECT, Corpus, SimulatedMesh, TextMask, node_id
 from ops.bench.result import Result
 from ops.bench.smoke import embed
 from ops.bench.synthetic import Vectors, unit
@@ -60,7 +60,7 @@ class AskTask:
     """A retrieval task with its query vectors, and the results of the single store."""
 
     name: str
-    library: Library
+    library: Corpus
     subjects: Sequence[str]
     asked: Sequence[tuple[int, str]]
     vectors: Vectors
@@ -142,7 +142,7 @@ def tasks(embedder: BundledEmbedder, size: int) -> tuple[AskTask, AskTask, AskTa
     documents = every[:: -(-len(every) // size)]
     texts = [document.text for document in documents]
     subjects = [document.subject for document in documents]
-    library = Library(texts, embed(embedder, texts))
+    library = Corpus(texts, embed(embedder, texts))
     dropped = [(place, question(document)) for place, document in enumerate(documents)]
     changed = changed_words(texts)
     hard = docstrings(size, LEARNED + HARD_QUESTIONS)
@@ -152,7 +152,7 @@ def tasks(embedder: BundledEmbedder, size: int) -> tuple[AskTask, AskTask, AskTa
         _task("changed", library, subjects, changed.asked, embedder),
         _task(
             "hard",
-            Library(hard.texts, embed(embedder, hard.texts)),
+            Corpus(hard.texts, embed(embedder, hard.texts)),
             [by_rest[text] for text in hard.texts],
             hard.asked,
             embedder,
@@ -164,14 +164,14 @@ def tasks(embedder: BundledEmbedder, size: int) -> tuple[AskTask, AskTask, AskTa
 def talks(embedder: BundledEmbedder) -> AskTask:
     """The task of finding a conversation turn by a question; its subject is the speaker."""
     task = conversations()
-    library = Library(task.texts, embed(embedder, task.texts), task.order)
+    library = Corpus(task.texts, embed(embedder, task.texts), task.order)
     speakers = [text.partition(": ")[0] for text in task.texts]
     return _task("talks", library, speakers, task.asked, embedder)
 
 
 def _task(
     name: str,
-    library: Library,
+    library: Corpus,
     subjects: Sequence[str],
     asked: Sequence[tuple[int, str]],
     embedder: BundledEmbedder,
@@ -222,7 +222,7 @@ def ask_all(
 
 def place(
     task: AskTask, nodes: int, placement: Placement, rng: random.Random
-) -> tuple[list[NDArray[np.int64]], list[Held], dict[bytes, Profile]]:
+) -> tuple[list[NDArray[np.int64]], list[TextMask], dict[bytes, Profile]]:
     """Distribute the texts; returns each node's own texts, all it holds, and interest profiles.
 
     A node has 1 to 4 subjects. A text is owned by a node with its subject, and replicated to nodes
@@ -271,7 +271,7 @@ def profile(node: int, directions: Vectors) -> Profile:
     return Profile(node_id(node), entries, round(WANTED * PPM), MODEL, 1, PROJECT)
 
 
-def time_build(library: Library) -> tuple[float, float]:
+def time_build(library: Corpus) -> tuple[float, float]:
     """Milliseconds to build a digest, best of five, and its size in KiB."""
     places = random.Random(0).sample(range(len(library.texts)), min(BUILT, len(library.texts)))
     times = []

@@ -50,7 +50,7 @@ CANDIDATES: Final = MemorySettings().top_k * OVERFETCH
 DEADLINE_MS: Final = 1_000
 ROUND_TRIP_MS: Final = (5, 80)
 
-Held = NDArray[np.bool_]
+TextMask = NDArray[np.bool_]
 """Which texts a node has; shape (n,)."""
 
 
@@ -63,7 +63,7 @@ class _AllLive:
     def __len__(self) -> int:
         return self._size
 
-    def are_live(self, labels: NDArray[np.int64]) -> Held:
+    def are_live(self, labels: NDArray[np.int64]) -> TextMask:
         return labels > 0
 
 
@@ -74,7 +74,7 @@ class Found(NamedTuple):
     score: float
 
 
-class Library:
+class Corpus:
     """All texts with their vectors and words."""
 
     def __init__(
@@ -101,7 +101,7 @@ class Library:
         words = tuple(query_words(text, self.words.languages))
         return Question(PROJECT, KEY, MODEL, vector, words)
 
-    def recall(self, text: str, vector: NDArray[np.float32], held: Held) -> list[Found]:
+    def recall(self, text: str, vector: NDArray[np.float32], held: TextMask) -> list[Found]:
         """The first 10 hits of a node that has these texts, as `node.memory.recall` ranks them."""
         words = query_words(text, self.words.languages)
         cosines = self.vectors @ vector
@@ -145,9 +145,9 @@ class Answer(NamedTuple):
 class SimulatedMesh:
     """Nodes with their own texts and copies of others."""
 
-    library: Library
+    library: Corpus
     own: Sequence[NDArray[np.int64]]  # the texts that each node owns
-    held: Sequence[Held]  # owned texts and replicas
+    held: Sequence[TextMask]  # owned texts and replicas
     profiles: Mapping[bytes, Profile]
     silent: float = 0.0  # share of the questions that a member does not answer
     liars: frozenset[int] = frozenset()

@@ -25,7 +25,7 @@ from rich.console import Console
 
 from node.embed.embedder import load_bundled
 from ops.bench.ask import AskTask, place, tasks
-from ops.bench.noting_node import notes_since
+from ops.bench.query_logging_node import notes_since
 from ops.bench.recall import RECALL
 from ops.bench.request_load import HttpFailed, over_http
 from ops.bench.result import Result, Timing
@@ -46,7 +46,7 @@ LATE: Final = 15
 DEADLINE_MS: Final = 400
 START_S: Final = 180.0
 LYING: Final = (sys.executable, "-m", "ops.bench.lying_node", "up")
-NOTING: Final = (sys.executable, "-m", "ops.bench.noting_node", "up")
+NOTING: Final = (sys.executable, "-m", "ops.bench.query_logging_node", "up")
 IDLE_S: Final = 10.0
 """Seconds without queries, in which no query messages may be sent."""
 VOID_S: Final = 2.0

@@ -308,7 +308,7 @@ async def _serve_commands(addresses: Addresses) -> None:
         nursery.cancel_scope.cancel()
 
 
-def give_way(pid: int) -> None:
+def lower_priority(pid: int) -> None:
     """Give a process the lowest CPU priority, to approximate running it on another machine.
 
     Linux divides CPU time between sessions first (autogroup), and a nice value counts only within
@@ -323,7 +323,7 @@ def give_way(pid: int) -> None:
 def main(arguments: list[str]) -> None:
     """Read commands until standard input ends; the arguments are the fields of `Addresses`."""
     path, tls, http, token, tenant = arguments
-    give_way(os.getpid())
+    lower_priority(os.getpid())
     trio.run(_serve_commands, Addresses(path, int(tls), int(http), token, tenant))
 
 

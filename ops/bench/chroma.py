@@ -22,7 +22,7 @@ START_S: Final = 60.0
 BATCH: Final = 1_000
 
 
-class PeerMissing(Exception):
+class BaselineMissing(Exception):
     """A program to compare with is missing; the text has the reason."""
 
 
@@ -77,12 +77,12 @@ class Chroma:
 
 @contextmanager
 def open_chroma(folder: Path, ef: int) -> Iterator[Chroma]:
-    """A server on a free loopback port with an empty collection. Raises PeerMissing.
+    """A server on a free loopback port with an empty collection. Raises BaselineMissing.
 
     `ef` is the HNSW parameter `ef_search`.
     """
     if importlib.util.find_spec("chromadb") is None:
-        raise PeerMissing("the package chromadb is not installed")
+        raise BaselineMissing("the package chromadb is not installed")
     chromadb = importlib.import_module("chromadb")
     port = free_port()
     program = Path(sys.executable).with_name("chroma")
@@ -117,4 +117,4 @@ def _await(server: subprocess.Popen[bytes], connect: Callable[[], Any]) -> None:
             time.sleep(0.2)
         else:
             return
-    raise PeerMissing("its server did not start")
+    raise BaselineMissing("its server did not start")

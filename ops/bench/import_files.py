@@ -26,7 +26,7 @@ from rich.console import Console
 
 from node.cli.imports.sources import ImportItem, read_items
 from node.cli.readers.piece import SourceFile
-from node.cli.readers.splitter import LONGEST
+from node.cli.readers.splitter import MAX_BLOCK_CHARS
 from node.client import MemoryDraft, open_client
 from ops.bench.bench_node import on_a_node
 from ops.bench.port_clients import in_flight
@@ -105,7 +105,7 @@ def code_blocks(sources: Iterable[Path]) -> Iterator[str]:
         for token in MarkdownIt().parse(text):
             if token.type == "fence" and token.level == 0 and token.map:
                 code = "\n".join(lines[slice(*token.map)]).rstrip()
-                if len(code) < LONGEST:
+                if len(code) < MAX_BLOCK_CHARS:
                     yield code
 
 

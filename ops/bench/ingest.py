@@ -18,8 +18,8 @@ from rich.console import Console
 from node.client import Client, MemoryDraft
 from ops.bench import synthetic
 from ops.bench.bench_node import on_a_node
-from ops.bench.chroma import PeerMissing
-from ops.bench.peer_postgres import peer_server
+from ops.bench.chroma import BaselineMissing
+from ops.bench.peer_postgres import baseline_server
 from ops.bench.pgvector_table import PlainTable
 from ops.bench.port_clients import drive, in_flight
 from ops.bench.postgres_store import GraphStore, open_graph_store
@@ -50,7 +50,7 @@ def _measure(size: int, node: Node, result: Result, console: Console) -> None:
     vectors = synthetic.corpus(BASE + size, DIMENSION)
     result.figures |= {"base": BASE, "memories": size, "dimension": DIMENSION}
     with ExitStack() as stack:
-        sockets = stack.enter_context(peer_server(node.workspace.parent))
+        sockets = stack.enter_context(baseline_server(node.workspace.parent))
         console.print(f"a base of {BASE:,} memories on all sides ...")
         fill(node, vectors[:BASE])
         sides: dict[str, Side] = {}
@@ -62,7 +62,7 @@ def _measure(size: int, node: Node, result: Result, console: Console) -> None:
             store = stack.enter_context(open_graph_store(sockets, vectors, content))
             store.fill([content(place) for place in range(BASE)], vectors[:BASE])
             sides["store 0"] = partial(_store_batches, store)
-        except PeerMissing as missing:
+        except BaselineMissing as missing:
             result.notes.append(f"PostgresStore was left out: {missing}")
         done = {name: Turns() for name in sides}
         for turn in range(TURNS):

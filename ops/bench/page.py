@@ -15,7 +15,7 @@ from playwright.sync_api import Browser, Page
 from rich.console import Console
 
 from node.client import Client, MemoryDraft
-from ops.bench.bad_clients import give_way
+from ops.bench.bad_clients import lower_priority
 from ops.bench.bench_node import on_a_node
 from ops.bench.port_clients import drive, in_flight
 from ops.bench.request_load import over_http
@@ -188,4 +188,4 @@ def _give_way() -> None:
     for process in psutil.Process().children(recursive=True):
         with suppress(psutil.NoSuchProcess, ProcessLookupError, FileNotFoundError):
             if process.name().startswith("chrom"):
-                give_way(process.pid)
+                lower_priority(process.pid)

@@ -20,7 +20,7 @@ SETTINGS = EmbeddedSettings(shared_buffers_mb=256, max_wal_mb=1024, max_connecti
 
 
 @contextmanager
-def peer_server(folder: Path) -> Iterator[Path]:
+def baseline_server(folder: Path) -> Iterator[Path]:
     """Run the server for the `with` block; yields the folder of its socket."""
     place = folder / "peer"
     with run_embedded(place / "pg", place / "postgresql.log", SETTINGS) as server:

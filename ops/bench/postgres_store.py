@@ -15,7 +15,7 @@ from typing import Any, Final
 import asyncpg
 from pgvector.asyncpg import register_vector
 
-from ops.bench.chroma import PeerMissing
+from ops.bench.chroma import BaselineMissing
 from ops.bench.pgvector_table import BUILD_MEMORY
 from ops.bench.result import Timing
 from ops.bench.synthetic import Vectors
@@ -58,7 +58,7 @@ class GraphStore:
 def open_graph_store(
     sockets: Path, vectors: Vectors, content: Callable[[int], str]
 ) -> Iterator[GraphStore]:
-    """A store whose embedding function looks vectors up. Raises PeerMissing."""
+    """A store whose embedding function looks vectors up. Raises BaselineMissing."""
     with open_postgres_store(sockets, vectors, content) as (store, put):
         yield GraphStore(sockets, store, put)
 
@@ -67,7 +67,7 @@ def open_graph_store(
 def open_postgres_store(
     sockets: Path, vectors: Vectors, content: Callable[[int], str]
 ) -> Iterator[tuple[Any, Callable[..., Any]]]:
-    """A PostgresStore and LangGraph's `PutOp` class. Raises PeerMissing."""
+    """A PostgresStore and LangGraph's `PutOp` class. Raises BaselineMissing."""
     postgres = _package("langgraph.store.postgres")
     base = importlib.import_module("langgraph.store.base")
     known = _known(vectors, content)
@@ -102,7 +102,7 @@ async def open_asyncio_store(
 
 def _package(name: str) -> Any:
     if importlib.util.find_spec(name) is None:
-        raise PeerMissing("the package langgraph-checkpoint-postgres is not installed")
+        raise BaselineMissing("the package langgraph-checkpoint-postgres is not installed")
     return importlib.import_module(name)
 
 

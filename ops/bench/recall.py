@@ -23,8 +23,8 @@ from rich.console import Console
 from node.client import Answer, Client, MemoryDraft
 from ops.bench import other_clients, synthetic
 from ops.bench.bench_node import on_a_node
-from ops.bench.chroma import PeerMissing, open_chroma
-from ops.bench.peer_postgres import peer_server
+from ops.bench.chroma import BaselineMissing, open_chroma
+from ops.bench.peer_postgres import baseline_server
 from ops.bench.pgvector_table import PlainTable, open_plain
 from ops.bench.port_clients import drive, in_flight
 from ops.bench.request_load import by_tasks, over_http
@@ -73,7 +73,7 @@ def _measure(size: int, node: Node, result: Result, console: Console) -> None:
     result.figures["node_load_per_s"] = round(size / loaded)
     quality = _quality(node, vectors, asked[:CHECKED], result)
     with ExitStack() as stack:
-        sockets = stack.enter_context(peer_server(node.workspace.parent))
+        sockets = stack.enter_context(baseline_server(node.workspace.parent))
         sides: dict[str, Search] = {
             "pgvector": stack.enter_context(_pgvector(sockets, vectors, asked, quality, result)),
             "port": lambda part, tasks: drive(node.workspace, _asking(part, tasks)),
@@ -84,7 +84,7 @@ def _measure(size: int, node: Node, result: Result, console: Console) -> None:
             chroma = stack.enter_context(open_chroma(node.workspace.parent, ef))
             chroma.fill(vectors, content)
             sides["chroma"] = lambda part, n: chroma.ask(part[: CHROMA_ASKED[n]], n, TOP)
-        except PeerMissing as missing:
+        except BaselineMissing as missing:
             result.notes.append(f"Chroma was left out: {missing}")
         done = {(name, clients): Turns() for clients in ASKED for name in sides}
         for turn in range(TURNS):

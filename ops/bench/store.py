@@ -22,7 +22,7 @@ from node.adapters.langgraph import MnemeshStore
 from node.client import BlockingClient
 from ops.bench import synthetic
 from ops.bench.bench_node import on_a_node
-from ops.bench.peer_postgres import peer_server
+from ops.bench.peer_postgres import baseline_server
 from ops.bench.postgres_store import open_asyncio_store, open_postgres_store
 from ops.bench.recall import DIMENSION, content
 from ops.bench.request_load import by_tasks
@@ -84,7 +84,7 @@ def _measure(size: int, node: Node, result: Result, console: Console) -> None:
         async with MnemeshStore(node.workspace, fields=["text"]) as store:
             return await _put_at_once(store, size)
 
-    with peer_server(node.workspace.parent) as sockets:
+    with baseline_server(node.workspace.parent) as sockets:
         console.print(f"{size:,} items in PostgresStore ...")
         with open_postgres_store(sockets, vectors, content) as (store, _):
             taken["PostgresStore"] = _time_operations(store, size)

@@ -23,7 +23,7 @@ from node.embed.embedder import BundledEmbedder, load_bundled
 from node.embed.onnx import load_onnx
 from ops.bench.bench_node import on_a_node
 from ops.bench.hybrid_sql import open_fused
-from ops.bench.peer_postgres import peer_server
+from ops.bench.peer_postgres import baseline_server
 from ops.bench.port_clients import drive, in_flight
 from ops.bench.request_load import by_tasks, over_http
 from ops.bench.result import Result, Timing
@@ -114,7 +114,7 @@ def _speed(node: Node, task: TextTask, result: Result) -> Ranks:
     ]
     over = over_http(node.api, "/api/memory/recall", bodies, 16)
     embedder = load_bundled()
-    with peer_server(node.workspace.parent) as sockets:
+    with baseline_server(node.workspace.parent) as sockets:
         ranks, peer = asyncio.run(
             _sql(sockets, task.texts, embed(embedder, task.texts), task.asked, embedder)
         )

@@ -130,7 +130,7 @@ def write(caller: Caller, seed: int, stopping: threading.Event) -> None:
                 caller.forget(client, list(caller.ids)[int(step.choice * len(caller.ids))])
 
 
-def receive(node: Node, seed: int, journal: Journal, stopping: threading.Event) -> None:
+def run_guests(node: Node, seed: int, journal: Journal, stopping: threading.Event) -> None:
     """Run the guest agents of a node (see `plan.Visit`), one at a time, until the run stops."""
     for visit in plan.visits(seed, node.name):
         if stopping.is_set():

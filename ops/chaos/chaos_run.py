@@ -13,7 +13,7 @@ from typing import Any, Final
 from rich.markup import escape
 
 from ops.chaos import plan, states
-from ops.chaos.callers import Caller, add_agent, receive, write
+from ops.chaos.callers import Caller, add_agent, run_guests, write
 from ops.chaos.checker import KINDS, NodeState, Violation, check, memories_of
 from ops.chaos.faults import Outage, inflict
 from ops.chaos.journal import Journal
@@ -45,7 +45,7 @@ def run(mesh: MeshRun, seed: int, seconds: float) -> None:
     with mesh.phase(f"{len(writers)} agents write, others come and are erased"):
         callers = [Caller(mesh.node(node), agent, of, journal) for agent, node, of in writers]
         outages = write_through(mesh, callers, seed, seconds)
-        tell(mesh, journal, outages)
+        report_activity(mesh, journal, outages)
     with mesh.phase("The nodes are compared with the acknowledged calls"):
         violations = settle(mesh, journal, members, agents)
     mesh.findings.note("violations", [str(each) for each in violations])
@@ -75,7 +75,7 @@ def write_through(
         try:
             breaking = pool.submit(inflict, mesh.nodes, faults, journal, stopping)
             work = [pool.submit(write, caller, seed, stopping) for caller in callers]
-            work += [pool.submit(receive, node, seed, journal, stopping) for node in mesh.nodes]
+            work += [pool.submit(run_guests, node, seed, journal, stopping) for node in mesh.nodes]
             running: list[Future[Any]] = [breaking, *work]
             wait(running, timeout=seconds, return_when=FIRST_EXCEPTION)
         finally:
@@ -85,7 +85,7 @@ def write_through(
     return breaking.result()
 
 
-def tell(mesh: MeshRun, journal: Journal, outages: Sequence[Outage]) -> None:
+def report_activity(mesh: MeshRun, journal: Journal, outages: Sequence[Outage]) -> None:
     """Report the calls and faults that took place; a run without them proves nothing."""
     calls = Counter((call.act, call.result) for call in journal.calls)
     mesh.findings.note("outages", [asdict(outage) for outage in outages])

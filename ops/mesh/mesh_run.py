@@ -18,7 +18,7 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, SpinnerColumn
 
 from ops.mesh.findings import Findings
 from ops.mesh.nodes import Node
-from ops.mesh.writers import Ledger, Writer, Written
+from ops.mesh.writers import AcknowledgedWrites, Writer, Written
 
 PROJECT: Final = "commons"
 OWN_AGENT: Final = "default"
@@ -42,7 +42,7 @@ class MeshRun:
     writers: list[Writer]
     console: Console
     ceiling: int  # maximum residents of a node
-    ledger: Ledger = field(default_factory=Ledger)
+    ledger: AcknowledgedWrites = field(default_factory=AcknowledgedWrites)
     findings: Findings = field(default_factory=Findings)
     resident_max: int = 0  # highest number of residents seen on a node
     phases: list[tuple[str, float]] = field(default_factory=list)  # titles and seconds

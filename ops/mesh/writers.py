@@ -47,7 +47,7 @@ class Written:
 
 
 @dataclass(slots=True)
-class Ledger:
+class AcknowledgedWrites:
     """All acknowledged memories by id, and the number of duplicates."""
 
     written: dict[str, Written] = field(default_factory=dict)
@@ -128,7 +128,7 @@ def write_batches(
     project: str,
     writer: Writer,
     documents: Sequence[Document],
-    ledger: Ledger,
+    ledger: AcknowledgedWrites,
     advance: Advance,
 ) -> None:
     """Store texts in batches. Raises FeedError when one is refused."""
@@ -148,7 +148,7 @@ def write_until_killed(
     project: str | None,
     writer: Writer,
     documents: Sequence[Document],
-    ledger: Ledger,
+    ledger: AcknowledgedWrites,
     enough: threading.Event,
     after: int,
 ) -> int:

@@ -165,7 +165,7 @@ class FastSearcher:
         with state.lock:
             state.residents.touch_labels(labels, now_ms, state.settings.half_life_ms)
 
-    def keep(self, encoded: Iterable[tuple[Resident, bytes]]) -> None:
+    def cache_records(self, encoded: Iterable[tuple[Resident, bytes]]) -> None:
         """Cache encoded records; skips those changed or removed since they were read."""
         with self._state.lock:
             for resident, value in encoded:
@@ -173,7 +173,7 @@ class FastSearcher:
                 if row is not None:
                     self.cache.put(row, value)
 
-    def kept(self, residents: Iterable[Resident]) -> list[bytes | None]:
+    def cached_records(self, residents: Iterable[Resident]) -> list[bytes | None]:
         """The cached bytes of each record; None also when the resident has another record now."""
         with self._state.lock:
             rows = [self._row_of(resident) for resident in residents]

@@ -186,14 +186,14 @@ class SnapshotFolder:
         with self._lock:
             (self._folder / NEW_FILE).unlink(missing_ok=True)
 
-    def generations(self) -> list[str]:
+    def file_names(self) -> list[str]:
         """Names of all files in the folder."""
         return sorted(each.name for each in self._folder.iterdir())
 
     def holders_of(self, ids: Set[bytes]) -> list[str]:
         """Files with a memory whose id, agent or project is among `ids`, and unreadable files."""
         with self._lock:
-            return [n for n in self.generations() if _holds(self._folder / n, ids)]
+            return [n for n in self.file_names() if _holds(self._folder / n, ids)]
 
     def remove(self, names: Iterator[str] | list[str]) -> int:
         """Delete files of the folder; returns the number that existed. Raises OSError."""
@@ -208,7 +208,7 @@ class SnapshotFolder:
         return removed
 
     def _unlink_others(self) -> None:
-        for name in self.generations():
+        for name in self.file_names():
             if name != NAME:
                 (self._folder / name).unlink(missing_ok=True)
 

@@ -25,7 +25,7 @@ PARK_MS = 60_000
 _TIME_ERROR = 5  # of ntp_adjtime(3): the clock is not synchronised
 
 
-class Stamp(Enum):
+class ObserveResult(Enum):
     """How `HybridClock.observe` classifies a received timestamp."""
 
     ACCEPTED = "accepted"
@@ -121,7 +121,7 @@ class HybridClock:
         with self._lock:
             self._last = stamp
 
-    def observe(self, stamp: Hlc) -> Stamp:
+    def observe(self, stamp: Hlc) -> ObserveResult:
         """Advance the clock to a received timestamp.
 
         A timestamp more than 5 s ahead of the wall clock is not applied: EARLY up to 60 s, REFUSED
@@ -129,9 +129,9 @@ class HybridClock:
         """
         ahead = millis(stamp) - self._wall_ms()
         if ahead > PARK_MS:
-            return Stamp.REFUSED
+            return ObserveResult.REFUSED
         if ahead > DRIFT_MS:
-            return Stamp.EARLY
+            return ObserveResult.EARLY
         with self._lock:
             self._last = max(self._last, stamp)
-        return Stamp.ACCEPTED
+        return ObserveResult.ACCEPTED

@@ -221,7 +221,7 @@ class KeyStore:
         _unlink(self._left_path(agent_id))
         return agent_id
 
-    def leave_agent(self, agent_id: AgentId) -> None:
+    def mark_agent_moving(self, agent_id: AgentId) -> None:
         """Rename the key of an agent that moves to another node, so that nothing signs with it.
 
         Idempotent.
@@ -230,7 +230,7 @@ class KeyStore:
             self._agent_path(agent_id).rename(self._left_path(agent_id))
             sync_folder(self.folder / "agents")
 
-    def left_agent(self, agent_id: AgentId) -> Ed25519PrivateKey | None:
+    def moving_agent_key(self, agent_id: AgentId) -> Ed25519PrivateKey | None:
         """The key of an agent that is moving; None after it has arrived."""
         path = self._left_path(agent_id)
         return self._signing_key(path, create=False) if path.exists() else None

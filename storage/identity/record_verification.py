@@ -45,7 +45,7 @@ class Unverifiable(InvalidInput):
     code = "unverifiable"
 
 
-class Void(InvalidRecord):
+class WrongOwner(InvalidRecord):
     """The record is about a memory of another agent or home; honest nodes may forward it."""
 
     code = "void"
@@ -56,7 +56,7 @@ def verify_record(
 ) -> None:
     """Check that `record` is signed by a key authorised for its agent and project.
 
-    `record` is the decoded content of `signed`. Raises Unverifiable, Void, BadSignature,
+    `record` is the decoded content of `signed`. Raises Unverifiable, WrongOwner, BadSignature,
     InvalidRecord.
     """
     match record:
@@ -148,9 +148,9 @@ def _verify_tombstone(body: TombstoneBody, signed: SignedRecord, access: AccessL
     card = project.cards_by_handle.get(body.agent)
     is_earlier = card is not None and clock.from_bytes(body.hlc) < card.hlc  # before a move
     if card is not None and card.home_node != body.home and not is_earlier:
-        raise Void("the tombstone names another home than the agent's")
+        raise WrongOwner("the tombstone names another home than the agent's")
     if card is not None and not may_own(card.agent_id, body.target):
-        raise Void("the memory's id was made for another agent")
+        raise WrongOwner("the memory's id was made for another agent")
     own = (card.public_key,) if card else ()
     if not _signed_by((*own, *project.owners), records.DOMAIN_TOMBSTONE, signed):
         raise BadSignature() if card else Unverifiable("the tombstone's agent has no card here")

@@ -14,9 +14,9 @@ from storage.postgres.queries import load
 
 SQL = load("history")
 
-EventPlace: TypeAlias = tuple[datetime, int]
+EventSortKey: TypeAlias = tuple[datetime, int]
 """The sort key of an event in a memory's history: its time, and its number within that time."""
-START: Final[EventPlace] = (EPOCH, 0)
+START: Final[EventSortKey] = (EPOCH, 0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,7 @@ class Event:
     metadata: dict[str, Any] = field(default_factory=dict)
 
     @property
-    def place(self) -> EventPlace:
+    def place(self) -> EventSortKey:
         return self.created_at, self.number
 
 
@@ -89,7 +89,7 @@ async def page_of_memory(
     agent: AgentProfile,
     *,
     limit: int,
-    after: EventPlace | None = None,
+    after: EventSortKey | None = None,
     offset: int = 0,
 ) -> list[Event] | None:
     """Events after a cursor, oldest first; None unless the memory is or was the agent's."""
@@ -108,7 +108,7 @@ async def deleted(
 
 
 async def _events(
-    tx: Tx, memory_id: MemoryId, limit: int, after: EventPlace, offset: int
+    tx: Tx, memory_id: MemoryId, limit: int, after: EventSortKey, offset: int
 ) -> list[Event]:
     time, number = after
     rows = await tx.fetch(

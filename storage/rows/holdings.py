@@ -51,7 +51,7 @@ class LegalHold:
 
 
 @dataclass(frozen=True, slots=True)
-class HeldMemories:
+class Inventory:
     """The inventory of a set of memories: counts, copies at peers and legal holds."""
 
     groups: Sequence[MemoryCount] = ()
@@ -59,11 +59,11 @@ class HeldMemories:
     holds: Sequence[LegalHold] = ()
 
 
-async def held(
+async def inventory(
     tx: Tx, agent: AgentId | None, ids: Sequence[MemoryId], now: datetime
-) -> HeldMemories:
+) -> Inventory:
     """The inventory of an agent's memories, and of those with these ids."""
-    return HeldMemories(
+    return Inventory(
         await memories(tx, agent, ids, now),
         await copies(tx, agent, ids),
         await holds(tx, agent, ids),

@@ -16,10 +16,10 @@ from storage.model import (
     AgentId,
     Memory,
     MemoryId,
-    Place,
     ProjectId,
     Reader,
     Resident,
+    SortKey,
     position_at,
 )
 from storage.postgres.pool import Tx
@@ -99,7 +99,7 @@ async def page(
     *,
     limit: int,
     filters: Filters = NO_FILTERS,
-    after: Place | None = None,
+    after: SortKey | None = None,
     offset: int = 0,
 ) -> list[Memory]:
     """Visible memories, newest first, those of one sequence by their position.
@@ -125,7 +125,7 @@ async def page(
 
 
 async def export_page(
-    tx: Tx, agent_id: AgentId, reader: Reader, now: datetime, *, after: Place | None, limit: int
+    tx: Tx, agent_id: AgentId, reader: Reader, now: datetime, *, after: SortKey | None, limit: int
 ) -> list[Memory]:
     """Visible memories of one agent after `after`, oldest first."""
     await tx.execute(memories.SQL.plan_for_values)
@@ -247,6 +247,6 @@ async def for_summary(
     return [MapLabel(**dict(row)) for row in rows]
 
 
-def _place(name: str, place: Place | None) -> dict[str, Any]:
+def _place(name: str, place: SortKey | None) -> dict[str, Any]:
     at, stamp, memory_id = place or (None, None, None)
     return {f"{name}_at": at, f"{name}_hlc": stamp, f"{name}_id": memory_id}

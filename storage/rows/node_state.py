@@ -154,7 +154,7 @@ async def caught_up(tx: Tx) -> None:
     await tx.execute(SQL.drop, key=RESTORED)
 
 
-async def take(db: Database, node_id: NodeId, place: str) -> None:
+async def claim_database(db: Database, node_id: NodeId, place: str) -> None:
     """Make this node the owner of the database, unless it has one.
 
     `place` describes where the node runs, for error messages. Raises DatabaseTaken when another

@@ -46,13 +46,13 @@ MAX_TERM: Final = 256
 """Most characters of a term; longer words are truncated."""
 MAX_WORDS: Final = 32
 """Most words of a query, and most character pairs."""
-KNOWN_PIECES: Final = 1 << 13
-"""Entries of the LRU cache from piece to terms, 4 MB; see `drop_known`."""
-KNOWN_KEYS: Final = 1 << 16
-"""Entries of the LRU cache from term to key, 10 MB; see `drop_known`."""
-KNOWN_TEXTS: Final = 1_024
+PIECE_CACHE_SIZE: Final = 1 << 13
+"""Entries of the LRU cache from piece to terms, 4 MB; see `clear_caches`."""
+KEY_CACHE_SIZE: Final = 1 << 16
+"""Entries of the LRU cache from term to key, 10 MB; see `clear_caches`."""
+TEXT_CACHE_SIZE: Final = 1_024
 """Entries of the LRU cache from text to terms."""
-KNOWN_LENGTH: Final = 2_048
+MAX_CACHED_TEXT_CHARS: Final = 2_048
 """Characters of the longest text in that cache."""
 INLINE_CHARACTERS: Final = 1 << 15
 """Most characters that are tokenised in an event loop; more go to a worker thread."""
@@ -122,7 +122,7 @@ def text_terms(text: str) -> TextTerms:
     Results for short texts are cached, since a new memory needs them for its row and for the index
     in memory. Those for long texts are reused while a caller of `long_text_terms` holds them.
     """
-    if len(text) <= KNOWN_LENGTH:
+    if len(text) <= MAX_CACHED_TEXT_CHARS:
         return _known_terms(text)
     return _long_terms.get(text) or _read_terms(text)
 
@@ -154,7 +154,7 @@ def _read_terms(text: str, pause_s: float = 0.0) -> TextTerms:
     language = language_of(set().union(*slices)) or ENGLISH
     terms_of = _piece_terms
     if len(part) > INLINE_CHARACTERS:  # pieces in the shared cache would pin all its pages
-        terms_of = lru_cache(KNOWN_PIECES // 8)(_piece_terms.__wrapped__)
+        terms_of = lru_cache(PIECE_CACHE_SIZE // 8)(_piece_terms.__wrapped__)
     for pieces in slices:
         found: list[str] = []
         for piece in pieces:
@@ -167,7 +167,7 @@ def _read_terms(text: str, pause_s: float = 0.0) -> TextTerms:
     return TextTerms(weights, count, language)
 
 
-_known_terms: Final = lru_cache(KNOWN_TEXTS)(_read_terms)
+_known_terms: Final = lru_cache(TEXT_CACHE_SIZE)(_read_terms)
 _long_terms: Final = WeakValueDictionary[str, TextTerms]()
 
 
@@ -275,9 +275,9 @@ def has_unspaced(text: str) -> bool:
     return not text.isascii() and UNSPACED.search(text) is not None
 
 
-def drop_known() -> None:
+def clear_caches() -> None:
     """Clear the caches of words and texts, after memories were erased."""
-    known_key.cache_clear()
+    cached_key.cache_clear()
     _piece_terms.cache_clear()
     _known_terms.cache_clear()
     _long_terms.clear()
@@ -289,7 +289,7 @@ def key_of(term: str) -> int:
     return int.from_bytes(digest, "little", signed=True)
 
 
-known_key: Final = lru_cache(KNOWN_KEYS)(key_of)
+cached_key: Final = lru_cache(KEY_CACHE_SIZE)(key_of)
 """`key_of` for short texts; one long text would replace half of the cache."""
 
 
@@ -311,7 +311,7 @@ def _pieces(text: str) -> list[str]:
     return _PIECE.findall(unicodedata.normalize("NFC", text).lower().replace("’", "'"))
 
 
-@lru_cache(KNOWN_PIECES)
+@lru_cache(PIECE_CACHE_SIZE)
 def _piece_terms(piece: str, language: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """The terms of a piece, each repeated by its weight, and the stem of each word."""
     words = tuple(_words_of(piece))

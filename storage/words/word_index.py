@@ -103,7 +103,7 @@ class Buffer:
     def add(self, label: int, memory_id: bytes, weights: Mapping[str, int], words: int) -> None:
         """Add a document by the weights of its terms."""
         document = self.size
-        keys = [terms.known_key(term) for term in weights]
+        keys = [terms.cached_key(term) for term in weights]
         for key, weight in zip(keys, weights.values(), strict=True):
             self._postings[key].append(document << _WEIGHT_BITS | min(weight, MAX_WEIGHT))
         self._count += len(keys)
@@ -227,7 +227,7 @@ class WordIndex:
         terms.
         """
         every = [term for word in words for term in word]
-        keys = np.array([terms.known_key(term) for term in every], np.int64)
+        keys = np.array([terms.cached_key(term) for term in every], np.int64)
         with self._lock:
             parts = [part for part in (*self._parts, self._buffer) if part.size]
             by_part = np.zeros((len(parts), len(keys)), np.int64)
@@ -301,7 +301,7 @@ class WordIndex:
         The lock is held for one part at a time. A segment from a concurrent merge is covered, too.
         """
         chosen = frozenset(ids)
-        terms.drop_known()
+        terms.clear_caches()
         done: set[IndexPart] = set()
         erased = 0
         while True:
@@ -444,12 +444,12 @@ def term_weights(
     weights: list[float] = []
     for size, rows in spans:
         counted = rows <= most or not has_rare
-        rarity = rarity_of(rows, total) if counted else 0.0
+        rarity = idf(rows, total) if counted else 0.0
         weights += [rarity] if size == 1 else [EXACT * rarity, *[rarity] * (size - 1)]
     return np.array(weights, np.float32)
 
 
-def rarity_of(rows: int, total: int) -> float:
+def idf(rows: int, total: int) -> float:
     """The inverse document frequency of BM25 (Robertson and Zaragoza, 2009)."""
     return math.log(1 + (max(total, rows) - rows + 0.5) / (rows + 0.5))
 

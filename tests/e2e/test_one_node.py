@@ -23,7 +23,7 @@ import pytest
 from ops.corpus import Document
 from ops.mesh.mesh_run import counter, wait_until
 from ops.mesh.nodes import COMMAND, ROOT, Node, await_exit
-from ops.mesh.writers import Ledger, Writer, missing_memories, write_until_killed
+from ops.mesh.writers import AcknowledgedWrites, Writer, missing_memories, write_until_killed
 from tests.e2e.programs import programs, say
 
 pytestmark = pytest.mark.e2e
@@ -95,7 +95,7 @@ def test_kill_9_loses_no_acknowledged_memory(node: Node) -> None:
     working = a2a_task(node, skill="watch")
     texts = tuple(Document("x", "x", f"The kettle number {n} boils.") for n in range(3_000))
     writer = Writer("default", node.name, "", texts)
-    ledger = Ledger()
+    ledger = AcknowledgedWrites()
     enough = threading.Event()
     with ThreadPoolExecutor(max_workers=1) as pool:
         writing = pool.submit(write_until_killed, node, None, writer, texts, ledger, enough, 40)

@@ -18,7 +18,7 @@ import msgspec
 import pytest
 from click.testing import CliRunner, Result
 
-from node.backup import Manifest, Say, read_backup
+from node.backup import Manifest, ProgressCallback, read_backup
 from node.cli.main import cli
 from node.secret_store import SecretStore
 from storage.identity.clock import to_bytes
@@ -90,7 +90,7 @@ def test_a_restore_leaves_what_came_while_it_checked(
     """Another restore or a node can fill the folder meanwhile."""
     place = tmp_path / "new"
 
-    def check(folder: Path, say: Say) -> Manifest:
+    def check(folder: Path, say: ProgressCallback) -> Manifest:
         place.mkdir()
         (place / "notes.txt").write_text("mine")
         return read_backup(folder, say)

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from node.http.endpoint import Route
-from node.http.openapi import DESCRIBED
+from node.http.openapi import ALL_ROUTES
 from storage.identity.keyring import KeyStore, NodeIdentity
 from tests.support.memory import ADDRESS
 from tests.support.services import Edge, edge, write_config
@@ -187,7 +187,7 @@ async def test_the_api_describes_itself(edge: Edge) -> None:
 
 
 @pytest.mark.parametrize(
-    "route", [route for route in DESCRIBED if route.has_body], ids=lambda route: route.path
+    "route", [route for route in ALL_ROUTES if route.has_body], ids=lambda route: route.path
 )
 async def test_a_route_with_a_body_refuses_a_query_string(
     edge: Edge, route: Route[Any, Any]

@@ -20,7 +20,7 @@ from erasure.requests import requester_of
 from erasure.settings import DAY_MS
 from erasure.tier_registry import OTHER_TIERS
 from node.http.application import Application
-from node.http.openapi import DESCRIBED
+from node.http.openapi import ALL_ROUTES
 from node.version import commit
 from storage.identity import clock
 from storage.rows import erasures
@@ -267,7 +267,7 @@ async def test_an_officer_of_one_agent_cannot_read_erasures_of_others(edge: Edge
     token = edge.token("officer", {"agent": eve})
     about = "/api/erasures/{id}"
     paths = [
-        each.path for each in DESCRIBED if each.method == "GET" and each.path.startswith(about)
+        each.path for each in ALL_ROUTES if each.method == "GET" and each.path.startswith(about)
     ]
     assert len(paths) > 5
     for path in paths:

@@ -201,7 +201,7 @@ async def test_large_bodies_of_a_token_are_read_in_turn(
     edge: Edge, door: tuple[str, int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The memory for them is bounded."""
-    monkeypatch.setattr(endpoint, "MAX_UNDER_WAY", 200_000)
+    monkeypatch.setattr(endpoint, "MAX_IN_FLIGHT_BYTES", 200_000)
     text = b'{"content":"%s"}' % (b"x" * 150_000)
 
     async def begin(token: str) -> trio.SocketStream:

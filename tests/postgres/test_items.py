@@ -125,7 +125,7 @@ async def test_an_item_that_is_searched_no_more_leaves_every_search(port: Port) 
         assert len((await client.recall("the zebra")).hits) == 1
         residency = port.edge.world.context.residency
         await residency.load(port.edge.world.db)
-        assert residency.is_whole
+        assert residency.is_complete
 
 
 async def test_namespaces_are_listed_by_their_ends_and_depth(port: Port) -> None:

@@ -22,7 +22,7 @@ from node.agentport import listener
 from node.agentport.message_table import MESSAGES
 from node.client.wire import messages, values
 from node.http.endpoint import Route
-from node.http.openapi import DESCRIBED
+from node.http.openapi import ALL_ROUTES
 from node.mcp.catalog import TOOLS
 from node.operations.operation import Operation
 from tests.support.a2a_calls import refused_for, rpc, task
@@ -257,7 +257,7 @@ def test_the_policy_covers_every_operation_and_every_operation_has_an_entry() ->
     names = [*found.values()]
     assert len(names) == len(set(names))
     assert set(policy()) == set(names)
-    led_to = {route.operation.name for route in DESCRIBED}
+    led_to = {route.operation.name for route in ALL_ROUTES}
     led_to |= {row.operation.name for row in MESSAGES.values()} | {"connect"}
     led_to |= {each.operation.name for each in SKILLS.values()} | set(OF_TASKS.values())
     assert led_to == set(names)
@@ -274,11 +274,11 @@ async def test_every_route_answers_by_the_policy(edge: Edge) -> None:
     for kind in CREDENTIALS:
         token = token_of(edge, kind)
         found = {
-            f"{route.method} {route.path}": await unfit(edge, route, token) for route in DESCRIBED
+            f"{route.method} {route.path}": await unfit(edge, route, token) for route in ALL_ROUTES
         }
         assert found == {
             f"{route.method} {route.path}": wanted[route.operation.name][kind]
-            for route in DESCRIBED
+            for route in ALL_ROUTES
         }, kind
 
 
@@ -358,7 +358,7 @@ async def test_every_message_is_answered_by_the_policy(
 
 
 @pytest.mark.parametrize(
-    "path", [route.path for route in DESCRIBED if route.method == "POST" and not route.has_body]
+    "path", [route.path for route in ALL_ROUTES if route.method == "POST" and not route.has_body]
 )
 async def test_a_route_without_fields_runs_nothing_for_a_body_with_some(
     edge: Edge, path: str, monkeypatch: pytest.MonkeyPatch

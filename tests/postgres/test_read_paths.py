@@ -22,7 +22,7 @@ from node.client import Answer, Client, Refused, filters
 from node.client.wire import messages
 from node.http import transfer
 from node.http.knowledge import KNOWLEDGE_ROUTES
-from node.http.openapi import DESCRIBED
+from node.http.openapi import ALL_ROUTES
 from node.workers.consolidation import Consolidation
 from storage.model import ReadPolicy, parse_id
 from tests.support.mcp_calls import tool
@@ -291,7 +291,7 @@ TELLING_ITS_AGENT: Final = {
 `test_memory_map.py` and `test_telemetry.py`."""
 TELLING_ITEMS: Final = {
     "PutItems", "GetItems", "SearchItems", "DeleteItems", "ListNamespaces",
-    *(f"{route.method} {route.path}" for route in DESCRIBED if "/api/items" in route.path),
+    *(f"{route.method} {route.path}" for route in ALL_ROUTES if "/api/items" in route.path),
 }  # fmt: skip
 """Those that answer with the caller's own items alone."""
 TELLING_A_GRAPH: Final = {f"{route.method} {route.path}" for route in KNOWLEDGE_ROUTES}
@@ -303,7 +303,7 @@ who looks for what the node has about a person."""
 
 
 def test_every_route_and_message_is_judged() -> None:
-    there = {f"{route.method} {route.path}" for route in DESCRIBED} | {"POST /mcp"}
+    there = {f"{route.method} {route.path}" for route in ALL_ROUTES} | {"POST /mcp"}
     there |= {message.__name__ for message in get_args(messages.Request)}
     judged = {path.covers for path in PATHS.values()}
     judged |= TELLING_NOTHING | TELLING_THE_WRITER | TELLING_ITS_AGENT | TELLING_ITEMS

@@ -162,10 +162,10 @@ async def test_a_selection_deletes_a_snapshot_with_a_text_that_was_forgotten_bef
     await snapshots.last_write()
     await forget.forget(world.context, agent, [old.id])
     ids = ((await world.store(agent, "Ada keeps an okapi")).id,)
-    assert len(snapshots.folder.generations()) == 1
+    assert len(snapshots.folder.file_names()) == 1
     await driver.resume(world.services.erasure)
     await requests.erase(world.services.erasure, request(selection_of(ids), memories=ids))
-    assert snapshots.folder.generations() == []
+    assert snapshots.folder.file_names() == []
 
 
 async def test_a_filter_comes_before_the_limit(world: World) -> None:

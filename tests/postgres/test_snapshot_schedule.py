@@ -230,7 +230,7 @@ async def test_a_flipped_byte_degrades_until_the_rows_have_filled_the_graph(
     assert snapshots.status()["degraded"] is None
     await equal_to_rows(saved)
     await snapshots.write()
-    assert snapshots.folder.generations() == [NAME]
+    assert snapshots.folder.file_names() == [NAME]
 
 
 async def test_without_a_file_a_node_with_many_rows_serves_while_they_are_read(
@@ -294,9 +294,9 @@ async def test_an_erasure_deletes_every_file_with_the_target_and_the_next_tick_w
     assert tier.count(target) == 2
     await trio.to_thread.run_sync(tier.remove, target, names)
     assert tier.count(target) == 0
-    assert saved.services.snapshots.folder.generations() == []
+    assert saved.services.snapshots.folder.file_names() == []
     assert await saved.services.snapshots.tick()
-    assert (saved.services.snapshots.folder.generations(), tier.count(target)) == ([NAME], 0)
+    assert (saved.services.snapshots.folder.file_names(), tier.count(target)) == ([NAME], 0)
 
 
 async def test_an_erasure_of_a_scope_finds_its_file_without_any_id(saved: World) -> None:

@@ -21,7 +21,7 @@ from node.agentport import listener
 from node.agentport.message_table import MESSAGES
 from node.client.wire import messages, values
 from node.http.endpoint import NDJSON, Route
-from node.http.openapi import DESCRIBED
+from node.http.openapi import ALL_ROUTES
 from node.mcp.catalog import TOOLS
 from storage.model import ReadPolicy, Visibility, id_text
 from tests.support.mcp_calls import tool
@@ -187,7 +187,7 @@ def ways(route: Route[Any, Any]) -> dict[str, str]:
 
 JUDGED: Final = [
     route
-    for route in DESCRIBED
+    for route in ALL_ROUTES
     if route.operation.reach != "node"
     and route.operation.name not in WITHOUT_TARGET | OF_AN_ERASURE
 ]

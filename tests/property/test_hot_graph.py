@@ -157,7 +157,7 @@ class HotGraphMachine(RuleBasedStateMachine):
         hits = self.fast.search(query, fast_query)
         if hits.incomplete:
             return
-        self.fast.keep((r, encoded(r)) for r in hits.missing.values())
+        self.fast.cache_records((r, encoded(r)) for r in hits.missing.values())
         found = [value or encoded(hits.missing[at]) for at, value in enumerate(hits.values)]
         nearest = sorted(
             (-float(vector @ query[0]), encoded(resident))

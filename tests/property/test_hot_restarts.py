@@ -118,7 +118,7 @@ class SnapshotMachine(HotGraphMachine):
     @invariant()
     def always_one_generation(self) -> None:
         if hasattr(self, "snapshots") and self.filed is not None:
-            assert NAME in self.snapshots.generations()
+            assert NAME in self.snapshots.file_names()
 
 
 TestHotRestarts = SnapshotMachine.TestCase

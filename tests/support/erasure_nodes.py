@@ -17,7 +17,7 @@ from erasure.offline.signed_json import Envelope
 from erasure.parts import Software
 from erasure.requests import EraseRequest
 from erasure.settings import ErasureSettings
-from erasure.tier_registry import OTHER_TIERS, MemoryTier, TierRegistry
+from erasure.tier_registry import OTHER_TIERS, ExternalTier, TierRegistry
 from storage import agent_cards
 from storage.content import normalize
 from storage.hot.graph import HotGraph
@@ -90,10 +90,10 @@ class ErasureNode:
         return (await self.sql(text, *args))[0][0]
 
 
-def memory_tier(name: str, store: set[str] | None = None) -> MemoryTier:
+def memory_tier(name: str, store: set[str] | None = None) -> ExternalTier:
     """A tier with the records `store`; a removal empties the set."""
     held = set() if store is None else store
-    return MemoryTier(
+    return ExternalTier(
         name,
         lambda _: sorted(held),
         lambda _, rids: held.difference_update(rids),

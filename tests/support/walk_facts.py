@@ -12,7 +12,7 @@ from gossip.cores.affinity import quantise
 from gossip.cores.moment import Moment
 from gossip.cores.profile import Candidate, Profile, ProfileEntry, View
 from gossip.cores.walk import Walk
-from gossip.cores.walk_events import Facts, Metric, OutEvent, RecvCopy, SeenWalk, WalkDiff
+from gossip.cores.walk_events import Metric, OutEvent, RecvCopy, SeenWalk, WalkContext, WalkDiff
 from gossip.settings import PPM, GossipSettings
 from gossip.wire.messages import Hop
 from storage.identity import clock
@@ -63,11 +63,11 @@ def facts(
     own: tuple[float, float] | None = NEAR,
     complete: bool = False,
     **others: Any,
-) -> Facts:
+) -> WalkContext:
     mine = profile(SELF, own) if own else None
     members = others.pop("members", 100)
     stamp = clock.from_millis(WALL)
-    return Facts(seen, mine, View(candidates, complete), members, stamp, **others)
+    return WalkContext(seen, mine, View(candidates, complete), members, stamp, **others)
 
 
 def header(energy: int = 30_000, hop: int = 1, **others: Any) -> Hop:
@@ -76,7 +76,11 @@ def header(energy: int = 30_000, hop: int = 1, **others: Any) -> Hop:
 
 
 def copy(
-    given: Facts, hop: Hop | None = None, *, of: WalkDiff | None = None, peer: bytes = node(900)
+    given: WalkContext,
+    hop: Hop | None = None,
+    *,
+    of: WalkDiff | None = None,
+    peer: bytes = node(900),
 ) -> RecvCopy:
     that = of or diff()
     return RecvCopy(peer, that.diff_id, hop or header(), that, given)

@@ -24,12 +24,12 @@ from gossip.cores.profile import KnownProfiles, Profile, ProfileEntry, View
 from gossip.cores.walk import Walk
 from gossip.cores.walk_events import (
     CopyStorage,
-    Facts,
     Persist,
     RecvCopy,
     SeenWalk,
     SendCopy,
     StartWalk,
+    WalkContext,
     WalkDiff,
 )
 from gossip.settings import GossipSettings
@@ -208,8 +208,8 @@ class WalkMesh:
         view = node.known.view(PROJECT, live, MODEL, 0)
         return View(view.candidates, view.complete and not self.ring)
 
-    def _facts(self, node: Node, diff: WalkDiff, *, bad: bool) -> Facts:
-        return Facts(
+    def _facts(self, node: Node, diff: WalkDiff, *, bad: bool) -> WalkContext:
+        return WalkContext(
             seen=node.seen.get(diff.diff_id),
             own=node.profile,
             view=self._view(node),

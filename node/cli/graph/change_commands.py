@@ -10,7 +10,7 @@ import click
 
 from node.cli.command_group import agent_option, json_option
 from node.cli.node_api import Node, print_json, with_node
-from node.cli.terminal import facts
+from node.cli.terminal import print_pairs
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -212,7 +212,7 @@ def print_change(proposal: Mapping[str, Any], *, dry_run: bool = False) -> None:
     """
     found = [("operation", proposal["operation"])]
     if dry_run:
-        facts([*found, ("status", "possible, nothing was changed")])
+        print_pairs([*found, ("status", "possible, nothing was changed")])
         return
     found += [("status", proposal["status"]), *(proposal["result"] or {}).items()]
-    facts([*found, ("log", proposal["id"])])
+    print_pairs([*found, ("log", proposal["id"])])

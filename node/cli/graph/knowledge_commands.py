@@ -13,7 +13,7 @@ import click
 
 from node.cli.command_group import CommandGroup, agent_option, json_option
 from node.cli.node_api import Node, print_json, with_node
-from node.cli.terminal import age, facts, one_line, safe, table
+from node.cli.terminal import age, one_line, print_pairs, safe, table
 
 READS = "/api/knowledge/navigation"
 ALL: Final = {"max_aspects": 100, "max_groups": 100, "max_claims": 200}
@@ -101,7 +101,7 @@ def entity_facts(node: Node, entity: str, agent: str | None, as_json: bool) -> N
     aliases = node.get(f"/api/ontology/entities/{place}/aliases", agent_id=agent)["items"]
     links = node.get(f"/api/knowledge/entities/{place}/dependencies", agent_id=agent)["items"]
     task = one.get("task") or {}
-    facts(
+    print_pairs(
         (
             ("name", one["name"]),
             ("type", one["entityType"]),

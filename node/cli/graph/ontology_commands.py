@@ -22,7 +22,7 @@ from node.cli.graph.change_commands import (
 from node.cli.graph.claim_commands import CLAIM_COMMANDS
 from node.cli.imports.sources import origin_of
 from node.cli.node_api import Node, print_json, with_node
-from node.cli.terminal import age, facts, safe, table
+from node.cli.terminal import age, print_pairs, safe, table
 
 AT_ONCE: Final = 500
 """Operations per request; each request is atomic."""
@@ -255,7 +255,7 @@ def proposals_show(node: Node, proposal: str, agent: str | None, as_json: bool) 
     if as_json:
         print_json(found)
     else:
-        facts(
+        print_pairs(
             (name, json.dumps(value, ensure_ascii=False) if isinstance(value, dict) else value)
             for name, value in found.items()
             if value not in (None, "", [])

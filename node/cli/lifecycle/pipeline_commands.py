@@ -9,7 +9,7 @@ import click
 
 from node.cli.command_group import CommandGroup, agent_option, json_option
 from node.cli.node_api import Node, print_json, with_node
-from node.cli.terminal import age, facts, one_line, table
+from node.cli.terminal import age, one_line, print_pairs, table
 
 
 @click.group(cls=CommandGroup)
@@ -35,7 +35,7 @@ def status(node: Node, as_json: bool) -> None:
     if as_json:
         print_json(answer)
         return
-    facts(
+    print_pairs(
         [
             ("enabled", answer["enabled"]),
             ("replaces by itself", answer["destructive"]),

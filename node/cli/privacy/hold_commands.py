@@ -11,7 +11,7 @@ import click
 from node.cli.command_group import CommandGroup, json_option
 from node.cli.node_api import Node, print_json, with_node
 from node.cli.privacy.subject_list import memories_here
-from node.cli.terminal import facts, next_page, table
+from node.cli.terminal import next_page, print_pairs, table
 from node.cli.times import day
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -176,7 +176,7 @@ def _print_hold(answer: dict[str, Any], as_json: bool) -> None:
         print_json(answer)
         return
     dates = ("placed_at", "review_at", "released_at")
-    facts(
+    print_pairs(
         [
             ("hold", answer["hold"]),
             ("covers", _covered(answer)),

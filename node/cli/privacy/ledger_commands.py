@@ -13,7 +13,7 @@ from node.cli.command_group import CommandGroup, json_option
 from node.cli.erasures import INCONSISTENT, checked
 from node.cli.node_api import Node, print_json, read_json, with_node
 from node.cli.output_file import force_option, new_file, output_option
-from node.cli.terminal import facts, safe
+from node.cli.terminal import print_pairs, safe
 
 PAGE: Final = 1_000  # entries per request
 _FILE: Final = click.Path(exists=True, dir_okay=False, path_type=Path)
@@ -45,7 +45,7 @@ def ledger_head(node: Node, as_json: bool) -> None:
         print_json(signed)
         return
     head = json.loads(base64.b64decode(signed["payload"]))
-    facts([(name, head[name]) for name in ("log_id", "size", "root", "at")])
+    print_pairs([(name, head[name]) for name in ("log_id", "size", "root", "at")])
 
 
 @ledger.command("export")
@@ -122,7 +122,7 @@ def _print_report(found: dict[str, Any]) -> None:
         )
         for one in found["forks"]
     ]
-    facts(
+    print_pairs(
         [
             ("log_id", found["log_id"]),
             ("entries", found["size"]),
@@ -186,7 +186,9 @@ def ledger_witness(head: Path, keys: Path, trust: Path, log: Path | None) -> Non
     from node.cli.privacy.ledger_witness import cosign_file
 
     signed, key = cosign_file(head, trust, keys, log)
-    facts([("log_id", signed.log), ("signed", f"up to entry {signed.size}"), ("witness", key)])
+    print_pairs(
+        [("log_id", signed.log), ("signed", f"up to entry {signed.size}"), ("witness", key)]
+    )
 
 
 COMMANDS = (ledger,)

@@ -9,7 +9,7 @@ import click
 from node.cli.command_group import CommandGroup, json_option
 from node.cli.node_api import Node, print_json, with_node
 from node.cli.privacy.erase_commands import BASES
-from node.cli.terminal import facts, next_page, safe, table
+from node.cli.terminal import next_page, print_pairs, safe, table
 from node.cli.times import day, past_day
 
 REQUEST_BASES: Final = ("gdpr-15", "gdpr-16", *BASES, "gdpr-18", "gdpr-20", "gdpr-21")
@@ -209,7 +209,7 @@ def _print_request(answer: dict[str, Any], as_json: bool) -> None:
         "answered": answer["decided_at"],
     }
     decision = " ".join(filter(None, (answer["decision"], answer["refusal_ground"])))
-    facts(
+    print_pairs(
         [
             ("request", answer["request"]),
             ("reference", answer["reference"]),

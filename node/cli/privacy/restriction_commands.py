@@ -13,7 +13,7 @@ from node.cli.node_api import LONG_TIMEOUT_S, Node, print_json, with_node
 from node.cli.privacy.subject_list import memories_here
 from node.cli.terminal import next_page, safe, table
 
-AT_ONCE: Final = 500
+BATCH_SIZE: Final = 500
 """Maximum memories per request."""
 _FILE: Final = click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
 
@@ -87,8 +87,8 @@ def restriction_list(node: Node, cursor: str | None, as_json: bool) -> None:
 def _send(node: Node, path: str, what: str, file: Path, as_json: bool) -> None:
     ids, done = memories_here(node, file), []
     elsewhere: dict[str, str] = {}
-    for start in range(0, len(ids), AT_ONCE):
-        body = {"memories": ids[start : start + AT_ONCE]}
+    for start in range(0, len(ids), BATCH_SIZE):
+        body = {"memories": ids[start : start + BATCH_SIZE]}
         answer = node.post(path, body, timeout=LONG_TIMEOUT_S)
         done += answer[what]
         elsewhere |= answer.get("elsewhere", {})

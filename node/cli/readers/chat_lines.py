@@ -8,14 +8,14 @@ from typing import Final
 
 from node.cli.readers import json_lines
 from node.cli.readers.conversation import time_of, turn
-from node.cli.readers.piece import Fault, Found, SourceFile
+from node.cli.readers.piece import Fault, ReadResult, SourceFile
 
 _MESSAGE: Final = re.compile(
     r"(?:\[(?P<time>[^\]]{1,64})\]\s*)?(?P<who>[^:\[\]]{1,80}):\s+(?P<text>.*)"
 )
 
 
-def read(file: SourceFile) -> Iterator[Found]:
+def read(file: SourceFile) -> Iterator[ReadResult]:
     """Yield one message per line, or a Fault for an invalid line."""
     for each in file.read_lines():
         if isinstance(each, Fault):

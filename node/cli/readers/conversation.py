@@ -8,7 +8,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from node.cli.readers.piece import Fault, Found, Piece
+from node.cli.readers.piece import Fault, Piece, ReadResult
 from storage.model import MAX_AHEAD
 
 TEXT: Final = ("content", "text", "message", "body", "Contents")
@@ -49,7 +49,7 @@ _GOOGLE_CHAT: Final = "%A, %B %d, %Y at %I:%M:%S %p %Z"
 _NUMBER: Final = re.compile(r"\d{9,19}(?:\.\d{1,9})?")
 
 
-def listed(value: Any, fits: Callable[[dict[str, Any]], bool]) -> list[Any]:
+def list_if_any(value: Any, fits: Callable[[dict[str, Any]], bool]) -> list[Any]:
     """`value` as a list if any element is an object that satisfies `fits`, else an empty list."""
     every = value if isinstance(value, list) else [value]
     return every if any(isinstance(each, dict) and fits(each) for each in every) else []
@@ -131,7 +131,7 @@ def turn(at: str, text: str, who: str | None, time: str | None, **more: Any) -> 
 
 def turns(
     messages: Iterable[Any], conversation: str | None = None, title: object = None
-) -> Iterator[Found]:
+) -> Iterator[ReadResult]:
     """Yield a Piece for each message with text, in order; a Fault for an invalid one.
 
     `conversation` identifies the conversation across files. Naive times are local time; an

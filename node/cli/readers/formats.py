@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from importlib import import_module
 from typing import Final
 
-from node.cli.readers.piece import Fault, Found, SourceFile
+from node.cli.readers.piece import Fault, ReadResult, SourceFile
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,7 +21,7 @@ class FileFormat:
     module: str  # in this folder
     suffixes: tuple[str, ...]
 
-    def read(self, file: SourceFile) -> Iterator[Found]:
+    def read(self, file: SourceFile) -> Iterator[ReadResult]:
         """The reader's results; a Fault for an unreadable file."""
         try:
             yield from import_module(f"{__package__}.{self.module}").read(file)

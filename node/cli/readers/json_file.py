@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from node.cli.readers import message_list, meta, slack, telegram
 from node.cli.readers.assistants import chatgpt, claude, gemini, grok
-from node.cli.readers.piece import ExportReader, Fault, Found, Skipped, SourceFile
+from node.cli.readers.piece import ExportReader, Fault, ReadResult, Skipped, SourceFile
 
 EXPORTS: Final = (
     chatgpt.READER,
@@ -25,7 +25,7 @@ EXPORTS: Final = (
 )
 
 
-def read(file: SourceFile) -> Iterator[Found]:
+def read(file: SourceFile) -> Iterator[ReadResult]:
     """The conversations and memories of a file, read by the first matching reader in EXPORTS."""
     try:
         value = json.loads(file.read())
@@ -46,7 +46,7 @@ def read(file: SourceFile) -> Iterator[Found]:
 
 def _read_conversations(
     reader: ExportReader, conversations: Sequence[Any], file: Path
-) -> Iterator[Found]:
+) -> Iterator[ReadResult]:
     """The messages of all conversations; a damaged one does not stop the others."""
     for number, conversation in enumerate(conversations, 1):
         at = f"[{number}]" if len(conversations) > 1 else ""

@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from node.cli.readers import json_file, message_list
-from node.cli.readers.piece import Fault, Found, Piece, Skipped, SourceFile
+from node.cli.readers.piece import Fault, Piece, ReadResult, Skipped, SourceFile
 from node.cli.readers.record import read_record
 
 
-def read(file: SourceFile) -> Iterator[Found]:
+def read(file: SourceFile) -> Iterator[ReadResult]:
     """Yield each line's memory or messages; a file that starts with `[` is read as JSON."""
     for each in file.read_lines():
         if isinstance(each, Fault):
@@ -24,7 +24,7 @@ def read(file: SourceFile) -> Iterator[Found]:
         yield from read_line(line, f":{number}")
 
 
-def read_line(line: str, at: str) -> Iterator[Found]:
+def read_line(line: str, at: str) -> Iterator[ReadResult]:
     """The memory or the messages of a line."""
     try:
         value = json.loads(line)

@@ -12,7 +12,7 @@ from markdown_it.token import Token
 
 from node.cli.readers import signal, whatsapp
 from node.cli.readers.front_matter import read_front_matter
-from node.cli.readers.piece import Fault, Found, SourceFile
+from node.cli.readers.piece import Fault, ReadResult, SourceFile
 from node.cli.readers.splitter import Block, Heading, Kind, block_of, has_text, split
 
 _PARSER: Final = MarkdownIt("commonmark").enable("table").disable("inline")
@@ -31,7 +31,7 @@ _KINDS: Final = {
 }
 
 
-def read(file: SourceFile) -> Iterator[Found]:
+def read(file: SourceFile) -> Iterator[ReadResult]:
     """The sections of a file; each gets the title, tags and date of the front matter.
 
     A Signal chat export is read as messages.

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
-from node.cli.readers.conversation import TEXT, first_of, listed, text_of, turns
-from node.cli.readers.piece import ExportReader, Found
+from node.cli.readers.conversation import TEXT, first_of, list_if_any, text_of, turns
+from node.cli.readers.piece import ExportReader, ReadResult
 from node.cli.readers.record import is_record, read_record
 
 _NOTICES: Final = (
@@ -19,7 +19,7 @@ _NOTICES: Final = (
 
 def conversations(value: Any) -> list[Any]:
     """The objects in a JSON value that have a `messages` list with text."""
-    return listed(
+    return list_if_any(
         value,
         lambda conversation: (
             isinstance(conversation.get("messages"), list)
@@ -28,7 +28,7 @@ def conversations(value: Any) -> list[Any]:
     )
 
 
-def read(conversation: dict[str, Any]) -> Iterator[Found]:
+def read(conversation: dict[str, Any]) -> Iterator[ReadResult]:
     """The messages, titled with the name of the conversation, room or channel, if any."""
     channel = conversation.get("channel")
     names = (
@@ -70,7 +70,7 @@ def _records(value: Any) -> list[Any]:
     return [listed] if isinstance(listed, list) and any(map(is_record, listed)) else []
 
 
-def _read_records(records: Any, file: Path) -> Iterator[Found]:
+def _read_records(records: Any, file: Path) -> Iterator[ReadResult]:
     for number, each in enumerate(records, 1):
         if not isinstance(each, dict) or text_of(first_of(each, TEXT)).strip():
             yield read_record(each, f"[{number}]", is_local=True)

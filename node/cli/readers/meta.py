@@ -6,18 +6,18 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
-from node.cli.readers.conversation import listed, turns
-from node.cli.readers.piece import ExportReader, Found
+from node.cli.readers.conversation import list_if_any, turns
+from node.cli.readers.piece import ExportReader, ReadResult
 
 
 def _conversations(value: Any) -> list[Any]:
-    return listed(
+    return list_if_any(
         value,
         lambda conversation: {"participants", "messages", "thread_path"} <= conversation.keys(),
     )
 
 
-def _read(conversation: Any, file: Path) -> Iterator[Found]:
+def _read(conversation: Any, file: Path) -> Iterator[ReadResult]:
     """The messages of a thread, the oldest first."""
     yield from turns(
         [

@@ -10,13 +10,13 @@ from dataclasses import replace
 from typing import Any, Final
 
 from node.cli.readers.markdown import parts_of
-from node.cli.readers.piece import Fault, Found, SourceFile, is_damaged
+from node.cli.readers.piece import Fault, ReadResult, SourceFile, is_damaged
 from node.cli.readers.splitter import split
 
 _TICKS: Final = re.compile("`+")
 
 
-def read(file: SourceFile) -> Iterator[Found]:
+def read(file: SourceFile) -> Iterator[ReadResult]:
     """The sections of a notebook, located by cell number."""
     try:
         notebook = json.loads(file.read())

@@ -52,7 +52,7 @@ class Skipped:
     reason: str
 
 
-Found: TypeAlias = Piece | Fault | Skipped
+ReadResult: TypeAlias = Piece | Fault | Skipped
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +61,7 @@ class ExportReader:
 
     conversations: Callable[[Any], list[Any]]
     """The conversations in a JSON value; empty for another application's format."""
-    read: Callable[[Any, Path], Iterator[Found]]
+    read: Callable[[Any, Path], Iterator[ReadResult]]
     """The messages of a conversation; may raise AttributeError, KeyError, TypeError, ValueError."""
 
 

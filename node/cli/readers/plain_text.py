@@ -9,21 +9,21 @@ from dataclasses import replace
 from typing import Final
 
 from node.cli.readers import whatsapp
-from node.cli.readers.piece import Found, SourceFile
-from node.cli.readers.splitter import LEAST, Block, Kind, block_of, split
+from node.cli.readers.piece import ReadResult, SourceFile
+from node.cli.readers.splitter import MIN_CHARS, Block, Kind, block_of, split
 
 _ITEM: Final = re.compile(r"(?:[-*+•]|\d{1,3}[.)]|#\.)\s+\S")
 _TABLE: Final = re.compile(r"(?:\+[-=]|\||={2,}\s+=)")
 
 
-def read(file: SourceFile) -> Iterator[Found]:
+def read(file: SourceFile) -> Iterator[ReadResult]:
     """The paragraphs of a file, with short ones merged, or the messages of a WhatsApp export."""
     text, faults = file.read_text()
     yield from faults
     if whatsapp.fits(text):
         yield from whatsapp.read(text)
     else:
-        yield from split(blocks_of(text.split("\n")), enough=LEAST)
+        yield from split(blocks_of(text.split("\n")), enough=MIN_CHARS)
 
 
 def blocks_of(lines: Sequence[str], skipped: int = 0) -> Iterator[Block]:

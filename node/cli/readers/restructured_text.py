@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from node.cli.readers.piece import Found, SourceFile
+from node.cli.readers.piece import ReadResult, SourceFile
 from node.cli.readers.plain_text import blocks_of
 from node.cli.readers.splitter import Block, Heading, split
 
@@ -34,7 +34,7 @@ class _Title(NamedTuple):
     lines: int
 
 
-def read(file: SourceFile) -> Iterator[Found]:
+def read(file: SourceFile) -> Iterator[ReadResult]:
     """The sections of a file."""
     text, faults = file.read_text()
     yield from faults

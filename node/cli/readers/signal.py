@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Final
 
 from node.cli.readers import whatsapp
-from node.cli.readers.piece import Found, Piece
+from node.cli.readers.piece import Piece, ReadResult
 
 _ADDED: Final = re.compile(
     r"(?:^|\n)\(- .* -\)(?=\s|\Z)|(?:^|\n)\(\( .* \)\)(?=\s|\Z)"
@@ -18,7 +18,7 @@ _ADDED: Final = re.compile(
 _NOTICES: Final = frozenset({"", "Incoming call", "Outgoing call"})
 
 
-def read(text: str) -> Iterator[Found]:
+def read(text: str) -> Iterator[ReadResult]:
     """The user messages, without reactions or attachments. `whatsapp.fits` accepts this format."""
     for found in whatsapp.read(text):
         if isinstance(found, Piece):

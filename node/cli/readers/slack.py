@@ -10,8 +10,8 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Any, Final
 
-from node.cli.readers.conversation import listed, speaker_of, turns
-from node.cli.readers.piece import ExportReader, Found
+from node.cli.readers.conversation import list_if_any, speaker_of, turns
+from node.cli.readers.piece import ExportReader, ReadResult
 
 _NOTICES: Final = ("channel_", "group_", "bot_add", "bot_remove", "pinned_item", "tombstone")
 """Subtype prefixes of system messages."""
@@ -19,11 +19,11 @@ _MARKUP: Final = re.compile(r"<([@#!]?)([^<>|]+)(?:\|([^<>]*))?>")
 
 
 def _conversations(value: Any) -> list[Any]:
-    day = listed(value, lambda each: "ts" in each and each.get("type") == "message")
+    day = list_if_any(value, lambda each: "ts" in each and each.get("type") == "message")
     return [day] if day else []
 
 
-def _read(conversation: Any, file: Path) -> Iterator[Found]:
+def _read(conversation: Any, file: Path) -> Iterator[ReadResult]:
     """The messages of a day in a channel, with names instead of ids."""
     channel = file.resolve().parent
     names = _names(channel.parent / "users.json")

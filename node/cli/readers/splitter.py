@@ -1,9 +1,9 @@
 """Splits documents into texts of a useful size, each with the headings above it.
 
-A section of up to MOST characters is one text. A longer one is cut before a paragraph, or before
-a line that introduces what follows, such as a function signature. Code, lists and tables stay whole
-up to LONGEST characters. Above that they are cut at blank lines, items and rows; each part repeats
-the code fence or the table header.
+A section of up to MAX_CHARS characters is one text. A longer one is cut before a paragraph, or
+before a line that introduces what follows, such as a function signature. Code, lists and tables
+stay whole up to MAX_BLOCK_CHARS characters. Above that they are cut at blank lines, items and rows;
+each part repeats the code fence or the table header.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from typing import Final
 
 from node.cli.readers.piece import Piece
 
-LEAST: Final = 100
+MIN_CHARS: Final = 100
 """Characters below which a text is joined with its neighbour in the section."""
-MOST: Final = 1_200
+MAX_CHARS: Final = 1_200
 """Maximum characters of a paragraph, or of a text of several blocks."""
-LONGEST: Final = 6_000
+MAX_BLOCK_CHARS: Final = 6_000
 """Maximum characters of code, a list or a table that stays whole."""
 SIGNATURE: Final = 400
 """Maximum characters of a block that counts as a function signature."""
@@ -49,7 +49,7 @@ class Kind(Enum):
 
     PROSE = auto()  # at sentences
     CODE = auto()  # as LIST, and a short one can be a signature
-    LIST = auto()  # only above LONGEST characters; also tables
+    LIST = auto()  # only above MAX_BLOCK_CHARS characters; also tables
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +108,7 @@ class _Section:
 
 
 def split(
-    parts: Iterable[Heading | Block], titles: tuple[str, ...] = (), enough: int = MOST
+    parts: Iterable[Heading | Block], titles: tuple[str, ...] = (), enough: int = MAX_CHARS
 ) -> Iterator[Piece]:
     """Split a document into texts; `titles` precede the headings of each.
 
@@ -153,13 +153,13 @@ def _sections(parts: Sequence[Heading | Block], titles: tuple[str, ...]) -> list
 
 
 def _packed(blocks: Sequence[Block], enough: int) -> Iterator[list[Block]]:
-    """Group blocks into texts; a last group below LEAST characters joins the previous one."""
+    """Group blocks into texts; a last group below MIN_CHARS characters joins the previous one."""
     groups: list[list[Block]] = []
     held: list[Block] = []
     size = 0
     for block in (part for whole in blocks for part in _parts(whole)):
-        is_full = size + block.size > MOST or (size >= enough and block.kind is Kind.PROSE)
-        if is_full and size >= LEAST:
+        is_full = size + block.size > MAX_CHARS or (size >= enough and block.kind is Kind.PROSE)
+        if is_full and size >= MIN_CHARS:
             kept = len(held)
             while kept and held[kept - 1].introduces:
                 kept -= 1
@@ -169,7 +169,7 @@ def _packed(blocks: Sequence[Block], enough: int) -> Iterator[list[Block]]:
                 size = sum(each.size for each in held)
         held.append(block)
         size += block.size
-    if groups and size < LEAST:
+    if groups and size < MIN_CHARS:
         groups[-1] += held
     elif held:
         groups.append(held)
@@ -178,7 +178,7 @@ def _packed(blocks: Sequence[Block], enough: int) -> Iterator[list[Block]]:
 
 def _parts(block: Block) -> Iterator[Block]:
     """The block, or its parts when it is too long."""
-    most = MOST if block.kind is Kind.PROSE else LONGEST
+    most = MAX_CHARS if block.kind is Kind.PROSE else MAX_BLOCK_CHARS
     if block.size <= most:
         yield block
         return

@@ -9,7 +9,7 @@ from itertools import chain
 from typing import Any, Final
 
 from node.cli.readers.conversation import TEXT, TIME, WRITER, time_of
-from node.cli.readers.piece import Fault, Found, Piece, SourceFile
+from node.cli.readers.piece import Fault, Piece, ReadResult, SourceFile
 
 _SEPARATORS: Final = ",;\t|"
 _NONE: Final = "\x1f"
@@ -23,7 +23,7 @@ _TOP: Final = 10
 _TAG_SEPARATORS: Final = re.compile(r"[,;|\n]")
 
 
-def read(file: SourceFile) -> Iterator[Found]:
+def read(file: SourceFile) -> Iterator[ReadResult]:
     """Yield one memory per row: its text column, or else all columns with their names."""
     text, faults = file.read_text()
     yield from faults

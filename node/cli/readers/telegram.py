@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
-from node.cli.readers.conversation import listed, text_of, turns
-from node.cli.readers.piece import ExportReader, Found
+from node.cli.readers.conversation import list_if_any, text_of, turns
+from node.cli.readers.piece import ExportReader, ReadResult
 
 
 def _conversations(value: Any) -> list[Any]:
@@ -15,10 +15,10 @@ def _conversations(value: Any) -> list[Any]:
         return []
     parts = [value.get("chats"), value.get("left_chats")]
     every = [chat for part in parts if isinstance(part, dict) for chat in part.get("list") or ()]
-    return listed(every or value, lambda chat: {"type", "id", "messages"} <= chat.keys())
+    return list_if_any(every or value, lambda chat: {"type", "id", "messages"} <= chat.keys())
 
 
-def _read(conversation: Any, file: Path) -> Iterator[Found]:
+def _read(conversation: Any, file: Path) -> Iterator[ReadResult]:
     """The messages of a chat, without system messages such as joins."""
     yield from turns(
         [

@@ -11,7 +11,7 @@ from bs4 import BeautifulSoup, Tag
 from markdownify import ATX, MarkdownConverter
 
 from node.cli.readers.markdown import parts_of
-from node.cli.readers.piece import Fault, Found, Skipped, SourceFile
+from node.cli.readers.piece import Fault, ReadResult, Skipped, SourceFile
 from node.cli.readers.splitter import split
 
 _HIDDEN: Final = (
@@ -57,7 +57,7 @@ def markdown_of(page: Tag) -> str:
         raise ValueError("is nested too deeply") from None
 
 
-def read(file: SourceFile) -> Iterator[Found]:
+def read(file: SourceFile) -> Iterator[ReadResult]:
     """The sections of a page, headed by its title unless the page has an `h1`."""
     text, faults = file.read_text()
     yield from faults

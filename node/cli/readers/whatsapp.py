@@ -12,7 +12,7 @@ from itertools import pairwise
 from typing import Final
 
 from node.cli.readers.conversation import turn
-from node.cli.readers.piece import Fault, Found
+from node.cli.readers.piece import Fault, ReadResult
 
 _MARK: Final = "\u200e"
 """Precedes text that WhatsApp inserts: `image omitted`, `<This message was edited>`.
@@ -60,7 +60,7 @@ def fits(text: str) -> bool:
     )
 
 
-def read(text: str) -> Iterator[Found]:
+def read(text: str) -> Iterator[ReadResult]:
     """The messages with their continuation lines, without system messages and omitted media."""
     heads = _heads(text.split("\n"))
     times = _times([head for _, head, _ in heads])

@@ -13,7 +13,7 @@ import numpy as np
 
 from ops.bench.hybrid_sql import NEAREST, open_fused
 from ops.bench.million.notes import CHECKED, TOP, NoteCorpus, NoteQuestion, recall_of
-from ops.bench.peer_postgres import peer_server
+from ops.bench.peer_postgres import baseline_server
 from ops.bench.request_load import by_tasks
 from ops.bench.result import Timing
 from storage.hot import snapshot
@@ -47,7 +47,7 @@ class SqlTimings:
 
 def measure_sql(folder: Path, corpus: NoteCorpus) -> SqlTimings:
     """Load the corpus into a new server below a folder, query it, and delete it."""
-    with peer_server(folder) as sockets:
+    with baseline_server(folder) as sockets:
         timings = asyncio.run(_ask_sql(sockets, corpus))
     shutil.rmtree(folder / "peer")
     return timings

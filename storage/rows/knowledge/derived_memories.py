@@ -37,19 +37,21 @@ async def derive(tx: Tx, graph: int, made: Sequence[tuple[MemoryId, MemoryId]]) 
         await tx.execute(SQL.derive, ids=new, sources=sources, graph=graph)
 
 
-async def made_of(tx: Tx, ids: Sequence[MemoryId]) -> list[MemoryId]:
+async def derived_from(tx: Tx, ids: Sequence[MemoryId]) -> list[MemoryId]:
     """The memories derived from `ids`, directly or transitively."""
     found = await tx.fetch(SQL.derived_from, ids=list(ids))
     given = set(ids)
     return [row["memory_id"] for row in found if row["memory_id"] not in given]
 
 
-async def take(tx: Tx, ids: Sequence[MemoryId]) -> tuple[list[MemoryId], OrphanCandidates]:
+async def prepare_deletion(
+    tx: Tx, ids: Sequence[MemoryId]
+) -> tuple[list[MemoryId], OrphanCandidates]:
     """Prepare the deletion of `ids`; returns the derived memories and the possible orphans.
 
     Deletes the derived links with their history; call `erase` after deleting the memories.
     """
-    made = await made_of(tx, ids)
+    made = await derived_from(tx, ids)
     every = [*ids, *made]
     left = await _candidates(tx, every)
     if left.links:
@@ -78,7 +80,7 @@ async def purging(tx: Tx, ids: Sequence[MemoryId]) -> AsyncIterator[list[MemoryI
     if not await lock_graphs(tx, ids):
         yield []
         return
-    made, left = await take(tx, ids)
+    made, left = await prepare_deletion(tx, ids)
     yield made
     if made:
         await tx.execute(SQL.detach, ids=sorted(set(made) - await tombstones.under_hold(tx, made)))
@@ -122,7 +124,7 @@ async def erase(tx: Tx, left: OrphanCandidates) -> dict[str, set[str]]:
     rows = await tx.fetch(SQL.dependents, ids=list(left.entities))
     await tx.execute(SQL.allow_purging)
     aspects = await tx.fetch(SQL.drop_empty_aspects, ids=list(left.aspects))
-    entities = set(await mentions.drop_unknown(tx, left.entities))
+    entities = set(await mentions.drop_orphans(tx, left.entities))
     gone = [("entity_aspects", row["id"]) for row in aspects]
     gone += [(row["place"], row["id"]) for row in rows if row["entity_id"] in entities]
     gone += await _drop_merged(tx, list(entities))

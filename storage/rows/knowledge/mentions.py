@@ -80,7 +80,7 @@ async def drop_copies(tx: Tx, source: bytes, target: bytes) -> None:
     await tx.execute(SQL.drop_copies, source=source, target=target)
 
 
-async def drop_unknown(tx: Tx, entities: Collection[bytes]) -> list[bytes]:
+async def drop_orphans(tx: Tx, entities: Collection[bytes]) -> list[bytes]:
     """Delete those of the entities that have nothing but a name left; returns their ids.
 
     Locks their graphs, so that no writer adds to them meanwhile.

@@ -24,7 +24,7 @@ DROPPED_AT_ONCE: Final = 1_000
 MAX_COUNTED: Final = 10_000
 """Cap on the total count of a task list."""
 
-TaskPlace: TypeAlias = tuple[datetime, str]
+TaskSortKey: TypeAlias = tuple[datetime, str]
 """The sort key of a task: the time of its last change, and its id."""
 
 
@@ -41,7 +41,7 @@ class StoredTask:
     updated_at: datetime
 
     @property
-    def place(self) -> TaskPlace:
+    def place(self) -> TaskSortKey:
         """Its sort key, for keyset pagination."""
         return self.updated_at, self.task_id
 
@@ -84,7 +84,7 @@ async def get(tx: Tx, task_id: str) -> StoredTask | None:
 
 
 async def page(
-    tx: Tx, agent: AgentProfile, wanted: TaskFilter, before: TaskPlace | None, limit: int
+    tx: Tx, agent: AgentProfile, wanted: TaskFilter, before: TaskSortKey | None, limit: int
 ) -> tuple[list[StoredTask], int]:
     """Tasks of an agent, last changed first, and their total number, up to MAX_COUNTED."""
     given = {

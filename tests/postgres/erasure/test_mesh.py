@@ -203,7 +203,7 @@ async def test_a_rewritten_ledger_gets_no_signature_and_no_certificate(
         with pytest.raises(LedgerForked):
             await requests.erase(origin.ctx, request(agent(a1)))
         for node in (origin, peer):
-            assert await tree_heads.settle(node.ctx, fork.log_id) == 1
+            assert await tree_heads.resolve_fork(node.ctx, fork.log_id) == 1
         assert (await requests.erase(origin.ctx, request(agent(a1)))).certificate is not None
         await exchange(origin, peer)
         size = await origin.one("SELECT size FROM ledger_head")

@@ -17,7 +17,7 @@ from erasure.requests import EraseRequest
 from erasure.tombstone import SignedTombstone, apply_tombstones, finish_unpurged
 from storage.errors import Tombstoned
 from storage.identity import records
-from storage.identity.record_verification import Void
+from storage.identity.record_verification import WrongOwner
 from storage.identity.records import SelectionFence, SelectionMessage, TombstoneBody
 from storage.model import Memory, selection_of
 from storage.rows import tombstones
@@ -112,7 +112,7 @@ async def test_the_home_of_memories_lets_another_node_erase_them(
         given = await peer.db.transact(*wanted, only_count=False)
         assert (given.found, len(given.tombstones)) == (2, 1)
         assert await rows(peer) == ids
-        with pytest.raises(Void):
+        with pytest.raises(WrongOwner):
             selection.read_consent(origin.ctx, peer.id, {private.id}, records.encode(given))
         consent = selection.read_consent(origin.ctx, peer.id, ids, records.encode(given))
 

@@ -69,7 +69,7 @@ async def arrived(agent: AgentProfile, old: MeshNode, new: MeshNode) -> None:
     """Move an agent, and wait until its old home has deleted the key."""
 
     async def has_no_key() -> bool:
-        return old.local.keys.left_agent(agent.id) is None
+        return old.local.keys.moving_agent_key(agent.id) is None
 
     await adopted(new, await moved(old, agent, new))
     await until(has_no_key, "the old home follows the card")

@@ -61,7 +61,7 @@ async def test_a_text_that_leaves_the_old_home_takes_its_part_of_the_graph(
     await (delete_behind_a_lock(a, adopt) if end == "private" else adopt())
 
     async def has_moved() -> bool:
-        return a.local.keys.left_agent(writer.id) is None
+        return a.local.keys.moving_agent_key(writer.id) is None
 
     await until(has_moved, "a knows the new home")
     if end == "forget":

@@ -145,9 +145,9 @@ def killed(*_: Any, **__: Any) -> Any:
 
 
 STEPS: dict[str, tuple[type | Any, str]] = {
-    "refused writes": (KeyStore, "leave_agent"),
-    "sent memories": (AgentRegistry, "take"),
-    "kept the key": (AgentRegistry, "_take"),
+    "refused writes": (KeyStore, "mark_agent_moving"),
+    "sent memories": (AgentRegistry, "adopt"),
+    "kept the key": (AgentRegistry, "_adopt"),
     "committed": (AgentRegistry, "_publish"),
     "deleted the rest": (move_agent, "_delete_unshared"),
 }
@@ -167,7 +167,7 @@ async def test_a_move_that_is_killed_at_any_step_ends_in_one_home(
         secret = await a.remember(agent, f"a secret, {step}", visibility=Visibility.PRIVATE)
         lines: list[bytes] = []
         with monkeypatch.context() as patch:
-            if name == "leave_agent":
+            if name == "mark_agent_moving":
                 patch.setattr(owner, name, killed)
             with suppress(Killed):
                 lines = await moved(a, agent, b)

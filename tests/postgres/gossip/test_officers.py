@@ -31,7 +31,7 @@ from node.subjects.finder import SubjectHoldings, SubjectPage
 from storage.errors import InvalidInput, NotFound
 from storage.model import Memory, ProjectId, Scope, ScopeKind, Visibility
 from storage.rows.data_subjects import SubjectMatch
-from storage.rows.holdings import HeldMemories
+from storage.rows.holdings import Inventory
 from storage.rows.maintenance import logged_recalls
 from storage.rows.maintenance.logged_recalls import LoggedRecall
 from tests.support.erasure_nodes import counts, predicate
@@ -191,8 +191,8 @@ async def test_an_answer_that_cannot_be_shown_or_continued_is_none(town: Town) -
         SubjectPage([row], bytes(16), {}),
         SubjectPage([row, row], None, {}),
         SubjectPage([replace(row, created_at=never)], None, {}),
-        SubjectHoldings(never, {}, HeldMemories(), (), []),
-        SubjectHoldings(now, {}, HeldMemories(), (), [{}]),
+        SubjectHoldings(never, {}, Inventory(), (), []),
+        SubjectHoldings(now, {}, Inventory(), (), [{}]),
     ]
 
     async def lie(_: SubjectAsk, __: Collection[ProjectId | None]) -> bytes:

@@ -96,7 +96,7 @@ async def test_a_refused_record_stops_nothing_and_is_asked_for_again(town: Town)
     a.mesh.repair_due.notify()
     assert await peer.asked() == start + 3
     await peer.answer([], start + 3)
-    a.mesh.ask_again()
+    a.mesh.retry_unverified()
     assert await peer.asked() == start
     await peer.answer(wires, start + 3)
     await until(lambda: _marked(a, m, start + 3), "the mark moves when all came")

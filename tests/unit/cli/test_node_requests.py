@@ -14,7 +14,7 @@ from click.testing import CliRunner
 from node.cli import node_api, progress
 from node.cli.command_group import Failure
 from node.cli.main import cli
-from node.cli.model_hosts import NodeLink
+from node.cli.mcp_command import NodeLink
 from node.cli.node_api import Node
 from node.cli.progress import shown_progress
 from node.mcp.stdio_server import NoNode

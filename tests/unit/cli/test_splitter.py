@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from node.cli.imports.sources import ImportFault, ImportItem, read_items
 from node.cli.readers.markdown import parts_of
-from node.cli.readers.splitter import CONTINUED, LEAST, LONGEST, MOST, split
+from node.cli.readers.splitter import CONTINUED, MAX_BLOCK_CHARS, MAX_CHARS, MIN_CHARS, split
 
 TEXT = "The quick brown fox jumps over the lazy dog. "
 
@@ -127,15 +127,15 @@ def test_code_lists_and_tables_stay_whole(parts: list[str]) -> None:
 def test_texts_have_a_least_and_a_most_size(parts: list[str]) -> None:
     texts = [piece.text for piece in split(parts_of("\n\n".join(parts)))]
     assert "\n\n".join(texts) == "\n\n".join(parts)
-    assert len(texts) == 1 or min(map(len, texts)) >= LEAST - 2
-    assert max(map(len, texts)) <= MOST + LEAST
+    assert len(texts) == 1 or min(map(len, texts)) >= MIN_CHARS - 2
+    assert max(map(len, texts)) <= MAX_CHARS + MIN_CHARS
 
 
 def test_long_code_is_cut_at_blank_lines_and_fenced_again(tmp_path: Path) -> None:
     functions = [f"def f{number}():\n    return {'1' * 90}\n" for number in range(120)]
     texts = of_text(tmp_path, "a.md", "# Code\n\n```py\n" + "\n".join(functions) + "```\n")
     assert len(texts) > 1
-    assert max(map(len, texts)) <= LONGEST + 100
+    assert max(map(len, texts)) <= MAX_BLOCK_CHARS + 100
     for number, text in enumerate(texts):
         titles, *mark, code = re.split(r"\n\n", text, maxsplit=2 if number else 1)
         assert (titles, mark) == ("Code", [CONTINUED] if number else [])

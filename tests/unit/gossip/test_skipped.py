@@ -14,11 +14,11 @@ def test_a_pull_goes_on_after_a_skipped_record_and_can_start_before_it_again() -
     assert not skipped.advance(P, 30, verified=True)
     assert skipped.advance(Q, 30, verified=True)
     assert (skipped.position(P, 10), skipped.position(Q, 30)) == (30, 30)
-    assert skipped.ask_again()
+    assert skipped.retry_unverified()
     assert not skipped.advance(P, 40, verified=True)  # a pull that is under way
     assert skipped.waits(P)
     assert skipped.position(P, 10) == 10
-    assert not skipped.ask_again()
+    assert not skipped.retry_unverified()
 
 
 def test_a_peer_that_invents_reasons_does_not_fill_the_status() -> None:

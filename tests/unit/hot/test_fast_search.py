@@ -53,10 +53,10 @@ def test_cached_bytes_are_returned_until_the_record_changes(resident, query) -> 
     graph = graph_of(records)
     fast = graph.fast_searcher(1 << 20)
     first, second = list(fast.search(AXIS, query).missing.values())[:2]
-    fast.keep([(first, b"first"), (second, b"second")])
+    fast.cache_records([(first, b"first"), (second, b"second")])
     assert fast.search(AXIS, query).values == [b"first", b"second", None, None, None]
     graph.insert([msgspec.structs.replace(first, content="changed")], AXIS)
-    assert fast.kept([first, second]) == [None, b"second"]
+    assert fast.cached_records([first, second]) == [None, b"second"]
 
 
 def test_a_record_that_changed_since_it_was_read_is_not_cached(resident) -> None:
@@ -64,7 +64,7 @@ def test_a_record_that_changed_since_it_was_read_is_not_cached(resident) -> None
     graph = graph_of([old])
     graph.insert([resident(1, content="new")], AXIS)
     fast = graph.fast_searcher(1 << 20)
-    fast.keep([(old, b"old")])
+    fast.cache_records([(old, b"old")])
     assert len(fast.cache) == 0
 
 

@@ -166,7 +166,7 @@ def test_the_file_is_private_and_alone(folder, full):
     (folder.path.parent / snapshot.REFUSED).write_bytes(b"x")
     folder.write(full, STAMP)
     assert stat.S_IMODE(folder.path.stat().st_mode) == 0o600
-    assert folder.generations() == [snapshot.NAME]
+    assert folder.file_names() == [snapshot.NAME]
 
 
 def test_without_a_file_nothing_is_read(folder):
@@ -298,7 +298,7 @@ def test_a_failing_disk_leaves_the_old_file(folder, full, resident, rng, monkeyp
         folder.write(full, STAMP)
     monkeypatch.undo()
     assert folder.path.read_bytes() == old
-    assert folder.generations() == [snapshot.NAME]
+    assert folder.file_names() == [snapshot.NAME]
 
 
 def test_a_child_that_hangs_is_killed(folder, full, monkeypatch):
@@ -366,7 +366,7 @@ def test_killed_at_any_point_of_a_write_the_old_or_the_new_loads(folder, graph, 
 def test_a_write_deletes_older_files_and_reports_one_that_stays(folder, full, monkeypatch):
     for turn in range(5):
         folder.write(full, replace(STAMP, xid=turn))
-    assert folder.generations() == [snapshot.NAME]
+    assert folder.file_names() == [snapshot.NAME]
     (folder.path.parent / snapshot.REFUSED).write_bytes(folder.path.read_bytes())
     wanted = ids(7)[0]  # no agent has this id
     holding = folder.holders_of({wanted})

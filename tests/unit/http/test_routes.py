@@ -3,23 +3,23 @@
 from __future__ import annotations
 
 from node.access.authority import OPEN
-from node.http.openapi import DESCRIBED, page, schema
+from node.http.openapi import ALL_ROUTES, page, schema
 
 OPEN_PATHS = {"/", "/health", "/ready", "/api/auth/whoami"}
 
 
 def test_only_these_paths_are_open() -> None:
-    assert {route.path for route in DESCRIBED if route.operation.need == OPEN} == OPEN_PATHS
+    assert {route.path for route in ALL_ROUTES if route.operation.need == OPEN} == OPEN_PATHS
 
 
 def test_no_two_routes_are_the_same() -> None:
-    places = [(route.method, route.path) for route in DESCRIBED]
+    places = [(route.method, route.path) for route in ALL_ROUTES]
     assert len(places) == len(set(places))
 
 
 def test_every_route_is_described() -> None:
     paths = schema("1", 64)["paths"]
-    assert {(route.method.lower(), route.path) for route in DESCRIBED} == {
+    assert {(route.method.lower(), route.path) for route in ALL_ROUTES} == {
         (method, path) for path, operations in paths.items() for method in operations
     }
 

@@ -13,7 +13,7 @@ import trio
 
 from erasure.erasure_context import ResidueFound
 from erasure.removal import remove_from_tier
-from erasure.tier_registry import MemoryTier, Target
+from erasure.tier_registry import ExternalTier, Target
 from gossip.cores.digest import DigestHead, MemberDigest
 from gossip.cores.profile import KnownProfiles, Profile
 from gossip.drivers.pending_replies import RunningQuestion
@@ -43,7 +43,7 @@ FENCE = Fence("agent", bytes(32), 1, 5, "er_1", b"", 5, [PROJECT], HOME)
 ERASED = Target(Scope(ScopeKind.AGENT, AGENT), (MEMORY,), fence=FENCE)
 
 
-def relayed(_: Path) -> MemoryTier:
+def relayed(_: Path) -> ExternalTier:
     """A diff that no search by id finds."""
 
     class Relay(RelayCache):
@@ -58,7 +58,7 @@ def relayed(_: Path) -> MemoryTier:
     return _relayed(relay)
 
 
-def digests(_: Path) -> MemoryTier:
+def digests(_: Path) -> ExternalTier:
     """A digest that was never asked for."""
     members, none = MemberDigests(), np.empty(0, np.uint16)
     head = DigestHead(HOME, PROJECT, "m", 4)
@@ -66,7 +66,7 @@ def digests(_: Path) -> MemoryTier:
     return _digests(OwnDigests(), members)
 
 
-def questions(_: Path) -> MemoryTier:
+def questions(_: Path) -> ExternalTier:
     """A question that is missing from copies of the list."""
 
     class Questions(dict[bytes, RunningQuestion]):
@@ -77,21 +77,21 @@ def questions(_: Path) -> MemoryTier:
     return _questions(Questions({b"late": later, b"old": old}))
 
 
-def words(_: Path) -> MemoryTier:
+def words(_: Path) -> ExternalTier:
     """Postings of a memory that the index says it has not."""
     index = Store("the crane of the harbour", "another text").index
     index.holds = lambda ids: set()  # type: ignore[method-assign]
     return _words(index)
 
 
-def agent_files(folder: Path) -> MemoryTier:
+def agent_files(folder: Path) -> ExternalTier:
     """A file in a folder that has not the agent's name."""
     (folder / "old").mkdir()
     (folder / "old" / f"{id_text(AGENT)}.md").write_text("I am bob")
     return _agent_files(folder)
 
 
-def maps(_: Path) -> MemoryTier:
+def maps(_: Path) -> ExternalTier:
     """A map that does not know its memory by id."""
     cache, places = MapCache(), np.zeros((1, 2), np.float32)
     made = MemoryMap((MEMORY,), places, np.empty((0, 2), np.int32), "pca", 1, datetime.now(UTC))
@@ -101,7 +101,7 @@ def maps(_: Path) -> MemoryTier:
     return _maps(cache)
 
 
-def summary(folder: Path) -> MemoryTier:
+def summary(folder: Path) -> ExternalTier:
     """A line of MEMORY.md that was changed by hand."""
     file = SummaryFile(folder / "MEMORY.md")
     file.path.write_text(f"{HEAD}- {id_text(MEMORY)} likes tea")
@@ -110,7 +110,7 @@ def summary(folder: Path) -> MemoryTier:
 
 @pytest.mark.parametrize("place", [relayed, digests, questions, words, agent_files, maps, summary])
 def test_a_counter_finds_what_the_enumerator_misses(
-    place: Callable[[Path], MemoryTier], tmp_path: Path
+    place: Callable[[Path], ExternalTier], tmp_path: Path
 ) -> None:
     """Else the certificate would say that nothing is left."""
     tier = place(tmp_path)

@@ -16,7 +16,7 @@ from node.operations.inputs import parse, parse_json, parse_query
 from node.operations.memory import MemoryInput
 from node.operations.memory_reads import read_cursor, write_cursor
 from storage.errors import InvalidInput
-from storage.model import Place
+from storage.model import SortKey
 
 
 def refusal(data: dict[str, Any]) -> str:
@@ -92,7 +92,7 @@ def test_a_duplicate_name_is_refused() -> None:
     st.binary(min_size=16, max_size=16),
 )
 def test_a_cursor_comes_back_exactly(age: timedelta, stamp: int, memory_id: bytes) -> None:
-    place = Place(datetime(1970, 1, 1, tzinfo=UTC) + age, stamp, memory_id)
+    place = SortKey(datetime(1970, 1, 1, tzinfo=UTC) + age, stamp, memory_id)
     assert read_cursor(write_cursor(place)) == place
 
 

@@ -9,7 +9,7 @@ import pytest
 from pydantic import TypeAdapter
 
 from node.http.endpoint import Route
-from node.http.openapi import DESCRIBED
+from node.http.openapi import ALL_ROUTES
 from node.operations.inputs import parse
 from storage.errors import InvalidInput
 
@@ -34,7 +34,7 @@ def plain_fields(route: Route[Any, Any]) -> Iterator[tuple[str, Any]]:
 @pytest.mark.parametrize("has_body", [True, False])
 def test_each_integer_and_flag_is_read_as_clients_write_it(has_body: bool) -> None:
     refused = set()
-    for route in DESCRIBED:
+    for route in ALL_ROUTES:
         if route.has_body == has_body:
             for name, value in plain_fields(route):
                 try:

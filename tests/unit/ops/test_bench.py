@@ -11,7 +11,7 @@ import pytest
 from rich.console import Console
 
 from ops.bench.__main__ import main
-from ops.bench.ask_mesh import Library, SimulatedMesh
+from ops.bench.ask_mesh import Corpus, SimulatedMesh
 from ops.bench.ingest import parts_of
 from ops.bench.million.notes import NoteCorpus, notes, recall_of
 from ops.bench.request_load import by_tasks
@@ -135,7 +135,7 @@ def test_the_exact_answer_has_the_note_with_the_rare_words_of_its_question() -> 
 
 def test_a_simulated_node_finds_over_the_mesh_what_one_store_finds() -> None:
     texts = sentences(60)
-    library = Library(texts, np.array([vector(text) for text in texts]))
+    library = Corpus(texts, np.array([vector(text) for text in texts]))
     homes = np.arange(60) % 3
     held = [homes == node for node in range(3)]
     mesh = SimulatedMesh(library, [np.flatnonzero(each) for each in held], held, {})

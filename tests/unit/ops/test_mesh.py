@@ -20,7 +20,7 @@ from ops.mesh.findings import Check, Findings, share, shown
 from ops.mesh.mesh_run import counter
 from ops.mesh.nodes import settings
 from ops.mesh.report import write
-from ops.mesh.writers import AGENTS, NAMES, Ledger, Writer, Written, assign
+from ops.mesh.writers import AGENTS, NAMES, AcknowledgedWrites, Writer, Written, assign
 from ops.mesh.writes import remaining
 
 METRICS = """\
@@ -86,14 +86,14 @@ def test_what_is_left_to_write_keeps_exact_repeats() -> None:
 
 
 def test_a_text_that_another_memory_contains_is_no_trace() -> None:
-    ledger = Ledger()
+    ledger = AcknowledgedWrites()
     ledger.note(written("1", "asyncio: the loop runs forever"), deduped=False)
     gone = [written("2", "The loop runs"), written("3", "A lock is released.")]
     assert ledger.unique_texts(gone) == ["A lock is released"]
 
 
 def test_a_second_acknowledgement_counts_once() -> None:
-    ledger = Ledger()
+    ledger = AcknowledgedWrites()
     ledger.note(written("1", "x"), deduped=False)
     ledger.note(written("1", "x!"), deduped=True)
     assert (len(ledger.of()), ledger.deduped) == (1, 1)

@@ -14,7 +14,7 @@ from storage.identity.clock import (
     MAX_MILLIS,
     PARK_MS,
     HybridClock,
-    Stamp,
+    ObserveResult,
     from_bytes,
     from_millis,
     millis,
@@ -43,7 +43,7 @@ def test_stamps_strictly_increase_and_stay_near_the_wall(steps: list[tuple[str, 
             highest = max(highest, wall)
         elif kind == "observe":
             stamp = from_millis(wall + amount, 7)
-            if clock.observe(stamp) is Stamp.ACCEPTED:
+            if clock.observe(stamp) is ObserveResult.ACCEPTED:
                 assert clock.last >= stamp
         else:
             stamp = clock.now()
@@ -55,24 +55,24 @@ def test_stamps_strictly_increase_and_stay_near_the_wall(steps: list[tuple[str, 
 @pytest.mark.parametrize(
     ("ahead", "expected"),
     [
-        (-120_000, Stamp.ACCEPTED),
-        (-10 * DAY, Stamp.ACCEPTED),
-        (2_000, Stamp.ACCEPTED),
-        (DRIFT_MS, Stamp.ACCEPTED),
-        (DRIFT_MS + 1, Stamp.EARLY),
-        (30_000, Stamp.EARLY),
-        (PARK_MS, Stamp.EARLY),
-        (PARK_MS + 1, Stamp.REFUSED),
-        (DAY, Stamp.REFUSED),
+        (-120_000, ObserveResult.ACCEPTED),
+        (-10 * DAY, ObserveResult.ACCEPTED),
+        (2_000, ObserveResult.ACCEPTED),
+        (DRIFT_MS, ObserveResult.ACCEPTED),
+        (DRIFT_MS + 1, ObserveResult.EARLY),
+        (30_000, ObserveResult.EARLY),
+        (PARK_MS, ObserveResult.EARLY),
+        (PARK_MS + 1, ObserveResult.REFUSED),
+        (DAY, ObserveResult.REFUSED),
     ],
 )
-def test_what_a_received_stamp_may_do(ahead: int, expected: Stamp) -> None:
+def test_what_a_received_stamp_may_do(ahead: int, expected: ObserveResult) -> None:
     clock = HybridClock(lambda: NOW)
     clock.now()
     before = clock.last
     stamp = from_millis(NOW + ahead)
     assert clock.observe(stamp) is expected
-    moved = expected is Stamp.ACCEPTED and stamp > before
+    moved = expected is ObserveResult.ACCEPTED and stamp > before
     assert clock.last == (stamp if moved else before)
 
 
@@ -80,9 +80,9 @@ def test_an_early_stamp_is_accepted_when_it_is_due() -> None:
     wall = NOW
     clock = HybridClock(lambda: wall)
     stamp = from_millis(NOW + 30_000)
-    assert clock.observe(stamp) is Stamp.EARLY
+    assert clock.observe(stamp) is ObserveResult.EARLY
     wall += 25_000
-    assert clock.observe(stamp) is Stamp.ACCEPTED
+    assert clock.observe(stamp) is ObserveResult.ACCEPTED
     assert clock.now() > stamp
 
 

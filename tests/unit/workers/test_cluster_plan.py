@@ -34,7 +34,7 @@ def test_few_that_would_leave_a_cluster_stay() -> None:
 def test_repeated_moves_end_with_near_vectors_in_one_cluster() -> None:
     rng = np.random.default_rng(3)
     topic = np.arange(120) % 4
-    vectors = cluster_plan.units(
+    vectors = cluster_plan.normalize_rows(
         np.eye(4, dtype=np.float32)[topic] + 0.1 * rng.standard_normal((120, 4)).astype(np.float32)
     )
     own = rng.integers(4, size=120)

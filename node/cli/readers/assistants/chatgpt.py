@@ -6,8 +6,8 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from node.cli.readers.conversation import branch, first_of, listed, text_of, turns
-from node.cli.readers.piece import ExportReader, Found
+from node.cli.readers.conversation import branch, first_of, list_if_any, text_of, turns
+from node.cli.readers.piece import ExportReader, ReadResult
 
 _SPEAKERS: Final = ("user", "assistant")
 _FRAGMENTS: Final = {"REQUEST": "user", "RESPONSE": "assistant"}
@@ -18,10 +18,10 @@ _HIDDEN_TYPES: Final = frozenset(
 
 
 def _conversations(value: Any) -> list[Any]:
-    return listed(value, lambda conversation: isinstance(conversation.get("mapping"), dict))
+    return list_if_any(value, lambda conversation: isinstance(conversation.get("mapping"), dict))
 
 
-def _read(conversation: Any, file: Path) -> Iterator[Found]:
+def _read(conversation: Any, file: Path) -> Iterator[ReadResult]:
     """The user and assistant messages on the current branch."""
     nodes = {name: node for name, node in conversation["mapping"].items() if isinstance(node, dict)}
     parents = {name: node.get("parent") for name, node in nodes.items()}

@@ -6,15 +6,17 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
-from node.cli.readers.conversation import branch, listed, text_of, turns
-from node.cli.readers.piece import ExportReader, Found
+from node.cli.readers.conversation import branch, list_if_any, text_of, turns
+from node.cli.readers.piece import ExportReader, ReadResult
 
 
 def _conversations(value: Any) -> list[Any]:
-    return listed(value, lambda conversation: isinstance(conversation.get("chat_messages"), list))
+    return list_if_any(
+        value, lambda conversation: isinstance(conversation.get("chat_messages"), list)
+    )
 
 
-def _read(conversation: Any, file: Path) -> Iterator[Found]:
+def _read(conversation: Any, file: Path) -> Iterator[ReadResult]:
     """The messages on the current branch."""
     messages = [each for each in conversation["chat_messages"] if isinstance(each, dict)]
     if messages and all(each.get("parent_message_uuid") for each in messages):

@@ -8,8 +8,8 @@ from typing import Any, Final
 
 from bs4 import BeautifulSoup
 
-from node.cli.readers.conversation import listed, turns
-from node.cli.readers.piece import ExportReader, Found
+from node.cli.readers.conversation import list_if_any, turns
+from node.cli.readers.piece import ExportReader, ReadResult
 from node.cli.readers.web_page import markdown_of
 
 _ASKED: Final = "Prompted "
@@ -21,10 +21,10 @@ def _is_of_gemini(activity: dict[str, Any]) -> bool:
 
 
 def _conversations(value: Any) -> list[Any]:
-    return listed(value, _is_of_gemini)[::-1]
+    return list_if_any(value, _is_of_gemini)[::-1]
 
 
-def _read(activity: Any, file: Path) -> Iterator[Found]:
+def _read(activity: Any, file: Path) -> Iterator[ReadResult]:
     """The prompt and answer of an activity; nothing for other kinds of activity."""
     if not _is_of_gemini(activity):
         return

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
-from node.cli.readers.conversation import branch, first_of, listed, turns
-from node.cli.readers.piece import ExportReader, Found
+from node.cli.readers.conversation import branch, first_of, list_if_any, turns
+from node.cli.readers.piece import ExportReader, ReadResult
 
 _CARD: Final = re.compile(r"<grok:render\b.{0,2000}?</grok:render>", re.S)
 """Placeholder for an image or citation in an answer."""
@@ -16,10 +16,10 @@ _CARD: Final = re.compile(r"<grok:render\b.{0,2000}?</grok:render>", re.S)
 
 def _conversations(value: Any) -> list[Any]:
     every = value.get("conversations") if isinstance(value, dict) else None
-    return listed(every, lambda each: isinstance(each.get("responses"), list))
+    return list_if_any(every, lambda each: isinstance(each.get("responses"), list))
 
 
-def _read(conversation: Any, file: Path) -> Iterator[Found]:
+def _read(conversation: Any, file: Path) -> Iterator[ReadResult]:
     """The messages on the current branch, else on that of the last message."""
     about = conversation["conversation"]
     messages = {}

@@ -1,4 +1,4 @@
-"""`python -m ops.bench.noting_node up`: a node that logs the mesh query messages it receives."""
+"""`python -m ops.bench.query_logging_node up`: a node that logs received mesh query messages."""
 
 from __future__ import annotations
 

@@ -14,7 +14,7 @@ from hashlib import sha256
 from typing import Final
 
 from storage.errors import ContentTooLarge, InvalidInput
-from storage.model import find_id
+from storage.model import compose, find_id
 
 HASH_VERSION: Final = 1
 MAX_BYTES: Final = 1 << 20
@@ -79,7 +79,7 @@ def normalize(content: str, *, collapse: bool = True, max_bytes: int = MAX_BYTES
         raise InvalidInput("content is required")
     check_text(content, "content")
     _check_size(content, max_bytes)
-    composed = unicodedata.normalize("NFC", content)
+    composed = compose(content)
     trimmed = composed.replace("\r\n", "\n").replace("\r", "\n").strip(SPACE)
     if not trimmed:
         raise InvalidInput("content is required")
@@ -134,7 +134,7 @@ def normal_label(value: str, field: str) -> str:
 
     Raises InvalidInput as `check_text`.
     """
-    return unicodedata.normalize("NFC", check_text(value, field)).strip()
+    return compose(check_text(value, field)).strip()
 
 
 def check_name(value: str, field: str, max_length: int, *, is_tag: bool = False) -> str:

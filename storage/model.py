@@ -18,7 +18,8 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 from hashlib import sha256
-from typing import Final, NamedTuple, TypeAlias
+from itertools import groupby
+from typing import Final, Literal, NamedTuple, TypeAlias
 
 import msgspec
 
@@ -398,12 +399,34 @@ def id_text(raw: bytes) -> str:
     return f"{digits[:8]}-{digits[8:12]}-{digits[12:16]}-{digits[16:20]}-{digits[20:]}"
 
 
+_MARK: Final = r"(?:[^\x00-\u02ff\w]|[\uff9e\uff9f])"
+"""Matches all characters that decompose into combining marks, and some symbols."""
+_MANY_MARKS: Final = re.compile(f"(?<!{_MARK}){_MARK}{{32,}}+")
+
+
+def compose(text: str, form: Literal["NFC", "NFKC"] = "NFC") -> str:
+    """`unicodedata.normalize` for untrusted text, with the same result.
+
+    That function orders a run of combining marks in quadratic time and holds the GIL, 20 minutes
+    for 1 MiB. So long runs are ordered before.
+    """
+    if len(text) > 128 and not text.isascii():
+        text = _MANY_MARKS.sub(lambda run: _ordered(run[0], form), text)
+    return unicodedata.normalize(form, text)
+
+
+def _ordered(run: str, form: Literal["NFC", "NFKC"]) -> str:
+    parts = "".join(unicodedata.normalize("NFD" if form == "NFC" else "NFKD", one) for one in run)
+    groups = groupby(parts, lambda one: unicodedata.combining(one) > 0)
+    return "".join("".join(sorted(group, key=unicodedata.combining)) for _, group in groups)
+
+
 def name_key(name: str) -> str:
     """The comparison key of a name; ignores case and Unicode composition."""
     text = name.strip()
     if text.isascii():
         return text.lower()
-    return unicodedata.normalize("NFC", unicodedata.normalize("NFC", text).casefold())
+    return unicodedata.normalize("NFC", compose(text).casefold())
 
 
 def find_id(text: str) -> bytes | None:

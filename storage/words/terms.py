@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import re
 import time
-import unicodedata
 from array import array
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
@@ -21,6 +20,8 @@ from typing import Final
 from weakref import WeakValueDictionary
 
 import Stemmer
+
+from storage.model import compose
 
 FULL_TEXT_BYTES: Final = 1 << 18
 """Bytes of a text that full-text search covers; a tsvector has at most 1 MiB."""
@@ -262,7 +263,7 @@ def bigrams(text: str) -> list[str]:
     if text.isascii():
         return []
     part = _ARABIC_FORMS.sub(" ", full_text_part(text))
-    folded = unicodedata.normalize("NFKC", part).lower()
+    folded = compose(part, "NFKC").lower()
     terms: dict[str, None] = {}
     for run in UNSPACED.findall(folded):
         terms.update(dict.fromkeys(run))
@@ -308,7 +309,7 @@ def _slices(text: str) -> Iterator[str]:
 
 
 def _pieces(text: str) -> list[str]:
-    return _PIECE.findall(unicodedata.normalize("NFC", text).lower().replace("’", "'"))
+    return _PIECE.findall(compose(text).lower().replace("’", "'"))
 
 
 @lru_cache(PIECE_CACHE_SIZE)

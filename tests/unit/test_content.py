@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import random
 import sys
+import unicodedata
+from itertools import pairwise
+from typing import Any
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from storage.content import SLICE, SPACE, check_name, check_text, normalize
+from storage.content import SLICE, SPACE, check_name, check_text, normal_label, normalize
 from storage.errors import ContentTooLarge, InvalidInput
-from storage.model import name_key
+from storage.model import compose, name_key
+from storage.words.terms import query_words
 
 HELLO = "b94d27b9934d3e08a52e52d7da7dabfac484efe37a5380ee9088f7ace2efcde9"
 LINES = "e490ed577595f61675761642aa202c2f1f59ef292f58c24fe0b431b05eeb86ec"
@@ -331,3 +335,24 @@ def test_a_name_in_the_form_of_an_id_is_refused(text: str) -> None:
 @pytest.mark.parametrize("pair", [("Bob", "BOB "), ("\u00c9", "e\u0301"), ("Straße", "STRASSE")])
 def test_names_that_differ_only_in_case_or_composition_have_one_key(pair: tuple[str, str]) -> None:
     assert name_key(pair[0]) == name_key(pair[1])
+
+
+@pytest.mark.parametrize("marks", ["\u0301\u0316", "\u0f73\u0344", "\u0301\uff9e"])
+def test_long_runs_of_marks_are_ordered_before_unicodedata_gets_them(
+    marks: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    text, real = f"\u304b{marks * 100} \u1e69{marks * 100}", unicodedata.normalize
+    misplaced = []
+
+    def counting(form: Any, given: str) -> str:
+        parts = "".join(real(form.replace("C", "D"), one) for one in given)
+        classes = map(unicodedata.combining, parts)
+        misplaced.append(sum(one > following > 0 for one, following in pairwise(classes)))
+        return real(form, given)
+
+    monkeypatch.setattr(unicodedata, "normalize", counting)
+    assert real("NFC", text) == normalize(text).storage == normal_label(text, "tags")
+    assert real("NFKC", text) == compose(text, "NFKC")
+    name_key(text)
+    query_words(text)
+    assert max(misplaced) <= 2  # the marks of the two letters

@@ -171,7 +171,14 @@ def _searched_text(value: Any, paths: Sequence[str] | None) -> str:
             break
     if len(leaves) == 1 or paths is not None:
         return "\n".join(text for _, text in leaves)
-    return "\n".join(f"{name}: {text}" for name, text in leaves)
+    lines: list[str] = []
+    size = 0
+    for name, text in leaves:  # a long name is repeated for each element of its list
+        lines.append(f"{name}: {text}")
+        size += len(lines[-1])
+        if size > MAX_SEARCHED:
+            break
+    return "\n".join(lines)
 
 
 def select(value: Any, path: str) -> list[Any]:

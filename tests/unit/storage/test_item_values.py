@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import tracemalloc
 from typing import Any
 
 import pytest
@@ -120,3 +121,15 @@ def test_a_long_invalid_path_is_refused_without_backtracking() -> None:
 def test_an_index_that_is_no_list_is_refused_as_such() -> None:
     with pytest.raises(InvalidInput, match="index must be a list"):
         item_content('{"a":1}', '{"index":"a"}')
+
+
+def test_a_long_name_is_not_copied_for_each_element_of_its_list() -> None:
+    name = "k" * 10_000
+    value = value_text({name: [1] * 3_000})
+    tracemalloc.start()
+    try:
+        searched = item_content(value, None).storage
+        assert tracemalloc.get_traced_memory()[1] < 10 << 20
+    finally:
+        tracemalloc.stop()
+    assert (f"{name}: 1 " * 7)[: 1 << 16] == searched

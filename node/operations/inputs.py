@@ -38,6 +38,8 @@ from storage.model import ID_FORM, LAST_POSITION, Hlc, MemoryId, NodeId, Visibil
 MAX_NAME: Final = 256  # characters
 MAX_SHOWN: Final = 64
 """Maximum characters of an unknown field's name in an error message."""
+MAX_ERRORS: Final = 1_000
+"""Maximum validation errors that are read; pydantic formats all of them or none."""
 MAX_VALUES: Final = 32  # of one filter
 MAX_OFFSET: Final = 100_000
 VECTOR: Final = "vector"
@@ -109,8 +111,11 @@ def both_or_none(first: str, second: str) -> dict[str, Any]:
 
 
 def described(**keywords: Any) -> Any:
-    """JSON Schema keywords that document rules which code enforces."""
-    return Field(json_schema_extra=keywords)
+    """JSON Schema keywords that document rules which code enforces.
+
+    Only `maxItems` is enforced here, since each further item would be validated on the event loop.
+    """
+    return Field(json_schema_extra=keywords, max_length=keywords.get("maxItems"))
 
 
 def field_error(text: str) -> PydanticCustomError:
@@ -180,7 +185,7 @@ def _read_flag(value: object) -> object:
 
 def _read_number(value: object) -> object:
     if not isinstance(value, str):
-        return float(value) if isinstance(value, int) and not isinstance(value, bool) else value
+        return value
     try:
         return float(value) if len(value) <= 32 else value
     except ValueError:
@@ -447,6 +452,8 @@ _adapters: Final[dict[Any, TypeAdapter[Any]]] = {}
 
 def validation_message(error: ValidationError, noun: str = "field") -> str:
     """The text of the first error, with the name of the field."""
+    if error.error_count() > MAX_ERRORS:
+        return f"more than {MAX_ERRORS} {noun}s are invalid"
     first: ErrorDetails = error.errors(include_url=False)[0]
     place = first["loc"]
     if len(place) > 1 and place[0] == "filters":
@@ -456,6 +463,8 @@ def validation_message(error: ValidationError, noun: str = "field") -> str:
         return f"unknown {noun}: {field}"
     if first["type"] == "missing" or (first["type"].endswith("_type") and first["input"] is None):
         return f"{field} is required"
+    if first["type"] == "too_long":
+        return f"{field} has more than {first['ctx']['max_length']} items"
     if first["type"] == "field_error":
         return f"{field} {first['msg']}"
     return f"{field} is invalid"

@@ -13,8 +13,8 @@ from pydantic_core import PydanticCustomError
 
 from node.http.routes import SearchQuery
 from node.operations.inputs import parse, parse_json, parse_query
-from node.operations.memory import MemoryInput
-from node.operations.memory_reads import read_cursor, write_cursor
+from node.operations.memory import BatchInput, MemoryInput
+from node.operations.memory_reads import GetManyInput, ListInput, read_cursor, write_cursor
 from storage.errors import InvalidInput
 from storage.model import SortKey
 
@@ -101,3 +101,18 @@ def test_any_cursor_is_read_or_refused_by_name(text: str) -> None:
     with suppress(PydanticCustomError):
         place = read_cursor(text)
         assert len(place.id) == 16
+
+
+@pytest.mark.parametrize(
+    ("kind", "data", "text"),
+    [
+        (GetManyInput, {"ids": [0] * 201}, "ids has more than 200 items"),
+        (BatchInput, {"memories": [0] * 501}, "memories has more than 500 items"),
+        (ListInput, dict.fromkeys(map(str, range(1_001))), "more than 1000 fields are invalid"),
+        (ListInput, {"importance_min": 10**400}, "importance_min is invalid"),
+    ],
+)
+def test_an_oversized_input_is_refused_as_a_whole(kind: Any, data: Any, text: str) -> None:
+    with pytest.raises(InvalidInput) as refused:
+        parse(kind, data)
+    assert text == str(refused.value)

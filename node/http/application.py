@@ -61,6 +61,8 @@ MAX_HEAD: Final = 64 * 1024
 """Maximum bytes of the request line and headers."""
 MAX_REQUEST: Final = 32 << 20
 """Maximum bytes of a request; above the largest body of any route."""
+MAX_PIPELINED: Final = 32
+"""Maximum requests that wait on one connection; uvicorn would queue any number, 1 KB each."""
 MAX_CONNECTIONS: Final = 2_048
 """Maximum open connections, about 15 KB each; lower if RLIMIT_NOFILE is below 4,096."""
 NEW_GRACE_S: Final = 0.25
@@ -194,12 +196,15 @@ class LimitedProtocol(HttpToolsProtocol):
     def data_received(self, data: bytes) -> None:
         self._received_bytes += len(data)
         super().data_received(data)
-        if self._received_bytes > (MAX_HEAD if self._in_head else MAX_REQUEST):
+        most = MAX_HEAD if self._in_head else MAX_REQUEST
+        if self._received_bytes > most or len(self.pipeline) > MAX_PIPELINED:
             self.transport.abort()
         elif self._in_head and self._answered and self._receive_timer is None:
             self._limit_receive(HEAD_S)
 
     def on_message_begin(self) -> None:
+        if len(self.pipeline) > MAX_PIPELINED:
+            raise HttpProblem("too many pipelined requests")  # stops the parser
         self._received_bytes = 0
         super().on_message_begin()
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
+import re
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
@@ -311,12 +312,13 @@ def parse_lines(raw: bytes) -> dict[int, dict[str, Any] | InvalidInput]:
     Raises BodyTooLarge for more than MAX_LINES.
     """
     found: dict[int, dict[str, Any] | InvalidInput] = {}
-    lines = [(number, line) for number, line in enumerate(raw.split(b"\n"), 1) if line.strip()]
-    if len(lines) > MAX_LINES:
-        raise BodyTooLarge(f"the body exceeds {MAX_LINES} lines")
-    for number, line in lines:
+    number, start = 1, 0
+    for line in re.finditer(rb"\S.*", raw):
+        if len(found) == MAX_LINES:
+            raise BodyTooLarge(f"the body exceeds {MAX_LINES} lines")
+        number, start = number + raw.count(b"\n", start, line.start()), line.end()
         try:
-            found[number] = parse_json(line)
+            found[number] = parse_json(line[0])
         except InvalidInput as error:
             found[number] = error
     return found

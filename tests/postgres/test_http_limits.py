@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import tracemalloc
 from collections.abc import AsyncIterator
 from contextlib import suppress
 
@@ -9,6 +10,7 @@ import pytest
 import trio
 
 from node.http import application, endpoint, server
+from node.http.problems import BodyTooLarge
 from node.memory import reads
 from tests.support.services import LOCAL, Edge, asking, edge
 
@@ -277,3 +279,28 @@ async def test_a_body_that_does_not_come_gives_way_at_last(
     await fresh.send_all(HEALTH)
     assert (await answer(fresh)).startswith(b"HTTP/1.1 200")
     assert await until_closed(slow[0]) == b""
+
+
+async def test_a_flood_of_pipelined_requests_ends_the_connection(door: tuple[str, int]) -> None:
+    last = HEALTH[:-2] + b"Connection: close\r\n\r\n"
+    answered = []
+    for count in (9, 199):
+        stream = await trio.open_tcp_stream(*door)
+        await stream.send_all(HEALTH * count + last)
+        answered.append((await until_closed(stream)).count(b"HTTP/1.1 200"))
+    assert answered == [10, 0]
+
+
+def test_blank_lines_of_an_import_count_for_the_numbers_of_others() -> None:
+    assert endpoint.parse_lines(b'\n {}\r\n \n\n{"a": 1}') == {2: {}, 5: {"a": 1}}
+
+
+def test_lines_above_the_limit_are_refused_without_a_copy_of_each() -> None:
+    raw = b"{}\n" * 300_000
+    tracemalloc.start()
+    try:
+        with pytest.raises(BodyTooLarge):
+            endpoint.parse_lines(raw)
+        assert tracemalloc.get_traced_memory()[1] < 10 << 20
+    finally:
+        tracemalloc.stop()

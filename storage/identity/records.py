@@ -367,11 +367,12 @@ def open_fence(
 def vector(diff: DiffBody) -> NDArray[np.float32]:
     """The vector of a diff, float32 of shape (dim,).
 
-    Raises InvalidRecord for infinite and NaN values and for the zero vector.
+    Raises InvalidRecord unless it is finite and not zero in half precision, as it is stored.
     """
     dtype = "<f2" if diff.emb_dtype == "f16" else "<f4"
     values = np.frombuffer(diff.emb, dtype=dtype).astype(np.float32)
-    if not bool(np.isfinite(values).all()) or not bool(values.any()):
+    half = np.finfo(np.float16)
+    if not half.smallest_subnormal <= np.abs(values).max() <= half.max:  # also for NaN
         raise InvalidRecord("the embedding is not a usable vector")
     return values
 

@@ -255,6 +255,7 @@ def test_a_field_out_of_bounds_is_refused(name: str, value: Any) -> None:
         ({"emb": np.array([0, 0], "<f2").tobytes()}, "not a usable vector"),
         ({"emb": np.array([1, np.inf], "<f2").tobytes()}, "not a usable vector"),
         ({"emb": np.array([1, np.nan], "<f4").tobytes(), "emb_dtype": "f32"}, "not a usable"),
+        ({"emb": np.array([1e-9, 0], "<f4").tobytes(), "emb_dtype": "f32"}, "not a usable"),
     ],
 )
 def test_parts_of_a_diff_must_fit_one_another(changes: dict[str, Any], message: str) -> None:

@@ -60,6 +60,8 @@ async def drive(ctx: ErasureContext, erasure_id: str) -> ErasureRow:
     ctx.hidden.pop(erasure_id, None)
     if run.row.role == Role.ORIGIN:
         await issue.close_if_due(ctx, erasure_id)
+    elif run.row.kind == ScopeKind.SELECTION:
+        await supplement.remove_selected_later(ctx, erasure_id)
     ctx.outbox_due.notify()
     return await ctx.db.read_committed(_load, erasure_id)
 

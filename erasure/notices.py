@@ -13,13 +13,13 @@ signed record of its public key. A selection is an explicit list of memories to 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from functools import partial
 
 import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from erasure import certificates, driver, issue, journal, removal, selection
+from erasure import certificates, driver, issue, journal, removal, selection, supplement
 from erasure.certificates import DocumentRefused, ReceivedDocument
 from erasure.erasure_context import ErasureContext, Role, State, reached
 from erasure.log_entries import LedgerKind
@@ -95,6 +95,7 @@ async def accept_notice(ctx: ErasureContext, data: bytes, peer: NodeId) -> str:
             await journal.append_refusal(ctx, peer, "notice", data, str(refusal))
         return f"refused:{refusal}"
     await journal.extend_file(ctx)
+    await supplement.remove_selected_later(ctx, notice.erasure_id)
     ctx.intent_committed()
     return verdict
 
@@ -289,7 +290,7 @@ async def _insert_intent(
     notice_sha256: bytes | None,
 ) -> None:
     now = ctx.node.wall()
-    requested = min(issued, now)
+    requested = min(max(issued, datetime.fromtimestamp(0, UTC)), now)  # year 1 is -infinity in SQL
     seq = await journal.append(
         tx,
         ctx.node,

@@ -313,6 +313,7 @@ async def _insert_intent(
     request_key = request_hmac(node, request)
     if await erasures.claim_request(tx, request_key, erasure_id) != erasure_id:
         raise RequestIdConflict()
+    await selection.check_covered(tx, ctx, scope, request.memories, request.consents)
     if await erasures.get(tx, erasure_id) is not None:
         return True
     hold = await erasures.scope_hold(tx, locked.scope_id)

@@ -20,7 +20,7 @@ from erasure import tombstone
 from erasure.erasure_context import ErasureContext
 from erasure.offline import hashes
 from erasure.tombstone import NoSigningKey, SignedTombstone
-from storage.errors import InvalidInput
+from storage.errors import Conflict, InvalidInput
 from storage.identity import clock, records
 from storage.identity.record_verification import Unverifiable, WrongOwner, verify_record
 from storage.identity.records import (
@@ -116,6 +116,26 @@ def read_consent(
     if any(each.body.target not in ids for each in signed):
         raise WrongOwner("the node was not asked for this memory")
     return Consent(node_id, given.found, tuple(signed), max(len(ids) - given.found, 0))
+
+
+async def check_covered(
+    tx: Tx, ctx: ErasureContext, scope: Scope, ids: Sequence[MemoryId], consents: Sequence[Consent]
+) -> None:
+    """Raises Conflict if a peer's fence has the id of this list, and not all of its memories.
+
+    Any member that knows the memories can compute that id. Other kinds of scope pass.
+    """
+    fence = await tombstones.fence_at(tx, ScopeKind.SELECTION, ctx.node.handle(scope), EPOCH)
+    if fence is None or fence.home is None or fence.home == ctx.node.node_id:
+        return
+    left = {row.id for row in await memories.by_ids(tx, ids)}
+    left.update(await logged_recalls.owners(tx, ids))
+    left.difference_update(await tombstones.selected_memories(tx, fence.erasure_id))
+    if left or any(each.found for each in consents):
+        raise Conflict(
+            f"node {fence.home.hex()} began an erasure with the id of this list, and memories of "
+            "the list are left: follow it there, or erase them in another list"
+        )
 
 
 async def insert_fence(

@@ -20,7 +20,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from erasure import addenda, removal, tree_heads
 from erasure.addenda import LateChange
-from erasure.erasure_context import ErasureContext, ErasureRun
+from erasure.erasure_context import ErasureContext, ErasureRun, Role, State
 from erasure.offline import hashes
 from erasure.offline.schema import AddendumKind
 from erasure.tier_registry import (
@@ -32,11 +32,13 @@ from erasure.tier_registry import (
     Target,
     tier_named,
 )
-from storage.model import MemoryId, Scope
+from storage.identity import records
+from storage.model import MemoryId, Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import erasure_items, erasures, scopes, tombstones
+from storage.rows import erasure_items, erasures, memories, scopes, tombstones
 from storage.rows.erasures import ErasureRow
 from storage.rows.knowledge import derived_memories
+from storage.rows.maintenance import logged_recalls
 from storage.rows.scopes import Bounds
 
 CAUSE = "found again when the erasure was repeated"
@@ -73,6 +75,32 @@ async def remove_residue(ctx: ErasureContext, row: ErasureRow, scope: Scope) -> 
         await ctx.access.reload(ctx.db)
         await tree_heads.publish(ctx, run.id)
     return total
+
+
+async def remove_selected_later(ctx: ErasureContext, erasure_id: str) -> None:
+    """Remove what a fence added to a selection after this peer had planned its erasure.
+
+    A peer cannot check the id of a selection against its list, so any member can send that id
+    first, with fewer memories. Does nothing before the erasure is certified. Idempotent.
+    """
+    if found := await ctx.db.read_committed(_selection_with_residue, erasure_id):
+        await remove_residue(ctx, *found)
+
+
+async def _selection_with_residue(tx: Tx, erasure_id: str) -> tuple[ErasureRow, Scope] | None:
+    row = await erasures.get(tx, erasure_id)
+    if row is None or (row.role, row.state) != (Role.PEER, State.CERTIFIED):
+        return None
+    ids = await tombstones.selected_memories(tx, erasure_id)
+    left = {one.id for one in await memories.by_ids(tx, ids)}
+    left -= await tombstones.under_hold(tx, ids)
+    if not left and not await logged_recalls.owners(tx, ids):
+        return None
+    fence = await tombstones.fence_at(tx, row.kind, row.handle, row.epoch)
+    body = records.open_fence(fence.wire)[0] if fence else None
+    if not isinstance(body, records.SelectionFence):
+        return None
+    return row, Scope(ScopeKind.SELECTION, body.selection)
 
 
 async def remove_released(ctx: ErasureContext, erasure_id: str) -> None:

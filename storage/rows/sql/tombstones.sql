@@ -77,7 +77,9 @@ JOIN unnest(:ids::bytea[], :handles::bytea[], :projects::bytea[]) AS asked (memo
   ON (t.memory_id, t.agent_handle, t.project_id) = (asked.memory_id, asked.agent_handle, asked.project_id);
 
 -- name: delete_others
--- Delete a memory's tombstones that name another agent or project than its actual one.
+-- Delete a memory's tombstones that name another agent or project than its actual one, and
+-- take it out of the selections that they came with. It must have no valid tombstone.
+WITH unselected AS (DELETE FROM selected_memories WHERE memory_id = :memory_id)
 DELETE FROM tombstones
 WHERE memory_id = :memory_id AND (agent_handle, project_id) IS DISTINCT FROM (:agent_handle::bytea, :project_id::bytea);
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from datetime import UTC, datetime
 from pathlib import Path
 
 import msgspec
@@ -10,16 +11,19 @@ import pytest
 import trio
 
 from erasure import bundle, driver, requests, selection
+from erasure.certificates import Notice, seal
 from erasure.notices import accept_fence, accept_notice
+from erasure.offline.hashes import EMPTY_ROOT
 from erasure.offline.report import Verdict
 from erasure.offline.schema import NOT_SELECTED
+from erasure.parts import ScopeRef
 from erasure.requests import EraseRequest
-from erasure.tombstone import SignedTombstone, apply_tombstones, finish_unpurged
-from storage.errors import Tombstoned
+from erasure.tombstone import SignedTombstone, apply_tombstones, finish_unpurged, sign_tombstone
+from storage.errors import Conflict, Tombstoned
 from storage.identity import records
 from storage.identity.record_verification import WrongOwner
 from storage.identity.records import SelectionFence, SelectionMessage, TombstoneBody
-from storage.model import Memory, selection_of
+from storage.model import Memory, Scope, selection_of
 from storage.rows import tombstones
 from storage.rows.outbox import OutboxTopic
 from tests.postgres.erasure.test_holds import held_records, hold, rows
@@ -283,3 +287,81 @@ async def test_a_home_needs_no_key_to_select_a_held_memory_of_its_erased_agent(
         assert (given.found, len(given.tombstones)) == (2, 1)
         done = await requests.erase(peer.ctx, asked)
         assert await rows(peer) == [each.id for each in done.held] == [kept.id]
+
+
+async def claim(liar: ErasureNode, at: ErasureNode, scope: Scope, *stones: bytes) -> None:
+    """Send the fence of any selection, with any tombstones."""
+    node = liar.ctx.node
+    body = SelectionFence(selection=scope.id, hlc=bytes(8), origin=liar.id)
+    fence = records.sign_record(node.identity.private_key, records.DOMAIN_SELECTION, body)
+    wire = records.encode(SelectionMessage(fence=fence, tombstones=stones))
+    assert await accept_fence(at.ctx, wire, liar.id) == "applied"
+
+
+async def notify(liar: ErasureNode, at: ErasureNode, scope: Scope, issued: datetime) -> None:
+    """Send the notice that follows `claim`."""
+    node = liar.ctx.node
+    about = ScopeRef(scope.kind, node.handle(scope), 1)
+    notice = Notice(node.mesh_id, liar.id, about, 0, 0, EMPTY_ROOT, None, issued)
+    signed = seal(notice, node.keys.erasure_key()).to_bytes()
+    assert await accept_notice(at.ctx, signed, liar.id) == "applied"
+
+
+async def test_an_empty_selection_with_the_same_id_saves_no_copy_at_a_peer(
+    origin: ErasureNode, peer: ErasureNode, third: ErasureNode, tmp_path: Path
+) -> None:
+    p1 = await join([origin, peer, third])
+    memory = await remember(origin, await add_agent(origin, "a1", p1, [peer]), "ann", p1)
+    await copy_to(peer, memory)
+    done = await requests.erase(origin.ctx, selected(memory))
+    await claim(third, peer, selection_of([memory.id]))
+    await notify(third, peer, selection_of([memory.id]), third.wall())
+    await drive_all(peer)
+    await carry(origin, peer)
+    await carry(peer, origin)
+    assert await rows(peer) == []
+    documents = await bundle.collect(origin.ctx, done.erasure_id or "")
+    assert [predicate(one)["removed"]["pg.memories"]["n"] for one in documents["addenda"]] == [1]
+    assert verify(tmp_path / "files", documents).causes == []
+
+
+async def test_a_list_whose_id_a_member_used_for_other_memories_is_refused(
+    origin: ErasureNode, peer: ErasureNode
+) -> None:
+    p1 = await join([origin, peer])
+    memory = await remember(origin, await add_agent(origin, "a1", p1), "ann", p1)
+    await claim(peer, origin, selection_of([memory.id]))
+    with pytest.raises(Conflict, match=peer.id.hex()):
+        await requests.erase(origin.ctx, selected(memory))
+
+
+async def test_a_selection_does_not_reach_a_memory_of_another_project_that_arrives_later(
+    origin: ErasureNode, peer: ErasureNode
+) -> None:
+    """`origin` lies. It has the key of p1, and knows an id in p2."""
+    p1, p2 = await join([origin, peer]), await join([peer, origin], "p2")
+    memory = await remember(origin, await add_agent(origin, "a1", p2, [peer]), "ann", p2)
+    node, scope = origin.ctx.node, selection_of([bytes(16)])
+    stranger = replace(memory, agent_id=node.new_id())
+    await claim(
+        origin, peer, scope, sign_tombstone(node, origin.ctx.access.current, stranger, p1, 1).wire
+    )
+    await peer.db.transact(
+        tombstones.drop_others, (memory.id, node.handle(agent(memory.agent_id)), p2)
+    )
+    await copy_to(peer, memory)
+    await notify(origin, peer, scope, origin.wall())
+    await drive_all(peer)
+    assert [memory.id] == await rows(peer)
+
+
+async def test_the_date_of_a_notice_does_not_make_an_erasure_older_than_1970(
+    origin: ErasureNode, peer: ErasureNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await join([origin, peer])
+    scope = selection_of([bytes(16)])
+    await claim(origin, peer, scope)
+    monkeypatch.setattr("erasure.certificates.stamp", lambda _: "0001-01-01T00:00:00Z")
+    await notify(origin, peer, scope, origin.wall())
+    (listed,) = await requests.listing(peer.ctx)
+    assert datetime(1970, 1, 1, tzinfo=UTC) == listed["requested_at"]

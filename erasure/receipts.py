@@ -24,7 +24,7 @@ from erasure.offline.crosscheck import Crosscheck, SignedDocument
 from erasure.offline.report import Report
 from erasure.offline.schema import AddendumKind, Doc, ReceiptStatus, RecipientStatus
 from erasure.parts import Recipient
-from storage.model import NodeId
+from storage.model import NodeId, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows import erasures, peers
 from storage.rows.erasures import DocumentRow, ErasureRow, RecipientRow
@@ -181,7 +181,12 @@ async def _record_receipt(
     ):
         raise DocumentRefused("answers_another_notice")
     forwarded = {bytes.fromhex(one): "forwarded" for one in receipt.predicate["forwarded_to"]}
-    projects = ctx.access.current.projects.values()
+    projects = [
+        each
+        for each in ctx.access.current.projects.values()
+        if row.kind != ScopeKind.PROJECT  # only its members can verify the fence of a project
+        or row.handle == ctx.node.handle(Scope(ScopeKind.PROJECT, each.project_id))
+    ]
     if forwarded.keys() - {one for each in projects for one in (*each.nodes, *each.acl.retired)}:
         raise DocumentRefused("unknown_recipient")
     now = ctx.node.wall()

@@ -292,5 +292,6 @@ async def _record_peers(
     own = Signature(log_id(key), cosign(answer, key))
     back = replace(answer, signatures=(*answer.signatures, own)).to_bytes()
     asked = sha256(head.to_bytes()).digest()  # one answer to each message
+    await outbox.drop_other_heads(tx, peer, [asked, bytes.fromhex(log_id(key))])  # older answers
     await outbox.enqueue(tx, OutboxTopic.HEAD, [peer], asked, back, project_id=None, now=now)
     return verdict

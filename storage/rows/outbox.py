@@ -95,6 +95,11 @@ async def mark_revised(
     await tx.execute(SQL.mark_revised, peer=peer, memory_id=memory_id, version=version, now=now)
 
 
+async def drop_other_heads(tx: Tx, peer: NodeId, kept: Sequence[bytes]) -> None:
+    """Delete the ledger heads for a peer, except those whose subject is in `kept`."""
+    await tx.execute(SQL.delete_other_heads, peer=peer, kept=list(kept))
+
+
 async def make_due(tx: Tx, peer: NodeId, now: datetime) -> None:
     """End the back-off of a peer's frames, after it connected."""
     await tx.execute(SQL.make_due, peer=peer, now=now)

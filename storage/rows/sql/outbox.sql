@@ -40,6 +40,10 @@ RETURNING id;
 UPDATE outbox SET state = 'done', done_at = :now
 WHERE topic = 'gossip.revision' AND peer = :peer AND subject = :memory_id AND body <= :version AND state <> 'done';
 
+-- name: delete_other_heads
+-- Delete the ledger heads for a peer, except those about the given subjects.
+DELETE FROM outbox WHERE topic = 'ledger.head' AND peer = :peer AND subject <> ALL (:kept::bytea[]);
+
 -- name: make_due
 -- End the back-off of a peer's frames.
 UPDATE outbox SET not_before = :now WHERE peer = :peer AND state IN ('ready', 'sent') AND not_before > :now;

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from erasure import addenda, bundle, driver, receipts, requests
-from erasure.log_entries import log_id
+from erasure import addenda, bundle, driver, log_entries, receipts, requests, tree_heads
+from erasure.log_entries import LedgerKind, LogState, log_id
 from erasure.offline.schema import AddendumKind, RecipientStatus
 from erasure.offline.signed_json import Envelope, Signature, keyid, public_bytes, seal
 from erasure.parts import Recipient
@@ -20,7 +20,7 @@ from storage.identity.keyring import KeyStore
 from storage.identity.records import InvalidRecord
 from storage.rows import erasures, peers
 from tests.postgres.erasure.test_mesh import drive_all, shared_agent
-from tests.support.erasure_nodes import ErasureNode, agent, carry, request
+from tests.support.erasure_nodes import ErasureNode, agent, carry, join, project, request
 
 VALID = "Valid. What is still pending"
 
@@ -123,3 +123,31 @@ async def test_the_page_has_late_answers_and_what_a_peer_kept(
     assert b"has deleted its copies; a legal hold kept" in verified_page(files)
     files["receipts/lie.json"] = changed(origin, files["receipts/notices-0001.json"], status="<b>")
     assert b"<b>" not in verified_page(files)
+
+
+async def test_a_receipt_cannot_make_the_erasure_of_a_project_wait_for_an_outsider(
+    origin: ErasureNode, peer: ErasureNode, third: ErasureNode
+) -> None:
+    p1, _ = await shared_agent(origin, peer)
+    await join([origin, third], "p2")
+    await requests.erase(origin.ctx, request(project(p1)))
+    await carry(origin, peer)
+    await drive_all(peer)
+    true = await peer.one("SELECT body FROM outbox WHERE topic = 'erasure.document'")
+    lie = changed(peer, true, forwarded_to=[third.id.hex()])
+    verdict = await receipts.record_document(origin.ctx, peer.id, lie)
+    assert (verdict, await carry(origin, third)) == ("refused:unknown_recipient", [])
+    member = changed(peer, true, forwarded_to=[origin.id.hex()])
+    assert await receipts.record_document(origin.ctx, peer.id, member) == "accepted"
+
+
+async def test_a_member_that_acknowledges_no_answer_to_its_heads_has_one_waiting(
+    origin: ErasureNode, peer: ErasureNode
+) -> None:
+    await join([origin, peer])
+    _, state = log_entries.append(LogState(), LedgerKind.LOG_OPENED, peer.wall(), {})
+    for _ in range(3):
+        peer.wall.pass_(seconds=1)
+        head = log_entries.tree_head(state, peer.wall(), peer.ctx.node.keys.ledger_key())
+        await tree_heads.record_head(origin.ctx, peer.id, head.to_bytes())
+    assert await origin.one("SELECT count(*) FROM outbox") == 1

@@ -103,6 +103,7 @@ class EraseSelectionInput(RequestInput):
     """The memories and logged questions to erase, such as those about a person.
 
     `memories` are those that this node has, `elsewhere` those that only other nodes have.
+    A memory in both is erased at that node also if the copy here is gone.
     `not_searched` are nodes that can have more; the certificate names them.
     """
 
@@ -155,6 +156,7 @@ async def report_subject(call: Call, given: SubjectInput) -> SubjectAnswer[Subje
 
 async def erase_selection(call: Call, given: EraseSelectionInput) -> ErasureStatus:
     """Erase memories and logged questions at all nodes, or return the erasure of the same ones."""
+    given = await _without_needless_homes(call, given)
     elsewhere = [one for each in given.elsewhere for one in each.memories]
     ids = tuple(sorted({*given.memories, *elsewhere}))
     if not 0 < len(ids) <= MAX_SELECTED:
@@ -171,6 +173,21 @@ async def erase_selection(call: Call, given: EraseSelectionInput) -> ErasureStat
         not_found=await call.services.db.read(_count_unknown, sorted({*ids} - foreign)),
     )
     return await start_erasure(call, request, given)
+
+
+async def _without_needless_homes(call: Call, given: EraseSelectionInput) -> EraseSelectionInput:
+    """The input, with one of `memories` in `elsewhere` only if a member has it and this node not.
+
+    The home keeps a memory that was restricted, forgotten or made private after the search.
+    """
+    listed, members = {*given.memories}, {each.node_id for each in _other_members(call)}
+    here = await call.services.db.read(data_subjects.homes, given.memories)
+    elsewhere = []
+    for each in given.elsewhere:
+        needless = here.keys() if each.node_id in members else listed
+        if theirs := [one for one in each.memories if one not in needless]:
+            elsewhere.append(replace(each, memories=theirs))
+    return replace(given, elsewhere=elsewhere)
 
 
 async def _with_derived(tx: Tx, call: Call, ids: Sequence[MemoryId]) -> tuple[MemoryId, ...]:

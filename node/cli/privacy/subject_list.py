@@ -79,12 +79,16 @@ class SubjectList:
         }
 
     def parts(self, size: int) -> Iterator[tuple[list[str], dict[str, list[str]]]]:
-        """Yield batches of up to `size` ids: those of the queried node, and the rest by node."""
+        """Yield batches of up to `size` ids: those of the queried node, and the rest by node.
+
+        A copy is also listed with its home, if that was searched: the copy may be gone by now.
+        """
         ids = iter(sorted(self.found))
+        searched = {node_id for node_id in [*self.nodes][1:] if self.nodes[node_id].get("searched")}
         while part := [*islice(ids, size)]:
             elsewhere: dict[str, list[str]] = {}
             for each in part:
-                for place in filter(None, self.found[each]):
+                for place in filter(None, self.found[each] | ({self.homes.get(each)} & searched)):
                     elsewhere.setdefault(place, []).append(each)
             yield [each for each in part if None in self.found[each]], elsewhere
 

@@ -282,3 +282,16 @@ async def test_a_consent_ends_with_the_permission_and_the_refusing_node_stays_pe
     allow(port, office)
     await until(lambda: port_is("acked"), "the receipt")
     assert not await port.has(private.id)
+
+
+async def test_the_home_of_a_listed_copy_is_needed_only_when_the_copy_is_gone(town: Town) -> None:
+    office, port, project = await office_and_port(town)
+    docker, clerk = await port.agent("docker", SHIPS, project), await office.agent("c", "", project)
+    gone = await port.remember(docker, f"{ANN} is ill", visibility=Visibility.PRIVATE)
+    here = await office.remember(clerk, f"{ANN} sings", visibility=Visibility.PRIVATE)
+    homes = [
+        MemoriesElsewhere(node_id=port.id, memories=[gone.id, here.id]),
+        MemoriesElsewhere(node_id=b"\xee" * 16, memories=[here.id]),  # no member any more
+    ]
+    given = EraseSelectionInput(memories=[gone.id, here.id], elsewhere=homes, dry_run=True)
+    assert {port.id.hex(): 1} == (await run(office, ERASE_SELECTION, given)).plan["elsewhere"]

@@ -113,3 +113,18 @@ def test_only_memories_count_towards_those_that_a_search_shows(
         done = CliRunner().invoke(cli, ["subject", "search", "ann", "--json", "--url", url])
     shown = json.loads(done.stdout)
     assert ([each["id"] for each in shown["memories"]], shown["more"]) == ([OWN, FOREIGN], more)
+
+
+@pytest.mark.parametrize(("searched", "elsewhere"), [(True, {THERE: [COPY]}), (False, {})])
+def test_a_copy_is_also_listed_with_its_home_if_that_was_searched(
+    tmp_path: Path, searched: bool, elsewhere: dict[str, list[str]]
+) -> None:
+    lines = [
+        {"id": COPY, "node_id": THERE},
+        {"id": OWN, "node_id": HERE},
+        {"kind": "node", "node_id": HERE, "searched": True},
+        {"kind": "node", "node_id": THERE, "searched": searched},
+    ]
+    file = tmp_path / "ann.jsonl"
+    file.write_text("\n".join(map(json.dumps, lines)))
+    assert [([COPY, OWN], elsewhere)] == [*read_list(file).parts(2)]

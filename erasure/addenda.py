@@ -134,9 +134,9 @@ def _cleared(ctx: ErasureContext, before: Pending, removed_at: datetime, today: 
     stance, until = before.stance, before.clear_after
     window = ctx.settings.backup_window_ms
     if stance == "undeclared" and window is not None:
-        until = (removed_at + timedelta(milliseconds=window)).date() if window else today
-        stance = "beyond-use"
-    if stance == "beyond-use" and until is not None and until <= today:
+        until = (removed_at + timedelta(milliseconds=window)).date() if window else None
+        stance = "beyond-use" if window else "none"
+    if stance == "beyond-use" and until is not None and until < today:
         stance, until = "none", None
     return Pending((), stance, until)
 

@@ -16,6 +16,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from erasure import addenda, tree_heads
 from erasure.addenda import LateChange
+from erasure.certificates import read
 from erasure.erasure_context import ErasureContext, State, StillRunning, reached
 from erasure.issue import SERVER_LOG
 from erasure.offline.schema import AddendumKind
@@ -51,12 +52,14 @@ async def clean(ctx: ErasureContext, erasure_id: str) -> int:
     """Rewrite the database files, and sign addenda for the pending items that this resolves.
 
     The rewrite also covers the certified erasures among the newest 200; each gets its addenda.
-    Returns the number of addenda of the given erasure, 0 when nothing has changed. Tables are
-    locked while they are rewritten. Inaccessible files of an external server are listed in
-    `not_covered`. Raises NotFound, StillRunning, FilesKept.
+    Returns the number of addenda of the given erasure, 0 when nothing has changed. An erasure that
+    removes more records meanwhile, as after the release of a hold, gets none. Tables are locked
+    while they are rewritten. Inaccessible files of an external server are listed in `not_covered`.
+    Raises NotFound, StillRunning, FilesKept.
     """
-    left = await ctx.db.read(_left, ctx, erasure_id)
-    others = await ctx.db.read(_others_with_old_bytes, ctx, erasure_id) if left else []
+    others = await ctx.db.read(_others_with_old_bytes, ctx, erasure_id)
+    removals = {one: await ctx.db.read(_removals, ctx, one) for one in (erasure_id, *others)}
+    left = await ctx.db.read(_left, ctx, erasure_id) or bool(others)
     evidence: list[Evidence] = []
     not_covered = set(ctx.not_covered)
     if left:
@@ -72,8 +75,8 @@ async def clean(ctx: ErasureContext, erasure_id: str) -> int:
         not_covered=tuple(not_covered),
     )
     key = await trio.to_thread.run_sync(ctx.node.keys.erasure_key)
-    signed = [await ctx.db.transact(_sign, ctx, one, key, change) for one in (erasure_id, *others)]
-    for one, count in zip((erasure_id, *others), signed, strict=True):
+    signed = [await ctx.db.transact(_sign, ctx, one, n, key, change) for one, n in removals.items()]
+    for one, count in zip(removals, signed, strict=True):
         if count:
             await tree_heads.publish(ctx, one)
     return signed[0]
@@ -97,11 +100,28 @@ async def _others_with_old_bytes(tx: Tx, ctx: ErasureContext, erasure_id: str) -
     return [one for one in ids if one != erasure_id and await _left(tx, ctx, one)]
 
 
+async def _removals(tx: Tx, ctx: ErasureContext, erasure_id: str) -> int:
+    """The number of this node's addenda that removed records."""
+    return sum(
+        bool(read(one.envelope).predicate["removed"])
+        for one in await erasures.documents(tx, erasure_id)
+        if one.doc == "addendum" and one.node_id == ctx.node.node_id
+    )
+
+
 async def _sign(
-    tx: Tx, ctx: ErasureContext, erasure_id: str, key: Ed25519PrivateKey, change: LateChange
+    tx: Tx,
+    ctx: ErasureContext,
+    erasure_id: str,
+    removals: int,
+    key: Ed25519PrivateKey,
+    change: LateChange,
 ) -> int:
+    """Sign the addenda, unless records were removed after `removals` were counted."""
     row = await erasures.lock(tx, erasure_id)
-    return 0 if row is None else await addenda.add(tx, ctx, row, key, change)
+    if row is None or await _removals(tx, ctx, erasure_id) != removals:
+        return 0
+    return await addenda.add(tx, ctx, row, key, change)
 
 
 async def _rewrite_tables(

@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import Any
 
 import pytest
 import trio
 
-from erasure import physical, requests
+from erasure import driver, physical, requests
 from erasure.erasure_context import StillRunning
 from erasure.issue import ONE_ROLE
 from erasure.offline.report import PendingKind
 from erasure.settings import ErasureSettings
 from storage.postgres.embedded import EmbeddedServer
 from storage.rows.maintenance import rewrite
+from tests.postgres.erasure.test_holds import hold
 from tests.postgres.erasure.test_mesh import drive_all
 from tests.support.erasure_nodes import (
     ErasureNode,
@@ -88,3 +90,67 @@ async def test_a_running_erasure_has_no_physical_end(origin: ErasureNode) -> Non
         assert isinstance(started, str)
         with pytest.raises(StillRunning):
             await physical.clean(origin.ctx, started)
+
+
+@pytest.fixture
+def no_rewrite(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Leave the files as they are, for tests of what is signed."""
+
+    async def skip(*_: object) -> None:
+        pass
+
+    monkeypatch.setattr(physical, "_rewrite_tables", skip)
+    monkeypatch.setattr(physical, "_renew_log", skip)
+
+
+async def erased(node: ErasureNode, name: str, *, held: bool = False) -> str:
+    """The id of the erasure of a new agent with one memory."""
+    owner = await add_agent(node, name)
+    memory = await remember(node, owner, "a note")
+    if held:
+        await hold(node, memory_id=memory.id)
+    done = await requests.erase(node.ctx, request(agent(owner), request_id=name))
+    return done.erasure_id or ""
+
+
+async def pending(node: ErasureNode, erasure_id: str) -> Any:
+    """What the newest document of an erasure names as pending."""
+    found = await requests.status(node.ctx, erasure_id)
+    return predicate([found.certificate, *found.addenda][-1])["pending"]
+
+
+@pytest.mark.usefixtures("no_rewrite")
+async def test_records_released_during_a_rewrite_stay_pending(
+    origin: ErasureNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def release(*_: object) -> None:
+        await origin.sql("UPDATE erasure_holds SET released_at = now()")
+        await driver.resume(origin.ctx)
+
+    with trio.fail_after(LIMIT):
+        erasure_id = await erased(origin, "a1", held=True)
+        monkeypatch.setattr(physical, "_renew_log", release)
+        await physical.clean(origin.ctx, erasure_id)
+        assert "pg.heap" in (await pending(origin, erasure_id))["physical"]
+
+
+@pytest.mark.usefixtures("no_rewrite")
+async def test_backups_are_pending_until_their_last_day_has_passed(origin: ErasureNode) -> None:
+    with trio.fail_after(LIMIT):
+        origin.ctx.settings = ErasureSettings(backup_window_ms=86_400_000)
+        erasure_id, stances = await erased(origin, "a1"), []
+        for _ in range(2):
+            origin.wall.pass_(days=1)
+            await physical.clean(origin.ctx, erasure_id)
+            stances.append((await pending(origin, erasure_id))["backups"]["stance"])
+        assert stances == ["beyond-use", "none"]
+
+
+@pytest.mark.usefixtures("no_rewrite")
+async def test_a_run_for_a_finished_erasure_ends_those_that_wait(origin: ErasureNode) -> None:
+    with trio.fail_after(LIMIT):
+        first = await erased(origin, "a1")
+        await physical.clean(origin.ctx, first)
+        second = await erased(origin, "a2")
+        await physical.clean(origin.ctx, first)
+        assert (await pending(origin, second))["physical"] == []

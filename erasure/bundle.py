@@ -15,6 +15,7 @@ from erasure.certificates import read
 from erasure.erasure_context import ErasureContext, Role, State, reached
 from erasure.log_entries import LedgerKind
 from erasure.offline import hashes, signed_json
+from erasure.offline.crosscheck import still_held
 from erasure.offline.log_range import write_range
 from erasure.offline.signed_json import Envelope, keyid, public_bytes
 from erasure.offline.trust import KeyRole
@@ -83,6 +84,16 @@ async def read_part(tx: Tx, first: int, limit: int | None) -> list[bytes]:
         raise NotFound(f"the ledger has no entry {first}")
     rows = await ledger.page(tx, first - 1, limit)
     return list(write_range(first, before, [row.payload for row in rows]))
+
+
+async def is_held_by_peers(tx: Tx, own: NodeId, erasure_id: str) -> bool:
+    """Whether a legal hold keeps records at another node, according to its signed documents."""
+    rows = [one for one in await erasures.documents(tx, erasure_id) if one.node_id != own]
+    later = [read(one.envelope) for one in rows if one.doc == "addendum"]
+    return any(
+        still_held(receipt.predicate, (a.predicate for a in later if a.subject == receipt.sha256))
+        for receipt in (read(one.envelope) for one in rows if one.doc == "receipt")
+    )
 
 
 async def prove_inclusion(

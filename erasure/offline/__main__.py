@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 import io
 import json
+import os
 import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -68,7 +69,7 @@ def main(arguments: Sequence[str] | None = None, command: str | None = None) -> 
         sys.stdout.reconfigure(errors="backslashreplace")  # for characters the terminal lacks
     options = vars(_parser(command).parse_args(arguments))
     as_json = options.pop("json")
-    if options["cert"].is_dir():
+    if os.path.isdir(options["cert"]):  # noqa: PTH112 (Path.is_dir raises OSError)
         options |= _documents(options["cert"], options)
     try:
         from erasure.offline.verify import verify_files
@@ -96,7 +97,7 @@ def _documents(folder: Path, given: Mapping[str, Any]) -> dict[str, Path]:
     found = {"cert": folder / "certificate.json"}
     for name, file in FILES.items():
         place = folder / file
-        if given.get(name) is None and place.exists():
+        if given.get(name) is None and os.path.exists(place):  # noqa: PTH110
             found[name] = place
     return found
 

@@ -9,6 +9,7 @@ all peers. An addendum is a later addition to a certificate or receipt.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -56,6 +57,14 @@ class SignedDocument:
         return str(self.predicate["node_id"])
 
 
+def still_held(receipt: dict[str, Any], addenda: Iterable[dict[str, Any]]) -> int:
+    """The number of records that a receipt retains and none of its addenda has released."""
+    released = [one["removed"] for one in addenda if one["kind"] == AddendumKind.HOLD_RELEASE]
+    held: int = sum(tier["retained"] for tier in receipt["tiers"].values())
+    held -= sum(tier["n"] for removed in released for tier in removed.values())
+    return max(held, 0)
+
+
 @dataclass(slots=True)
 class Crosscheck:
     """The documents of one erasure."""
@@ -96,6 +105,17 @@ class Crosscheck:
         found = [self.certificate, *self.receipts.values()]
         found += [one for chain in self.addenda.values() for one in chain]
         return found if self.closure is None else [*found, self.closure]
+
+    @property
+    def held_by_peers(self) -> dict[str, int]:
+        """The number of records that a legal hold still keeps, by the peers that have any."""
+        held = {
+            node_id: still_held(
+                receipt.predicate, (one.predicate for one in self.addenda.get(node_id, ()))
+            )
+            for node_id, receipt in sorted(self.receipts.items())
+        }
+        return {node_id: n for node_id, n in held.items() if n}
 
     def check(self) -> None:
         """Compare all documents; adds errors and pending items to the report."""
@@ -305,6 +325,8 @@ class Crosscheck:
                 missing[node_id] = entry["until"]
                 continue
             final.add(node_id)
+            if entry["status"] == RecipientStatus.EXPELLED:
+                self.report.notes.append(f"node {node_id} was expelled, and may still have copies")
             if entry["status"] in _RECEIPT_STATUS and node_id not in self.receipts:
                 self.report.add_pending(
                     PendingKind.RECEIPT, "the receipt was not given", node_id=node_id

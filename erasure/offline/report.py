@@ -103,7 +103,8 @@ class PendingItem:
 class Report:
     """Errors, pending items, notes, and facts that the certificate states.
 
-    `records` has the certificate's counts as human-readable lines.
+    `records` has the certificate's counts as human-readable lines. `not_covered` has the places
+    that any of the documents excludes.
     """
 
     causes: list[Cause] = field(default_factory=list)
@@ -111,6 +112,7 @@ class Report:
     notes: list[str] = field(default_factory=list)
     facts: dict[str, Json] = field(default_factory=dict)
     records: list[str] = field(default_factory=list)
+    not_covered: list[str] = field(default_factory=list)
 
     def add_error(self, verdict: Verdict, document: str, message: str) -> None:
         """Add an error; at most 500 are stored."""

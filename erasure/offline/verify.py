@@ -82,6 +82,11 @@ def verify_files(
     )
 
 
+def _not_covered(signed: SignedDocument) -> list[str]:
+    """The places that a document excludes; in a closure the field is unknown and unchecked."""
+    return [] if signed.doc is Doc.CLOSURE else [*signed.predicate.get("not_covered", ())]
+
+
 class _Verification:
     def __init__(self, report: Report) -> None:
         self.report = report
@@ -112,7 +117,6 @@ class _Verification:
             self.report.add_error(Verdict.WRONG, "closure", "is required and was not given")
         if certificate is None:
             return self.report
-        self._add_summary(certificate)
         documents = Crosscheck(certificate, self.report)
         for folder, label, wanted in (
             (receipts, "receipts", (Doc.RECEIPT, Doc.NOTICE)),
@@ -127,6 +131,7 @@ class _Verification:
             if signed is not None:
                 documents.add(signed)
         documents.check()
+        self._add_summary(documents)
         self._check_ledger(documents, proof, head, log)
         if opening is not None:
             self._check_opening(certificate, opening)
@@ -310,8 +315,12 @@ class _Verification:
                 Verdict.WRONG, "opening", "the leaf is not under the root of its tier"
             )
 
-    def _add_summary(self, certificate: SignedDocument) -> None:
+    def _add_summary(self, documents: Crosscheck) -> None:
+        certificate = documents.certificate
         stated = certificate.predicate
+        self.report.not_covered = sorted(
+            {place for one in documents.documents for place in _not_covered(one)}
+        )
         tiers, request, software = stated["tiers"].values(), stated["request"], stated["software"]
         self.report.facts = {
             "erasure": stated["erasure_id"],
@@ -330,12 +339,13 @@ class _Verification:
             "found": sum(entry["found"] for entry in tiers),
             "unreachable now": sum(entry["n"] for entry in tiers),
             "under a legal hold": sum(entry["retained"] for entry in tiers),
+            "under a legal hold at other nodes": sum(documents.held_by_peers.values()),
             "kept": "; ".join(
                 f"{one['n']} {one['what']} ({one['why']}; {one['until']})"
                 for one in stated["retained"]
             ),
             "recipients": stated["recipients"]["n"],
-            "not covered": ", ".join(stated["not_covered"]),
+            "not covered": ", ".join(self.report.not_covered),
         }
         self.report.records = [
             "records found, by tier, each with the level of its deletion:",

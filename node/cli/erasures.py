@@ -88,6 +88,10 @@ def find_pending(node: Node, answer: dict[str, Any]) -> list[str]:
         raise Failure("the node's documents cannot be read") from error
     documents.check()
     held = [f"memory {one['id']}: legal hold {one['hold']}" for one in answer.get("held") or ()]
+    held += [
+        f"{number} records at node {node_id}: legal hold"
+        for node_id, number in documents.held_by_peers.items()
+    ]
     return [*held, *(item.text for item in report.pending)]
 
 

@@ -81,7 +81,7 @@ def certificate_page(
         ("", _facts((kind, PENDING_ITEMS[kind]) for kind in kinds)),
         ("Contradictions", _list(f"{one.document}: {one.message}" for one in report.causes)),
         ("Kept on purpose", _list(map(_retained_text, stated["retained"]))),
-        ("What no node can search", _list(stated["not_covered"])),
+        ("What no node can search", _list(report.not_covered)),
         ("How to check it", _verification_help(stated, report)),
     )
     state = STATES.get(report.verdict, "The documents contradict each other: do not rely on them.")

@@ -356,7 +356,7 @@ async def test_a_node_that_a_late_receipt_names_is_notified_and_named_by_no_adde
 
 
 async def test_a_memory_under_a_legal_hold_at_a_peer_is_in_its_receipt(
-    origin: ErasureNode, peer: ErasureNode
+    origin: ErasureNode, peer: ErasureNode, tmp_path: Path
 ) -> None:
     with trio.fail_after(LIMIT):
         _, a1 = await shared_agent(origin, peer)
@@ -377,10 +377,13 @@ async def test_a_memory_under_a_legal_hold_at_a_peer_is_in_its_receipt(
         receipt = predicate(documents["receipts"][peer.id.hex()])
         assert receipt["tiers"]["pg.memories"]["retained"] == 1
         assert (await requests.status(origin.ctx, done.erasure_id or "")).state == "closed"
+        assert await origin.db.read(bundle.is_held_by_peers, origin.id, done.erasure_id or "")
+        assert verify(tmp_path / "held", documents).facts["under a legal hold at other nodes"] == 2
 
         await peer.sql("UPDATE erasure_holds SET released_at = now()")
         await driver.resume(peer.ctx)
         await carry(peer, origin)
+        assert not await origin.db.read(bundle.is_held_by_peers, origin.id, done.erasure_id or "")
 
         assert await peer.one("SELECT count(*) FROM memories") == 0
         late = await requests.status(origin.ctx, done.erasure_id or "")

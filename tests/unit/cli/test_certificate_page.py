@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from pathlib import Path
 
+from erasure.certificates import seal
 from erasure.offline import signed_json
 from node.subjects.certificate_page import certificate_page
 from tests.unit.erasure import example
@@ -52,3 +54,11 @@ def test_no_value_of_a_document_becomes_markup(tmp_path: Path) -> None:
     page = page_of(folder)
     assert "<script" not in page
     assert page.count("&lt;script&gt;alert(1)") >= 3
+
+
+def test_the_page_and_the_report_name_what_an_addendum_does_not_cover(tmp_path: Path) -> None:
+    folder, place = Folder(tmp_path), "copies of the write-ahead log"
+    late = replace(example.addendum_2(), not_covered=(place,))
+    folder.files["addenda/2.json"] = seal(late, example.key("erasure_origin")).to_bytes()
+    assert place in str(folder.list_again().verify().facts["not covered"])
+    assert f"<li>{place}</li>" in page_of(folder)

@@ -13,6 +13,7 @@ import pytest
 from erasure import log_entries
 from erasure.certificates import seal
 from erasure.offline import hashes, signed_json
+from erasure.offline.__main__ import main
 from erasure.offline.crosscheck import Crosscheck, SignedDocument
 from erasure.offline.report import PendingKind, Report
 from erasure.offline.schema import AddendumKind, ReceiptStatus, RecipientStatus
@@ -178,6 +179,13 @@ def test_an_unreachable_recipient_is_pending_until_it_is_expelled(folder: Folder
     folder.files["addenda/3.json"] = seal(expelled, example.key("erasure_origin")).to_bytes()
     report = folder.list_again().verify()
     assert (report.exit_code, report.causes) == (0, [])
+    assert f"node {D} was expelled, and may still have copies" in report.notes
+
+
+def test_a_name_that_no_file_can_have_is_malformed() -> None:
+    with pytest.raises(SystemExit) as ended:
+        main(["x" * 300, "--trust", "trust.json"])
+    assert ended.value.code == 4
 
 
 def test_a_partial_receipt_is_pending_with_its_tiers(folder: Folder) -> None:

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from datetime import datetime, timedelta
+from datetime import UTC, datetime
 from typing import Annotated, Any, ClassVar, Final
 
 from pydantic import Field
 
-from erasure import requests
+from erasure import bundle, requests
 from erasure.erasure_context import State
-from erasure.offline.schema import BASES
+from erasure.offline.schema import BASES, RecipientStatus
 from erasure.requests import ErasureStatus
 from node.access.tokens import Permission
 from node.operations.erasures import READERS, find_request
@@ -113,11 +113,16 @@ class RequestFile:
 
     request: SubjectRequest
     erasures: Sequence[ErasureStatus]
+    is_held_by_peers: bool  # a legal hold keeps records at another node
 
     @property
     def is_erased(self) -> bool:
-        """Whether all erasures are closed: the final status of every peer is signed."""
-        return all(each.state == State.CLOSED for each in self.erasures)
+        """Whether all erasures are closed, and every peer has confirmed that it has no copies."""
+        confirmed = (RecipientStatus.ACKED, RecipientStatus.NEVER_HAD)
+        return all(
+            each.state == State.CLOSED and all(status in confirmed for _, status in each.recipients)
+            for each in self.erasures
+        )
 
 
 async def add_request(call: Call, given: NewRequestInput) -> SubjectRequest:
@@ -144,7 +149,9 @@ async def get_request(call: Call, given: RequestNumber) -> RequestFile:
     """A request, and the state of the erasures for it."""
     found = await call.services.db.read(find_request, given.id)
     statuses = [await requests.status(call.services.erasure, one) for one in found.erasures]
-    return RequestFile(found, statuses)
+    own, read = call.services.local.node_id, call.services.db.read
+    held = [await read(bundle.is_held_by_peers, own, one) for one in found.erasures]
+    return RequestFile(found, statuses, any(held))
 
 
 async def change_request(call: Call, given: ChangeRequestInput) -> SubjectRequest:
@@ -193,9 +200,12 @@ async def _change(tx: Tx, given: ChangeRequestInput, now: datetime) -> SubjectRe
 def _check_extension(found: SubjectRequest, due: datetime, now: datetime) -> None:
     if found.extension_reason is not None:
         raise Conflict("the time was extended before")
-    if now > found.due_at:
+    today, due_day, new_day, last_day = (
+        each.astimezone(UTC).date() for each in (now, found.due_at, due, found.last_at)
+    )
+    if today > due_day:
         raise Conflict(f"the request was due on {found.due_at:%Y-%m-%d}; answer it now")
-    if not found.due_at < due < found.last_at + timedelta(days=1):
+    if not due_day < new_day <= last_day:
         raise InvalidInput(
             f"due_date must be after {found.due_at:%Y-%m-%d}, until {found.last_at:%Y-%m-%d}"
         )

@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from datetime import timedelta
 from typing import Any
 
 import pytest
 
 from erasure import driver
+from erasure.requests import ErasureStatus
+from node.http.privacy.answer_letter import letter
+from node.operations.erasures import find_request
+from node.operations.subject_requests import RequestFile
 from node.workers.gauges import measure
 from storage.model import id_text
 from tests.postgres.test_status_problems import problems
@@ -92,6 +98,39 @@ async def test_answered_requests_and_released_holds_end_with_their_time(edge: Ed
     assert (await edge.world.retention().sweep())["registersPurged"] == 2
     assert [each["request"] for each in await listed(edge, "requests")] == [2]
     assert [each["hold"] for each in await listed(edge, "holds")] == [2]
+
+
+async def test_a_request_is_not_late_on_its_due_day(edge: Edge) -> None:
+    wall = edge.services.local.wall
+    due = (await add(edge, received=f"{wall():%Y-%m-%d}"))["due_at"][:10]
+    while f"{wall():%Y-%m-%d}" < due:
+        edge.world.pass_time(days=1)
+    assert [*await problems(edge)] == ["request_due_soon"]
+    later = f"{wall() + timedelta(days=1):%Y-%m-%d}"
+    assert await change(edge, 1, due_date=later, extension_reason="archives") == (200, "")
+
+
+async def test_an_extension_ends_with_the_last_day_of_three_months(edge: Edge) -> None:
+    await add(edge, received=(edge.services.local.wall() - timedelta(seconds=1)).isoformat())
+    last = (await edge.services.db.read(find_request, 1)).last_at
+    statuses = [
+        (await change(edge, 1, due_date=f"{day:%Y-%m-%d}", extension_reason="archives"))[0]
+        for day in (last + timedelta(days=1), last)
+    ]
+    assert statuses == [400, 200]
+
+
+async def test_the_letter_names_peers_that_hold_records_or_did_not_confirm(edge: Edge) -> None:
+    await add(edge, "gdpr-17-1-b")
+    asked = replace(await edge.services.db.read(find_request, 1), decision="granted")
+
+    def text(status: str, *, held: bool = False) -> str:
+        closed = ErasureStatus("er_1", "closed", recipients=((bytes(16), status),))
+        return letter(RequestFile(asked, [closed], held), asked.received_at)
+
+    statuses = ("acked", "never_had", "unreachable", "expelled", "partial")
+    assert [*statuses[2:]] == [each for each in statuses if "not confirmed" in text(each)]
+    assert "keep records" in text("acked", held=True)
 
 
 async def listed(edge: Edge, what: str) -> list[dict[str, Any]]:

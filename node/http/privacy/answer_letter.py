@@ -104,6 +104,8 @@ def _erasures(found: RequestFile) -> Iterator[str]:
     if held:
         why = "; ".join(sorted({GROUNDS.get(ground or "", "[reason]") for ground in held.values()}))
         yield f"We keep {len(held)} records for now, because {why}. We delete them afterwards."
+    if found.is_held_by_peers:
+        yield "Some of our systems keep records for now, because [reason]. We delete them later."
     if not found.is_erased:
         yield (
             "Some of our systems have not confirmed the deletion yet. We will tell you if one of "

@@ -41,9 +41,10 @@ UPDATE subject_requests SET erasures = erasures || :erasure_id::text
 WHERE number = :number AND NOT :erasure_id::text = ANY (erasures);
 
 -- name: waiting
--- Unanswered requests by due date; `due_soon` once four fifths of their time have passed.
+-- Unanswered requests by due date; `due_soon` once four fifths of their time have passed, `overdue`
+-- once the due day has ended in UTC.
 SELECT number, due_at,
-       CASE WHEN due_at <= :now THEN 'overdue'
+       CASE WHEN (due_at AT TIME ZONE 'UTC')::date < (:now::timestamptz AT TIME ZONE 'UTC')::date THEN 'overdue'
             WHEN :now - received_at >= (due_at - received_at) * 0.8 THEN 'due_soon'
             ELSE 'open' END AS state
 FROM subject_requests WHERE decided_at IS NULL ORDER BY due_at, number LIMIT :limit;

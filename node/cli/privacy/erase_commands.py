@@ -109,7 +109,8 @@ def _erase_command(kind: str) -> click.Command:
     @click.option(
         "--assert-absent",
         is_flag=True,
-        help="If the node has no data of it: certify that, instead of the error `not found`.",
+        help="If the node has no data of this id: sign that, instead of the error `not found`. "
+        "--json prints the statement; `mnemesh verify` does not read it.",
     )
     @erase_options
     @with_node

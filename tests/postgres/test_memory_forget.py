@@ -513,3 +513,11 @@ async def test_a_held_memory_is_not_recovered(world: World) -> None:
     with pytest.raises(StateConflict) as caught:
         await ending.recover(world.context, agent, memory.id)
     assert caught.value.status == "held"
+
+
+async def test_the_history_has_a_deleted_text_as_it_was_given(world: World) -> None:
+    agent = await world.agent("a1")
+    memory = await world.store(agent, "if x:\n    y()")
+    await ending.soft_delete(world.context, agent, [memory.id])
+    text = await world.value("SELECT old_content FROM memory_history WHERE event = 'deleted'")
+    assert text == "if x:\n    y()"

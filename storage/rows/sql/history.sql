@@ -8,7 +8,7 @@ VALUES (:memory_id, :agent_id, :project_id, :event, :old_content, :new_content,
 -- name: insert_deletions
 -- Append a `deleted` event with the present text for each of these memories.
 INSERT INTO memory_history (memory_id, agent_id, project_id, event, old_content, changed_by, reason, created_at)
-SELECT id, agent_id, project_id, 'deleted', content, :changed_by, :reason, :created_at
+SELECT id, agent_id, project_id, 'deleted', coalesce(original, content), :changed_by, :reason, :created_at
 FROM memories WHERE id = ANY (:ids::bytea[]) ORDER BY id;
 
 -- name: of_memory

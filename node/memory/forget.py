@@ -323,14 +323,15 @@ async def _under_new_id(
 
 async def _check_recoverable(tx: Tx, context: MemoryContext, row: Memory) -> None:
     now = context.now()
-    if row.deleted_at is None:
+    is_expired = row.expires_at is not None and row.expires_at <= now
+    if row.deleted_at is None and not is_expired:
         raise StateConflict("not_deleted", "the memory is not deleted")
     if await tombstones.under_hold(tx, [row.id]):
         raise StateConflict("held", "the memory is under a hold")
     window = timedelta(milliseconds=context.settings.soft_deleted_ttl_ms)
-    if now - row.deleted_at > window:
+    if row.deleted_at is not None and now - row.deleted_at > window:
         raise StateConflict("retention_expired", f"Recover window expired ({window.days} days)")
-    if row.expires_at is not None and row.expires_at <= now:
+    if is_expired:
         raise StateConflict("expired", "the memory has expired")
     equal = await memories.find_duplicate(tx, row)
     if equal is not None:

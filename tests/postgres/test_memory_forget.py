@@ -521,3 +521,14 @@ async def test_the_history_has_a_deleted_text_as_it_was_given(world: World) -> N
     await ending.soft_delete(world.context, agent, [memory.id])
     text = await world.value("SELECT old_content FROM memory_history WHERE event = 'deleted'")
     assert text == "if x:\n    y()"
+
+
+async def test_recover_names_an_expiry_before_retention_has_run(world: World) -> None:
+    agent = await world.agent("a1")
+    memory = await world.store(
+        agent, "for a minute", expires_at=world.now[0] + timedelta(minutes=1)
+    )
+    world.pass_time(minutes=2)
+    with pytest.raises(StateConflict) as refused:
+        await ending.recover(world.context, agent, memory.id)
+    assert refused.value.status == "expired"

@@ -136,6 +136,7 @@ def _entries(
         return
     origin = origin or origin_of(file.path)
     used, positions = Counter[str](), Counter[str]()
+    taken = set[str]()
     for number, each in enumerate(chain(reader.read(file), [None])):
         if each is None:
             if number == 0:
@@ -155,13 +156,25 @@ def _entries(
             if sequence.startswith("#"):
                 sequence = f"{origin}{sequence}"
             source = label(f"{sequence}#{each.key or ' > '.join(each.titles) or _digest(each)}")
-            used[source] += 1
             if not {"sequence", "position"} & body.keys():
                 body |= {"sequence": label(sequence), "position": positions[sequence]}
                 positions[sequence] += 1
             body["source_type"] = body.get("source_type", "file")
-            body["source_id"] = source if used[source] == 1 else f"{source}.{used[source]}"
+            body["source_id"] = _unique_id(source, used, taken)
         yield ImportItem(f"{name}{each.at}", body)
+
+
+def _unique_id(source: str, used: Counter[str], taken: set[str]) -> str:
+    """Take the first free one of `source`, `source.2`, ...; `used` has the last number of each.
+
+    The second part of a section `1.0` and a section `1.0.2` would otherwise replace each other.
+    """
+    while True:
+        used[source] += 1
+        name = source if used[source] == 1 else f"{source}.{used[source]}"
+        if name not in taken:
+            taken.add(name)
+            return name
 
 
 def origin_of(file: Path) -> str:

@@ -559,3 +559,10 @@ def test_each_import_has_a_progress_file_until_it_is_deleted(tmp_path: Path) -> 
     (file,) = [tmp_path / "x"]
     file.write_text("x")
     assert ProgressFile(["c"], file).read() == ImportProgress()
+
+
+@pytest.mark.parametrize("titles", [("1.0.2", "1.0", "1.0"), ("1.0", "1.0", "1.0.2")])
+def test_no_two_sections_have_one_source(tmp_path: Path, titles: tuple[str, ...]) -> None:
+    (tmp_path / "news.md").write_text("".join(f"# {title}\ntext\n" for title in titles))
+    found = [one.body["source_id"] for one in items(tmp_path) if isinstance(one, ImportItem)]
+    assert len(set(found)) == 3

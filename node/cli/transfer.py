@@ -53,7 +53,7 @@ def _format_of(piped: Path) -> str:
 def _encoding(context: click.Context, option: click.Parameter, name: str | None) -> str | None:
     try:
         b"  ".decode(name or "utf-8", "ignore")
-    except LookupError:
+    except (LookupError, UnicodeError):
         text = f"{name!r} is no known encoding; windows-1252, iso-8859-15 and utf-16-le are some"
         raise click.BadParameter(text, context, option) from None
     return name

@@ -27,6 +27,10 @@ class FileFormat:
             yield from import_module(f"{__package__}.{self.module}").read(file)
         except OSError as error:
             yield Fault("", f"cannot be read: {error.strerror}")
+        except RecursionError:
+            yield Fault("", "is nested too deeply")
+        except ValueError as error:  # of a parser or a codec, such as for 5,000 digits
+            yield Fault("", f"cannot be parsed: {error}")
 
 
 FORMATS: Final = {

@@ -20,6 +20,8 @@ _PARSER: Final = MarkdownIt("commonmark").enable("table").disable("inline")
 _ANCHOR: Final = re.compile(r"\{[#.:][^{}]*\}$")
 _TAGS: Final = re.compile(r"<!--.*?-->|(<!--.*)|<[^<>]*>", re.DOTALL)
 """Comments and tags. Group 1 is a comment that is never closed, which counts as text."""
+_LINE_END: Final = re.compile(r"\n|\r(?!\n)")
+"""Where the parser ends a line; notebook cells and HTML entities can have a bare `\\r`."""
 _ITEMS: Final = ("list_item_open", "tr_open")
 _KINDS: Final = {
     "fence": Kind.CODE,
@@ -55,7 +57,7 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
 
 def parts_of(text: str, skipped: int = 0) -> Iterator[Heading | Block]:
     """Yield the headings and blocks of a text; `skipped` offsets their line numbers."""
-    lines = text.split("\n")
+    lines = _LINE_END.split(text)
     env: dict[str, Any] = {}
     tokens = _PARSER.parse(text, env)
     top_level = [at for at, token in enumerate(tokens) if token.level == 0 and token.map]

@@ -123,7 +123,8 @@ def split(
             blocks = [*blocks, *section.bare]
         for group in _packed(blocks, enough):
             text = "".join(block.text + "\n" * (block.blanks + 1) for block in group)
-            yield Piece(f":{group[0].line}", text.rstrip(), section.path)
+            if text := text.rstrip():  # a part of a long line can be blank
+                yield Piece(f":{group[0].line}", text, section.path)
 
 
 def _sections(parts: Sequence[Heading | Block], titles: tuple[str, ...]) -> list[_Section]:

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
-from bs4 import BeautifulSoup, Tag
+from bs4 import BeautifulSoup, ParserRejectedMarkup, Tag
 from markdownify import ATX, MarkdownConverter
 
 from node.cli.readers.markdown import parts_of
@@ -62,7 +62,11 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
     text, faults = file.read_text()
     yield from faults
     markup = text if "<" in text else f"<p>{text}</p>"  # else it is taken for a file name
-    page = BeautifulSoup(markup, "html.parser")
+    try:
+        page = BeautifulSoup(markup, "html.parser")
+    except ParserRejectedMarkup:
+        yield Fault("", "is not valid HTML")
+        return
     for place, what in _EXPORTS.items():
         if page.select_one(place):
             yield Skipped(f"is {what} in HTML; export it again in the format JSON")

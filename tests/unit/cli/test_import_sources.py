@@ -140,7 +140,7 @@ def test_without_its_encoding_a_file_gives_whole_memories_or_none(tmp_path: Path
 
 
 def test_an_unknown_encoding_is_an_error_of_the_option(tmp_path: Path) -> None:
-    for name in ("latin1000", "hex"):
+    for name in ("latin1000", "hex", "idna"):
         answer = CliRunner().invoke(cli, ["import", str(tmp_path), "--encoding", name])
         assert f"'{name}' is no known encoding" in answer.stderr
 
@@ -566,3 +566,28 @@ def test_no_two_sections_have_one_source(tmp_path: Path, titles: tuple[str, ...]
     (tmp_path / "news.md").write_text("".join(f"# {title}\ntext\n" for title in titles))
     found = [one.body["source_id"] for one in items(tmp_path) if isinstance(one, ImportItem)]
     assert len(set(found)) == 3
+
+
+UNPARSABLE = {
+    "a.html": "<p>one</p><![foo bar]>",
+    "b.html": f"<p>&#{'9' * 5000};</p>",
+    "c.md": f"+++\nx = {'[' * 3000}\n+++\ntext",
+}
+
+
+@pytest.mark.parametrize("name", UNPARSABLE)
+def test_a_file_that_its_parser_rejects_stops_no_other(tmp_path: Path, name: str) -> None:
+    (tmp_path / name).write_text(UNPARSABLE[name])
+    (tmp_path / "z.txt").write_text("last")
+    assert contents(items(tmp_path))[-1] == "last"
+
+
+def test_a_bare_return_in_a_cell_ends_a_line(tmp_path: Path) -> None:
+    cell = {"cell_type": "markdown", "source": ["a\r\rb\r\r# c\rd"]}
+    (tmp_path / "a.ipynb").write_text(json.dumps({"cells": [cell]}))
+    assert contents(items(tmp_path)) == ["a\n\nb", "c\n\nd"]
+
+
+def test_a_long_run_of_blanks_is_no_fault(tmp_path: Path) -> None:
+    (tmp_path / "a.txt").write_text(f"a{' ' * 5000}b")
+    assert faults(items(tmp_path)) == {}

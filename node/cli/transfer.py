@@ -5,7 +5,6 @@ from __future__ import annotations
 import hashlib
 import os
 import shutil
-import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict
 from pathlib import Path
@@ -30,22 +29,25 @@ PIPE: Final = Path("-")
 """The SOURCE argument for standard input."""
 
 
-def _keep_input() -> Path:
-    """Copy standard input to a temporary file, since an import may read it twice."""
+def _keep_input(pipe: Path) -> Path:
+    """Copy standard input or another pipe to a temporary file, since it may be read twice."""
     folder = click.get_current_context().with_resource(TemporaryDirectory(prefix="mnemesh-"))
-    file = Path(folder) / "standard input"
-    with file.open("wb") as copy:
-        shutil.copyfileobj(sys.stdin.buffer, copy)
+    file = Path(folder) / ("standard input" if pipe == PIPE else pipe.name)
+    with click.open_file(str(pipe), "rb") as stream, file.open("wb") as copy:
+        shutil.copyfileobj(stream, copy)
     return file
 
 
 def _origin_of(piped: Path) -> str:
     """An origin derived from the content, so that different input replaces no earlier import."""
     with piped.open("rb") as stream:
-        return f"{piped.name} {hashlib.file_digest(stream, 'sha256').hexdigest()[:16]}"
+        return f"standard input {hashlib.file_digest(stream, 'sha256').hexdigest()[:16]}"
 
 
-def _format_of(piped: Path) -> str:
+def _format_of(piped: Path) -> str | None:
+    """The format by the first byte; None if the suffix names one."""
+    if piped.suffix.lower() in BY_SUFFIX:
+        return None
     with piped.open("rb") as stream:
         return "jsonl" if stream.read(1) == b"{" else "text"
 
@@ -153,11 +155,13 @@ def import_files(
         raise click.UsageError("--agent and --as exclude each other")
     extras = {"project": project, "type": kind, "tags": list(tags)}
 
-    piped = _keep_input() if PIPE in sources else PIPE
+    copies = {
+        each: _keep_input(each) for each in dict.fromkeys(sources) if each == PIPE or each.is_fifo()
+    }
 
     def items() -> Iterator[Entry]:
         for source in sources:
-            if source == PIPE:
+            if piped := copies.get(source):
                 chosen = format_ or _format_of(piped)
                 yield from read_items(piped, extras, chosen, encoding, _origin_of(piped))
             else:
@@ -173,7 +177,7 @@ def import_files(
         return
     assert node is not None
     address = url or (os.environ.get("MNEMESH_URL") if path is None else None)
-    places = [str(source if source == PIPE else source.resolve()) for source in sources]
+    places = [str(source if source in copies else source.resolve()) for source in sources]
     place = address or str(find_workspace(path).root)
     key = [place, agent, adopter, extras, format_, encoding, places]
     progress = ProgressFile(key)

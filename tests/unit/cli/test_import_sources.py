@@ -591,3 +591,13 @@ def test_a_bare_return_in_a_cell_ends_a_line(tmp_path: Path) -> None:
 def test_a_long_run_of_blanks_is_no_fault(tmp_path: Path) -> None:
     (tmp_path / "a.txt").write_text(f"a{' ' * 5000}b")
     assert faults(items(tmp_path)) == {}
+
+
+def test_a_named_pipe_is_read_like_standard_input() -> None:
+    reader, writer = os.pipe()
+    os.write(writer, b'{"content": "x"}\n')
+    os.close(writer)
+    command = ["import", f"/dev/fd/{reader}", "--format", "jsonl", "--dry-run"]
+    answer = CliRunner().invoke(cli, [*command, "--url", "http://127.0.0.1:1"])
+    os.close(reader)
+    assert (answer.stdout[:14], answer.stderr) == ("would import 1", "")

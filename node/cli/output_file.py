@@ -53,6 +53,9 @@ def _checked(context: click.Context, option: click.Parameter, output: Path | Non
 
 
 def _refuse_existing(path: Path, *, force: bool) -> None:
+    # /dev/stdout is a link, to a regular file if the output is redirected.
+    if path.exists() and (not path.is_file() or path.parent.resolve() == Path("/dev")):
+        raise Failure(f"{path} is not a regular file")
     if not force and os.path.lexists(path):
         raise Failure(f"{path} exists; --force replaces it")
 

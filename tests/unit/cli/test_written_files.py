@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import stat
 from base64 import b64encode
 from pathlib import Path
@@ -185,3 +186,11 @@ def test_text_for_people_has_no_control_characters(
         done = run(*command, "--url", url)
     assert "owned" in done.output
     assert [sign for sign in done.output if not sign.isprintable() and sign != "\n"] == []
+
+
+def test_force_replaces_no_device_or_pipe(tmp_path: Path) -> None:
+    place = tmp_path / "pipe"
+    os.mkfifo(place)
+    with a_node_that_says([(200, [{"content": "x"}])]) as (url, _):
+        done = run("export", "-o", str(place), "--force", "--url", url)
+    assert (done.stderr, place.is_fifo()) == (f"Error: {place} is not a regular file\n", True)

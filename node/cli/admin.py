@@ -290,12 +290,23 @@ def _minute(time: str | None) -> str:
 @json_option
 @with_node
 def retention_run(node: Node, as_json: bool) -> None:
-    """Delete now what is older than its retention, without waiting for the next run."""
+    """Delete now what is older than its retention, without waiting for the next run.
+
+    A run deletes at most retention.batch_limit rows of each kind, and says what is still due. Exit
+    code 1 when a step failed.
+    """
     answer = node.post("/api/repair/retention-sweep")
     if as_json:
         print_json(answer)
     else:
         print_pairs(answer.items())
+    if answer["failedSteps"]:
+        raise Failure(f"steps failed: {', '.join(answer['failedSteps'])}; see the node's log")
+    rows = node.get("/api/retention")["retention"]
+    if due := sum(one["due"] - one["held"] for one in rows if one["due"]):
+        click.echo(
+            f"{due} rows are still due; run it again, or raise retention.batch_limit", err=True
+        )
 
 
 COMMANDS = (token, reload, audit, retention)

@@ -209,3 +209,19 @@ def test_the_status_has_a_line_for_each_figure_of_the_disk(monkeypatch: pytest.M
 @pytest.mark.parametrize("url", ["HTTP://h:1", "h:1/"])
 def test_the_scheme_of_a_url_has_any_case_or_is_left_out(url: str) -> None:
     assert node_api.open_node(None, url, None).url == "http://h:1"
+
+
+def test_a_failed_step_of_retention_is_an_error() -> None:
+    with a_node_that_says([(200, [{"failedSteps": ["history"]}])]) as (url, _):
+        done = CliRunner().invoke(cli, ["retention", "run", "--url", url])
+    assert (done.exit_code, done.stderr) == (
+        1,
+        "Error: steps failed: history; see the node's log\n",
+    )
+
+
+def test_a_run_of_retention_says_what_is_still_due() -> None:
+    left = {"retention": [{"due": 440, "held": 5}, {"due": None, "held": None}]}
+    with a_node_that_says([(200, [{"failedSteps": []}]), (200, [left])]) as (url, _):
+        done = CliRunner().invoke(cli, ["retention", "run", "--url", url])
+    assert (done.exit_code, done.stderr.split(";")[0]) == (0, "435 rows are still due")

@@ -7,6 +7,7 @@ they use 4 for wrong arguments and 7 for a node that cannot be reached.
 from __future__ import annotations
 
 import errno
+import math
 import sys
 from collections.abc import Callable, Iterable
 from difflib import get_close_matches
@@ -24,6 +25,7 @@ UNREACHABLE: Final = 2
 ERASURE_USAGE: Final = 4
 ERASURE_UNREACHABLE: Final = 7
 ERASURE_COMMANDS: Final = frozenset({"erase", "erasure", "certificate", "verify", "ledger"})
+NOT_UTF8: Final = "an argument has characters that are not UTF-8 text"
 
 
 class Failure(click.ClickException):
@@ -32,6 +34,18 @@ class Failure(click.ClickException):
     def __init__(self, message: str, exit_code: int = ERROR) -> None:
         super().__init__(safe(message))
         self.code = exit_code
+
+
+class NumberRange(click.FloatRange):
+    """A FloatRange that refuses `nan`, which passes every comparison with a bound."""
+
+    def convert(
+        self, value: Any, param: click.Parameter | None, ctx: click.Context | None
+    ) -> float:
+        number: float = super().convert(value, param, ctx)
+        if math.isnan(number):
+            self.fail("nan is not a number", param, ctx)
+        return number
 
 
 class CommandGroup(click.Group):
@@ -53,6 +67,11 @@ class CommandGroup(click.Group):
             code = ERROR
         except MnemeshError as error:
             click.echo(f"Error: {safe(error)}", err=True)
+            code = ERROR
+        except UnicodeEncodeError as error:
+            if not "\udc80" <= error.object[error.start] <= "\udcff":  # undecodable bytes
+                raise
+            click.echo(f"Error: {NOT_UTF8}", err=True)
             code = ERROR
         except OSError as error:
             if error.filename is None and error.errno != errno.ENOSPC:

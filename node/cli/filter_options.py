@@ -8,6 +8,7 @@ from typing import Any, Final, TypeVar
 
 import click
 
+from node.cli.command_group import NumberRange
 from node.cli.times import utc_time
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -76,7 +77,7 @@ _OPTIONS = (
     click.option("--until", callback=utc_time, metavar="TIME", help="Created before TIME."),
     click.option(
         "--importance-min",
-        type=click.FloatRange(0, 1),
+        type=NumberRange(0, 1),
         metavar="0..1",
         help="With at least this importance.",
     ),

@@ -202,6 +202,8 @@ def restore(
 
     if finish == (folder is not None):
         raise click.UsageError("give either DIR or --finish")
+    if finish and as_json:
+        raise click.UsageError("--json prints the manifest of DIR; --finish has none")
     if folder is None:
         _run_offline(path, _finish_restore, not alone)
         click.echo(f"next: {with_path('mnemesh up', find_workspace(path))}")

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import click
 
-from node.cli.command_group import Failure, agent_option, json_option
+from node.cli.command_group import Failure, NumberRange, agent_option, json_option
 from node.cli.filter_options import filter_options, metadata_option, query_filters
 from node.cli.node_api import Node, print_json, with_node
 from node.cli.terminal import MEMORY_HEADS, memory_rows, next_page, print_pairs, safe, table
@@ -38,7 +38,7 @@ _VERSION: Final = re.compile("[0-9a-f]{16}")
 )
 @click.option(
     "--importance",
-    type=click.FloatRange(0, 1),
+    type=NumberRange(0, 1),
     metavar="0..1",
     help="How much it matters; `recall --importance-min` leaves out what matters less.",
 )
@@ -265,7 +265,7 @@ def _version(context: click.Context, option: click.Parameter, text: str | None) 
 @click.option("--no-tags", is_flag=True, help="Remove all tags.")
 @click.option("--add-tag", multiple=True, metavar="TAG", help="Add a tag; repeatable.")
 @click.option("--remove-tag", multiple=True, metavar="TAG", help="Remove a tag; repeatable.")
-@click.option("--importance", type=click.FloatRange(0, 1), metavar="0..1", help="New importance.")
+@click.option("--importance", type=NumberRange(0, 1), metavar="0..1", help="New importance.")
 @click.option(
     "--pinned/--not-pinned", default=None, help="Mark it as pinned, for `recall --pinned`, or not."
 )

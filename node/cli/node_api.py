@@ -18,6 +18,7 @@ import httpx
 
 from node.cli.command_group import (
     ERASURE_UNREACHABLE,
+    NOT_UTF8,
     UNREACHABLE,
     Failure,
     is_erasure_command,
@@ -36,7 +37,6 @@ BUSY: Final = (LIMITED, 503)
 RETRY_S: Final = 600.0
 """Seconds for which a request is retried after a BUSY status or a timeout."""
 MAX_PAUSE_S: Final = 60.0
-NOT_UTF8: Final = "an argument has characters that are not UTF-8 text"
 START_S: Final = 30.0
 """Seconds to wait for a starting node to publish its address."""
 MAX_DAEMON_FILE: Final = 1 << 16  # bytes

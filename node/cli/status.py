@@ -15,6 +15,7 @@ from node.cli.command_group import (
     UNREACHABLE,
     CommandGroup,
     Failure,
+    NumberRange,
     json_option,
     node_options,
     path_option,
@@ -32,7 +33,7 @@ PAUSE_S: Final = 0.1
 @click.command()
 @click.option(
     "--wait",
-    type=click.FloatRange(min=0),
+    type=NumberRange(min=0),
     is_flag=False,
     flag_value=WAIT_S,
     metavar="[SECONDS]",

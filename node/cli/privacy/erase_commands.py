@@ -13,7 +13,7 @@ from typing import Any, Final, TypeVar
 
 import click
 
-from node.cli.command_group import ERASURE_USAGE, CommandGroup, Failure, json_option
+from node.cli.command_group import ERASURE_USAGE, CommandGroup, Failure, NumberRange, json_option
 from node.cli.erasures import CERTIFIED, checked, find_erasure, print_erasure, state_of
 from node.cli.node_api import LONG_TIMEOUT_S, Node, read_json, with_node
 from node.cli.privacy.subject_list import list_at
@@ -64,7 +64,7 @@ _OPTIONS: Final = (
     ),
     click.option(
         "--timeout",
-        type=click.FloatRange(min=0),
+        type=NumberRange(min=0),
         default=WAIT_S,
         show_default=True,
         help="Seconds to wait; the erasure continues after them.",

@@ -225,3 +225,17 @@ def test_a_run_of_retention_says_what_is_still_due() -> None:
     with a_node_that_says([(200, [{"failedSteps": []}]), (200, [left])]) as (url, _):
         done = CliRunner().invoke(cli, ["retention", "run", "--url", url])
     assert (done.exit_code, done.stderr.split(";")[0]) == (0, "435 rows are still due")
+
+
+@pytest.mark.parametrize(
+    ("command", "text"),
+    [
+        (("remember", "x", "--importance", "nan"), "nan is not a number"),
+        (("agent", "report", "caf\udce9"), "not UTF-8 text"),
+        (("restore", "--finish", "--json"), "--finish has none"),
+    ],
+)
+def test_an_unusable_argument_is_named(command: tuple[str, ...], text: str, tmp_path: Path) -> None:
+    env = {"MNEMESH_URL": "http://127.0.0.1:1", "HOME": str(tmp_path)}
+    done = CliRunner(env=env).invoke(cli, command)
+    assert (done.exit_code, done.stderr[-len(text) - 1 :]) == (1, f"{text}\n")

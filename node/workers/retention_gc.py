@@ -355,6 +355,12 @@ class Retention:
             self._failed(step, error, report)
             return False
         report.removed[step] = removed
+        if removed >= self._limit and step in CATEGORIES.values():
+            log.warning(
+                "a step of retention reached retention.batch_limit, and the rest waits for the "
+                "next run; raise the limit if this repeats",
+                extra={"data": {"step": step}},
+            )
         self.last_success[step] = self._node.wall()
         if self._metrics is not None:
             self._metrics.removed_total.labels(step).inc(removed)

@@ -102,6 +102,16 @@ async def test_a_run_removes_no_more_than_its_batch(world: World) -> None:
     assert counts == [5, 5, 2, 0]
 
 
+async def test_a_full_batch_is_a_warning(world: World, caplog: pytest.LogCaptureFixture) -> None:
+    world.retention_settings = replace(world.retention_settings, batch_limit=1)
+    await deleted(world, await world.agent("a1"), "one")
+    world.pass_time(days=31)
+    for _ in range(2):
+        await world.retention().sweep()
+    full = [vars(one)["data"] for one in caplog.records if "batch_limit" in one.getMessage()]
+    assert full == [{"step": "soft_deleted"}]
+
+
 async def test_the_oldest_go_first(world: World) -> None:
     agent = await world.agent("a1")
     world.retention_settings = replace(world.retention_settings, batch_limit=1)

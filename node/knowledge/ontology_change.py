@@ -25,7 +25,7 @@ from node.memory.memory_writer import (
 )
 from node.memory.soft_delete import soft_delete_rows
 from storage.errors import Conflict, InvalidInput, NotFound
-from storage.model import AgentId, AgentProfile, Memory, MemoryId, find_id, id_text
+from storage.model import AgentId, AgentProfile, Memory, MemoryId, Visibility, find_id, id_text
 from storage.postgres.pool import Tx
 from storage.rows import memories, tombstones
 from storage.rows.knowledge.claims import Claim
@@ -247,6 +247,8 @@ class OntologyChange:
         draft = replace(self.statement.draft, source_type="ontology", source_id=operation, **fields)
         if self.source is not None:
             draft = replace(draft, expires_at=self.source.expires_at)
+            if self.source.visibility is not Visibility.GLOBAL:
+                draft = replace(draft, visibility=Visibility.PRIVATE)
         prepared = replace(self.statement, draft=draft)
         made = await new_row(self.tx, self.context, prepared, self.epochs, self.now)
         memory = made.memory

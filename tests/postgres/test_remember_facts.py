@@ -16,7 +16,7 @@ from node.memory.forget import forget, soft_delete
 from node.memory.modify import Changes, modify
 from storage.errors import NotFound
 from storage.item_values import ITEM
-from storage.model import AgentProfile
+from storage.model import AgentProfile, ReadPolicy
 from tests.postgres.test_ontology_changes import asked, change
 from tests.support.memory import World
 from tests.support.port import Port, port
@@ -252,3 +252,13 @@ async def test_texts_are_forgotten_while_their_entity_is_written(world: World) -
                 nursery.start_soon(forget, world.context, ann, [row.id])
     found = await navigation.read_graph(world.context, ann, navigation.summary, "Zephyr")
     assert (found.aspects, found.attributes, found.mentions) == (8, 8, 0)
+
+
+async def test_a_claim_of_a_private_text_is_private(edge: Edge) -> None:
+    project = await edge.world.project("red")
+    for name in ("ann", "bob"):
+        await edge.world.agent(name, ReadPolicy.SHARED, project_id=project)
+    await remember(edge, agent_id="ann", visibility="private", facts=FACTS | {"apply": True})
+    for path in ("/api/memories", "/api/knowledge/constellation"):
+        seen = [(await edge.get(f"{path}?agent_id={name}")).text for name in ("ann", "bob")]
+        assert [HOME["value"] in text for text in seen] == [True, False], path

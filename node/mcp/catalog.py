@@ -77,7 +77,7 @@ _TAGS: Final = _list(_text(), 32)
 _IMPORTANCE: Final = {"type": "number", "minimum": 0, "maximum": 1}
 _ID: Final = _text("Id of a memory")
 _TIME: Final = "ISO 8601 with time zone"
-_MEMORY: Final = {
+MEMORY_FIELDS: Final = {
     "content": _text("One fact, complete in itself"),
     "type": _text("fact, decision, preference, task, ...", default="fact"),
     "tags": _TAGS,
@@ -99,7 +99,7 @@ _ITEM: Final = {
     "type": "object",
     "properties": {
         name: {key: value for key, value in shape.items() if key not in ("description", "default")}
-        for name, shape in _MEMORY.items()
+        for name, shape in MEMORY_FIELDS.items()
     },
     "required": ["content"],
     "additionalProperties": False,
@@ -118,7 +118,7 @@ TOOLS: Final = (
     ToolDescription(
         "remember",
         "Store one memory. An equal one is not stored twice.",
-        {**_MEMORY, "facts": _FACTS},
+        {**MEMORY_FIELDS, "facts": _FACTS},
         ("content",),
         writes=True,
     ),

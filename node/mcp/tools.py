@@ -16,7 +16,7 @@ import msgspec
 from node.access.tokens import Permission
 from node.http import problems, views
 from node.knowledge.remember_facts import WithFacts
-from node.mcp.catalog import TOOLS
+from node.mcp.catalog import MEMORY_FIELDS, TOOLS
 from node.mcp.knowledge_tools import propose_fact, show_knowledge
 from node.mcp.tool_call import ToolAnswer, ToolCall
 from node.memory.memory_writer import RememberResult
@@ -127,11 +127,19 @@ async def _run(call: ToolCall, name: str, arguments: Mapping[str, Any]) -> ToolA
     tool = next((each for each in TOOLS if each.name == name), None)
     if tool is None:
         raise InvalidInput(f"unknown tool: {printable_name(name)}")
+    return await HANDLERS[name](call, _declared(arguments, tool.fields))
+
+
+def _declared(arguments: Mapping[str, Any], fields: Mapping[str, Any]) -> dict[str, Any]:
+    """The arguments that are not None. Raises InvalidInput for one that is not among `fields`.
+
+    Operations have more fields, such as `agent_id`, which a model must not set.
+    """
     given = {key: value for key, value in arguments.items() if value is not None}
     for key in given:
-        if key not in tool.fields:
+        if key not in fields:
             raise InvalidInput(f"unknown field: {printable_name(key)}")
-    return await HANDLERS[name](call, given)
+    return given
 
 
 # --- write ----------------------------------------------------------------------------------------
@@ -155,7 +163,9 @@ async def _remember_many(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     items = given.get("memories")
     if not isinstance(items, list) or not 1 <= len(items) <= MAX_ITEMS:
         raise InvalidInput(f"memories must have 1 to {MAX_ITEMS} items")
-    drafts = [_draft(each) if isinstance(each, dict) else each for each in items]
+    drafts = [
+        _draft(_declared(each, MEMORY_FIELDS)) if isinstance(each, dict) else each for each in items
+    ]
     outcomes: Sequence[Outcome] = await call.run(REMEMBER_BATCH, {"memories": drafts})
     results = [
         _stored(call, each) if isinstance(each, RememberResult) else problems.body_of(each)
@@ -183,7 +193,7 @@ async def _forget(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
 
 def _draft(given: Mapping[str, Any]) -> dict[str, Any]:
     """The input of `remember`, with `ttl_days` converted to `ttl_seconds`."""
-    draft = {name: value for name, value in given.items() if value is not None}
+    draft = dict(given)
     days = int_if_integral(draft.pop("ttl_days", None))
     if days is None:
         return draft

@@ -294,3 +294,10 @@ async def test_every_tool_but_propose_fact_is_marked_idempotent(served: Edge) ->
         listed = (await client.list_tools()).tools
     others = [one.name for one in listed if one.annotations and not one.annotations.idempotent_hint]
     assert others == ["propose_fact"]
+
+
+async def test_a_model_cannot_store_memories_as_another_agent(edge: Edge) -> None:
+    await edge.world.agent("ann")
+    given = {"memories": [{"content": "planted", "agent_id": "ann"}]}
+    answer = await tool(edge, "remember_many", given, place="/mcp?agent=default")
+    assert answer == {"error": "unknown field: agent_id", "code": "invalid"}

@@ -98,8 +98,10 @@ async def _body(request: Request) -> bytes:
         return b""
     is_a2a = request.headers.get("content-type", "").startswith(A2A_JSON)
     raw = await read_body(request, A2A_JSON if is_a2a else JSON, MAX_BODY)
-    outside_strings = raw.replace(rb"\\", b"").replace(rb"\"", b"").split(b'"')[::2]
-    if sum(part.count(b",") for part in outside_strings) >= MAX_VALUES:
+    if b"\x00" in raw:  # UTF-16 or UTF-32, which the SDK reads and the count below does not
+        raise WrongMediaType("the body must be UTF-8")
+    outside_strings = b"".join(raw.replace(rb"\\", b"").replace(rb"\"", b"").split(b'"')[::2])
+    if sum(map(outside_strings.count, b",[{")) >= MAX_VALUES:
         raise BodyTooLarge(f"the body has more than {MAX_VALUES} values")
     return raw
 

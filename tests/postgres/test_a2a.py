@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import sys
 from collections.abc import AsyncIterator
 from contextlib import aclosing
@@ -270,7 +271,7 @@ async def test_what_would_stop_all_requests_is_refused_before_it_is_read(
     """The SDK takes seconds for a body of many values, in the loop that answers everybody."""
     caplog.set_level("CRITICAL", logger="a2a")  # as in a node: the SDK logs what clients send
     text = '{"text": ",, \\" ,,"}'
-    for count, status in ((5_000, 200), (10_001, 413)):
+    for count, status in ((4_000, 200), (5_001, 413)):
         parts = ", ".join([text] * count)
         raw = f'{{"message": {{"messageId": "1", "role": 1, "parts": [{parts}]}}}}'
         headers = {"Content-Type": "application/json", "A2A-Version": "1.0"}
@@ -416,3 +417,14 @@ async def test_one_token_leaves_open_tasks_for_others(
     for who, code in (("a", ""), ("a", "conflict"), ("b", ""), ("c", "conflict")):
         token = edge.token("readonly", {"agent": "bob"}, id=who)
         assert refused_for(await task(edge, "watch", {}, token=token)) == code, who
+
+
+async def test_nesting_and_other_encodings_do_not_hide_values(edge: Edge) -> None:
+    nested = json.dumps({"x": [[[[[0]]]]] * 2_500}).encode()
+    wide = json.dumps({"\u2200": [0] * 10_001}, ensure_ascii=False).encode("utf-16")
+    headers = {"Content-Type": "application/json", "A2A-Version": "1.0"}
+    place = "/a2a/rest/message:send"
+    answers = [
+        await edge.request("POST", place, content=raw, headers=headers) for raw in (nested, wide)
+    ]
+    assert [each.status_code for each in answers] == [413, 415]

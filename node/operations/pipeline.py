@@ -85,7 +85,12 @@ async def settle_decision(call: Call, given: SettleInput) -> DecisionWithMemorie
 PIPELINE_STATE: Final = Operation("pipeline_state", Permission.DIAGNOSTICS, Nothing, pipeline_state)
 RETRY_JOBS: Final = Operation("retry_jobs", Permission.ADMIN, Nothing, retry_jobs, rate="admin")
 LIST_DECISIONS: Final = Operation(
-    "list_decisions", Permission.RECALL, DecisionListInput, page_of_decisions, reach="within"
+    "list_decisions",
+    Permission.RECALL,
+    DecisionListInput,
+    page_of_decisions,
+    rate="recall",
+    reach="within",
 )
 SETTLE_DECISION: Final = Operation(
     "settle_decision",

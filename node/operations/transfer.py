@@ -312,4 +312,6 @@ CHECK_IMPORT: Final = Operation(
     rate="recall",
     reach="within",
 )
-WATCH: Final = Operation("watch", Permission.RECALL, WatchInput, watch, reach="within")
+WATCH: Final = Operation(
+    "watch", Permission.RECALL, WatchInput, watch, rate="recall", reach="within"
+)

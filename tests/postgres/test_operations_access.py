@@ -386,3 +386,9 @@ def test_a_need_that_is_no_permission_is_denied() -> None:
 
     with pytest.raises(AccessDenied):
         authorize(Credential("a", "admin", frozenset(), "all"), Unknown())
+
+
+def test_reads_of_memories_count_against_a_rate_limit() -> None:
+    reads = [route.operation for route in ALL_ROUTES if route.operation.need == "recall"]
+    unlimited = {each.name for each in reads if each.rate is None}
+    assert {"list_agents", "get_agent", "agent_identity", "list_projects"} == unlimited

@@ -156,7 +156,10 @@ async def get_items(call: Call, given: GetItemsInput) -> list[FoundItem]:
     """Items by key; missing ones are left out."""
     keys = list(dict.fromkeys(each.place for each in given.keys))
     found = await item_store.get(
-        call.services.memory, call.agent(given.agent_id), keys, refresh=given.refresh_ttl
+        call.services.memory,
+        call.agent(given.agent_id),
+        keys,
+        refresh=given.refresh_ttl and _may_write(call),
     )
     return [found[key] for key in keys if key in found]
 
@@ -179,7 +182,7 @@ async def search_items(call: Call, given: SearchItemsInput) -> list[FoundItem]:
         conditions=given.filter or None,
         limit=given.limit,
         offset=given.offset,
-        refresh=given.refresh_ttl,
+        refresh=given.refresh_ttl and _may_write(call),
     )
 
 
@@ -196,6 +199,10 @@ async def list_namespaces(call: Call, given: NamespacesInput) -> list[tuple[str,
         limit=given.limit,
         offset=given.offset,
     )
+
+
+def _may_write(call: Call) -> bool:
+    return Permission.REMEMBER in call.credential.permissions
 
 
 PUT_ITEMS: Final = Operation(

@@ -299,3 +299,16 @@ async def test_an_erasure_takes_all_items(port: Port) -> None:
     erasure_id = await erased(edge, "bob")
     assert (await edge.get(f"/api/erasures/{erasure_id}")).json()["state"] == "closed"
     assert await edge.world.value("SELECT count(*) FROM memories WHERE content_hash <> ''") == 0
+
+
+async def test_a_token_that_only_reads_extends_no_lifetime(port: Port) -> None:
+    edge = port.edge
+    token = edge.token("readonly", {"agent": "default"})
+    async with port.client() as client:
+        await client.put_item("cache", "a", {"v": "short"}, ttl_s=60)
+        edge.world.pass_time(seconds=50)
+        keys = {"keys": [{"namespace": ["cache"], "key": "a"}]}
+        for path, body in (("/api/items/get", keys), ("/api/items/search", {})):
+            assert len((await edge.post(path, body, token=token)).json()["items"]) == 1
+        edge.world.pass_time(seconds=11)
+        assert await client.get_item("cache", "a") is None

@@ -293,13 +293,14 @@ async def _recover(
     tx: Tx, context: MemoryContext, agent: AgentProfile, memory_id: MemoryId, actor: str
 ) -> tuple[Memory, set[AgentId]]:
     rows = await _own_rows(tx, agent, [memory_id])
-    if not rows:
+    stone = await tombstones.get(tx, memory_id)
+    if not rows or (stone is not None and stone.cause == "erase"):
         raise NotFound("memory not found")
     old, now = rows[0], context.now()
     await _check_recoverable(tx, context, old)
     # A forgotten memory whose row was kept by a hold has no vector, and is not found.
     vector = await memories.vector_of(tx, old.id, context.embedder.model_id)
-    if await tombstones.existing(tx, [old.id]):
+    if stone is not None:
         old = await _under_new_id(tx, context, old, vector)
     await history.record(tx, old, "recovered", now=now, changed_by=actor, new_content=old.content)
     return await revise(tx, context, old, replace(old, deleted_at=None, updated_by=actor), vector)

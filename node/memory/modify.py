@@ -373,6 +373,7 @@ async def _modifiable(
         row.kind is not MemoryKind.CELL
         or row.deleted_at is not None
         or (row.expires_at is not None and row.expires_at <= context.now())
+        or await tombstones.existing(tx, [row.id])  # erased; the row is held or not yet removed
     ):
         raise NotFound("memory not found")
     if row.superseded_by is not None:

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import pytest
 import trio
 
 from erasure import bundle, driver, legal_holds, requests, supplement
+from node.memory.forget import recover, soft_delete
+from node.memory.modify import Changes, modify
 from node.subjects.certificate_page import verified_page
+from storage.errors import NotFound
 from storage.model import MemoryId, selection_of
 from storage.rows.privacy.holds import HoldFacts
 from tests.postgres.test_ontology_changes import change
@@ -82,3 +86,23 @@ async def test_a_name_goes_when_the_hold_on_its_last_memory_ends(edge: Edge) -> 
     await supplement.remove_released(ctx, erasure_id)
     assert await tables_with(world, "alice|bergen|harbour") == []
     assert b"Valid." in verified_page(await bundle.read_files(ctx, erasure_id))
+
+
+async def test_a_deleted_memory_is_not_recovered_while_it_is_erased(world: World) -> None:
+    """It would get a new id, which is not in the list."""
+    a1 = await world.agent("a1")
+    ids = ((await world.store(a1, TEXT)).id,)
+    await soft_delete(world.context, a1, ids)
+    await requests.intend(world.services.erasure, request(selection_of(ids), memories=ids))
+    with pytest.raises(NotFound):
+        await recover(world.context, a1, *ids)
+
+
+async def test_modify_does_not_return_an_erased_memory_that_a_hold_keeps(world: World) -> None:
+    a1 = await world.agent("a1")
+    held = await world.store(a1, TEXT)
+    facts = HoldFacts(ground="gdpr-17-3-e", placed_by="file 1", review_at=None)
+    await legal_holds.place(world.services.erasure, [held.id], facts)
+    await erase(world, held.id)
+    with pytest.raises(NotFound):
+        await modify(world.context, a1, held.id, Changes(pinned=True))

@@ -14,6 +14,7 @@ copies.
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from erasure import tombstone
@@ -179,7 +180,26 @@ async def insert_fence(
         now=now,
     )
     questions = await logged_recalls.owners(tx, ids)
-    await tombstones.select_memories(tx, sorted({*here, *done, *questions}), erasure_id)
+    forgotten = await _forgotten_here(tx, ctx, sorted({*ids} - here - done))
+    await tombstones.select_memories(tx, sorted({*here, *done, *questions, *forgotten}), erasure_id)
+
+
+async def _forgotten_here(tx: Tx, ctx: ErasureContext, ids: Sequence[MemoryId]) -> list[MemoryId]:
+    """The shared memories that this node has forgotten, of which a peer can still keep a copy.
+
+    Omits those whose tombstone no longer verifies, since peers would refuse the whole fence.
+    """
+    found = []
+    for memory_id in sorted(await tombstones.existing(tx, ids)):
+        stone = await tombstones.get(tx, memory_id)
+        if (
+            stone
+            and stone.wire
+            and (stone.cause, stone.origin_node) == ("forget", ctx.node.node_id)
+        ):
+            with suppress(InvalidInput):
+                found += [each.body.target for each in _verified(ctx, [stone.wire])]
+    return found
 
 
 async def message_for(tx: Tx, ctx: ErasureContext, fence: Fence, receiver: NodeId) -> bytes:
@@ -279,20 +299,52 @@ async def store_fence(
     node, now = ctx.node, ctx.node.wall()
     scope = Scope(ScopeKind.SELECTION, fence.selection)
     locked = await node.scopes.lock(tx, scope)
+    agreed = await tombstones.selected_memories(tx, erasure_of(ctx, scope))
+    own = await memories.by_ids(tx, agreed, lock=True)
     rows, valid, void = await tombstone.check_rows(tx, node, received)
     if void:
         raise WrongOwner("a selected memory belongs to another agent or project")
     row = _row(ctx, scope, fence, records.encode(signed))
     ids = {*erased, *(each.body.target for each in valid)}
-    if locked.closed_epoch < EPOCH and fence.origin not in ctx.settings.officer_nodes:
-        agreed = await tombstones.selected_memories(tx, row.erasure_id)
-        if set(agreed) - ids:
+    if locked.closed_epoch < EPOCH and (unnamed := set(agreed) - ids):
+        if fence.origin not in ctx.settings.officer_nodes:
             raise ConsentEnded()  # refuse all of it: a receipt would conceal what remains
+        await _tombstone_unnamed(tx, ctx, row, [each for each in own if each.id in unnamed])
     stones = [each.row(now, held=each.body.target in rows) for each in valid]
     await tombstones.insert_all(tx, [replace(each, erasure_id=row.erasure_id) for each in stones])
     await tombstones.select_memories(tx, sorted(ids), row.erasure_id)
     await scopes.close_epoch(tx, locked.scope_id, EPOCH)
     return await tombstones.insert_fence(tx, row) is not None
+
+
+async def _tombstone_unnamed(
+    tx: Tx, ctx: ErasureContext, fence: Fence, rows: Sequence[Memory]
+) -> None:
+    """Tombstone memories that this node consented to erase, and that the fence does not name.
+
+    They were not shared at the consent. Peers with a copy since then get an ordinary tombstone,
+    because no fence tells them of it.
+    """
+    node, stamp, now = ctx.node, ctx.node.clock.now(), ctx.node.wall()
+    signed = {
+        row.id: tombstone.sign_tombstone(node, ctx.access.current, row, project_id, stamp)
+        for row, project_id in await _shared(tx, ctx, rows)
+        if node.keys.has_agent(row.agent_id)
+    }
+    stones = [each.row(now, held=True) for each in signed.values()]
+    await tombstones.insert_all(
+        tx, [replace(each, cause="erase", erasure_id=fence.erasure_id) for each in stones]
+    )
+    await tombstone.forward(tx, node, signed, None, now)
+    await tombstones.insert_erased(
+        tx,
+        [row.id for row in rows],
+        erasure_id=fence.erasure_id,
+        scope_handle=fence.scope_handle,
+        hlc=fence.hlc,
+        node_id=node.node_id,
+        now=now,
+    )
 
 
 def erasure_of(ctx: ErasureContext, scope: Scope) -> str:

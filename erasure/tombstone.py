@@ -160,7 +160,7 @@ async def forget(
         signed[memory.id] = sign_tombstone(node, access, memory, memory.project_id, stamp)
         rows.append(signed[memory.id].row(now, held=True))
     await tombstones.insert_all(tx, rows)
-    enqueued = await _forward(tx, node, signed, None, now)
+    enqueued = await forward(tx, node, signed, None, now)
     kept = await purge(tx, targets, now=now, actor=actor, reason=reason)
     return ForgetResult(
         gone=tuple(memory.id for memory in new),
@@ -188,7 +188,7 @@ async def apply_tombstones(
     for each in valid:
         if await tombstones.insert(tx, each.row(now, held=each.body.target in rows)) is not None:
             new[each.body.target] = each
-    enqueued = await _forward(tx, node, new, peer, now)
+    enqueued = await forward(tx, node, new, peer, now)
     gone = [each.body.target for each in valid]
     erased = {each.body.target for each in valid if each.body.cause == "erase"}
     due = [
@@ -334,7 +334,7 @@ async def purge(
     return kept
 
 
-async def _forward(
+async def forward(
     tx: Tx,
     node: LocalNode,
     signed: Mapping[MemoryId, SignedTombstone],

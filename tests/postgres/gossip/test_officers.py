@@ -9,14 +9,16 @@ from typing import Any
 
 import msgspec
 import pytest
+import trio
 
-from erasure import bundle, driver, requests, selection
+from erasure import bundle, driver, legal_holds, notices, requests, selection
 from erasure.requests import ErasureStatus
 from gossip import service
 from gossip.drivers.officer_exchange import NotAnswered
 from gossip.wire.hello import ANSWERS_OFFICERS
 from gossip.wire.messages import SubjectAsk
 from node.access.authority import TRUSTED_LOCAL, Credential
+from node.memory.modify import Changes, modify
 from node.operations.data_subjects import (
     ERASE_SELECTION,
     REPORT_SUBJECT,
@@ -34,6 +36,7 @@ from storage.rows.data_subjects import SubjectMatch
 from storage.rows.holdings import Inventory
 from storage.rows.maintenance import logged_recalls
 from storage.rows.maintenance.logged_recalls import LoggedRecall
+from storage.rows.privacy.holds import HoldFacts
 from tests.support.erasure_nodes import counts, predicate
 from tests.support.mesh import MeshNode, Town, until
 
@@ -295,3 +298,60 @@ async def test_the_home_of_a_listed_copy_is_needed_only_when_the_copy_is_gone(to
     ]
     given = EraseSelectionInput(memories=[gone.id, here.id], elsewhere=homes, dry_run=True)
     assert {port.id.hex(): 1} == (await run(office, ERASE_SELECTION, given)).plan["elsewhere"]
+
+
+async def only_receipt(origin: MeshNode, erasure_id: str) -> Any:
+    """Wait for the receipt of the one peer; its predicate."""
+
+    async def is_answered() -> bool:
+        return (await requests.status(origin.mesh.erasure, erasure_id)).receipts_have == 1
+
+    await until(is_answered, "the receipt")
+    (receipt,) = (await bundle.collect(origin.mesh.erasure, erasure_id))["receipts"].values()
+    return predicate(receipt)
+
+
+async def test_a_memory_that_is_shared_after_the_consent_is_erased_with_its_copies(
+    town: Town, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    office, port, project = await office_and_port(town)
+    await office.agent("clerk", SHIPS, project)
+    docker = await port.agent("docker", SHIPS, project)
+    await office.linked(port)
+    late = await port.remember(docker, f"{ANN} {SHIPS}", visibility=Visibility.PRIVATE)
+    accept_fence = notices.accept_fence
+    shared = trio.Event()
+
+    async def delayed(*given: Any) -> str:
+        await shared.wait()
+        return await accept_fence(*given)
+
+    monkeypatch.setattr(notices, "accept_fence", delayed)
+    erasure_id = (await erase(office, port, late)).erasure_id or ""
+    await driver.drive(office.mesh.erasure, erasure_id)
+    await modify(port.context, docker, late.id, Changes(visibility=Visibility.GLOBAL))
+    await until(lambda: office.has(late.id), "a copy")
+    shared.set()
+    await port.tasks.start(driver.run, port.mesh.erasure)
+    await only_receipt(office, erasure_id)
+    assert [await node.traces(late.id) for node in (office, port)] == [0, 0]
+
+
+async def test_a_held_copy_of_a_memory_forgotten_since_the_search_is_in_the_receipt(
+    town: Town,
+) -> None:
+    office, port, project = await office_and_port(town)
+    await office.agent("clerk", SHIPS, project)
+    docker = await port.agent("docker", SHIPS, project)
+    await office.linked(port)
+    gone = await port.remember(docker, f"{ANN} {SHIPS}")
+    other = await port.remember(docker, f"{ANN} is ill", visibility=Visibility.PRIVATE)
+    await until(lambda: office.has(gone.id), "a copy")
+    facts = HoldFacts(ground="gdpr-17-3-e", placed_by="file 1", review_at=None)
+    await legal_holds.place(office.mesh.erasure, [gone.id], facts)
+    await port.forget(docker, gone.id)
+    await office.tasks.start(driver.run, office.mesh.erasure)
+    begun = await run(port, ERASE_SELECTION, EraseSelectionInput(memories=[gone.id, other.id]))
+    await driver.drive(port.mesh.erasure, begun.erasure_id)
+    receipt = await only_receipt(port, begun.erasure_id)
+    assert facts.ground in [each["ground"] for each in receipt["retained"]]

@@ -108,6 +108,8 @@ def encode_diff(
     encoded = memory.content.encode("utf-8")
     metadata = len((memory.metadata or "").encode("utf-8"))
     inline = len(encoded) + metadata <= records.INLINE_BYTES
+    end = memory.expires_at
+    expires_ms = min(int(end.timestamp() * 1000), records.LAST_MS) if end else None
     return records.encode(
         records.DiffBody(
             kind=kind,
@@ -133,7 +135,7 @@ def encode_diff(
                 importance_ppm=round(memory.importance * 1_000_000),
                 pinned=memory.pinned,
                 created_ms=int(memory.created_at.timestamp() * 1000),
-                expires_ms=int(memory.expires_at.timestamp() * 1000) if memory.expires_at else None,
+                expires_ms=expires_ms,
                 scope_label=memory.scope_label,
                 source_type=records.or_unset(memory.source_type),
                 source_id=records.or_unset(memory.source_id),

@@ -34,7 +34,8 @@ Signature: TypeAlias = Annotated[bytes, Meta(min_length=64, max_length=64)]
 Epoch: TypeAlias = Annotated[int, Meta(ge=0, le=2**31 - 1)]
 Tag: TypeAlias = Annotated[str, Meta(max_length=128)]
 Label: TypeAlias = Annotated[str, Meta(max_length=256)]
-Millis: TypeAlias = Annotated[int, Meta(ge=0, le=2**47)]
+LAST_MS: Final = 2**47  # in the year 6429
+Millis: TypeAlias = Annotated[int, Meta(ge=0, le=LAST_MS)]
 
 DiffKind: TypeAlias = Literal["add", "revise", "promote"]
 
@@ -365,7 +366,7 @@ def open_fence(
 
 
 def vector(diff: DiffBody) -> NDArray[np.float32]:
-    """The vector of a diff, float32 of shape (dim,).
+    """The vector of a diff, float32 of shape (dim,), scaled to length 1 as row searches assume.
 
     Raises InvalidRecord unless it is finite and not zero in half precision, as it is stored.
     """
@@ -374,6 +375,9 @@ def vector(diff: DiffBody) -> NDArray[np.float32]:
     half = np.finfo(np.float16)
     if not half.smallest_subnormal <= np.abs(values).max() <= half.max:  # also for NaN
         raise InvalidRecord("the embedding is not a usable vector")
+    length = float(np.linalg.norm(values))
+    if abs(length - 1) > 0.01:  # more than rounding
+        values = (values / length).astype(np.float16).astype(np.float32)
     return values
 
 

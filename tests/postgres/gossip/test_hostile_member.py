@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import uuid
+from datetime import UTC, datetime
 from typing import Any
 
 import pytest
@@ -263,3 +264,22 @@ def _ended(member: HostileMember, home: bytes) -> bytes:
 
 async def _equals(node: MeshNode, sql: str, expected: int) -> bool:
     return bool(await node.value(sql) == expected)
+
+
+async def test_a_distant_expiry_and_a_long_vector_arrive_within_bounds(
+    town: Town, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The first stopped all walks of its node; the second was the best hit of any cold search."""
+    home, peer = [await town.node(name) for name in ("home", "peer")]
+    project = await town.join("p", home, peer)
+    writer = await home.agent("writer", ROSES, project)
+    await peer.agent("gardener", ROSES, project)
+    await home.linked(peer)
+    monkeypatch.setattr("node.memory.drafts.as_stored", lambda vectors: 1_000 * vectors)
+    memory = await home.remember(writer, WORDS, expires_at=datetime(8999, 1, 1, tzinfo=UTC))
+    await until(lambda: _has(peer, memory), "the peer has it", 10)
+    (row,) = await peer.rows(
+        "SELECT l2_norm(vector) AS length, expires_at FROM embeddings"
+        f" JOIN memories ON id = memory_id WHERE id = {lit(memory.id)}"
+    )
+    assert (round(row["length"], 2), row["expires_at"].year) == (1.0, 6429)

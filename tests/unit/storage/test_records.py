@@ -278,8 +278,8 @@ def test_the_largest_own_diff_is_within_the_limit() -> None:
     assert records.decode_diff(records.encode(diff)) == diff
 
 
-def test_the_vector_is_what_was_sent() -> None:
-    sent = np.array([0.5, -0.25], np.float32)
+def test_a_unit_vector_is_what_was_sent() -> None:
+    sent = np.array([0.5, -0.5, 0.5, -0.5], np.float32)
     for dtype, kind in (("<f2", "f16"), ("<f4", "f32")):
         diff = a_diff(emb=sent.astype(dtype).tobytes(), emb_dtype=kind)
         got = records.vector(diff)

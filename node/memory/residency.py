@@ -370,7 +370,11 @@ class Residency:
     def _changed(self, rows: Sequence[StoredMemory]) -> list[StoredMemory]:
         """The rows that differ from their residents."""
         holds, node_id = self.graph.holds, self._node.node_id
-        return [row for row in rows if not holds(Resident.of(row.memory, node_id), row.vector)]
+        return [
+            row
+            for row in rows
+            if not (row.vector.any() and holds(Resident.of(row.memory, node_id), row.vector))
+        ]
 
     def _is_equal(self, one: StoredMemory, other: StoredMemory) -> bool:
         records = [Resident.of(row.memory, self._node.node_id) for row in (one, other)]
@@ -407,6 +411,10 @@ class Residency:
             await trio.to_thread.run_sync(remove, ids, limiter=self._limiter)
 
     async def _insert(self, rows: Sequence[StoredMemory], *, only_absent: bool = False) -> None:
+        given, rows = len(rows), [row for row in rows if np.count_nonzero(row.vector)]
+        if len(rows) < given:
+            self.has_cold = True
+            log.warning("%d memories stay cold: their vectors are zero", given - len(rows))
         if not rows:
             return
         is_short = sum(len(row.memory.content) for row in rows) <= INLINE_CHARACTERS

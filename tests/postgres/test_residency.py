@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+import numpy as np
 import pytest
 import trio
 
@@ -139,3 +140,22 @@ async def test_a_reload_leaves_a_newer_resident_as_it_is(world: World) -> None:
     resident = world.graph.get(memory.id)
     assert resident is not None
     assert resident.content == "newer"
+
+
+async def test_a_row_with_a_zero_vector_stays_cold_and_the_others_are_loaded(
+    world: World, caplog: pytest.LogCaptureFixture
+) -> None:
+    agent = await world.agent("a1")
+    zero, other = [await world.store(agent, text) for text in ("zero", "other")]
+    residency = world.context.residency
+    nothing = np.zeros(world.context.embedder.dimension, np.float32)
+    await world.db.transact(memories.replace_vectors, zero, residency.model, nothing)
+    residency.evict([zero.id, other.id])
+    await residency.load(world.db)
+    await residency.refresh(world.db, [zero.id, other.id], only_changed=True)
+    assert (
+        zero.id in world.graph,
+        other.id in world.graph,
+        residency.has_cold,
+    ) == (False, True, True)
+    assert "their vectors are zero" in caplog.text

@@ -27,6 +27,8 @@ from storage.rows.items import FoundItem
 
 MAX_KEYS: Final = 500
 """Maximum items per call."""
+MAX_REFRESH_S: Final = 1 << 33
+"""Longest lifetime that a read restarts, 272 years; imported metadata can have any number."""
 TTL_SLACK_DIVISOR: Final = 100
 """A read extends the expiry to 101 % of the TTL, at most once per 1 % of it, so that most reads
 write nothing and no item expires early."""
@@ -170,7 +172,9 @@ async def _refresh(context: MemoryContext, found: Sequence[FoundItem]) -> None:
     for item in found:
         end = item.memory.expires_at
         ttl_s = metadata_object(item.memory.metadata).get("ttl_s")
-        if end and isinstance(ttl_s, int | float) and end < now + timedelta(seconds=ttl_s):
+        if not isinstance(ttl_s, int | float) or not 0 < ttl_s <= MAX_REFRESH_S:
+            continue
+        if end and end < now + timedelta(seconds=ttl_s):
             ends[item.memory.id] = now + timedelta(seconds=ttl_s * (1 + 1 / TTL_SLACK_DIVISOR))
     if ends:
         await context.db.transact(items.extend, ends)

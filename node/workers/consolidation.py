@@ -319,7 +319,8 @@ class Consolidation:
         text = await cluster_rows.medoid(tx, inputs, cluster.project_id, cluster.centroid)
         if text is None:
             return False
-        now, form = self._node.wall(), normalize(text)
+        # The value of an item can exceed the size limit in its normal form.
+        now, form = self._node.wall(), normalize(text, max_bytes=1 << 30)
         memory = Memory(
             id=make_memory_id(self._owner(), self._node.random_bytes(8)),
             kind=KIND[level],

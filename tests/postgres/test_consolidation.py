@@ -20,6 +20,7 @@ from node.memory.remember import remember_batch
 from node.telemetry.metrics import HotMetrics, Metrics, build_metrics
 from node.workers import consolidation as consolidating
 from node.workers.consolidation import Consolidation
+from storage.item_values import ITEM
 from storage.model import AgentProfile, Memory, MemoryId, ProjectId, ReadPolicy, Visibility
 from storage.postgres.pool import Tx
 from storage.rows import cluster_rows
@@ -546,3 +547,21 @@ async def test_a_memory_that_expires_lends_its_text_to_nothing(world: World) -> 
     await world.change("UPDATE memories SET expires_at = now() + interval '1 year'")
     await worker(world, a1).tick()
     assert await world.value("SELECT count(*) FROM memories WHERE kind = 'l1'") == 0
+
+
+async def test_an_item_that_outgrows_the_size_limit_when_normalised_stops_no_run(
+    world: World,
+) -> None:
+    project = await world.project("team")
+    a1 = await world.agent("a1", project_id=project)
+    value = '{"a":"b","c":"' + "\U0001d160" * 90_000 + '"}'  # three times as long in NFC
+    await world.store(
+        a1,
+        value,
+        project_id=project,
+        source_type=ITEM,
+        scope_label="notes",
+        source_id="long",
+        metadata='{"index":["a"]}',
+    )
+    assert (await worker(world, a1, k_min=1).tick()).texts == 1

@@ -312,3 +312,12 @@ async def test_a_token_that_only_reads_extends_no_lifetime(port: Port) -> None:
             assert len((await edge.post(path, body, token=token)).json()["items"]) == 1
         edge.world.pass_time(seconds=11)
         assert await client.get_item("cache", "a") is None
+
+
+async def test_an_impossible_lifetime_in_the_metadata_of_an_item_stops_no_search(
+    port: Port,
+) -> None:
+    async with port.client() as client:
+        await client.put_item("notes", "odd", {"a": "b"}, ttl_s=100)
+        await port.edge.world.rows("""UPDATE memories SET metadata = '{"ttl_s":1e300}'""")
+        assert await keys(client, "notes") == ["odd"]

@@ -29,7 +29,9 @@ class FileFormat:
             yield Fault("", f"cannot be read: {error.strerror}")
         except RecursionError:
             yield Fault("", "is nested too deeply")
-        except ValueError as error:  # of a parser or a codec, such as for 5,000 digits
+        except UnicodeDecodeError:
+            yield Fault("", file.damage)
+        except ValueError as error:  # of a parser, such as for 5,000 digits
             yield Fault("", f"cannot be parsed: {error}")
 
 

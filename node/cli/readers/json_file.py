@@ -27,8 +27,9 @@ EXPORTS: Final = (
 
 def read(file: SourceFile) -> Iterator[ReadResult]:
     """The conversations and memories of a file, read by the first matching reader in EXPORTS."""
+    text = file.read()
     try:
-        value = json.loads(file.read())
+        value = json.loads(text)
     except json.JSONDecodeError as error:
         hint = "; --format jsonl reads one object a line" if error.msg == "Extra data" else ""
         yield Fault(f":{error.lineno}", f"is not JSON: {error.msg}{hint}")

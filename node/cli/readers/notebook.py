@@ -18,8 +18,9 @@ _TICKS: Final = re.compile("`+")
 
 def read(file: SourceFile) -> Iterator[ReadResult]:
     """The sections of a notebook, located by cell number."""
+    text = file.read()
     try:
-        notebook = json.loads(file.read())
+        notebook = json.loads(text)
         language = notebook.get("metadata", {}).get("kernelspec", {}).get("language", "")
         cells = [_markdown(cell, language) for cell in notebook["cells"]]
     except (ValueError, RecursionError, AttributeError, KeyError, TypeError):

@@ -139,6 +139,15 @@ def test_without_its_encoding_a_file_gives_whole_memories_or_none(tmp_path: Path
     assert set(faults(found).values()) == {NOT_UTF8}
 
 
+@pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16", "utf-32"])
+def test_a_file_that_the_named_encoding_rejects_is_named(tmp_path: Path, encoding: str) -> None:
+    names = [f"odd{suffix}" for suffix in BY_SUFFIX]
+    for name in names:
+        (tmp_path / name).write_bytes(b"caf\xe9!")
+    found = list(read_items(tmp_path, {}, encoding=encoding))
+    assert dict.fromkeys(names, f"is neither UTF-8 nor {encoding} text") == faults(found)
+
+
 def test_an_unknown_encoding_is_an_error_of_the_option(tmp_path: Path) -> None:
     for name in ("latin1000", "hex", "idna"):
         answer = CliRunner().invoke(cli, ["import", str(tmp_path), "--encoding", name])

@@ -4,6 +4,9 @@ Peers, or the kernel's clock synchronisation status, must confirm that the clock
 clock that is now behind looks the same. Peers reject such timestamps, so they have none of these
 versions. Replicas of other nodes' memories with such timestamps are deleted, unless a legal hold
 keeps them; repair fetches them again from their owners, whose clocks were also wrong.
+
+A card is the signed record of an agent's public key and the node that hosts it. `PARK_MS` is those
+60 s: a timestamp up to that far ahead is only deferred, and can be accepted later.
 """
 
 from __future__ import annotations

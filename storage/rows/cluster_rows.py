@@ -240,7 +240,8 @@ async def promote_stable(tx: Tx, before: datetime, now: datetime, limit: int) ->
 async def mark_diffs(tx: Tx, ids: Sequence[int], mark: str) -> int:
     """Mark the diffs of all members as `promoted` or `consolidated`; returns how many are new.
 
-    Retention deletes the deliveries of a diff only when it has a mark.
+    `consolidated`: their cluster got an l1 summary; `promoted`: its parent's summary became a
+    beacon. Retention deletes the deliveries of a diff only when it has a mark.
     """
     return await tx.execute(SQL.mark_diffs, ids=list(ids), mark=mark)
 

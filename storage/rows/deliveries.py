@@ -42,8 +42,8 @@ async def record(
 ) -> int | None:
     """Append a delivery; returns its `seq`, or None for a duplicate or an unknown local agent.
 
-    Duplicates are a second `intent` for a peer and, unless `again` is set, any second delivery to
-    an agent.
+    The status `intent` is written before a copy is sent to a peer. Duplicates are a second `intent`
+    for a peer and, unless `again` is set, any second delivery to an agent.
 
     Deliveries to an agent are numbered per agent and serialised by a lock until commit, so that the
     numbers become visible in ascending order and a subscriber that resumes after a number misses

@@ -42,8 +42,8 @@ async def add(
     """Sign and send this node's next addendum; returns the number of documents signed.
 
     A peer with receipts for several origins signs one addendum per receipt. An addendum of kind
-    `physical` is signed only if it resolves a pending item. `row` must be locked. Raises
-    LookupError before this node's certificate or receipt exists.
+    `physical` (files were rewritten) is signed only if it resolves a pending item. `row` must be
+    locked. Raises LookupError before this node's certificate or receipt exists.
     """
     node, now = ctx.node, ctx.node.wall()
     documents = await erasures.documents(tx, row.erasure_id)
@@ -130,7 +130,10 @@ def pending_after(chain: list[ReceivedDocument]) -> Pending:
 
 
 def _cleared(ctx: ErasureContext, before: Pending, removed_at: datetime, today: date) -> Pending:
-    """What stays pending after all files were rewritten: backups, until they expire."""
+    """What stays pending after all files were rewritten: backups, until they expire.
+
+    `stance` is the backup policy; `beyond-use` means that backups exist, unused, until they expire.
+    """
     stance, until = before.stance, before.clear_after
     window = ctx.settings.backup_window_ms
     if stance == "undeclared" and window is not None:
@@ -149,7 +152,7 @@ def _removed_at(chain: list[ReceivedDocument]) -> datetime:
 
 
 def _raised_levels(chain: list[ReceivedDocument]) -> dict[str, LevelChange]:
-    """The level change to L2 (overwritten) for each database tier that is still below it."""
+    """The change to L2 (overwritten) for each database tier below it, as at L1 (unreachable)."""
     first, *addenda = (one.predicate for one in chain)
     levels: dict[str, Any] = {name: tier["level"] for name, tier in first["tiers"].items()}
     for one in addenda:

@@ -1,7 +1,8 @@
 """Reads the documents and proofs of an erasure for the offline verifier.
 
 The ledger is a node's append-only audit log. The origin is the node that started the erasure and
-signs its certificate; each peer answers the origin's notice with a signed receipt.
+signs its certificate; each peer answers the origin's notice with a signed receipt. The closure
+is the signed final status of all peers.
 """
 
 from __future__ import annotations

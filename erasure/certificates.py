@@ -62,7 +62,7 @@ class Certificate:
 
     run: RunSummary
     request: Request
-    intent_seq: int  # number of the intent's ledger entry
+    intent_seq: int  # number of the entry that began the erasure in the ledger (a Merkle log)
     recipients: tuple[bytes, ...]  # node ids
     clock_source: str  # "ntp" or "unsynced"
     clock_uncertainty_ms: int | None  # None if the clock is not synchronised
@@ -198,10 +198,10 @@ class Addendum:
     node_id: bytes
     software: Software
     at: datetime
-    pending: Pending  # after this change
+    pending: Pending  # bytes left in files and backups after this change
     ledger: LedgerRef
     removed: Mapping[str, tuple[int, bytes]] = field(default_factory=dict)  # tier: (n, root)
-    levels: Mapping[str, LevelChange] = field(default_factory=dict)
+    levels: Mapping[str, LevelChange] = field(default_factory=dict)  # tiers now erased more fully
     evidence: tuple[Evidence, ...] = ()
     recipients: tuple[Recipient, ...] = ()
     not_covered: tuple[str, ...] = ()  # what a rewrite of the files could not reach
@@ -242,7 +242,7 @@ class Absence:
     mesh_id: str
     node_id: bytes
     kind: ScopeKind
-    handle: bytes
+    handle: bytes  # keyed hash of the scope's id
     software: Software
     requester: bytes | None  # 32 bytes, see `requests.requester_of`
     searched_at: datetime
@@ -250,7 +250,7 @@ class Absence:
     verification: Verification
     ledger: LedgerRef
     not_covered: tuple[str, ...] = NOT_COVERED
-    mode: str = "clear"
+    mode: str = "clear"  # contents are stored unencrypted
 
     def statement(self) -> dict[str, Json]:
         """The in-toto statement. Raises InvalidDocument."""

@@ -60,7 +60,7 @@ async def drive(ctx: ErasureContext, erasure_id: str) -> ErasureRow:
     ctx.hidden.pop(erasure_id, None)
     if run.row.role == Role.ORIGIN:
         await issue.close_if_due(ctx, erasure_id)
-    elif run.row.kind == ScopeKind.SELECTION:
+    elif run.row.kind == ScopeKind.SELECTION:  # a set of memories
         await supplement.remove_selected_later(ctx, erasure_id)
     ctx.outbox_due.notify()
     return await ctx.db.read_committed(_load, erasure_id)
@@ -76,7 +76,7 @@ async def hide(ctx: ErasureContext, erasure_id: str) -> None:
         return
     async with lock:
         row = await ctx.db.read_committed(_load, erasure_id)
-        if row.state == State.INTENDED:
+        if row.state == State.INTENDED:  # committed, but no step has run
             with ctx.node.in_background():
                 await _hide(ctx, await _load_run(ctx, erasure_id))
 
@@ -108,7 +108,7 @@ async def resume(ctx: ErasureContext) -> None:
     """
     await ctx.db.read(check_catalog)
     check_other_tiers(removal.external_tiers(ctx))
-    await ledger_check.check(ctx)
+    await ledger_check.check(ctx)  # the append-only log of erasures
     await journal.extend_file(ctx)
     await _remove_unused_keys(ctx)
     for erasure_id in await _due(ctx):
@@ -188,7 +188,7 @@ async def _step(ctx: ErasureContext, run: ErasureRun) -> None:
         await removal.plan(ctx, run)
         await ctx.db.transact(_seal_plan, ctx, run)
         ctx.outbox_due.notify()
-    elif state is State.SEALED:
+    elif state is State.SEALED:  # the records to remove are listed
         await removal.write_tombstones(ctx, run)
         key = await trio.to_thread.run_sync(ctx.node.keys.erasure_key)
         await ctx.db.transact(_send_notices, ctx, run, key)
@@ -205,10 +205,10 @@ async def _step(ctx: ErasureContext, run: ErasureRun) -> None:
             ctx.checkpoint("batch:clusters")
         await ctx.clusters_changed()
         await ctx.db.transact(erasures.set_state, run.id, State.AGGREGATED.value)
-    elif state is State.AGGREGATED:
+    elif state is State.AGGREGATED:  # clusters are recomputed
         await removal.remove_files(ctx, run)
         await ctx.db.transact(erasures.set_state, run.id, State.SNAPSHOTTED.value)
-    elif state is State.SNAPSHOTTED:
+    elif state is State.SNAPSHOTTED:  # snapshots and other files are removed
         run.whole_scope = await ctx.db.read_committed(erasures.is_newest, run.row)
         await _verify(ctx, run)
     else:

@@ -159,7 +159,7 @@ def _no_checkpoint(point: str) -> None:
 
 @dataclass(frozen=True, slots=True)
 class RefusedRecord:
-    """A fence or notice of a peer that this node refused."""
+    """A fence (signed end of an epoch) or notice of a peer that this node refused."""
 
     peer: NodeId
     kind: str
@@ -183,7 +183,7 @@ class ErasureContext:
     db: Database
     access: LiveAccess
     settings: ErasureSettings  # replaced by a reload; a run keeps those it started with
-    tiers: TierRegistry
+    tiers: TierRegistry  # the tables, caches and files that can contain copies
     ledger_dir: Path  # file copy of the ledger, outside PostgreSQL
     software: Software  # version and commit in every signed document
     scope_closed: Callable[[Scope], Awaitable[None]] = _no_scope_caches
@@ -192,8 +192,9 @@ class ErasureContext:
     not_covered: tuple[str, ...] = ()  # added to `parts.NOT_COVERED` in documents
     checkpoint: Callable[[str], None] = _no_checkpoint
     outbox_due: Notifier = field(default_factory=Notifier)  # outbox rows were committed
-    run_due: Notifier = field(default_factory=Notifier)  # an intent was committed
+    run_due: Notifier = field(default_factory=Notifier)  # a new erasure (intent) was committed
     failures: dict[str, str] = field(default_factory=dict)  # last error by erasure id
+    # `hidden` has the memories that searches of the hot graph leave out until they are purged.
     hidden: dict[str, frozenset[MemoryId]] = field(default_factory=dict)  # by erasure id
     refusals: dict[bytes, RefusedRecord] = field(default_factory=dict)  # in the ledger, by digest
     ledger_lock: trio.Lock = field(default_factory=trio.Lock)  # guards the ledger file
@@ -238,7 +239,7 @@ class ErasureRun:
     whole_scope: bool  # False when records of a newer epoch exist: those are left alone
     leaf_key: bytes = field(repr=False)  # 32-byte HMAC key of the certificate's leaves
     scope: Scope | None  # None when only its pseudonym (handle) is known, so no copies are here
-    bounds: Bounds
+    bounds: Bounds  # which rows the erasure covers
     samples: tuple[Sample, ...] = ()
     target: Target | None = None  # the currently planned memories; None: not read yet
 

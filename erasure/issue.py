@@ -107,7 +107,7 @@ async def issue_certificate(
             two_keys="approver" in row.config,
             by=row.requested_by,
         ),
-        intent_seq=row.intent_seq,
+        intent_seq=row.intent_seq,  # the ledger entry that began the erasure
         recipients=tuple(recipients),
         clock_source="unsynced" if clock_error is None else "ntp",
         clock_uncertainty_ms=clock_error,
@@ -126,7 +126,8 @@ async def issue_receipt(
 ) -> None:
     """Sign a peer's receipt, set the state `certified` and delete the scope's raw id.
 
-    Does nothing unless the state is `verified`.
+    Only the pseudonym (handle) of the scope, the erased agent, project or selection of memories,
+    remains. Does nothing unless the state is `verified`.
     """
     row = await _lock_verified(tx, run)
     if row is None:
@@ -198,6 +199,7 @@ async def _sign_receipt(
     tx: Tx, ctx: ErasureContext, row: ErasureRow, key: Ed25519PrivateKey, notice: ReceivedDocument
 ) -> Envelope:
     summary = await _summary(tx, ctx, row, await journal.next_entry(tx, ctx.node, ctx.node.wall()))
+    # A tier is a table, cache or file that can contain copies.
     found = any(tier.found for tier in summary.tiers.values())
     forwarded = {one.node_id for one in await erasures.recipients(tx, row.erasure_id)}
     return seal(
@@ -347,6 +349,7 @@ async def _lock_verified(tx: Tx, run: ErasureRun) -> ErasureRow | None:
 
 
 async def _previous_certificate(tx: Tx, ctx: ErasureContext, row: ErasureRow) -> bytes | None:
+    # An epoch is one generation of the scope; each erasure ends one.
     before = await erasures.newest_of_scope(tx, row.scope_id, row.epoch - 1)
     if before is None:
         return None

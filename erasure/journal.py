@@ -162,7 +162,7 @@ async def insert(tx: Tx, row: EntryRow, before: LogState, after: LogState) -> No
         prev=before.prev,
         head=row.head,
         root=after.root,
-        frontier=after.frontier.peaks,
+        frontier=after.frontier.peaks,  # roots of the Merkle tree's complete subtrees
     )
 
 

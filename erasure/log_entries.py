@@ -29,25 +29,25 @@ class LedgerKind(StrEnum):
     """Kinds of entries."""
 
     LOG_OPENED = "log_opened"
-    INTENT = "intent"
+    INTENT = "intent"  # an erasure was accepted and will run
     CERTIFICATE = "certificate"
-    RECEIPT = "receipt"
-    CLOSURE = "closure"
-    ADDENDUM = "addendum"
-    ABSENCE = "absence"
-    HOLD_PLACED = "hold_placed"
+    RECEIPT = "receipt"  # a peer's confirmation of an erasure
+    CLOSURE = "closure"  # the final status of all peers in an erasure
+    ADDENDUM = "addendum"  # a change after a certificate or receipt
+    ABSENCE = "absence"  # a statement that this node has nothing of an agent or project
+    HOLD_PLACED = "hold_placed"  # a legal hold
     HOLD_RELEASED = "hold_released"
-    OPENED = "opened"
-    REOPENED = "reopened"
+    OPENED = "opened"  # a memory's inclusion proof in a certificate was given out
+    REOPENED = "reopened"  # an erased agent or project accepts writes again
     KEY_ROTATED = "key_rotated"
     KEY_REVOKED = "key_revoked"
     KEY_DESTROYED = "key_destroyed"
-    REFUSED = "refused"
-    EXPELLED = "expelled"
-    DECOMMISSIONED = "decommissioned"
-    RESTORED = "restored"
-    SEARCHED = "searched"
-    PRUNED = "pruned"
+    REFUSED = "refused"  # a peer's erasure message was refused
+    EXPELLED = "expelled"  # an erasure stopped waiting for a peer, which may still have copies
+    DECOMMISSIONED = "decommissioned"  # as `expelled`, for a peer that was revoked
+    RESTORED = "restored"  # a backup was restored, or a fork of a log was settled
+    SEARCHED = "searched"  # another node searched for a person's data
+    PRUNED = "pruned"  # unused
 
 
 class InvalidEntry(InvalidInput):

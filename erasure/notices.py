@@ -289,6 +289,7 @@ async def _insert_intent(
     issued: datetime,
     notice_sha256: bytes | None,
 ) -> None:
+    # The intent is the first record of an erasure; `handle` is the pseudonym of its scope.
     now = ctx.node.wall()
     requested = min(max(issued, datetime.fromtimestamp(0, UTC)), now)  # year 1 is -infinity in SQL
     seq = await journal.append(

@@ -312,7 +312,7 @@ class LevelChange:
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """One measurement behind an addendum."""
+    """One measurement behind an addendum, a later addition to a certificate or receipt."""
 
     what: str
     object: str

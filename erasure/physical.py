@@ -53,9 +53,9 @@ async def clean(ctx: ErasureContext, erasure_id: str) -> int:
 
     The rewrite also covers the certified erasures among the newest 200; each gets its addenda.
     Returns the number of addenda of the given erasure, 0 when nothing has changed. An erasure that
-    removes more records meanwhile, as after the release of a hold, gets none. Tables are locked
-    while they are rewritten. Inaccessible files of an external server are listed in `not_covered`.
-    Raises NotFound, StillRunning, FilesKept.
+    removes more records meanwhile, as after the release of a legal hold, gets none. Tables are
+    locked while they are rewritten. Inaccessible files of an external server are listed in
+    `not_covered`. Raises NotFound, StillRunning, FilesKept.
     """
     others = await ctx.db.read(_others_with_old_bytes, ctx, erasure_id)
     removals = {one: await ctx.db.read(_removals, ctx, one) for one in (erasure_id, *others)}

@@ -112,6 +112,7 @@ async def _record(
     if any(one.sha256 == document.sha256 for one in stored):
         return DUPLICATE
     scope = document.predicate.get("scope")
+    # What was erased: its generation, its pseudonym, and its kind.
     about = {"epoch": row.epoch, "handle": row.handle.hex(), "kind": row.kind}
     if scope is not None and scope != about:
         raise DocumentRefused("other_scope")
@@ -184,7 +185,7 @@ async def _record_receipt(
     projects = [
         each
         for each in ctx.access.current.projects.values()
-        if row.kind != ScopeKind.PROJECT  # only its members can verify the fence of a project
+        if row.kind != ScopeKind.PROJECT  # only its members can verify a project's erasure
         or row.handle == ctx.node.handle(Scope(ScopeKind.PROJECT, each.project_id))
     ]
     if forwarded.keys() - {one for each in projects for one in (*each.nodes, *each.acl.retired)}:

@@ -65,6 +65,7 @@ async def extend_plan(ctx: ErasureContext, run: ErasureRun) -> None:
     """Add the records of the scope that the plan lacks, from every tier."""
     if run.scope is None:
         return
+    # `epoched` rows record their scope's epoch (generation), so newer ones can be left alone.
     tiers = [tier for tier in TABLE_TIERS if tier.epoched or run.whole_scope]
     await ctx.db.transact(plan_rows, run.bounds, run.leaf_key, tiers, run.batch_rows)
     ctx.checkpoint("batch:plan")
@@ -121,7 +122,7 @@ async def write_tombstones(ctx: ErasureContext, run: ErasureRun) -> None:
 async def insert_tombstones(
     tx: Tx, node: LocalNode, run: ErasureRun, ids: Sequence[MemoryId]
 ) -> None:
-    """Insert tombstones for those of `ids` that have a row."""
+    """Insert tombstones for those of `ids` that have a row, dated as the fence (erasure marker)."""
     fence = await tombstones.fence_at(tx, run.row.kind, run.row.handle, run.row.epoch)
     await tombstones.insert_erased(
         tx,
@@ -212,6 +213,7 @@ def hide_ids(ctx: ErasureContext, erasure_id: str, ids: Sequence[MemoryId]) -> N
 
 
 def _has_cards(access: AccessList, scope: Scope) -> bool:
+    """Whether the access list has cards (signed records of agents' keys) of the scope."""
     if scope.kind is ScopeKind.AGENT:
         return any(scope.id in project.cards for project in access.projects.values())
     return scope.id in access.projects and bool(access.projects[scope.id].cards)
@@ -267,6 +269,7 @@ def _find_in_memory(
     graph = ctx.tiers.graph
     if graph is not None:
         hidden = ctx.hidden.get(run.id, frozenset())
+        # Occupants are the ids whose vector is still in a slot, live or deleted.
         found[SLOTS] = [one.hex() for one in graph.occupants(target.ids)]
         found[VECTORS] = [one.hex() for one in target.ids if one in hidden or one in graph]
         graph.hide(target.ids)

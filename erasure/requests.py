@@ -2,9 +2,9 @@
 
 One scope and epoch has one erasure: a repeated request joins its run or returns its certificate.
 
-A scope is the agent, project or set of memories to erase. An epoch is a generation of an agent or
-project, ended by an erasure. A fence is a signed record that blocks writes of erased data. A
-selection is an explicit list of memories. A memory's home is the node of its agent.
+A scope is the agent, project or list of memories (selection) to erase; its handle is its pseudonym.
+An epoch is a generation of an agent or project, ended by an erasure. A fence is a signed record
+that blocks writes of erased data. An intent is the stored request. A home is an agent's node.
 """
 
 from __future__ import annotations
@@ -101,7 +101,7 @@ class ErasureStatus:
     certificate: bytes | None = None
     receipts_have: int = 0
     receipts_of: int = 0  # number of recipients
-    closure: bytes | None = None
+    closure: bytes | None = None  # the final status of every recipient
     addenda: tuple[bytes, ...] = ()
     recipients: tuple[tuple[NodeId, str], ...] = ()  # (node, status)
     due_by: datetime | None = None  # the closure is signed at this time at the latest
@@ -154,7 +154,7 @@ async def erase(ctx: ErasureContext, request: EraseRequest) -> ErasureStatus:
         removed = await supplement.remove_residue(ctx, row, request.scope)
         return await _read_status(ctx, erasure_id, removed)
     row = await driver.drive(ctx, erasure_id)
-    tiers = (row.tiers or {}).get("tiers", {})
+    tiers = (row.tiers or {}).get("tiers", {})  # by table, cache or file
     return await _read_status(ctx, erasure_id, sum(tier["n"] for tier in tiers.values()))
 
 
@@ -303,7 +303,7 @@ async def _insert_intent(
     erasure_id: str,
     epoch: int,
     key: Ed25519PrivateKey | None,
-    leaf_key: bytes,
+    leaf_key: bytes,  # HMAC key of the record hashes (Merkle leaves) in the certificate
 ) -> bool:
     """Store fence, ledger entry, erasure and recipients; False when the epoch changed."""
     node, scope, now = ctx.node, request.scope, ctx.node.wall()
@@ -376,8 +376,8 @@ async def _insert_intent(
 def _request_details(node: LocalNode, request: EraseRequest) -> dict[str, object]:
     """Details of the request to store with the erasure.
 
-    For a selection: the scope that it was made in, whose officers may read the erasure, and the
-    nodes that were not searched or did not find all memories. Otherwise: the approver.
+    For a selection: the scope that it was made in, whose privacy officers may read the erasure,
+    and the nodes that were not searched or did not find all memories. Otherwise: the approver.
     """
     if request.scope.kind is not ScopeKind.SELECTION:
         return {"approver": request.approver.hex()} if request.approver else {}

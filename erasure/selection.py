@@ -52,7 +52,7 @@ from storage.rows.maintenance import logged_recalls
 from storage.rows.tombstones import Fence
 
 EPOCH = 1
-"""The only epoch of a selection: selecting the same memories again is the same erasure."""
+"""The only epoch (erasure generation) of a selection: the same list again is the same erasure."""
 MAX_STAMP = 2**63 - 1
 
 
@@ -124,7 +124,8 @@ async def check_covered(
 ) -> None:
     """Raises Conflict if a peer's fence has the id of this list, and not all of its memories.
 
-    Any member that knows the memories can compute that id. Other kinds of scope pass.
+    Any member that knows the memories can compute that id (`handle`, a keyed hash). Other kinds of
+    scope pass.
     """
     fence = await tombstones.fence_at(tx, ScopeKind.SELECTION, ctx.node.handle(scope), EPOCH)
     if fence is None or fence.home is None or fence.home == ctx.node.node_id:
@@ -294,7 +295,7 @@ async def store_fence(
 
     The rows stay hidden until the notice of the peer arrives. Raises WrongOwner for a tombstone of
     a memory that belongs to another agent or project here, and ConsentEnded. `erased` are the ids
-    from `partition_by_fence`, which this node's receipt also counts.
+    from `partition_by_fence`, which this node's receipt (its signed confirmation) also counts.
     """
     node, now = ctx.node, ctx.node.wall()
     scope = Scope(ScopeKind.SELECTION, fence.selection)

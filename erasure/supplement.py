@@ -80,8 +80,9 @@ async def remove_residue(ctx: ErasureContext, row: ErasureRow, scope: Scope) -> 
 async def remove_selected_later(ctx: ErasureContext, erasure_id: str) -> None:
     """Remove what a fence added to a selection after this peer had planned its erasure.
 
-    A peer cannot check the id of a selection against its list, so any member can send that id
-    first, with fewer memories. Does nothing before the erasure is certified. Idempotent.
+    The fence is the signed erasure marker, the selection its list of memories. A peer cannot check
+    the id of a selection against its list, so any member can send that id first, with fewer
+    memories. Does nothing before the erasure is certified. Idempotent.
     """
     if found := await ctx.db.read_committed(_selection_with_residue, erasure_id):
         await remove_residue(ctx, *found)
@@ -165,7 +166,7 @@ async def _clear_memory(ctx: ErasureContext, run: ErasureRun) -> Found:
     found: Found = {}
     graph = ctx.tiers.graph
     if graph is not None:
-        slots = await trio.to_thread.run_sync(graph.occupants, ids)
+        slots = await trio.to_thread.run_sync(graph.occupants, ids)  # ids with a vector in a slot
         if slots:
             rebuild = run.row.config["graph"] == "rebuild"
             await trio.to_thread.run_sync(partial(graph.purge, rebuild=rebuild), sorted(slots))

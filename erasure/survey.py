@@ -87,6 +87,7 @@ async def state_absence(ctx: ErasureContext, scope: Scope, requester: bytes | No
 
 async def _plan(tx: Tx, ctx: ErasureContext, scope: Scope, selected: Sequence[MemoryId]) -> None:
     row = await scopes.by_handle(tx, scope.kind, ctx.node.handle(scope))
+    # An epoch is a generation of a scope, ended by an erasure.
     epoch = (row.open_epoch or row.closed_epoch) if row else 1
     bounds = Bounds.of(scope, "dry run", epoch, selected)
     await removal.plan_rows(
@@ -106,7 +107,8 @@ async def _sign_absence(
     if await has_rows(tx, ctx.node, scope):
         raise ScopePresent("the scope has rows now")
     node, now = ctx.node, ctx.node.wall()
-    handle = node.handle(scope)
+    handle = node.handle(scope)  # keyed hash of its id
+    # EXEMPT tables have no content and keep their rows in an erasure.
     tables = [one for one in await check_catalog(tx) if one.name not in EXEMPT]
     paths = len(tables) + len(OTHER_TIERS)
     entry = await journal.next_entry(tx, node, now)

@@ -1,7 +1,7 @@
 """The tiers of a node: all tables, memory structures and files that can contain copies of memories.
 
 A table with a scope or memory column must be a tier or be listed in `EXEMPT`, and each name in
-`OTHER_TIERS` needs a ExternalTier; otherwise the node refuses to start. The composition root adds
+`OTHER_TIERS` needs an ExternalTier; otherwise the node refuses to start. The composition root adds
 the tiers of higher layers. Certificates list all searched tiers, including empty ones.
 
 A scope is the agent, project or set of memories to erase; its handle is its pseudonym (an HMAC).
@@ -26,7 +26,7 @@ from storage.rows.scopes import SQL, ScopedTable
 from storage.rows.tombstones import Fence
 
 MEMORY_TIERS: Final = ("agg.beacon", "agg.l1", "agg.l2", "pg.memories")
-"""Tiers whose record ids are memory ids."""
+"""Tiers whose record ids are memory ids; `agg.*` are summaries of clusters, at three levels."""
 
 SLOTS, VECTORS = "hnsw.slot", "mem.vector"
 
@@ -47,7 +47,8 @@ class TableTier:
     remove: Query  # deletes records by id
     how: str = "row-delete"
     level: str = "L1"
-    epoched: bool = True  # False: rows without an epoch stay if the scope was reopened
+    # Whether rows have an epoch, the generation of their scope; others stay if it was reopened.
+    epoched: bool = True
     constants: Mapping[str, Any] = field(default_factory=lambda: MappingProxyType({}))
 
 
@@ -95,7 +96,7 @@ TABLE_TIERS: Final = (
     _summaries("beacon"),
     TableTier("pg.embeddings", "embeddings", SQL.plan_embeddings, SQL.remove_embeddings),
     TableTier("pg.memory_accesses", "memory_accesses", SQL.plan_accesses, SQL.remove_accesses),
-    TableTier("pg.diffs", "diffs", SQL.plan_diffs, SQL.remove_diffs),
+    TableTier("pg.diffs", "diffs", SQL.plan_diffs, SQL.remove_diffs),  # signed memory versions
     TableTier("pg.diff_marks", "diff_marks", SQL.plan_marks, SQL.remove_marks),
     TableTier("pg.withdrawals", "withdrawals", SQL.plan_withdrawals, SQL.remove_withdrawals),
     TableTier("pg.memory_history", "memory_history", SQL.plan_history, SQL.remove_history),
@@ -105,6 +106,7 @@ TABLE_TIERS: Final = (
     TableTier(
         "pg.deliveries", "deliveries", SQL.plan_deliveries, SQL.remove_deliveries, epoched=False
     ),
+    # Profiles list the interests of nodes; cards are the signed public keys of agents.
     TableTier("pg.profiles", "profiles", SQL.plan_profiles, SQL.remove_profiles, epoched=False),
     TableTier("pg.agent_cards", "agent_cards", SQL.plan_cards, SQL.remove_cards, epoched=False),
     TableTier("pg.agents", "agents", SQL.plan_agents, SQL.remove_agents, epoched=False),
@@ -152,7 +154,8 @@ EXEMPT: Final[Mapping[str, str]] = MappingProxyType(
         "outbox": "signed ids, digests and documents in transit; deleted after delivery",
     }
 )
-"""Tables without content that keep their rows, with the reason."""
+"""Tables without content that keep their rows, with the reason. The closure is the signed end of an
+erasure; a tombstone is stable when it is old and all members have acknowledged it."""
 
 _OTHER_MEANING: Final = frozenset({("agents", "project_id"), ("deliveries", "project_id")})
 """Columns that contain a project's id although the row does not belong to that project."""
@@ -167,7 +170,7 @@ class Target:
     scope: Scope | None  # None when only the scope's handle is known here
     ids: tuple[MemoryId, ...]
     whole_scope: bool = True  # False: the scope was reopened, remove only `ids`
-    fence: Fence | None = None  # of the erasure, None for a search without one
+    fence: Fence | None = None  # blocks writes to the scope; None for a search without an erasure
 
     @property
     def whole_agent(self) -> AgentId | None:

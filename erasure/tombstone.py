@@ -1,12 +1,11 @@
 """Deletes ("forgets") memories: writes tombstones and purges rows, in the caller's transaction.
 
 A tombstone is inserted before the purge, so that copies that commit later are refused. Peers with
-copies get it through the outbox. The caller removes the memories from the hot graph after the
-commit.
+copies get it through the outbox. The caller removes the memories from the in-memory index after
+the commit.
 
 A scope is the agent, project or set of memories to erase. A notice asks a peer to erase its copies.
-The hot graph is the in-memory HNSW index. A memory's home is the node of its agent; a holder is a
-peer with a copy.
+A memory's home is the node of its agent; a holder is a peer with a copy.
 """
 
 from __future__ import annotations
@@ -74,7 +73,7 @@ class SignedTombstone:
 
     @property
     def key(self) -> tuple[MemoryId, Handle, ProjectId]:
-        """The memory, agent and project that the tombstone applies to."""
+        """The memory, agent (by its pseudonym) and project that the tombstone applies to."""
         return self.body.target, self.body.agent, self.body.project
 
     def row(self, now: datetime, *, held: bool) -> Tombstone:
@@ -111,9 +110,10 @@ def signing_key(
 
 
 def fence_key(node: LocalNode, access: AccessList, scope: Scope) -> Ed25519PrivateKey:
-    """The key that signs the scope's fence: the agent's own, or the project's or an operator's.
+    """The key that signs the scope's fence, the record that blocks writes of its erased data.
 
-    Reads key files; call it in a worker thread. Raises NoSigningKey.
+    It is the agent's own, or the project's or an operator's. Reads key files; call it in a worker
+    thread. Raises NoSigningKey.
     """
     if scope.kind is ScopeKind.AGENT:
         key = node.keys.agent(scope.id)
@@ -259,7 +259,7 @@ def sign_tombstone(
         agent=_handle(node, memory),
         origin=node.node_id,
         home=node.node_id if node.keys.has_agent(memory.agent_id) else memory.origin_node,
-        agent_epoch=memory.agent_epoch,
+        agent_epoch=memory.agent_epoch,  # generation; an erasure ends it
         project_epoch=memory.project_epoch,
         hlc=clock.to_bytes(stamp),
         nonce=node.random_bytes(16),
@@ -313,7 +313,7 @@ async def _at_home(tx: Tx, node: LocalNode, ids: Sequence[MemoryId]) -> list[Mem
 async def purge(
     tx: Tx, rows: Sequence[Memory], *, now: datetime, actor: str, reason: str | None
 ) -> set[MemoryId]:
-    """Delete rows, vectors, announcements and history texts; returns the ids under a legal hold.
+    """Delete rows, vectors, diffs (signed versions) and history texts; returns ids on legal hold.
 
     Those rows are soft-deleted without their vectors; retention purges them after the release.
     """

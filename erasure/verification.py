@@ -47,7 +47,7 @@ from storage.words.terms import all_of
 
 CANARY_BYTES = 48  # shorter texts could also occur in unrelated rows
 PAGE_BYTES = 256 * LEAF_BYTES
-"""Bytes of the leaves that are hashed per batch."""
+"""Bytes of the Merkle leaves (keyed hashes of record ids) that are hashed per batch."""
 RESIDENTS = 4_096
 """Number of hot graph records that are checked per batch."""
 NEIGHBOURS = 10
@@ -93,7 +93,7 @@ async def verify(ctx: ErasureContext, run: ErasureRun) -> Verification:
         gone = [one for one in ids if one not in kept.ids]
         await ctx.db.read(_count_ids, ids, gone, tables, kept, counts)
         if graph is not None:
-            slots = await trio.to_thread.run_sync(graph.occupants, ids)
+            slots = await trio.to_thread.run_sync(graph.occupants, ids)  # ids still in a slot
             counts.add_residue("hot graph slots", len(ids), len(slots))
         for probe in ctx.tiers.probes:
             counts.add_hits(probe.name, len(gone), await probe.hits(gone))
@@ -131,6 +131,7 @@ async def _read_kept(tx: Tx, run: ErasureRun) -> _Kept:
 async def _count_scope(
     tx: Tx, run: ErasureRun, tables: Sequence[ScopedTable], kept: _Kept, counts: _Counts
 ) -> None:
+    # Marks record what was done with diffs, the signed versions of memories.
     counts.add_residue("marks of diffs", 1, await scopes.count_marks(tx, run.id))
     if run.scope is None or not run.whole_scope:
         return
@@ -146,6 +147,7 @@ async def _count_scope(
     if run.scope.agent_id:
         left = await scopes.count_by_id(tx, "deliveries", "recipient", run.scope.id)
         counts.add_residue("rows of deliveries", 1, left)
+        # Profiles list the interests of nodes.
         counts.add_residue("rows of profiles", 1, await scopes.count_profiles(tx, run.id))
 
 
@@ -224,7 +226,7 @@ async def _scan_bytes(ctx: ErasureContext, run: ErasureRun, counts: _Counts) -> 
         scopes.count_canaries,
         run.id,
         canaries,
-        intent_seq=run.row.intent_seq,
+        intent_seq=run.row.intent_seq,  # the ledger entry that began the erasure
         since=run.row.started_at,
     )
     for place, left in found.items():
@@ -359,6 +361,8 @@ def _tier(records: TierRecords, level: str, how: str) -> Tier:
 
 
 async def _retained(tx: Tx, run: ErasureRun) -> list[Retained]:
+    # The fence is the signed record that blocks writes of the erased epoch (generation of an agent
+    # or project), or of a selection (set of memories).
     is_selection = run.row.kind == ScopeKind.SELECTION
     refused = "refuses late copies" if is_selection else "refuses the erased epoch"
     kept = [Retained(FENCE, 1, refused, _INTEREST, _FOREVER)]

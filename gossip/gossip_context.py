@@ -4,7 +4,7 @@ The modules of `gossip` share this object. One trio run owns it; no method block
 
 A diff is one signed version of a memory; a walk forwards it from peer to peer. A profile lists a
 node's interests as vectors. A link is a TLS connection to a peer. In quarantine, a node sends no
-content because it may have missed deletions.
+content because it may have missed deletions. Repair is anti-entropy with a peer.
 """
 
 from __future__ import annotations
@@ -95,7 +95,7 @@ class MeshHooks:
     deliver: DeliverHook
     # searches the project's shared memories for a peer's question, best first; reads only
     search: SharedSearch
-    # answers a peer's officer from the data in these projects; None: data without a project
+    # answers a peer's data protection officer from these projects; None: data without a project
     find_subject: SubjectSearch
 
 
@@ -146,6 +146,7 @@ class GossipContext:
     profiles: KnownProfiles = field(default_factory=KnownProfiles)  # of peers and of this node
     outbox_due: Notifier = field(default_factory=Notifier)  # outbox rows were committed
     ask: AskSettings = field(default_factory=AskSettings)
+    # compact summaries of a node's memories, by which peers decide whether to query it
     own_digests: OwnDigests = field(default_factory=OwnDigests)
     digests: MemberDigests = field(default_factory=MemberDigests)
     questions: dict[bytes, RunningQuestion] = field(default_factory=dict)  # by request id
@@ -169,13 +170,13 @@ class GossipContext:
     unsaved_states: dict[NodeId, PeerState] = field(default_factory=dict, init=False)
     reannounced_ms: dict[tuple[NodeId, ProjectId], int] = field(default_factory=dict, init=False)
     full_pull_ms: dict[tuple[NodeId, ProjectId], int] = field(default_factory=dict, init=False)
-    # digest of the access list that was announced last
+    # hash of the access list that was announced last
     announced_acls: dict[ProjectId, bytes] = field(default_factory=dict, init=False)
     # when the first tombstone pull on the current link succeeded, or its deadline; the deadline is
     # kept across links that close without an answer, until the peer is dead
     settled_ms: dict[tuple[NodeId, ProjectId], int] = field(default_factory=dict, init=False)
     asked_again_ms: int = field(default=-ASK_AGAIN_MS, init=False)
-    announced_hlc: int = field(default=0, init=False)  # newest own agent card that was sent
+    announced_hlc: int = field(default=0, init=False)  # of the newest agent announcement sent
     skipped: dict[NodeId, SkippedRecords] = field(default_factory=dict, init=False)
     # deletions of this node that a peer refused; a later acknowledgement removes them
     refused: dict[NodeId, SkippedRecords] = field(default_factory=dict, init=False)
@@ -208,7 +209,7 @@ class GossipContext:
         tombstones_kept_d: int = 90,
         ask: AskSettings | None = None,
     ) -> None:
-        """Apply reloaded settings; fields declared with `_cold` change only at a restart.
+        """Apply reloaded settings; some of them change only at a restart.
 
         A changed threshold is published with the next profiles, within 5 s.
         """
@@ -289,7 +290,7 @@ class GossipContext:
         return self.skipped.setdefault(peer, SkippedRecords())
 
     def retry_unverified(self) -> None:
-        """Pull unverified records again; call it when keys or erasure fences have changed.
+        """Pull unverified records again; call it when keys or known erasures have changed.
 
         Triggers a repair at most every 5 s; otherwise the next periodic repair pulls them.
         """

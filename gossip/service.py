@@ -5,7 +5,7 @@ is logged and retried; an error caused by a peer closes only the link to that pe
 
 A diff is one signed version of a memory; a walk forwards it from peer to peer. A profile lists a
 node's interests as vectors. In quarantine, a node sends no content because it may have missed
-deletions.
+deletions. A digest is a compact summary of a node's memories, by which peers route searches.
 """
 
 from __future__ import annotations
@@ -142,6 +142,7 @@ async def _publish(mesh: GossipContext, project: ProjectId) -> bool:
         and not await mesh.db.read(tombstones.newer, project, own, old.version)
     ):
         return False
+    # tau: the similarity to an interest at which this node wants a memory.
     threshold, highest = tau_range(mesh.settings, mesh.model_tau)
     if threshold < highest:
         vectors = await mesh.hooks.sample(project)
@@ -234,7 +235,7 @@ async def _refresh(mesh: GossipContext) -> None:
     await drop_profiles(mesh)
     for channel in mesh.links.live():
         await membership.close_outdated(mesh, channel)
-    if membership.retired(mesh):
+    if membership.retired(mesh):  # nodes that were removed from their last project
         await membership.release_retired(mesh)
 
 

@@ -116,7 +116,7 @@ class LimitSettings(_Checked):
     agent_diffs_per_s: int = _hot(5, 1, 100_000)  # walks a second that one agent may start
     # energy units a minute for one agent
     agent_energy_per_min: int = _hot(20_000, 16, 1_000_000_000)
-    # profiles a minute accepted from one peer, per project
+    # profiles (lists of interests) a minute accepted from one peer, per project
     profiles_per_min: int = _hot(12, 1, 60)
     repair_per_min: int = _hot(30, 1, 6_000)  # pulls a minute by one peer, per project
     tombstones_per_s: int = _hot(200, 1, 100_000)  # tombstones a second read from one peer

@@ -51,7 +51,7 @@ class AgentDirectory:
         """Incremented whenever a result of `label` may have changed."""
         self._node = node
         self._access = access
-        self._workspace = workspace
+        self._workspace = workspace  # the node's folder
         self._own_name = own_name
         self._by_name: dict[str, AgentProfile] = {}
         """Keyed by name and by `name_key`. If names differ only in case, the `name_key` maps to the
@@ -205,7 +205,7 @@ class AgentDirectory:
         return {own, self._node.scopes.name_handle(ScopeKind.AGENT, agent.name)}
 
     def _is_elsewhere(self, agent_id: AgentId) -> bool:
-        cards = self._access.current.cards_of(agent_id)
+        cards = self._access.current.cards_of(agent_id)  # signed records of its key and home
         return any(card.home_node != self._node.node_id for card in cards)
 
     def label(self, agent_id: AgentId) -> str:
@@ -236,5 +236,5 @@ class AgentDirectory:
             group,
             self._access.current.project_ids,
             agent.project_id,
-            agent.confined,
+            agent.confined,  # reads only within its project
         )

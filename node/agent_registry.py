@@ -85,6 +85,7 @@ class AgentRegistry:
             self._agents.put(agent)
         for move in (await self._db.read(scopes.moves)).values():
             self._left(move.agent_id)  # in case of a crash right after the commit
+            # Handles are keyed hashes of the agent's id and name.
             self._agents.add_moved({move.handle, move.name_handle or move.handle})
         await self._db.transact(self._backfill_name_hashes)
         self._agents.add_erased(await self._db.read(scopes.erased_agents))
@@ -224,6 +225,7 @@ class AgentRegistry:
         self, tx: Tx, agent: AgentProfile, vector: NDArray[np.float32] | None, now: datetime
     ) -> MemoryId | None:
         """Store an agent, with `vector` for a new description; returns the deleted memory's id."""
+        # An epoch is a generation of a scope (an agent or project), ended by an erasure.
         epochs = await self._node.scopes.epochs_for_write(tx, agent.id, agent.project_id)
         await self._node.scopes.save_name(tx, Scope(ScopeKind.AGENT, agent.id), agent.name)
         await registry.put_agent(tx, agent)
@@ -247,7 +249,7 @@ class AgentRegistry:
             agent_epoch=epochs.agent,
             project_epoch=epochs.project,
             hlc=self._node.clock.now(),
-            type="position",
+            type="position",  # the `type` label of interest memories
             visibility=Visibility.PRIVATE,
         )
         await memories.insert(tx, new)

@@ -59,7 +59,7 @@ wall: Final = partial(datetime.now, UTC)
 async def open_node(
     workspace: Workspace, reloader: Reloader, nursery: trio.Nursery
 ) -> AsyncIterator[Services]:
-    """Yield a loaded node for a locked workspace; closes its components in reverse order.
+    """Yield a loaded node for a locked workspace (data folder); closes its parts in reverse order.
 
     The monitor of the embedded database runs in `nursery`. Raises StartRefused with a one-line
     cause.
@@ -91,7 +91,7 @@ async def open_node(
         node, clock_start = await open_local_node(db, workspace, wall)
         await agent_ids.replace_old(db, node, workspace.agents)
         await _backfill_terms(db)
-        hot = config.eviction.settings()
+        hot = config.eviction.settings()  # limits of the in-memory vector index
         has_model = config.embedding.provider != "precomputed"
         calibration = await stored_calibration(db, embedder) if has_model else Calibration()
         services = compose(workspace, reloader, db, node, embedder, calibration, clock_start, hot)
@@ -130,17 +130,18 @@ async def load(services: Services) -> None:
     await services.access.reload(services.db)
     await services.registry.load()
     services.memory.graph_owners |= await services.db.read(graphs.owners)
-    await follow_cards(services.memory)
+    await follow_cards(services.memory)  # releases agents that have moved to another node
     if await replace_future_stamps(services.memory):
-        await services.lower_clock_reserve()
+        await services.lower_clock_reserve()  # the persisted upper bound on timestamps
     try:
         await sync_roster(services)
     except NameBeingErased:  # an interrupted erasure resumes first; retried later
         services.roster_due.set()
     await services.update_recipients()
     try:
-        async with trio.open_nursery() as nursery:  # one reads a file, the other counts rows
+        async with trio.open_nursery() as nursery:  # one counts rows, the other reads a file
             model = services.memory.embedder.model_id
+            # `cold` is the vector search in PostgreSQL.
             nursery.start_soon(services.memory.cold.refresh, services.db, model)
             await services.snapshots.load()
     except* MnemeshError as errors:

@@ -121,7 +121,7 @@ def compose(
             parts.cold,
             parts.model,
             owner=lambda: parts.agents.resolve(DEFAULT_AGENT).id,
-            k_min=lambda: parts.erasure.settings.k_min,
+            k_min=lambda: parts.erasure.settings.k_min,  # minimum memories in a cluster summary
             metrics=parts.metrics.hot,
         ),
         pipeline=Pipeline(parts.memory, lambda: reloader.current.pipeline),
@@ -163,18 +163,18 @@ class _Parts:
             node, self.access, workspace, lambda: reloader.current.agent.name
         )
         self.deliveries = LocalDelivery(node)
-        self.cold = ColdTier()
+        self.cold = ColdTier()  # vector search in the database
         self.outbox_due = Notifier()
         self.relay = RelayCache()
-        self.profiles = KnownProfiles()
-        self.digests = MemberDigests()
+        self.profiles = KnownProfiles()  # peers' interests
+        self.digests = MemberDigests()  # summaries of what peers share
         self.questions: dict[bytes, RunningQuestion] = {}
-        self.epochs: dict[ScopeKey, OpenEpochs] = {}
-        self.last_walks: dict[AgentId, WalkReport] = {}
+        self.epochs: dict[ScopeKey, OpenEpochs] = {}  # generations; an erasure ends one
+        self.last_walks: dict[AgentId, WalkReport] = {}  # knowledge graph traversals
         self.graph = HotGraph(embedder.dimension, hot, partial(wall_ms, node.wall))
         self.summary_file = SummaryFile(workspace.memory_summary)
         summary = self.summary_file
-        self.residency = Residency(
+        self.residency = Residency(  # keeps the in-memory index (hot graph) up to date
             self.graph,
             node,
             self.model,
@@ -195,7 +195,7 @@ class _Parts:
             db=self.db,
             access=self.access,
             settings=self.config.erasure.settings(),
-            tiers=build_tiers(
+            tiers=build_tiers(  # the places that can contain copies
                 self.db,
                 self.residency,
                 self.relay,
@@ -206,7 +206,7 @@ class _Parts:
                 self.snapshots,
                 self.summary_file,
             ),
-            ledger_dir=self.workspace.ledger,
+            ledger_dir=self.workspace.ledger,  # the audit log of erasures
             software=Software(version=VERSION, commit=commit(), schema=self.schema),
             outbox_due=self.outbox_due,
             scope_closed=partial(
@@ -250,7 +250,7 @@ class _Parts:
             model=self.model,
             model_tau=self.calibration.tau,
             dim=self.embedder.dimension,
-            diff_grace_h=self.config.retention.diff_grace_h,
+            diff_grace_h=self.config.retention.diff_grace_h,  # diff: signed version of a memory
             tombstones_kept_d=self.config.retention.tomb_min_retention_d,
             relay=self.relay,
             profiles=self.profiles,
@@ -289,7 +289,7 @@ class _Parts:
             access=self.access,
             deliveries=self.deliveries,
             settings=memory_settings(self.config, self.calibration),
-            walk_energy=self.mesh.walk_energy,
+            walk_energy=self.mesh.walk_energy,  # forwarding budget of a new memory
             notify_mesh=self.mesh.wake,
             epochs=self.epochs,
             last_walks=self.last_walks,
@@ -330,7 +330,7 @@ class _Parts:
     async def _agents_changed(self) -> None:
         """Callback: a local agent was created, changed or removed."""
         await update_recipients(self.interests, self.deliveries, self.mesh, anew=False)
-        membership.announce_cards(self.mesh)
+        membership.announce_cards(self.mesh)  # signed records of the agents' keys
 
 
 def memory_settings(config: Config, calibration: Calibration) -> MemorySettings:
@@ -342,7 +342,7 @@ def memory_settings(config: Config, calibration: Calibration) -> MemorySettings:
         graph_weight=config.search.graph_weight,
         min_score=config.search.min_score,
         supersede=config.knowledge.supersede,
-        reach=config.search.reach,
+        reach=config.search.reach,  # whether recalls also ask other nodes
         collapse_storage_whitespace=config.content.collapse_storage_whitespace,
         max_bytes=config.content.max_bytes,
         quotas=Quotas(config.quotas.agent.settings(), config.quotas.project.settings()),

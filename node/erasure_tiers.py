@@ -2,7 +2,8 @@
 
 The scope is the erased agent or project. Its fence is the signed record that blocks further writes.
 An agent's home is the node that owns it; its cards announce it to peers. Profiles and digests
-summarise a node's interests and contents. The hot graph is the in-memory vector index.
+summarise a node's interests and contents. The hot graph is the in-memory vector index; cold rows
+are not in it.
 """
 
 from __future__ import annotations
@@ -60,8 +61,8 @@ def build_tiers(
 ) -> TierRegistry:
     """Build the registry of these tiers, with the read paths that verification probes.
 
-    Covers the hot graph, word index, snapshots, relay cache, profiles, digests, running queries,
-    cached projections, identity files and `MEMORY.md`.
+    Covers the hot graph, word index, snapshots, relay cache (gossip messages kept for forwarding),
+    profiles, digests, running queries, cached projections, identity files and `MEMORY.md`.
     """
 
     async def by_id(ids: Collection[MemoryId]) -> int:
@@ -240,7 +241,7 @@ def _questions(questions: dict[bytes, RunningQuestion]) -> ExternalTier:
 
 
 def _words(words: WordIndex) -> ExternalTier:
-    """Postings of the word index, also those of memories that are not resident any more."""
+    """Postings of the word index, also those of memories that have left the hot graph."""
 
     def held(target: Target) -> list[str]:
         return [memory_id.hex() for memory_id in sorted(words.holds(target.ids))]
@@ -271,7 +272,8 @@ def _maps(maps: MapCache) -> ExternalTier:
 def _snapshot(snapshots: Snapshots) -> ExternalTier:
     """Snapshots of the hot graph; those that contain the target are deleted.
 
-    Erasing a selection also deletes snapshots with forgotten memories, which no search can list.
+    Erasing a selection (hand-picked memories) also deletes snapshots with forgotten memories, which
+    no search can list.
     """
     folder = snapshots.folder
 

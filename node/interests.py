@@ -1,7 +1,7 @@
 """Interest vectors of local agents, for local delivery and the profile that is sent to peers.
 
-A new memory is delivered to agents and nodes whose interest vectors are similar to it. A summary is
-the centroid of a cluster of memories.
+A new memory is delivered to agents and nodes whose interest vectors are similar to it. A node's
+profile lists its vectors. A summary is the centroid of a cluster of memories.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ class AgentInterests:
         self._model = model
         self._k_min = k_min
         self._delivered: dict[AgentId, tuple[AgentProfile, NDArray[np.float32] | None]] = {}
-        """Cache of `for_delivery`: each agent's vector, with the profile it was computed for."""
+        """Cache of `for_delivery`: each agent's vector, with the settings it was computed for."""
 
     async def for_profile(self, project_id: ProjectId) -> LocalInterests | None:
         """The interests sent to a project's peers: agent vectors, summaries past SUMMARY_AGE.
@@ -73,7 +73,7 @@ class AgentInterests:
     async def for_delivery(self, *, anew: bool = True) -> list[LocalAgent]:
         """All agents that have an interest vector, with their read permissions.
 
-        Unless `anew`, agents with an unchanged profile keep the vector of the previous call.
+        Unless `anew`, agents with unchanged settings keep the vector of the previous call.
         """
         agents, known = list(self._agents.all()), self._delivered
         asked = [one for one in agents if anew or known.get(one.id, (None,))[0] != one]
@@ -91,7 +91,7 @@ class AgentInterests:
     ) -> LocalInterests | None:
         scope = Scope(ScopeKind.PROJECT, project_id)
         row = await scopes.by_handle(tx, scope.kind, self._node.handle(scope))
-        if row is not None and row.open_epoch is None:
+        if row is not None and row.open_epoch is None:  # erased and not reopened
             return None
         vectors = await self._agent_vectors(tx, agents, project_id)
         now = self._node.wall()
@@ -105,7 +105,7 @@ class AgentInterests:
             now - SUMMARY_AGE,
             MAX_ENTRIES,
         )
-        heaviest = max((each.mass for each in settled), default=1.0)
+        heaviest = max((each.mass for each in settled), default=1.0)  # members plus their recalls
         return LocalInterests(
             tuple(vectors.values()),
             tuple(

@@ -1,8 +1,8 @@
-"""Moves an agent to another node, with its key, its profile and its memories.
+"""Moves an agent to another node, with its key, its settings (profile) and its memories.
 
-An agent's home is the node that owns it, as named in its signed card. The old home refuses writes
-from the start of the move and keeps all data until it sees a newer card from the new home. Each
-step can be retried after a crash.
+An agent's home is the node that owns it, as named in its card (a signed announcement to a project).
+The old home refuses writes from the start of the move and keeps all data until it sees a newer card
+from the new home. Each step can be retried after a crash.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ class MovedMemory(
 
     memory: Memory
     holders: tuple[NodeId, ...] = ()
-    source: SourceState | None = None
+    source: SourceState | None = None  # state at its last import
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,7 +150,7 @@ async def take_memories(
     vectors = await context.embedder.embed([each.memory.searched_text or "-" for each in given])
     stored = await context.db.transact(_store, context, agent_id, given, vectors)
     live = [row for row in stored if row.memory.deleted_at is None and row.memory.searched_text]
-    await context.residency.receive(context.db, live)
+    await context.residency.receive(context.db, live)  # into the in-memory index
     return len(stored), len(lines) - len(given)
 
 
@@ -168,6 +168,7 @@ def _read(agent_id: AgentId, line: Mapping[str, Any]) -> MovedMemory | None:
         return None
     is_own = memory.agent_id == agent_id and may_own(agent_id, memory.id)
     is_stamped = 0 <= memory.first_hlc <= memory.hlc
+    # CELL: a memory as an agent stored it, not a summary or a description.
     return moved if is_own and is_stamped and memory.kind is MemoryKind.CELL else None
 
 
@@ -232,8 +233,9 @@ async def _ended(
     rows = [each.memory for each in given]
     agent = Scope(ScopeKind.AGENT, agent_id)
     projects = {row.project_id: Scope(ScopeKind.PROJECT, row.project_id or b"") for row in rows}
+    # An epoch is a generation of an agent or project, closed by an erasure.
     closed = await context.node.scopes.closed_epochs(tx, [agent, *projects.values()])
-    handle = context.node.handle(agent)
+    handle = context.node.handle(agent)  # the agent's pseudonym in tombstones
     ended = await tombstones.of_memories(tx, [row.id for row in rows])
     return {memory_id for memory_id, whose, _ in ended if whose == handle} | {
         row.id

@@ -119,13 +119,13 @@ class ProjectDirectory:
         )
         wire = records.sign_record(key, records.DOMAIN_ACL, body)
         await self._keep(Project(project_id, name, public_bytes(key), wire, 1))
-        await self._registry.issue_cards(project_id)
+        await self._registry.issue_cards(project_id)  # signed records of the agents' public keys
         return self._access.current.projects[project_id]
 
     async def admit(
         self, name: str, certificate_pem: str, address: str, domain: str = ""
     ) -> dict[str, Any]:
-        """Admit a node by its certificate; returns its invitation.
+        """Admit a node by its certificate; returns its invitation. `domain` names its operator.
 
         Can be repeated to change its address. Raises NotFound, Forbidden without the project key,
         InvalidInput for an unusable certificate or address, Conflict for a revoked node and for a
@@ -194,6 +194,7 @@ class ProjectDirectory:
         if parsed.handle_key == self._node.scopes.handle_key:
             project = _project(parsed)
             if project.project_id not in self._access.current.projects:
+                # Quarantine: no content is exchanged until the project's tombstones have arrived.
                 await self._db.transact(service.quarantine_content, project.project_id)
             await self._keep(project)
             await self._registry.issue_cards(project.project_id)

@@ -113,7 +113,7 @@ async def restore_backup(
     *,
     catch_up: bool,
 ) -> Manifest:
-    """Make a workspace from a backup; a failure leaves none.
+    """Make a workspace (a node's folder) from a backup; a failure leaves none.
 
     `catch_up` is whether the next start waits for the deletions of peers, which keep them for a
     limited time. Raises Conflict when the workspace or the external database is not empty,

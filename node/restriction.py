@@ -34,7 +34,8 @@ class Restricted:
 async def restrict(context: MemoryContext, ids: Sequence[MemoryId], *, actor: str) -> Restricted:
     """Restrict up to 500 memories of this node's agents, and the claims derived from them.
 
-    Peers delete their copies. Idempotent. Raises NotFound, with nothing changed.
+    Claims are statements in the knowledge graph. Peers delete their copies. Idempotent. Raises
+    NotFound, with nothing changed.
     """
 
     async def work(tx: Tx) -> tuple[Restricted, list[MemoryId]]:
@@ -53,7 +54,7 @@ async def restrict(context: MemoryContext, ids: Sequence[MemoryId], *, actor: st
         return Restricted(new, elsewhere), hidden
 
     result, hidden = await context.residency.change(context.db, ids, work)
-    await context.residency.hide(hidden)
+    await context.residency.hide(hidden)  # from the in-memory index
     context.notify_mesh()
     return result
 

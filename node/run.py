@@ -85,7 +85,7 @@ def run_node(workspace: Workspace, announce: Announce, console: TextIO | None = 
     sys.setswitchinterval(SWITCH_S)
     return_large_allocations()
     allow_many_files()
-    workspace.prepare()
+    workspace.prepare()  # the node's folder
     with workspace.lock():
         loaded = load_config(workspace.root, os.environ)
         for warning in loaded.warnings:
@@ -169,7 +169,7 @@ def _end() -> None:
 
 
 async def _serve(services: Services, signals: Signals, announce: Announce) -> None:
-    await services.extend_clock_reserve()
+    await services.extend_clock_reserve()  # the stored upper bound of issued timestamps
     await driver.resume(services.erasure)
     if await notices.repeat_lost(services.erasure):
         await driver.resume(services.erasure)
@@ -177,7 +177,7 @@ async def _serve(services: Services, signals: Signals, announce: Announce) -> No
     last_seen = services.clock_start.last_seen_ms
     # A clock that was set back hides how long the node was down.
     down_ms = abs(wall_ms(services.local.wall) - last_seen) if last_seen is not None else 0
-    await restore.quarantine_content(services)
+    await restore.quarantine_content(services)  # after a restore: no content until deletions sync
     async with trio.open_nursery() as workers:
         _start_workers(workers, services, signals)
         async with trio.open_nursery() as listeners:
@@ -209,6 +209,7 @@ def _become_ready(services: Services, signals: Signals, announce: Announce) -> N
     services.workspace.write_pid()
     service_manager.notify("READY=1")
     announce(f"ready: node {services.local.node_id.hex()}")
+    # Residents are the memories in the in-memory index.
     log.info("ready", extra={"data": {"residents": len(services.memory.residency.graph)}})
     signals.serving = True
 
@@ -230,15 +231,15 @@ def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) 
     with services.local.in_background():
         nursery.start_soon(services.eviction.run)
     nursery.start_soon(services.snapshots.run)
-    residency = services.memory.residency
+    residency = services.memory.residency  # the in-memory index; "cold" memories are outside it
     words, wanted = residency.keep_words, partial(residency.load_wanted, services.db)
     nursery.start_soon(partial(every, lambda: 1.0, words, name="words", first_after=0.0))
     nursery.start_soon(partial(every, lambda: 1.0, wanted, name="cold memories"))
     trim = heap_trim.HeapTrim().tick
     nursery.start_soon(partial(every, lambda: heap_trim.INTERVAL_S, trim, name="heap"))
-    nursery.start_soon(services.consolidation.run)
-    nursery.start_soon(services.pipeline.run)
-    nursery.start_soon(services.maps.run)
+    nursery.start_soon(services.consolidation.run)  # summarises clusters of memories
+    nursery.start_soon(services.pipeline.run)  # compares new memories with earlier ones
+    nursery.start_soon(services.maps.run)  # UMAP projections
     nursery.start_soon(services.summary.run)
     nursery.start_soon(services.recall_log.run)
     nursery.start_soon(partial(every, lambda: 5.0, partial(measure, services), name="gauges"))

@@ -50,9 +50,9 @@ log = logging.getLogger(__name__)
 class Services:
     """Every part that a request or a worker may call."""
 
-    workspace: Workspace
+    workspace: Workspace  # the node's folder
     reloader: Reloader
-    authority: Authority
+    authority: Authority  # checks credentials
     asyncio_thread: AsyncioThread
     db: Database
     local: LocalNode
@@ -68,12 +68,12 @@ class Services:
     retention: Retention
     eviction: Eviction
     snapshots: Snapshots
-    consolidation: Consolidation
-    pipeline: Pipeline
-    maps: MapMaker
+    consolidation: Consolidation  # summarises clusters of similar memories
+    pipeline: Pipeline  # compares new memories with earlier ones
+    maps: MapMaker  # 2D and 3D layouts of memories
     summary: MemorySummary
     recall_log: RecallLog
-    subjects: SubjectFinder
+    subjects: SubjectFinder  # searches for a person's data
     calibration: Calibration
     clock_start: ClockStart
     """The first timestamp of this run, and when the node last ran."""

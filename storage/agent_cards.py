@@ -29,7 +29,7 @@ async def issue_missing(
     issued = 0
     for agent_id, project_id in sorted(missing | set(writers)):
         try:
-            await node.scopes.epochs_for_write(tx, agent_id, project_id)
+            await node.scopes.epochs_for_write(tx, agent_id, project_id)  # may it write here?
         except (NotHome, ScopeErased):
             continue
         issued += await issue(tx, node, agent_id, project_id)
@@ -55,7 +55,7 @@ async def issue(tx: Tx, node: LocalNode, agent_id: AgentId, project_id: ProjectI
     )
     by_agent = records.sign_bytes(key, records.DOMAIN_CARD, records.encode(body))
     wire = records.sign_bytes(node.identity.private_key, records.DOMAIN_CARD, by_agent)
-    handle = node.handle(Scope(ScopeKind.AGENT, agent_id))
+    handle = node.handle(Scope(ScopeKind.AGENT, agent_id))  # the agent's pseudonym
     return await registry.put_card(
         tx, Card(agent_id, handle, project_id, node.node_id, public, stamp, wire, name)
     )

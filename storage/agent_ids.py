@@ -1,8 +1,8 @@
 """One-time upgrade: replaces agent ids of earlier versions by ids derived from the agents' keys.
 
 Memories from other nodes are deleted, because their agents change ids, too; repair (anti-entropy)
-fetches them again. Announcements and signed tombstones contain the old ids and are signed again
-when a peer requests them.
+fetches them again. Announcements (diffs) and signed tombstones contain the old ids and are signed
+again when a peer requests them.
 """
 
 from __future__ import annotations
@@ -86,6 +86,7 @@ async def _replace(tx: Tx, node: LocalNode, ids: dict[AgentId, AgentId]) -> None
                 await scopes.replace_ids(tx, table.name, column, olds, news)
     await erasures.allow_purging(tx)
     await tx.execute(SQL.replace_recipients, olds=olds, news=news)
+    # A scope is an agent or a project; its handle is a keyed hash of its id.
     handles = [node.handle(Scope(ScopeKind.AGENT, new)) for new in news]
     await tx.execute(SQL.replace_tombstones, olds=olds, handles=handles)
     await tx.execute(SQL.replace_scopes, olds=olds, news=news, handles=handles)

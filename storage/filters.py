@@ -3,7 +3,7 @@
 Both rules exist twice, here for memories in the hot graph and in SQL for rows: `visible` is the
 function `memory_visible` of the schema, `passes` the function `memory_passes`.
 
-The hot graph is the in-memory HNSW index.
+The hot graph is the in-memory HNSW index; a resident is a memory in it.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ class Filters:
     scope_label: str | None = None
     source_type: str | None = None
     source_id: str | None = None
-    sequence: str | None = None
+    sequence: str | None = None  # the conversation or file that a memory is a part of
     metadata: str | None = None
 
     @property
@@ -155,7 +155,7 @@ def visible(memory: Resident, reader: Reader, now_ms: int, *, superseded: bool =
         return False
     in_own_project = memory.project_id == reader.project
     if memory.agent_id == reader.agent_id:
-        return in_own_project or not reader.confined
+        return in_own_project or not reader.confined  # confined to its current project
     if memory.visibility is not Visibility.GLOBAL or not in_own_project:
         return False
     if reader.policy is ReadPolicy.SHARED:

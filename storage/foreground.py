@@ -1,4 +1,4 @@
-"""Priority of recalls over background work in the same process.
+"""Priority of recalls (searches) over background work in the same process.
 
 A thread that computes takes the GIL whenever a recall makes a system call or calls numpy, and keeps
 it for the switch interval; the recall then takes ten times as long. So background work runs in

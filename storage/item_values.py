@@ -146,7 +146,7 @@ def item_content(value: str, options: str | None, max_bytes: int = MAX_BYTES) ->
 
 
 def searched_text(resident: Resident) -> str:
-    """The text that is indexed for the full-text search of a resident."""
+    """The text that is indexed for the full-text search of a memory kept in RAM (a resident)."""
     details = resident.details
     if details is None or details.source_type != ITEM:
         return resident.content

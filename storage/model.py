@@ -29,7 +29,7 @@ MemoryId: TypeAlias = bytes
 AgentId: TypeAlias = bytes
 ProjectId: TypeAlias = bytes
 NodeId: TypeAlias = bytes
-Handle: TypeAlias = bytes
+Handle: TypeAlias = bytes  # the pseudonym of a `Scope`
 Hlc: TypeAlias = int
 """Stamp of the hybrid logical clock: milliseconds since 1970 << 16 | counter."""
 
@@ -199,7 +199,7 @@ class Memory:
 
 
 class Details(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """The rarely used fields of `Memory`, kept separately so that residents stay small."""
+    """The rarely used fields of `Memory`, kept separately so that a `Resident` stays small."""
 
     source_type: str | None = None
     source_id: str | None = None

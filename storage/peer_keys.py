@@ -1,4 +1,4 @@
-"""The keys with which peers sign erasure documents and Merkle tree heads of their ledgers.
+"""The keys with which peers sign erasure documents and Merkle heads of their ledgers (audit logs).
 
 A key is stored after a proof of possession, and belongs to one node and one role permanently.
 Replaced keys are not accepted for new documents, but are kept to verify earlier ones. See

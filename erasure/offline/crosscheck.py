@@ -38,8 +38,8 @@ class SignedDocument:
 
     label: str  # name of its file in the report
     doc: Doc
-    predicate: dict[str, Any]
-    subject: str  # SHA-256 in hex
+    predicate: dict[str, Any]  # the body of its in-toto statement
+    subject: str  # SHA-256 of what it is about, in hex
     sha256: str  # of the payload, in hex
 
     @classmethod
@@ -212,6 +212,7 @@ class Crosscheck:
             if base is not None:
                 again = deleted_rows(stated["removed"])
                 rows.update(again)
+                # deletion levels: L1 is unreachable by queries, L2 overwritten
                 levels.update(dict.fromkeys(again, "L1"))
                 self._check_levels(addendum, levels)
                 left = sorted(name for name in rows if levels[name] < "L2")
@@ -227,6 +228,7 @@ class Crosscheck:
             )
 
     def _check_levels(self, addendum: SignedDocument, levels: dict[str, str]) -> None:
+        """Check that each change of a deletion level starts from the tier's current one."""
         for name, change in addendum.predicate["levels"].items():
             if levels.get(name) != change["from"]:
                 self._add_error(addendum, f"levels.{name}: does not start from the level reached")
@@ -255,7 +257,7 @@ class Crosscheck:
                 self._add_error(addendum, f"removed.{name}: releases more than was held")
 
     def _check_entries(self) -> None:
-        """Check that a node's ledger entries are distinct, its certificate or receipt first."""
+        """Check that a node's audit log entries are distinct, its certificate or receipt first."""
         chains = [[self.certificate], *([receipt] for receipt in self.receipts.values())]
         for chain in chains:
             node_id = chain[0].node_id

@@ -28,6 +28,7 @@ TIERS: Final[Mapping[str, str]] = MappingProxyType(
         "pg.profiles": "interest profiles",
         "pg.entities": "things in the knowledge graph, by name",
         "pg.entity_aliases": "other names of these things",
+        # An aspect is a topic of a thing; a claim is a fact about it.
         "pg.entity_aspects": "aspects of these things",
         "pg.entity_attributes": "which memories are claims, about what",
         "pg.entity_dependencies": "links between these things",
@@ -73,9 +74,11 @@ PENDING_ITEMS: Final[Mapping[str, str]] = MappingProxyType(
         "receipt": "the signed answer of a node is not among the files",
         "physical": "database files have the bytes of deleted rows until they are overwritten",
         "backup": "backups from before the erasure still have the data",
+        # The origin is the node that began the erasure; its closure is the final status of peers.
         "closure": "the origin signs the closure after the last answer, or on the due date",
         "file": "a file that was named does not exist",
         "document": "the files may not be all that were signed about this erasure",
+        # The ledger is a node's append-only audit log.
         "witness": "no other node has signed a state of the ledger with the certificate in it",
     }
 )

@@ -210,7 +210,10 @@ def length_prefixed(*parts: bytes) -> bytes:
 
 
 def erasure_id(mesh_id: str, handle: bytes, epoch: int) -> str:
-    """The id of the erasure of a scope (32-byte handle) and epoch, the same on every node."""
+    """The id of an erasure, the same on every node.
+
+    `handle` is the 32-byte pseudonym of what is erased, `epoch` the generation of it that ends.
+    """
     digest = sha256(
         length_prefixed(_ERASURE_LABEL, mesh_id.encode("utf-8"), handle, epoch.to_bytes(8, "big"))
     ).digest()
@@ -278,7 +281,10 @@ def tier_root(leaves: Iterable[bytes]) -> tuple[int, bytes]:
 
 
 def top_root(tiers: Mapping[str, tuple[int, bytes]]) -> bytes:
-    """Root over the (n, root) of each tier: `removal_root` and `plan_root` of a document."""
+    """Root over the (n, root) of each tier: `removal_root` and `plan_root` of a document.
+
+    The first covers the removed records, the second all that were found.
+    """
     return root(
         length_prefixed(name.encode("utf-8"), n.to_bytes(8, "big"), tier)
         for name, (n, tier) in sorted(tiers.items())
@@ -286,12 +292,12 @@ def top_root(tiers: Mapping[str, tuple[int, bytes]]) -> bytes:
 
 
 def id_set_root(ids: Iterable[str]) -> bytes:
-    """Root over distinct ids in hex, in any order: recipients of a certificate, ids of a notice."""
+    """Root over distinct ids in hex, in any order: recipient nodes, or memories to erase."""
     return root(sorted({value.encode("utf-8") for value in ids}))
 
 
 def receipts_root(recipients: Iterable[tuple[str, str, bytes | None]]) -> bytes:
-    """Root over (node id in hex, status, receipt digest or None), in any order."""
+    """Root over (node id in hex, status, hash of its signed confirmation or None), in any order."""
     return root(
         length_prefixed(node_id.encode("utf-8"), status.encode("utf-8"), digest or b"")
         for node_id, status, digest in sorted(recipients, key=lambda entry: entry[0])

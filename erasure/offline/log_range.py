@@ -21,7 +21,7 @@ from erasure.offline.signed_json import Malformed
 
 MAX_LOG_BYTES: Final = 64 << 20
 DOCUMENTS: Final = frozenset({"certificate", "receipt", "closure", "addendum"})
-"""Kinds of entries that name a document of an erasure."""
+"""Kinds of entries that name an erasure's documents; a closure is the final status of all peers."""
 _START: Final = checks.record(
     {
         "v": checks.integer(1),

@@ -120,6 +120,8 @@ def _removal_rules(run: dict[str, Any], subject: str) -> Iterator[str]:
     if run["completed_at"] < run["started_at"]:
         yield "completed_at is before started_at"
     scope = run["scope"]
+    # The scope is what is erased: an agent, a project or a selection (list) of memories. Its handle
+    # is a keyed hash of its id; its epoch is its generation, which an erasure ends.
     if scope["kind"] == "selection" and not set(NOT_SELECTED) <= set(run["not_covered"]):
         yield "not_covered does not say what a selection leaves out"
     if run["erasure_id"] != hashes.erasure_id(
@@ -139,7 +141,7 @@ def _claim_rules(run: dict[str, Any]) -> Iterator[str]:
             yield f"tiers.{name}: cannot be cleaned by {entry['how']}"
         if entry["level"] > level:
             yield f"tiers.{name}: {entry['how']} does not reach {entry['level']}"
-        if entry["how"] == "key" and run["mode"] != "sealed":
+        if entry["how"] == "key" and run["mode"] != "sealed":  # sealed: contents are encrypted
             yield f"tiers.{name}: claims a destroyed key outside mode sealed"
     if deleted_rows(tiers) and not set(LEFT_BYTES) <= set(left):
         yield "pending.physical does not name all files with the bytes of deleted rows"
@@ -150,9 +152,9 @@ def _claim_rules(run: dict[str, Any]) -> Iterator[str]:
         yield "verification has searched for nothing"
     if not set(NOT_COVERED) <= set(run["not_covered"]):
         yield "not_covered lacks a place that no node can search"
-    if FENCE not in {entry["what"] for entry in run["retained"]}:
+    if FENCE not in {entry["what"] for entry in run["retained"]}:  # it blocks later writes
         yield f"retained lacks {FENCE}"
-    backups = run["pending"]["backups"]
+    backups = run["pending"]["backups"]  # `stance` is the backup policy
     if backups["clear_after"] is not None and backups["stance"] != "beyond-use":
         yield "pending.backups: clear_after belongs to the stance beyond-use"
 
@@ -173,6 +175,7 @@ def _certificate_rules(predicate: dict[str, Any], subject: str) -> Iterator[str]
         yield "verification found hits or residue"
     if request["due_by"] < request["requested_at"]:
         yield "request.due_by is before request.requested_at"
+    # `intent_seq` numbers the entry that began the erasure in the ledger (audit log).
     if predicate["intent_seq"] >= predicate["ledger"]["entry"]:
         yield "intent_seq is not before ledger.entry"
     backups, beyond = predicate["pending"]["backups"], predicate["beyond_use"]

@@ -63,7 +63,10 @@ REQUIRED_TIERS = frozenset(
         "pg.memory_jobs",
     }
 )
-"""Tiers that every node has, and that a certificate or receipt lists also when they are empty."""
+"""Tiers that every node has, and that a certificate or receipt lists also when they are empty.
+
+`agg.l1` has summaries of similar memories, `agg.l2` summaries of those.
+"""
 FENCE = "fence and scope handle"
 """The entry of `retained` that every erasure lists: the record that blocks later writes."""
 NOT_COVERED = (
@@ -94,8 +97,8 @@ class Doc(StrEnum):
     RECEIPT = "erasure-receipt"
     CLOSURE = "erasure-closure"
     ADDENDUM = "erasure-addendum"
-    NOTICE = "erasure-notice"
-    ABSENCE = "erasure-absence"
+    NOTICE = "erasure-notice"  # asks a peer to erase its copies
+    ABSENCE = "erasure-absence"  # states that a search found nothing to erase
 
     @property
     def predicate_type(self) -> str:
@@ -189,6 +192,7 @@ STATEMENT = record(
         "predicate": _any_object,
     }
 )
+# What is erased: `handle` is its pseudonym, `epoch` its generation, which the erasure ends.
 _SCOPE = {"kind": one_of({"agent", "project", "selection"}), "handle": _DIGEST}
 _SOFTWARE = record({"name": text, "version": text, "schema": integer()}, {"commit": text})
 _LEDGER = record({"log_id": _DIGEST, "entry": integer(1)})
@@ -240,14 +244,14 @@ _COMMON: dict[str, Check] = {
 _RUN: dict[str, Check] = {
     "erasure_id": _ERASURE_ID,
     "software": _SOFTWARE,
-    "mode": one_of({"clear", "sealed"}),
+    "mode": one_of({"clear", "sealed"}),  # texts are stored unencrypted, or encrypted
     "scope": record(_SCOPE | {"epoch": integer(1)}),
     "started_at": time,
     "completed_at": time,
     "tiers": _TIERS,
     "graph": one_of(Graph),
     "removal_root": _DIGEST,
-    "plan_root": _DIGEST,
+    "plan_root": _DIGEST,  # Merkle root over all found records
     "retained": _RETAINED,
     "pending": _PENDING,
     "not_covered": ordered(text),
@@ -275,7 +279,7 @@ SCHEMAS: dict[Doc, Check] = {
                 },
                 {"approver": optional(_KEY), "by": text},
             ),
-            "intent_seq": integer(1),
+            "intent_seq": integer(1),  # the ledger (audit log) entry that began the erasure
             "clock": record({"source": one_of({"ntp", "unsynced"})}, {"uncertainty_ms": integer()}),
             "recipients": record({"n": integer(), "set_root": _DIGEST}),
             "beyond_use": optional(

@@ -19,9 +19,9 @@ from erasure.offline.signed_json import Envelope, Malformed
 class KeyRole(StrEnum):
     """What a key may sign."""
 
-    ERASURE = "erasure"
-    LEDGER = "ledger"
-    WITNESS = "witness"
+    ERASURE = "erasure"  # erasure documents
+    LEDGER = "ledger"  # tree heads of a node's audit log
+    WITNESS = "witness"  # cosignatures on another's tree heads
     AUDITOR = "auditor"
 
 

@@ -40,7 +40,7 @@ _TIME_FIELD = {
     Doc.CLOSURE: "closed_at",
     Doc.ADDENDUM: "at",
     Doc.NOTICE: "issued_at",
-    Doc.ABSENCE: "searched_at",
+    Doc.ABSENCE: "searched_at",  # states that a node has no records of an agent or project
 }
 _OPENING = checks.record(
     {
@@ -276,7 +276,7 @@ class _Verification:
             if envelope is not None:
                 anchor.add_head(envelope)
         if closure is not None:
-            for witness in closure.predicate["witnesses"]:
+            for witness in closure.predicate["witnesses"]:  # peers that signed a tree head
                 anchor.add_witness(witness)
         anchor.check(None if proof is None else self._read_json(proof, "proof"))
         entries = None if log is None else self._read(log, "log", MAX_LOG_BYTES)
@@ -327,6 +327,7 @@ class _Verification:
             "certificate sha256": certificate.sha256,
             "mesh": stated["mesh_id"],
             "node": stated["node_id"],
+            # What was erased: its kind, the keyed hash of its id, and its generation.
             "scope": f"{stated['scope']['kind']} {stated['scope']['handle']}, "
             f"epoch {stated['scope']['epoch']}",
             "requested": f"{request['requested_at']}, due {request['due_by']}, "

@@ -52,7 +52,7 @@ class Quantised:
 
     @property
     def raw(self) -> bytes:
-        """One byte per component, as in profiles and in the column `q8`."""
+        """One byte per component, as in published interests and in the column `q8`."""
         return self.values.tobytes()
 
 

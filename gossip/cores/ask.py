@@ -34,7 +34,10 @@ class Begin(NamedTuple):
 
 
 class Failed(NamedTuple):
-    """A member does not answer: `busy`, `quarantined`, `refused`, `error`, `unreachable`."""
+    """A member does not answer: `busy`, `quarantined`, `refused`, `error`, `unreachable`.
+
+    A quarantined node sends no content, since it may have missed a deletion.
+    """
 
     member: NodeId
     why: str

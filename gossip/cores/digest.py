@@ -103,7 +103,7 @@ class MemberDigest:
 
 
 def digest_key(handle_key: bytes, project: ProjectId) -> bytes:
-    """The key of a project's stem hashes; only nodes of the mesh can derive it."""
+    """The key of a project's stem hashes, derived from `handle_key`, a secret of the mesh."""
     return hmac.new(handle_key, DOMAIN_DIGEST + project, hashlib.sha256).digest()
 
 

@@ -2,8 +2,8 @@
 
 Energy limits how far a diff is forwarded. The origin signs a budget into the diff and each copy
 takes at least 1,000 milli-units from it, which bounds the number of copies. Costs are rounded up.
-Shares are rounded down with the remainder given to the first, so costs, shares and residue add up
-to the energy received.
+Shares are rounded down with the remainder given to the first, so costs, shares and unspent energy
+add up to the energy received.
 
 A diff is one signed version of a memory.
 """
@@ -38,8 +38,9 @@ CEILING_PER_MEMBER = 4
 def cost(distance_ppm: int, copies_sent: int, body_bytes: int) -> int:
     """The cost of one more copy of a diff, in milli-units.
 
-    `(1 + 2 d) (1 + 0.03 n) s` units for the distance d in [0, 1] of the recipient, n copies that
-    this node has sent already, and s = sqrt(body / 4 KiB), at least 1. Tombstones count as 0 bytes.
+    `(1 + 2 d) (1 + 0.03 n) s` units for the distance d in [0, 1] of the memory from the recipient's
+    interests, n copies that this node has sent already, and s = sqrt(body / 4 KiB), at least 1.
+    Tombstones count as 0 bytes.
     """
     size_milli = max(UNIT, isqrt(body_bytes * PPM // FREE_BODY_BYTES))
     base = COPY_COST * PPM + DISTANCE_COST * distance_ppm

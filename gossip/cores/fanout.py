@@ -64,7 +64,7 @@ class FanoutPlanner:
     settings: GossipSettings
     rng: random.Random
     diff: WalkDiff
-    seen: SeenWalk  # the walk so far, at this node
+    seen: SeenWalk  # the diff's forwarding so far, at this node
     header: Hop  # as received, clamped
     facts: WalkContext
 
@@ -75,7 +75,7 @@ class FanoutPlanner:
         if seen.outcome in FINAL_STOPS:
             return Fanout(stop=StopReason(seen.outcome))
         if not facts.may_send:
-            return Fanout(stop=StopReason.QUARANTINED)
+            return Fanout(stop=StopReason.QUARANTINED)  # this node may have missed deletions
         if header.hop >= diff.hop_max:
             return Fanout(stop=StopReason.HOP_MAX)
         if energy < UNIT:
@@ -109,6 +109,7 @@ class FanoutPlanner:
 
     def _pick_near(self, pool: Sequence[tuple[Candidate, int]], room: int) -> list[Pick]:
         """Up to `fanout` peers that want the diff, drawn by affinity, without replacement."""
+        # `tau_ppm` is the affinity from which a peer wants a diff.
         near = [
             (each.peer, near_ppm, near_ppm - each.profile.tau_ppm + NEAR_BONUS_PPM)
             for each, near_ppm in pool

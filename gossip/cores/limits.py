@@ -77,7 +77,7 @@ class Traffic(StrEnum):
     WALK = "walk"
     TOMBSTONE = "tombstone"
     REPAIR = "repair"
-    REQUEST = "request"  # pings, pulls, fetches, cards, access lists and profiles
+    REQUEST = "request"  # pings, pulls, fetches, signed public keys, access lists and interests
     OTHER = "other"  # acks and answers
 
 

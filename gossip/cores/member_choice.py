@@ -9,7 +9,7 @@ Usage, with one `KnownDigests` per node:
 
     known.accept(digest)                             # after decode_signed
     known.forget(peer), known.forget(peer, project)  # removed from the access list
-    known.forget_older(home, stamp)                  # a tombstone or fence of that home was applied
+    known.forget_older(home, stamp)                  # a deletion by that home was applied
     known.version(peer, project)                     # for the next pull
     choice = known.choose(question, members, alpha, most, profiles)  # live members without self
     known.learn(member, bound, best, now)            # after the answer, for each asked member
@@ -80,7 +80,7 @@ class MemberChoice:
         return max((each.bound for each in self.order), default=0.0) < GOOD_BOUND
 
     def is_needless(self, third: float) -> bool:
-        """Whether a third-best local hit with this score makes asking needless (reach `auto`)."""
+        """Whether a third-best local hit with this score makes asking other members needless."""
         return not self.order or third >= SUFFICIENT_SHARE * self.order[0].bound > 0
 
 
@@ -160,7 +160,7 @@ class KnownDigests:
     ) -> MemberChoice:
         """The choice among live members of the project. `alpha` is the weight of the cosine.
 
-        `profiles` are those of members that replicate memories that match their interests.
+        `profiles` list the interests of members, which replicate the memories that match them.
         """
         index = self._indexes.get(question.project)
         vectors = question.model, question.vector.size

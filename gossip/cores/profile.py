@@ -50,6 +50,7 @@ REFRESH_MS = 600_000
 CURRENT_MS = 2 * REFRESH_MS + MIN_PERIOD_MS
 """Maximum age of a received profile; an older one missed two refreshes and is ignored."""
 
+# L1 summarises a cluster of memories, L2 a cluster of L1s; a beacon is an L2 stable for 24 h.
 _RANK = {MemoryKind.AGENT: 0, MemoryKind.BEACON: 1, MemoryKind.L2: 2, MemoryKind.L1: 3}
 
 _Id16 = Annotated[bytes, Meta(min_length=16, max_length=16)]

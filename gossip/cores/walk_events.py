@@ -37,7 +37,7 @@ class StopReason(StrEnum):
     INVALID = "invalid"  # the copy failed a check
     ACL = "acl"  # sender or origin is no member of the project
     RATE = "rate"  # the sender exceeded its rate limit
-    QUARANTINED = "quarantined"  # this node may not send content
+    QUARANTINED = "quarantined"  # this node may have missed deletions, so sends no content
 
 
 FINAL_STOPS = frozenset(
@@ -56,7 +56,7 @@ class Refusal(StrEnum):
     FENCED = "fenced"  # the agent or project was erased
     TOMBSTONED = "tombstoned"  # the memory was forgotten
     SERVED_TOMBSTONED = "served_tombstoned"  # the same, by a sender that has its tombstone
-    OUTDATED = "outdated"  # a newer version or a withdrawal of the memory is known
+    OUTDATED = "outdated"  # a newer version is known, or the memory is no longer shared
     MODEL = "model"  # another embedding model or dimension
     HOP_MAX = "hop_max"  # more hops than signed
     EXPIRED_AGE = "expired_age"  # longer in transit than signed

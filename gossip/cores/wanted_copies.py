@@ -27,6 +27,7 @@ class ReplicaEstimator:
     def __init__(self, profiles: Sequence[Profile | None], dimension: int) -> None:
         self._profiles = profiles
         self._dimension = dimension
+        # Per interest: its member, its int8 vector, and the least cosine that matches it.
         found = [
             (place, entry.q, (profile.tau_ppm - entry.bias_ppm) / PPM)
             for place, profile in enumerate(profiles)

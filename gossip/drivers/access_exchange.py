@@ -121,7 +121,7 @@ class AccessExchange:
             name=acl.name,
             operators=acl.operators,
             retired=acl.retired,
-            epoch=0 if acl.epoch is UNSET else acl.epoch,
+            epoch=0 if acl.epoch is UNSET else acl.epoch,  # the project's generation
             order=order,
             members=tuple(members),
         )

@@ -107,6 +107,7 @@ async def _content(
     if project is None or project not in channel.shared_projects:
         return None
     content = row.content.encode("utf-8")
+    # A quarantine stops content while a node may have missed deletions.
     if (
         not mesh.quarantines.may_send_to(project, channel.peer_id)
         or records.content_digest(content) != request.digest

@@ -76,7 +76,7 @@ class Dialer:
         if peer is None:
             return True
         return not self.mesh.links.live(peer) and (
-            self.mesh.grade(peer) is not PeerGrade.DISCONNECT
+            self.mesh.grade(peer) is not PeerGrade.DISCONNECT  # banned for its low score
         )
 
     def _urgency(self, target: Target) -> tuple[bool, int, float]:

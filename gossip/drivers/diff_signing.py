@@ -77,7 +77,7 @@ def sign_diff(
         kind=kind,
         project_id=memory.project_id,
         agent_id=memory.agent_id,
-        agent_epoch=memory.agent_epoch,
+        agent_epoch=memory.agent_epoch,  # generation; each erasure ends one
         project_epoch=memory.project_epoch,
         memory_id=memory.id,
         origin_node=node.node_id,
@@ -153,8 +153,8 @@ def encode_diff(
 async def reannounce(mesh: GossipContext, project: ProjectId, profile: Profile) -> int:
     """Sign diffs for memories that a peer wants but that have no diff; returns their number.
 
-    At most once an hour for each peer and project. Memories that the peer is known to store are
-    omitted.
+    `profile` lists the peer's interests. At most once an hour for each peer and project. Memories
+    that the peer is known to store are omitted.
     """
     key = (profile.node_id, project)
     mono = mesh.mono_ms()
@@ -176,7 +176,7 @@ async def reannounce(mesh: GossipContext, project: ProjectId, profile: Profile) 
         wanted = [each for each in page if _wanted(profile, each)]
         if wanted:
             writers = {(each.memory.agent_id, project) for each in wanted}
-            await membership.issue_missing_cards(mesh, writers)
+            await membership.issue_missing_cards(mesh, writers)  # agents' signed public keys
             made += await mesh.db.transact(_announce, mesh, wanted)
         if len(page) < PAGE:
             return made
@@ -189,7 +189,7 @@ def _wanted(profile: Profile, stored: StoredMemory) -> bool:
 
 
 async def _announce(tx: Tx, mesh: GossipContext, wanted: Sequence[StoredMemory]) -> int:
-    """Insert new diffs and seen rows with the outcome `revived`, so that no walk starts."""
+    """Insert new diffs and mark them as seen (outcome `revived`), so that no walk starts."""
     rows = await memories.by_ids(tx, [each.memory.id for each in wanted], lock=True)
     live = {row.id: row for row in rows if row.deleted_at is None}
     now, made = mesh.node.wall(), 0

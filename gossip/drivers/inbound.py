@@ -135,7 +135,7 @@ def read_diff(mesh: GossipContext, body: bytes, sig: bytes, peer: NodeId) -> Inb
     if project is None or peer not in project.nodes:
         raise CopyRefused(Refusal.ACL)
     if peer in mesh.quarantines.paused(record.project):
-        raise CopyRefused(Refusal.QUARANTINED)
+        raise CopyRefused(Refusal.QUARANTINED)  # the peer may have missed deletions
     diff_id = records.record_id(records.DOMAIN_DIFF, body)
     return Inbound(diff_id=diff_id, body=body, sig=sig, record=record, q=q, vector=vector)
 
@@ -410,7 +410,7 @@ async def apply_withdrawal(
 
 
 async def record_intents(tx: Tx, mesh: GossipContext, inbound: Inbound, persist: Persist) -> None:
-    """Insert delivery intents and possible holders before any frame is sent."""
+    """Record the planned sends (intents) and possible holders before any frame is sent."""
     for intent in persist.intents:
         await deliveries.record(
             tx,
@@ -460,7 +460,7 @@ def _check_storable(record: DiffBody) -> None:
     if metadata is not None and parse_metadata(metadata) != metadata:
         raise InvalidInput("metadata has another form")
     if record.agent_epoch < 1 or record.project_epoch < 1:
-        raise InvalidInput("epochs start at 1")
+        raise InvalidInput("epochs start at 1")  # generations, each ended by an erasure
     if meta.created_ms > clock.millis(clock.from_bytes(record.hlc)) + CREATED_AHEAD_MS:
         raise InvalidInput("created_ms is later than the diff")
 
@@ -473,7 +473,7 @@ def seen_from_row(seen: diffs.SeenRow | None, expires_ms: int) -> SeenWalk | Non
         diff_id=seen.diff_id,
         first_hlc=seen.first_hlc,
         expires_ms=expires_ms,
-        energy_in=seen.energy_in,
+        energy_in=seen.energy_in,  # energy is the forwarding budget
         energy_out=seen.energy_out,
         sent=seen.sent,
         senders=seen.senders,

@@ -1,4 +1,4 @@
-"""Exchanges access lists, cards and profiles with peers, and tracks the liveness of members.
+"""Exchanges access lists (project members), cards and profiles with peers, and tracks liveness.
 
 These signed records are sent when a link opens and when they change; invalid ones are counted and
 ignored. Each node determines liveness itself and does not gossip it.
@@ -187,8 +187,8 @@ async def handle_profile(mesh: GossipContext, channel: PeerChannel, message: Pro
 async def _keep_profile(tx: Tx, mesh: GossipContext, received: Profile, body: bytes) -> bool:
     """Save a profile; False if its project is erased, or an agent of the peer was erased since."""
     scope = Scope(ScopeKind.PROJECT, received.project)
-    row = await scopes.by_handle(tx, scope.kind, mesh.node.handle(scope))
-    if row is not None and row.open_epoch is None:
+    row = await scopes.by_handle(tx, scope.kind, mesh.node.handle(scope))  # by pseudonym
+    if row is not None and row.open_epoch is None:  # erased, and not reopened
         return False
     about = received.project, received.node_id, received.version
     if await tombstones.fenced_after(tx, *about):
@@ -416,7 +416,7 @@ async def tombstones_synced(
     mesh.settled_ms[peer, project] = mesh.mono_ms()
     if mesh.quarantines.handle(project, Synced(peer, in_sync), mesh.now()):
         await save_quarantines(mesh)
-        mesh.diffs_due.notify()
+        mesh.diffs_due.notify()  # new memory versions may be sent again
         mesh.repair_due.notify()
     mesh.peer_synced.notify()
 

@@ -42,6 +42,7 @@ from storage.postgres.pool import CALLER
 log = logging.getLogger(__name__)
 
 OfficerAsk: TypeAlias = SubjectAsk | SelectionAsk
+"""A search for a person's data, or a request for consent to erase a list of memories."""
 NO_LINK: Final = "there is no link to it; `mnemesh members` says more"
 
 

@@ -2,11 +2,12 @@
 
 Rows are sent in the order fence, notice, tombstone, revision, erasure document, ledger tree head.
 Each is sent again until the peer has acknowledged it. Only this module, `repair` and `walk_driver`
-change their state.
+(gossip forwarding) change their state.
 
 A scope is the agent, project or set of memories to erase. A fence is a signed record that blocks
 writes of erased data. A withdrawal revokes the sharing of a memory. A card is a signed record of
-public keys. A notice asks a peer to erase its copies.
+public keys. A notice asks a peer to erase its copies. A revision is a memory's new version (diff)
+or its withdrawal. The ledger is the Merkle log of erasures.
 """
 
 from __future__ import annotations
@@ -205,6 +206,7 @@ async def accept_fence(mesh: GossipContext, peer: NodeId, wire: bytes) -> str:
     if verdict == notices.APPLIED:
         mesh.retry_unverified()
         fence, *_ = records.open_fence(wire)
+        # A node's digest, the summary of its memories for searches, may cover erased ones.
         mesh.digests.forget_older(mesh, fence.origin, clock.from_bytes(fence.hlc))
     return verdict
 
@@ -225,9 +227,9 @@ async def _apply_tombstones(
     done = await mesh.db.transact(tombstone.apply_tombstones, mesh.node, valid, peer=peer)
     refused |= dict.fromkeys(done.void, WrongOwner.code)
     mesh.relay.drop_memories([(each.body.target, each.body.agent) for each in valid])
-    for each in valid:
+    for each in valid:  # `home` is the node that hosts the agent
         mesh.digests.forget_older(mesh, each.body.home, clock.from_bytes(each.body.hlc))
-    if done.held:
+    if done.held:  # the memories that this node had
         await mesh.hooks.forgotten(done.held)
     mesh.outbox_due.notify()
     return refused
@@ -236,7 +238,7 @@ async def _apply_tombstones(
 def _verify_all(
     mesh: GossipContext, received: Sequence[tuple[SignedTombstone, SignedRecord]]
 ) -> dict[bytes, str]:
-    access, handle_key = mesh.access.current, mesh.node.scopes.handle_key
+    access, handle_key = mesh.access.current, mesh.node.scopes.handle_key  # for scope pseudonyms
     refused: dict[bytes, str] = {}
     for each, signed in received:
         try:

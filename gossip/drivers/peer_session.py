@@ -94,7 +94,7 @@ class PeerSession:
     """The state and the tasks of one link."""
 
     mesh: GossipContext
-    walks: WalkDriver
+    walks: WalkDriver  # forwards diffs from peer to peer
     channel: PeerChannel
     queue: SendQueue = field(init=False)
     content: ContentFetcher = field(init=False)
@@ -260,6 +260,7 @@ class PeerSession:
         page = self.access.page(request)
         self._answer(page)
         if isinstance(page, AclPage):
+            # Cards are signed public keys of agents; a home is the node that hosts an agent.
             for cards in membership.cards_of_removed_homes(self.mesh, page.project):
                 self.queue.post(cards)
 
@@ -290,7 +291,10 @@ class PeerSession:
         return self.mesh.scores.of(self.channel.peer_id, mono).admit(traffic, size, n, mono)
 
     def _record_pong(self, pong: Pong) -> None:
-        """Record the peer's clock offset, corrected by half a round trip, and quarantine state."""
+        """Record the peer's clock offset, corrected by half a round trip, and quarantine state.
+
+        A quarantined node sends no content, since it may have missed a deletion.
+        """
         now = self.mesh.now()
         trip = max(0, min(now.mono_ms - pong.seq, MINUTE * 1_000))
         ahead_ms = pong.wall_ms - now.wall_ms + trip // 2
@@ -356,9 +360,9 @@ class PeerSession:
                 self._send_access_list(message)
             case AclPage():
                 self._answer(await self.access.take(message))
-            case DigestPull() | DigestMsg() | Ask() | Tell():
+            case DigestPull() | DigestMsg() | Ask() | Tell():  # distributed search
                 self.questions.take(message, nursery)
-            case SubjectAsk() | SelectionAsk():
+            case SubjectAsk() | SelectionAsk():  # a data protection officer asks to search or erase
                 nursery.start_soon(answer_officer, mesh, channel, message)
             case OfficerTell():
                 take_answer(mesh, channel.peer_id, message)

@@ -3,7 +3,7 @@
 Queues hold 4 replies. A full queue blocks the reader, which applies backpressure to the peer.
 Replies without a request are dropped.
 
-A diff is one signed version of a memory. An officer is a user who handles data protection requests.
+A diff is one signed version of a memory.
 """
 
 from __future__ import annotations
@@ -108,7 +108,7 @@ class FetchTracker:
 
 @dataclass(frozen=True, slots=True)
 class RunningCall:
-    """An officer's request that awaits the answer of a member."""
+    """A data protection officer's request that awaits the answer of a member."""
 
     member: NodeId
     call: OfficerCall

@@ -22,7 +22,7 @@ class RelayedDiff:
     diff_id: bytes
     memory_id: MemoryId
     agent_id: AgentId
-    agent_handle: Handle
+    agent_handle: Handle  # keyed hash of the agent's id
     project_id: ProjectId
     body: bytes
     sig: bytes  # Ed25519, 64 bytes

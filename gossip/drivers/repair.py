@@ -6,7 +6,8 @@ ones. New versions also replace copies that this node has but that no longer mat
 answer requests of a peer, `pull_*` send them. Repair neither starts nor continues a walk.
 
 A diff is one signed version of a memory; a walk forwards it from peer to peer. A profile lists a
-node's interests as vectors. A holder is a peer with a copy.
+node's interests as vectors. A holder is a peer with a copy. In quarantine, a node sends no content
+because it may have missed deletions.
 """
 
 from __future__ import annotations
@@ -90,10 +91,10 @@ class Pulled:
 
 
 async def serve_tombstones(mesh: GossipContext, channel: PeerChannel, request: TombPull) -> None:
-    """Send the tombstones and fences of a project after the requested sequence number.
+    """Send a project's tombstones and fences (erasure records) after the requested number.
 
-    If that number exceeds this node's last one, this node was restored from a backup: the answer
-    contains the smaller number, and the peer pulls again from 0.
+    If that sequence number exceeds this node's last, this node was restored from a backup: the
+    answer contains the smaller number, and the peer pulls again from 0.
     """
     if request.project not in channel.shared_projects:
         return
@@ -179,6 +180,7 @@ async def serve_page(mesh: GossipContext, channel: PeerChannel, request: Pull) -
     revised: list[tuple[bytes, MemoryId]] = []
     while True:
         rows = await mesh.db.read(diffs.page, request.project, place, SCAN_PAGE)
+        # q8: a diff's int8 vector; tau_ppm: the similarity threshold, in parts per million.
         matching = wants_each(profile.interests, [row.q8 for row in rows], profile.tau_ppm)
         for row, matches in zip(rows, matching, strict=True):
             place = (row.hlc, row.diff_id)
@@ -215,7 +217,7 @@ async def send_revision(mesh: GossipContext, channel: PeerChannel, item: OutboxI
     """Send the newest version of a memory to a holder, as `serve_fetch` does.
 
     Nothing is sent, and the outbox row is done, when the version is gone: a newer one, a withdrawal
-    or a tombstone has its own row.
+    (revoked sharing) or a tombstone has its own row.
     """
     diff_id = await mesh.db.read(diffs.of_version, item.subject, clock.from_bytes(item.body))
     if diff_id is None:
@@ -293,7 +295,7 @@ async def store_copy(
     try:
         stored = await mesh.db.transact(_store, mesh, inbound, content, peer)
     except Outdated:
-        # Remembered, so that it is not fetched again.
+        # Remembered, so that it is not fetched again. G4 is the metric's label for repair.
         await mesh.db.transact(_refuse_permanently, mesh, inbound)
         if not await mesh.db.read(memories.by_ids, [inbound.record.memory]):
             mesh.hooks.count("resurrection_blocked_total", "G4")  # withdrawn, not just revised

@@ -34,7 +34,10 @@ async def announce(tx: Tx, node: LocalNode, diff: DiffRow) -> None:
 
 
 async def withdraw(tx: Tx, node: LocalNode, rows: Sequence[Memory]) -> None:
-    """Sign and queue withdrawals; `rows` must have their new timestamps. Raises NotHome."""
+    """Sign and queue withdrawals; `rows` must have their new timestamps.
+
+    Raises NotHome unless this node hosts their agent.
+    """
     for row in rows:
         key = node.keys.agent(row.agent_id)
         if key is None or row.project_id is None:
@@ -43,7 +46,7 @@ async def withdraw(tx: Tx, node: LocalNode, rows: Sequence[Memory]) -> None:
             project=row.project_id,
             agent=row.agent_id,
             origin=node.node_id,
-            agent_epoch=row.agent_epoch,
+            agent_epoch=row.agent_epoch,  # its generation, which an erasure ends
             project_epoch=row.project_epoch,
             hlc=clock.to_bytes(row.hlc),
             nonce=node.random_bytes(16),

@@ -37,21 +37,21 @@ def cost_of(message: Message) -> tuple[Traffic, int, int]:
     """The kind of traffic, the bytes, and the number of records or requests."""
     traffic, size, n = Traffic.OTHER, SMALL_BYTES, 1
     match message:
-        case Copy():
+        case Copy():  # a memory, forwarded from peer to peer (walk) or sent by anti-entropy repair
             traffic = Traffic.REPAIR if message.repair else Traffic.WALK
             size = len(message.body)
         case Tombs():
             traffic, n = Traffic.TOMBSTONE, len(message.records)
             size = sum(map(len, message.records))
-        case Deliver() | Content() | OfficerTell():
+        case Deliver() | Content() | OfficerTell():  # the last answers a data protection request
             size = len(message.chunk)
-        case ProfileMsg():
+        case ProfileMsg():  # the sender's interests
             traffic, size = Traffic.REQUEST, len(message.body)
-        case Cards():
+        case Cards():  # signed records of public keys
             traffic, size = Traffic.REQUEST, sum(map(len, message.cards))
-        case DigestMsg():
+        case DigestMsg():  # a summary of the sender's memories
             size = len(message.body)
-        case Tell():
+        case Tell():  # the hits for an `Ask`, a search query
             size = sum(len(hit.body) + len(hit.text) for hit in message.hits)
         case AclPage():
             traffic = Traffic.REQUEST
@@ -60,7 +60,7 @@ def cost_of(message: Message) -> tuple[Traffic, int, int]:
             traffic, size = Traffic.REQUEST, 16 * len(message.known)
         case Acl() | Ping() | Pull() | Fetch() | DigestPull() | Ask():
             traffic = Traffic.REQUEST
-        case SubjectAsk() | SelectionAsk():
+        case SubjectAsk() | SelectionAsk():  # find a person's data; consent to erase memories
             traffic = Traffic.REQUEST
         case TombPull():
             traffic, n = Traffic.REQUEST, TOMB_PULL_COST

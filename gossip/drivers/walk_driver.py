@@ -60,12 +60,13 @@ from storage.rows.memories import StoredMemory
 BATCH = 200
 """Maximum number of walks that one call of `start_walks` starts."""
 UNANSWERED = frozenset({"intent", "served", "timeout"})
-"""Delivery statuses that any ack replaces, however late it arrives."""
+"""Delivery statuses that any ack replaces, however late it arrives. `intent` is recorded before a
+walk sends a copy, `served` when the peer pulls one."""
 KEPT = frozenset({"stored", "dup"})
 """Statuses that mean the peer has the memory. They replace any other status, such as the refusal of
 a second copy while the content of the first was being fetched."""
 FINAL_REFUSALS = frozenset({Refusal.TOMBSTONED, Refusal.SERVED_TOMBSTONED, Refusal.FENCED})
-"""Refusals after which a new version is not sent again."""
+"""Refusals after which no new version is sent again; FENCED: its agent or project was erased."""
 
 
 @dataclass(slots=True)
@@ -119,7 +120,8 @@ class WalkDriver:
     async def start_walks(self) -> int:
         """Start walks for at most BATCH diffs of this node that have none; returns their number.
 
-        Diffs of rate-limited agents and of quarantined projects are left for a later call.
+        Diffs of rate-limited agents and of quarantined projects (where this node may have missed a
+        deletion) are left for a later call.
         """
         mesh, quarantined = self.mesh, self.mesh.quarantines.quarantined
         state = mesh.db.writes, quarantined
@@ -133,7 +135,7 @@ class WalkDriver:
             self._idle_at = state
             return 0
         found = {each.diff_id: each for each in await mesh.db.read(diffs.by_ids, ids)}
-        await membership.issue_missing_cards(
+        await membership.issue_missing_cards(  # signed public keys of the agents
             mesh, {(each.agent_id, each.project_id) for each in found.values()}
         )
         started = 0
@@ -142,7 +144,7 @@ class WalkDriver:
             if signed.agent_id in limited:
                 continue
             inbound = _inbound_of(signed)
-            e0 = inbound.record.e0_milli
+            e0 = inbound.record.e0_milli  # initial energy: the budget that bounds its copies
             granted = mesh.agent_limits.grant(signed.agent_id, e0, mesh.mono_ms())
             if granted is None:
                 limited.add(signed.agent_id)
@@ -167,7 +169,7 @@ class WalkDriver:
         mesh = self.mesh
         return WalkContext(
             seen=seen,
-            own=mesh.own_profile(project),
+            own=mesh.own_profile(project),  # this node's interests, as vectors
             view=mesh.view(project),
             members=mesh.live_members(project),
             stamp=mesh.node.clock.now(),
@@ -212,7 +214,7 @@ class WalkDriver:
                 mesh.db.check_space()
                 stored = await mesh.db.transact(persist_copy, mesh, inbound, persist, content)
         except (ScopeErased, Tombstoned) as error:
-            mesh.hooks.count("resurrection_blocked_total", "G1")
+            mesh.hooks.count("resurrection_blocked_total", "G1")  # G1: blocked during a walk
             await self._undo(persist, await classify_refusal(mesh, persist.sender, inbound, error))
             return False
         except MnemeshError as error:

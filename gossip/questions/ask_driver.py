@@ -172,8 +172,9 @@ def _choose(
             question.words,
         ),
         members,
-        question.alpha,
+        question.alpha,  # weight of vector similarity against word matches
         mesh.ask.members,
+        # A profile lists a node's interests as vectors.
         {each.peer: each.profile for each in mesh.view(project).candidates if each.profile},
     )
 

@@ -4,7 +4,8 @@ Answering has no side effects: it writes no row, access counter or log line. Acc
 are checked before the search. Whether a memory may be shared is checked in the search, and again
 when it is read for the reply.
 
-A diff is one signed version of a memory. A digest is a compact summary of a member's memories.
+A diff is one signed version of a memory. A digest is a compact summary of a member's memories. In
+quarantine, a node sends no content because it may have missed deletions.
 """
 
 from __future__ import annotations
@@ -97,7 +98,7 @@ def _wire_hits(
                 origin=memory.origin_node,
                 model=mesh.model,
                 nonce=mesh.node.random_bytes(16),
-                energy=0,
+                energy=0,  # forwarding budget
                 ttl_ms=1,
                 hop_max=1,
             )

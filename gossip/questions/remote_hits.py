@@ -74,7 +74,7 @@ class MeshQuestion:
 class RemoteRecord:
     """A decoded hit of a member. Compared by identity, so `forged` verifies each separately."""
 
-    resident: Resident
+    resident: Resident  # the memory in the in-memory index's compact form
     home: NodeId
     inbound: Inbound
 
@@ -104,7 +104,7 @@ def _open(
     is_own: Callable[[AgentId], bool],
 ) -> MemberHit | None:
     """Decode a hit; None if the querying agent may not see it or its author is a local agent."""
-    inbound = read_diff(mesh, hit.body, hit.sig, member)
+    inbound = read_diff(mesh, hit.body, hit.sig, member)  # a diff is a signed version of a memory
     record = inbound.record
     text = record.content if record.content is not None else checked_content(inbound, hit.text)
     memory = as_memory(mesh, inbound, text, mesh.node.wall(), is_home=False)
@@ -152,6 +152,7 @@ async def outdated(
     """
     if not records:
         return set()
+    # The keyed hash of the project's id.
     handle = mesh.node.handle(Scope(ScopeKind.PROJECT, project))
     named = [_version_of(mesh, each) for each in records]
     gone = await mesh.db.read_committed(shared_rows.outdated, named, project, handle)
@@ -181,7 +182,7 @@ def _version_of(mesh: GossipContext, remote: RemoteRecord) -> RemoteVersion:
         record.memory,
         record.agent,
         mesh.node.handle(Scope(ScopeKind.AGENT, record.agent)),
-        record.agent_epoch,
+        record.agent_epoch,  # epochs are generations, each ended by an erasure
         record.project_epoch,
         remote.inbound.hlc,
     )

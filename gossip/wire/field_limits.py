@@ -16,10 +16,10 @@ MAX_FRAME = 64 * KIB
 MAX_BODY = 48 * KIB
 MAX_CHUNK = 48 * KIB
 MAX_OBJECT = 1024 * KIB
-MAX_TOMB = 4 * KIB
+MAX_TOMB = 4 * KIB  # one signed tombstone
 MAX_CERTIFICATE = 2 * KIB
 MAX_PROJECTS = 256
-CARDS_PER_PAGE = 64
+CARDS_PER_PAGE = 64  # signed records of public keys
 TOMBS_PER_PAGE = 256
 IDS_PER_PAGE = 1024
 REVISED_PER_PAGE = 512
@@ -43,8 +43,8 @@ Count: TypeAlias = Annotated[int, Meta(ge=0, le=2**63 - 1)]
 Size: TypeAlias = Annotated[int, Meta(ge=0, le=MAX_OBJECT)]
 Millis: TypeAlias = Annotated[int, Meta(ge=0, le=2**47 - 1)]
 Pause: TypeAlias = Annotated[int, Meta(ge=0, le=3_600_000)]
-Energy: TypeAlias = Annotated[int, Meta(ge=0, le=10**9)]
-Ppm: TypeAlias = Annotated[int, Meta(ge=-1_000_000, le=1_000_000)]
+Energy: TypeAlias = Annotated[int, Meta(ge=0, le=10**9)]  # a message's forwarding budget
+Ppm: TypeAlias = Annotated[int, Meta(ge=-1_000_000, le=1_000_000)]  # parts per million
 Name: TypeAlias = Annotated[str, Meta(min_length=1, max_length=64, pattern=r"\A[ -~]+\Z")]
 Reason: TypeAlias = Annotated[str, Meta(max_length=64, pattern=r"\A[ -~]*\Z")]
 ShortReason: TypeAlias = Annotated[str, Meta(max_length=48, pattern=r"\A[ -~]*\Z")]

@@ -40,7 +40,7 @@ PROVES_KEYS = "key-proof"
 """The feature of a node that exchanges a `KeyProof` with its cards."""
 
 ANSWERS_QUESTIONS = "ask"
-"""The feature of a node that supports `DigestPull` and `Ask`; others would close the link."""
+"""The feature of a node that answers searches (`DigestPull`, `Ask`); others close the link."""
 
 ANSWERS_OFFICERS = "officers"
 """The feature of a node that lets officers of the peer find and erase what it has about a person.

@@ -85,9 +85,9 @@ class Topic(StrEnum):
     """The kind of a document in `Deliver`; its bytes are opaque to gossip."""
 
     FENCE = "gossip.fence"  # blocks writes for an erased agent or project
-    NOTICE = "erasure.notice"  # asks a holder to erase
+    NOTICE = "erasure.notice"  # asks a peer with a copy to erase
     DOCUMENT = "erasure.document"  # a signed erasure document
-    LEDGER_HEAD = "ledger.head"  # a signed tree head of the erasure ledger
+    LEDGER_HEAD = "ledger.head"  # a signed tree head of the erasure audit log
 
 
 class Hello(_Fields, frozen=True, tag=1):
@@ -191,7 +191,7 @@ class Content(_Fields, frozen=True, tag=13):
 class Tombs(_Fields, frozen=True, tag=20):
     """Signed tombstones, withdrawals and fences, from the outbox or in answer to `TombPull`."""
 
-    # signed records
+    # signed records; a withdrawal says that a memory is private, archived or soft-deleted
     records: Annotated[
         tuple[Annotated[bytes, Meta(min_length=1, max_length=MAX_TOMB)], ...],
         Meta(max_length=TOMBS_PER_PAGE),
@@ -259,6 +259,7 @@ class ProfileMsg(_Fields, frozen=True, tag=40):
 class Cards(_Fields, frozen=True, tag=41):
     """Signed records of public keys (cards): of agents with their homes, and of the sender."""
 
+    # a home is the node that hosts an agent
     cards: Annotated[
         tuple[Annotated[bytes, Meta(min_length=1, max_length=2 * KIB)], ...],
         Meta(max_length=CARDS_PER_PAGE),
@@ -299,7 +300,7 @@ class AclPage(_Fields, frozen=True, tag=44):
     name: Annotated[str, Meta(min_length=1, max_length=64)]
     operators: Annotated[tuple[Digest, ...], Meta(max_length=64)]  # their public keys
     retired: Annotated[tuple[Id16, ...], Meta(max_length=MAX_ADMITTED)]  # removed nodes
-    epoch: Version  # the project's epoch; 0 until it is reopened after an erasure
+    epoch: Version  # the project's generation; 0 until it is reopened after an erasure
     order: Members  # all members
     members: Annotated[tuple[AclMember, ...], Meta(max_length=MAX_MEMBERS)]  # some not in `known`
 
@@ -308,7 +309,7 @@ class Pull(_Fields, frozen=True, tag=50):
     """Asks for the ids of diffs that the sender wants."""
 
     project: Id16
-    profile_version: Count  # profile of the requesting node
+    profile_version: Count  # version of the requesting node's interests
     after: Cursor  # cursor of the last page, empty at first
     full: bool  # include memories whose diff has expired
 
@@ -417,7 +418,7 @@ class SelectionAsk(_Fields, frozen=True, tag=71):
 
     number: Id16  # random, repeated by the answer
     project: Annotated[bytes, Meta(max_length=16)]  # as in `SubjectAsk`
-    selection: Id16  # the scope of the erasure
+    selection: Id16  # id of the set of memories to erase
     memories: Annotated[tuple[Id16, ...], Meta(min_length=1, max_length=MAX_SELECTED)]
     counted: bool  # only count them
 

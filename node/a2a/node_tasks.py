@@ -206,7 +206,7 @@ class NodeTasks(RequestHandler):
         self, task: ShownTask, context: ServerCallContext
     ) -> AsyncIterator[Event]:
         """Yield an artifact part for each delivered memory, then the final status."""
-        noted = task.note or {}
+        noted = task.note or {}  # the progress of the task
         followed = await self._run(context, self._subscribe, task.id, noted["after"])
         is_first = True
         while (found := await self._run(context, _read, followed)) is not None:

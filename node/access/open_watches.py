@@ -21,7 +21,7 @@ class OpenWatches:
         self._of_actor: dict[str, WeakSet[object]] = {}
 
     def check(self, actor: str | None) -> None:
-        """Raise TooManyWatches at a limit; for `actor` None only the total limit applies."""
+        """Raise TooManyWatches at a limit; without an `actor` (token) only the total applies."""
         if len(self._all) >= WATCHES:
             raise TooManyWatches(f"the node has {WATCHES} open subscriptions")
         if actor is not None and len(self._of_actor.get(actor, ())) >= WATCHES_OF_ACTOR:

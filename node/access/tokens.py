@@ -73,7 +73,7 @@ ROLES: Final[Mapping[str, frozenset[Permission]]] = {
     "readonly": frozenset({Permission.RECALL}),
     "officer": _OFFICER,
 }
-"""The permissions of each role. An `officer` erases data and reads the certificates."""
+"""The permissions of each role. A data protection `officer` erases and reads certificates."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -434,7 +434,8 @@ class AgentSession:
         if requests[0].fast:
             answered, hits = self._answers.frames(prepared, degraded)
         else:
-            if not context.residency.is_complete:  # changed since the request was read
+            # Since the request was read, memories may have become cold (only in the database).
+            if not context.residency.is_complete:
                 degraded = (*degraded, "cold: not searched")
             answered, hits = self._answers.hybrid_frames(prepared, degraded)
         frames += answered

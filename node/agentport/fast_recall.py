@@ -1,7 +1,8 @@
 """Agent port recalls served from the hot graph (in-memory index), with cached hit encodings.
 
 A frame has exactly the bytes of an encoded `messages.Answer`. The records of its hits are encoded
-once; only request id, scores and `degraded` are encoded for each answer.
+once; only request id, scores and `degraded` are encoded for each answer. The agent port is the
+binary API for agents; a resident is a memory in the hot graph.
 """
 
 from __future__ import annotations
@@ -30,7 +31,8 @@ if TYPE_CHECKING:
 _encode = msgspec.msgpack.encode
 _FLOAT: Final = b"\xcb"  # msgpack's marker of a float64
 _ANSWER: Final = b"\x95" + _encode(messages.Answer.__struct_config__.tag)
-"""An answer is an array of 5: tag, request id, hits, `degraded`, `weak`."""
+"""An answer is an array of 5: tag, request id, hits, `degraded` (what failed or was cut), `weak`
+(all matches score too low)."""
 _HIT_HEADER: Final = struct.pack(">BH", 0xDC, len(values.Hit.__struct_fields__))
 _HIT: Final = _HIT_HEADER + _FLOAT
 """A hit is an array of more than 15 elements; the first is the score."""
@@ -120,6 +122,7 @@ class AnswerEncoder:
         np.maximum(cosines, 0.0, out=cosines)
         made = np.empty((len(cosines), _SCORES.size), np.uint8)
         made[:] = _TEMPLATE
+        # alpha: the weight of the cosine in a score.
         made[:, _SCORE] = _doubles(self._services.memory.settings.alpha * cosines)
         made[:, _COSINE] = _doubles(cosines)
         fields: list[bytes] = made.view(f"V{_SCORES.size}").ravel().tolist()

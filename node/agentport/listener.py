@@ -1,8 +1,8 @@
 """The listeners of the agent port, a binary protocol for agents with many requests.
 
-They are the workspace's `.daemon/agent.sock`, which only the node's own user can open, and TLS
-where `agent_port.listen` names an address. The protocol is in `node/client/wire/messages.py`, one
-connection in `node/agentport/agent_session.py`.
+They are `.daemon/agent.sock` in the workspace (the node's data directory), which only the node's
+own user can open, and TLS where `agent_port.listen` names an address. The protocol is in
+`node/client/wire/messages.py`, one connection in `node/agentport/agent_session.py`.
 """
 
 from __future__ import annotations

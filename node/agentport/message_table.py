@@ -117,7 +117,7 @@ def memory_input(given: values.MemoryDraft) -> RememberInput:
         importance=given.importance,
         pinned=given.pinned,
         visibility=_visibility(given.visibility),
-        scope=given.scope,
+        scope=given.scope,  # a label within which duplicates are detected
         source_type=given.source_type,
         source_id=given.source_id,
         idempotency_key=given.idempotency_key,
@@ -170,8 +170,8 @@ def _recall(services: Services, request: messages.Recall) -> RecallInput:
         deadline_ms=request.deadline_ms,
         filters=_filters(request.filters),
         vector=read_vector(request.vector),
-        reach=request.reach,
-        around=request.around,
+        reach=request.reach,  # whether other nodes are searched, too
+        around=request.around,  # neighbours of each hit in its conversation or file
     )
 
 
@@ -300,4 +300,4 @@ MESSAGES: Final[Mapping[type[messages.Message], MessageRow[Any, Any, Any]]] = {
     messages.Ping: MessageRow(HEALTH, lambda _, m: Nothing(), views.pong),
     messages.Watch: MessageRow(WATCH, lambda _, m: WatchInput(after=m.after), views.watching),
 }
-"""`AgentSession` handles Hello, Cancel and Credit itself."""
+"""`AgentSession` handles Hello, Cancel and Credit (flow control) itself."""

@@ -28,6 +28,6 @@ class PortSettings:
     backlog_bytes: int = 1 << 20
     """Bytes of unsent replies above which reading stops."""
     recalls_per_search: int = 16
-    """Fast recalls that share one search."""
+    """Fast recalls (of the in-memory index only) that share one search."""
     watches: int = 4
     """Concurrent subscriptions."""

@@ -1,4 +1,4 @@
-"""Subscriptions to new memories on the agent port, with credit-based flow control."""
+"""Subscriptions to new memories on the agent port (binary API), with credit-based flow control."""
 
 from __future__ import annotations
 

@@ -76,7 +76,7 @@ def hit(services: Services, found: RecallHit) -> values.Hit:
 
 
 def fields_of_hit(services: Services, resident: Resident) -> tuple[Any, ...]:
-    """The fields of a `values.Hit` after its scores."""
+    """The fields of a `values.Hit` after its scores; `resident` is the memory's form in RAM."""
     details = resident.details or NO_DETAILS
     return (
         resident.id,
@@ -106,7 +106,7 @@ def fields_of_hit(services: Services, resident: Resident) -> tuple[Any, ...]:
 
 
 def answer(services: Services, request: messages.Recall, result: RecallResult) -> messages.Answer:
-    """The hits of a recall."""
+    """The hits of a recall, with claims (knowledge graph facts) and neighbours (`around`)."""
     hits = tuple([hit(services, each) for each in result.hits])
     found = request.id, hits, result.degraded, result.weak
     mesh = None if request.reach in (None, "local") else mesh_report(result)
@@ -132,7 +132,7 @@ def first_half(whole: messages.Answer) -> messages.Answer:
 
 
 def mesh_report(result: RecallResult) -> values.MeshReport:
-    """The asked members, and the source of each hit."""
+    """The asked members, and the source of each hit; its `home` is the node of its agent."""
     mesh = result.mesh
     if mesh is None:
         return values.MeshReport()
@@ -245,7 +245,7 @@ def events(services: Services, request: messages.History, page: HistoryPage) -> 
 def items_done(
     services: Services, request: messages.PutItems | messages.DeleteItems, count: int
 ) -> messages.ItemsDone:
-    """The number of items that were put or deleted."""
+    """The number of items (key-value entries) that were put or deleted."""
     return messages.ItemsDone(request.id, count)
 
 

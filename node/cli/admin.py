@@ -116,7 +116,7 @@ def _sign_offline(path: str | None, ttl_s: int | None) -> dict[str, str | None]:
 
     if ttl_s is not None and ttl_s > OFFLINE_TTL_S:
         raise Failure("--ttl: --offline signs tokens for a day at most, 24h")
-    workspace = find_workspace(path)
+    workspace = find_workspace(path)  # the node's data folder
     settings = load_config(workspace.root, os.environ).config.auth
     workspace.prepare()
     wall = partial(datetime.now, UTC)
@@ -224,6 +224,7 @@ def audit_graph(node: Node, repair: bool, as_json: bool) -> None:
     if as_json:
         print_json(answer)
     else:
+        # Residents are in the hot graph (in-memory HNSW index), cold memories only in PostgreSQL.
         print_pairs((name, answer[name]) for name in ("residents", "rows", "cold"))
         if answer["drift"]:
             table(

@@ -118,7 +118,7 @@ def is_erasure_command(context: click.Context | None) -> bool:
 
 
 def path_option(command: F) -> F:
-    """Adds `--path` to a command that works on the workspace itself, without the running node."""
+    """Adds `--path` to a command that works on the workspace (data folder), without the node."""
     return click.option(
         "--path",
         metavar="FOLDER",

@@ -1,4 +1,4 @@
-"""`mnemesh init`, `up` and `down`: create a workspace, run its node and stop it."""
+"""`mnemesh init`, `up` and `down`: create a workspace (a node's folder), run and stop its node."""
 
 from __future__ import annotations
 

@@ -29,12 +29,13 @@ PENDING: Final = 2
 REFUSED: Final = 3
 INCONSISTENT: Final = 5
 NOT_FOUND: Final = 6
-MAX_READS: Final = 10  # attempts to read all documents while the ledger's tree head is stable
+MAX_READS: Final = 10  # attempts to read all documents while the audit ledger does not grow
 NO_DOCUMENT: Final = 404
 CERTIFIED: Final = frozenset({"certified", "closed"})
 NO_ERASURE: Final = frozenset({"absent", "planned"})
 """States without an erasure to wait for: no data here, and a dry run."""
 EXTRAS: Final = ("receipts", "closure", "addenda", "proof", "head", "log", "trust")
+# A tier is a table, cache or file with copies; the level says how thorough its deletion was.
 RECORDS: Final = "records found, by tier, each with the level of its deletion:"
 _EXITS: Final = {
     400: ERASURE_USAGE,
@@ -76,6 +77,7 @@ def find_pending(node: Node, answer: dict[str, Any]) -> list[str]:
         return ["the certificate: it has not arrived from the node that started the erasure"]
     peers = found["receipts"] or {}
     others = [found["closure"]] if found["closure"] else []
+    # Notices are the signed requests to peers to erase their copies.
     others += [*answer["addenda"], *peers.get("notices", ()), *peers.get("receipts", ())]
     report = Report()
     try:
@@ -146,7 +148,7 @@ def _print_lines(head: str, lines: list[str]) -> None:
 
 
 def stated_tiers(envelope: dict[str, Any]) -> dict[str, Any]:
-    """The counts of a certificate by tier (table, cache or file with copies). Raises Failure."""
+    """The counts of a certificate by tier. Raises Failure."""
     try:
         tiers: dict[str, Any] = json.loads(base64.b64decode(envelope["payload"]))["predicate"][
             "tiers"

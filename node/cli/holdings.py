@@ -89,7 +89,7 @@ def _held(report: dict[str, Any], *, by_agent: bool = False) -> Iterator[str]:
 
 
 def _memories(report: dict[str, Any], by_agent: bool) -> Iterator[str]:
-    groups = [each for each in report["memories"] if each["kind"] == "cell"]
+    groups = [each for each in report["memories"] if each["kind"] == "cell"]  # ordinary memories
     if groups:
         count, newest = (
             sum(each["count"] for each in groups),

@@ -1,4 +1,4 @@
-"""The program `mnemesh`."""
+"""The program `mnemesh`; a workspace is the folder with a node's data and configuration."""
 
 from __future__ import annotations
 

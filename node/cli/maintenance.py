@@ -1,4 +1,6 @@
-"""Commands for the database and the workspace: backups and restores, migrations, new vectors."""
+"""Commands for the database and the workspace (the node's folder): backups and restores,
+migrations, new vectors. The ledger that they mention is the append-only log of erasures.
+"""
 
 from __future__ import annotations
 

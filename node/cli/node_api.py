@@ -233,7 +233,7 @@ def read_json(response: httpx.Response) -> Any:
 
 
 def find_workspace(path: str | None) -> Workspace:
-    """The workspace of `--path`, MNEMESH_WORKSPACE or the default; it need not exist."""
+    """The node's folder, from `--path`, MNEMESH_WORKSPACE or the default; it need not exist."""
     given = Path(path) if path else None
     return Workspace(resolve_workspace(given, os.environ, Path.home()))
 

@@ -16,6 +16,7 @@ from node.cli.terminal import created, safe, table, writer
 ADVICE: Final = {
     "late": "too late; `--deadline` gives more time",
     "busy": "it has too many questions now; ask again in a moment",
+    # A node is in quarantine while it may have missed a deletion.
     "quarantined": "it sends nothing while it or this node is in quarantine, see `mnemesh status`",
     "refused": "its `ask.serve` is false, or it does not know yet that this node is a member",
     "error": "its search failed; its log says why",
@@ -132,7 +133,7 @@ def recall(
         for each in hit.get("around", ()):
             side = "before" if each["position"] < hit["position"] else "after"
             hit["content"].append(f"\n{side}: ", "dim").append(each["content"])
-        if "claim" in hit:
+        if "claim" in hit:  # its path in the knowledge graph
             hit["content"].append(f"\n{safe(hit['claim'])}", "dim")
         elif hit["source_id"] is not None:
             hit["content"].append(f"\nfrom {safe(hit['source_id'])}", "dim")
@@ -185,7 +186,7 @@ def _print_mesh(mesh: dict[str, Any], *, is_empty: bool) -> None:
                     each["node"],
                     each["status"],
                     each["durationMs"],
-                    f"{each['bound']:.3f}",
+                    f"{each['bound']:.3f}",  # estimated best score of its memories
                     each["hits"],
                 )
                 for each in mesh["nodes"]

@@ -1,4 +1,4 @@
-"""Address of a node: the workspace, its unix socket, or a host over TLS."""
+"""Address of a node: its workspace (data folder), its unix socket, or a host over TLS."""
 
 from __future__ import annotations
 

@@ -139,7 +139,7 @@ class BlockingClient:
     def put_item(
         self, namespace: Labels, key: str, value: Mapping[str, Any], **options: Any
     ) -> None:
-        """See `Client.put_item`."""
+        """See `Client.put_item`; an item is a key-value entry."""
         self._call(lambda client: client.put_item(namespace, key, value, **options))
 
     def put_items(self, items: Iterable[ItemDraft], **options: Any) -> None:
@@ -181,6 +181,8 @@ class BlockingClient:
         self, after: int | None = None, *, credit: int = 64, idle_s: float | None = None
     ) -> Deliveries:
         """See `Client.watch`. Returns an iterator; close it to unsubscribe.
+
+        A delivery is another agent's memory that matches the interests of this one.
 
         The iteration stops after `idle_s` seconds without a delivery; iterating again continues it.
         None: it never stops.

@@ -78,7 +78,7 @@ async def open_client(
 ) -> AsyncIterator[Client]:
     """Open a client for an `async with` block; it connects at the first call.
 
-    `address`: a workspace folder (default: MNEMESH_WORKSPACE or ~/.mnemesh), `unix:PATH` of a
+    `address`: the node's folder (default: MNEMESH_WORKSPACE or ~/.mnemesh), `unix:PATH` of a
     socket, or `tls:HOST:PORT`.
     `agent`: name or UUID of the agent to act for; default: that of the token, or the node's own.
     `token`: from `mnemesh token create`; default: MNEMESH_TOKEN.
@@ -142,11 +142,11 @@ class Client(ItemCalls):
 
         If an equal one exists, its `seen_count` is increased, `deduped` is true, and `merged` are
         the fields that changed in it. See MemoryDraft for the fields; `ttl_s` is in seconds,
-        `metadata` an object of JSON values.
+        `metadata` an object of JSON values, `scope` a label within which duplicates are detected.
 
-        `facts`: what the text says, for the knowledge graph: lists `"entities"`, `"claims"` and
-        `"links"` with payloads of `create_entity`, `add_claim_value` and `create_link`. They are
-        stored as proposals for review, unless `"apply"` is true.
+        `facts`: what the text says, for the knowledge graph: lists `"entities"`, `"claims"`
+        (statements about them) and `"links"` with payloads of `create_entity`, `add_claim_value`
+        and `create_link`. They are stored as proposals for review, unless `"apply"` is true.
         """
         draft = MemoryDraft(
             content=content,

@@ -18,10 +18,10 @@ def filters(
     importance_min: float | None = None,
     pinned: bool | None = None,
     visibility: str | None = None,
-    scope: str | None = None,
+    scope: str | None = None,  # a free-form label of memories
     source_type: str | None = None,
     source_id: str | None = None,
-    sequence: str | None = None,
+    sequence: str | None = None,  # the conversation or file that they are part of
     metadata: Mapping[str, Any] | None = None,
     **lists: str | Iterable[str] | None,
 ) -> RecallFilters:

@@ -36,9 +36,10 @@ class Answer(msgspec.Struct, frozen=True):
     hits: tuple[Hit, ...]
     degraded: tuple[str, ...] = ()  # searches that failed or were late; `size`: hits were cut off
     weak: bool = False  # there are matches, but all score below `search.min_score`
-    mesh: MeshReport | None = None  # with `reach`: the queried members, and each hit's source
+    mesh: MeshReport | None = None  # if peers were searched: which, and each hit's source
     constraints: tuple[Constraint, ...] = ()  # knowledge graph rules, independent of the hits
-    claims: tuple[str, ...] = ()  # per hit: its entity, aspect and claim in the graph, or empty
+    # per hit: its entity, aspect (topic) and claim (statement) in the graph, or empty
+    claims: tuple[str, ...] = ()
     around: tuple[tuple[MemoryRecord, ...], ...] = ()  # per hit: its neighbours by position
 
     @property

@@ -100,7 +100,7 @@ def _gossip(raw: object) -> GossipSettings:
     try:
         section = dict(raw) if isinstance(raw, dict) else raw
         if isinstance(section, dict):
-            if section.get("tau") == "auto":
+            if section.get("tau") == "auto":  # the similarity threshold for replication
                 section["tau"] = None
             member = section.get("membership")
             if isinstance(member, dict) and isinstance(member.get("preset"), str):
@@ -119,7 +119,7 @@ class Config(Section):
     schema_: Literal["mnemesh/v1"] = Field(default="mnemesh/v1", alias="schema")
     agent: AgentSection = AgentSection()
     network: NetworkSection = NetworkSection()
-    agent_port: AgentPortSection = AgentPortSection()
+    agent_port: AgentPortSection = AgentPortSection()  # the binary API for agents
     database: DatabaseSection = DatabaseSection()
     eviction: EvictionSection = EvictionSection()
     gossip: Annotated[InstanceOf[GossipSettings], BeforeValidator(_gossip)] = GossipSettings()
@@ -131,8 +131,8 @@ class Config(Section):
     embedding: EmbeddingSection = EmbeddingSection()
     search: SearchSection = SearchSection()
     knowledge: KnowledgeSection = KnowledgeSection()
-    pipeline: PipelineSection = PipelineSection()
-    ask: AskSection = AskSection()
+    pipeline: PipelineSection = PipelineSection()  # compares new memories with earlier ones
+    ask: AskSection = AskSection()  # queries to other nodes
     retention: RetentionSection = RetentionSection()
     log: LogSection = LogSection()
     telemetry: TelemetrySection = TelemetrySection()

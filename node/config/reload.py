@@ -22,7 +22,7 @@ HOT_KEYS: Final = frozenset(
     {
         "a2a.task_retention_days",
         "agents.roster",
-        "ask",
+        "ask",  # recalls that query other nodes
         "auth.rate_limits",
         "erasure.audit_until",
         "erasure.backup_window",
@@ -30,26 +30,26 @@ HOT_KEYS: Final = frozenset(
         "erasure.content_suppression",
         "erasure.due",
         "erasure.graph",
-        "erasure.k_min",
+        "erasure.k_min",  # a summary of fewer memories is dropped
         "erasure.keep_names",
         "erasure.max_offline",
-        "erasure.officer_nodes",
+        "erasure.officer_nodes",  # nodes that may search and erase a person's data here
         "eviction",
         "gossip.ack",
-        "gossip.eps",
+        "gossip.eps",  # share of copies sent to random peers
         "gossip.fanout",
         "gossip.fanout_cap",
         "gossip.hop_max",
-        "gossip.kappa",
+        "gossip.kappa",  # forwarding budget of a new memory per interested peer
         "gossip.limits",
         "gossip.outbox",
-        "gossip.patience",
-        "gossip.quarantine",
+        "gossip.patience",  # hops allowed that get no nearer to interested peers
+        "gossip.quarantine",  # a node that may have missed deletions sends no content
         "gossip.relay_cache_mib",
         "gossip.relay_cache_s",
         "gossip.repair",
-        "gossip.skip",
-        "gossip.tau",
+        "gossip.skip",  # peers listed in a copy because they have it
+        "gossip.tau",  # lowest cosine of a wanted memory
         "gossip.tau_floor",
         "gossip.ttl_s",
         "knowledge",

@@ -53,7 +53,7 @@ class AgentSection(Section):
 class TlsSection(Section):
     """The certificate of the HTTP API; both keys or none."""
 
-    certificate: Text | None = None  # PEM file with its chain; relative to the workspace
+    certificate: Text | None = None  # PEM file with its chain; relative to the node's folder
     key: Text | None = None  # PEM file of its private key, without a password
 
     @model_validator(mode="after")
@@ -142,7 +142,7 @@ class ErasureSection(Section):
     keep_names: Duration = YEAR_MS  # how long the list of erasures has names; 0: never
     content_suppression: Duration = 0  # how long erased texts are refused; 0: never
     audit_until: Duration = 6 * YEAR_MS  # retention of erased ids' keyed hashes and their key
-    # nodes whose officers may find and erase what this node has about a person
+    # nodes whose data protection officers may find and erase what this node has about a person
     officer_nodes: Annotated[tuple[NodeIdText, ...], BeforeValidator(as_tuple)] = ()
     two_keys: bool = False  # whether a second credential must approve the erasure of a project
     mode: Literal["clear"] = "clear"  # contents are stored unencrypted, as certificates state
@@ -339,8 +339,9 @@ class SearchSection(Section):
     )
     top_k: Annotated[int, Field(ge=1, le=1000)] = 20  # minimum hits requested per search
     min_score: Annotated[float, Field(ge=0, le=1)] = 0.1  # hits below it are dropped
-    graph_weight: Annotated[float, Field(ge=0, le=1)] = 0.3  # of a claim's importance; 0: none
-    reach: Literal["local", "auto", "mesh"] = "local"  # default reach of a recall
+    # weight of the importance of a claim (a statement in the knowledge graph); 0: none
+    graph_weight: Annotated[float, Field(ge=0, le=1)] = 0.3
+    reach: Literal["local", "auto", "mesh"] = "local"  # default: whether a recall asks other nodes
 
     @model_validator(mode="before")
     @classmethod
@@ -401,9 +402,10 @@ class RetentionSection(Section):
     dead_job_ttl: Annotated[int, _ttl(30 * DAY_MS)] = 30 * DAY_MS  # failed jobs
     register_ttl: Annotated[int, _ttl(1095 * DAY_MS)] = (
         1095 * DAY_MS
-    )  # answered requests, released holds
+    )  # answered data subject requests, released legal holds
     batch_limit: Annotated[int, clamp("retention", 500, 1, 10_000, duration=False)] = 500  # rows
-    diff_grace_h: Annotated[int, Field(ge=1, le=87_600)] = 24  # hours to keep expired diffs
+    # hours to keep expired diffs (signed versions of memories, as gossiped)
+    diff_grace_h: Annotated[int, Field(ge=1, le=87_600)] = 24
     delivery_retention_d: Annotated[int, Field(ge=1, le=3_650)] = 30  # days
     tomb_min_retention_d: Annotated[int, Field(ge=7, le=3_650)] = 90  # days, tombstones
 

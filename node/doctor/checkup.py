@@ -17,7 +17,10 @@ FAULTS: Final = frozenset({"not_ready", "database", "no_space", "disk_full"})
 async def examine(
     workspace: Workspace, reported_problems: Callable[[], Sequence[dict[str, Any]]]
 ) -> list[CheckResult]:
-    """The results of all checks; `reported_problems` returns those that a running node lists."""
+    """The results of all checks on a workspace, the node's folder.
+
+    `reported_problems` returns the problems that a running node lists.
+    """
     results = [local_checks.check_workspace(workspace)]
     if not workspace.root.exists():
         return results

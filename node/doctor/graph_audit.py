@@ -41,18 +41,18 @@ HALF_ERROR: Final = 2e-3
 NO_ROW: Final = "resident_without_row"
 DELETED: Final = "resident_of_deleted_row"
 TOMBSTONED: Final = "resident_tombstoned"
-FENCED: Final = "resident_of_closed_epoch"
+FENCED: Final = "resident_of_closed_epoch"  # its agent or project was erased
 VECTOR_DELETED: Final = "resident_without_vector_row"
 OLD_TEXT: Final = "resident_with_old_text"
 METADATA: Final = "resident_with_wrong_metadata"
 SUPERSEDED: Final = "resident_with_wrong_superseded"
 VECTOR: Final = "resident_with_wrong_vector"
 INDEX: Final = "index_with_wrong_vector"
-ORPHANED_LABEL: Final = "index_label_without_resident"
+ORPHANED_LABEL: Final = "index_label_without_resident"  # a label is an id in the HNSW index
 UNEMBEDDED: Final = "row_without_vector"
 ORPHAN: Final = "vector_without_row"
-MISFILED: Final = "vector_under_another_scope"
-COLD: Final = "cold_flag"
+MISFILED: Final = "vector_under_another_scope"  # wrong agent or project
+COLD: Final = "cold_flag"  # the flag that some rows are only in PostgreSQL (cold) is wrong
 KINDS: Final = (
     NO_ROW,
     DELETED,

@@ -33,7 +33,7 @@ class CheckResult:
 
 
 def check_workspace(workspace: Workspace) -> CheckResult:
-    """Check the owner and permissions of the workspace folders."""
+    """Check the owner and permissions of the workspace, the node's folder, and its subfolders."""
     if not workspace.root.exists():
         return CheckResult("workspace", "fault", f"{workspace.root} is missing", "`mnemesh init`")
     try:
@@ -115,7 +115,7 @@ def check_disk(workspace: Workspace) -> CheckResult:
 def check_snapshot(workspace: Workspace) -> CheckResult:
     """Check that the snapshot of the vector index is intact."""
     try:
-        residents = check_file(workspace.hot / NAME)
+        residents = check_file(workspace.hot / NAME)  # the number of memories in it
     except SnapshotRefused as error:
         todo = "nothing: the next start reads the database instead, which takes longer"
         return CheckResult("snapshot", "warning", f"{workspace.hot / NAME}: {error}", todo)

@@ -23,18 +23,18 @@ log = logging.getLogger(__name__)
 TEXTS: Final = "sample_texts.txt"
 """One paragraph per subject; each line has a text, optionally with ` | ` and a question on it."""
 WORD_WEIGHT: Final = 47.0
-"""The weight of the word score on the scale of `cosine_weight`; from `ops/dev bench text`."""
+"""Weight of the full-text score on the scale of `cosine_weight`; from `ops/dev bench text`."""
 ALPHAS: Final = (0.3, 0.9)
 """Bounds of the weight of the cosine, so that neither search is without effect."""
 WANTED: Final = 0.7
-"""Fraction of a subject's texts that must reach `tau` for an interest in that subject."""
+"""Fraction of a subject's texts that must reach `tau` for an agent's interest in that subject."""
 TIMEOUT_S: Final = 20.0
 
 
 class Calibration(msgspec.Struct, frozen=True):
     """The defaults of `search.alpha` and `gossip.tau` for one model."""
 
-    alpha: float = 0.6  # weight of the cosine against the word score, 0 to 1
+    alpha: float = 0.6  # weight of the cosine against the full-text score, 0 to 1
     tau: float | None = None  # minimum cosine to match an interest; None: from stored vectors
 
 
@@ -71,7 +71,7 @@ async def calibrate(embedder: Embedder) -> Calibration:
 
 
 def cosine_weight(cosines: Vectors, answers: list[int]) -> float:
-    """The cosine's weight against the word score, from cosines of shape (questions, texts).
+    """The cosine's weight against the full-text score, from cosines of shape (questions, texts).
 
     As in Fisher's linear discriminant, a feature counts by the distance between the means of
     answers and other texts, divided by its variance.

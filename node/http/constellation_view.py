@@ -1,6 +1,7 @@
 """JSON for visualising a knowledge graph.
 
-An entity has aspects (topics), which hold claims (facts); a proposal is a suggested change.
+An entity has aspects (topics), which hold claims (facts); a proposal is a suggested change. An
+assertion is a statement attributed to a speaker.
 """
 
 from __future__ import annotations

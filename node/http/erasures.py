@@ -57,12 +57,12 @@ def status_json(erasure: ErasureStatus) -> dict[str, Any]:
         ],
         "due_by": iso_time(erasure.due_by),
         "waits_for": erasure.waits_for,
-        "absence": _envelope(erasure.absence),
-        "held": [
+        "absence": _envelope(erasure.absence),  # signed statement that nothing was found
+        "held": [  # kept under a legal hold
             {"id": id_text(one.id), "hold": one.hold_id, "ground": one.ground}
             for one in erasure.held
         ],
-        "plan": dict(erasure.plan) or None,
+        "plan": dict(erasure.plan) or None,  # of a dry run
     }
 
 
@@ -140,7 +140,7 @@ def addenda(exchange: Exchange[ErasureId], found: Documents) -> dict[str, Any]:
 
 
 def reopened_view(exchange: Exchange[ReopenInput], done: Reopened) -> dict[str, Any]:
-    """An erased agent or project that accepts writes again, with its new epoch."""
+    """An erased agent or project that accepts writes again, with its new epoch (generation)."""
     scope = {"kind": done.scope.kind.value, "id": id_text(done.scope.id)}
     return {"scope": scope, "epoch": done.epoch}
 
@@ -217,6 +217,7 @@ ERASURE_ROUTES: Final[tuple[Route[Any, Any], ...]] = (
         ),
         answers=(HTML,),
     ),
+    # An opening is the inclusion proof of one memory in the certificate.
     Route("POST", "/api/erasures/{id}/opening", OPEN_MEMORY, lambda _, opening: opening.as_json()),
     Route("POST", "/api/scopes/reopen", REOPEN, reopened_view),
 )

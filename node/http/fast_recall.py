@@ -1,8 +1,8 @@
 """Fast recalls by vector over HTTP, answered on the asyncio loop without a trio call.
 
 They search only the in-memory vector index (hot graph), which is thread-safe. Concurrent requests
-share one search, and the JSON of each hit is cached. Invalid bodies, and those with other fields,
-fall back to the normal operation.
+share one search, and the JSON of each hit (a `Resident` of the index) is cached. Invalid bodies,
+and those with other fields, fall back to the normal operation.
 """
 
 from __future__ import annotations

@@ -24,6 +24,7 @@ def memory_copies_view(exchange: Exchange[CopiesInput], found: MemoryCopies) -> 
         "holders": [{"node_id": each.peer_id.hex(), "state": each.state} for each in found.holders],
         "deliveries": [
             {
+                # a diff is one signed version of a memory
                 "diff_id": each.diff_id.hex() if each.diff_id else None,
                 "agent_id": label(each.recipient) if each.to_agent else None,
                 "node_id": None if each.to_agent else each.recipient.hex(),
@@ -39,6 +40,7 @@ def memory_copies_view(exchange: Exchange[CopiesInput], found: MemoryCopies) -> 
 def holdings_view(exchange: Exchange[AgentName], held: AgentHoldings) -> dict[str, Any]:
     """The report on the data held about an agent: counts, names and dates; no contents."""
     services, found, profile = exchange.services, held.found, held.profile
+    # A "cell" is a memory as an agent stored it, not a summary.
     since = min(
         (each.oldest for each in found.memories.groups if each.kind == "cell"), default=None
     )
@@ -96,7 +98,7 @@ def held_view(
                 "node_id": each.peer_id.hex(),
                 "address": addresses.get(each.peer_id),
                 "stored": each.stored,
-                "possible": each.possible,
+                "possible": each.possible,  # sent, but not acknowledged
             }
             for each in found.copies
         ],
@@ -104,7 +106,7 @@ def held_view(
             {
                 "hold": each.hold_id,
                 "covers": each.covers,
-                "ground": each.ground,
+                "ground": each.ground,  # the legal basis
                 "placed_by": each.placed_by,
                 "placed_at": iso_time(each.placed_at),
             }

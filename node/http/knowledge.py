@@ -1,6 +1,7 @@
 """The routes of the knowledge graph: `/api/knowledge` for reads, `/api/ontology` for changes.
 
-An entity has aspects (topics), which hold groups of claims (facts); links connect entities.
+An entity has aspects (topics), which hold groups of claims (facts); links connect entities. An
+assertion is a statement with its speaker.
 """
 
 from __future__ import annotations
@@ -278,10 +279,10 @@ KNOWLEDGE_ROUTES: Final[tuple[Route[Any, Any], ...]] = (
     *CHANGE_ROUTES,
     _read("stats", GRAPH_TOTALS, totals_view),
     _read("traversal/status", LAST_WALK, last_walk_view),
-    _read("constellation", DRAW_GRAPH, constellation_view),
+    _read("constellation", DRAW_GRAPH, constellation_view),  # the graph, for drawing
     _read("network", DRAW_NETWORK, network_view),
     _read("communities", LIST_COMMUNITIES, communities_view),
-    _read("hygiene", CHECK_GRAPH, hygiene_view),
+    _read("hygiene", CHECK_GRAPH, hygiene_view),  # suspicious entities and duplicate names
     Route("POST", "/api/knowledge/expand", EXPAND_ENTITY, expansion_view),
     Route("POST", "/api/ontology/operations/apply", CHANGE_ONTOLOGY, change_view),
     Route("POST", "/api/ontology/operations/batch", CHANGE_ONTOLOGY_BATCH, changes_view),

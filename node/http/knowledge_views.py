@@ -1,8 +1,9 @@
 """JSON responses for the knowledge graph.
 
 Objects have the fields of their rows in camelCase; ids are UUID text, times UTC. A claim is a
-statement about an entity; aspects, and groups within them, sort its claims by topic. A proposal
-is an entry in the log of graph operations, whether pending or decided.
+statement about an entity, an attribute (fact) or a constraint (rule); aspects, and groups within
+them, sort its claims by topic. A slot holds the values of one claim. A dependency is a link. A
+proposal is an entry in the log of graph operations, whether pending or decided.
 """
 
 from __future__ import annotations
@@ -447,7 +448,7 @@ def _community_view(found: Community) -> dict[str, Any]:
         "id": id_text(found.id),
         "name": found.members[0],
         "summary": f"{names} ({types})" if types else names,
-        "cohesion": round(found.cohesion, 3),
+        "cohesion": round(found.cohesion, 3),  # share of the link strength that stays inside
         "member_count": found.member_count,
         "created_at": iso_time(found.created_at),
         "updated_at": iso_time(found.updated_at),

@@ -68,6 +68,7 @@ LEDGER_ROUTES: Final[tuple[Route[Any, Any], ...]] = (
     Route("GET", "/api/ledger/entries", LEDGER_ENTRIES, part_reply, answers=(NDJSON,)),
     Route("GET", "/api/ledger/consistency", LEDGER_GROWTH, consistency_view),
     Route("POST", "/api/ledger/check", CHECK_LEDGER, report_view),
+    # To settle a fork is to accept a ledger that contradicts one of its signed heads.
     Route("POST", "/api/ledger/settle", SETTLE_FORK, lambda _, settled: {"settled": settled}),
     Route("GET", "/api/erasures/{id}/log", ERASURE_LOG, part_reply, answers=(NDJSON,)),
 )

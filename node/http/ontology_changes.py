@@ -67,7 +67,7 @@ class AssertionInput(EntityInput):
     content: Annotated[str, Field(min_length=1)]
     speaker: Name | None = None
     asserted_at: Name | None = None
-    attribute: Id | None = None
+    attribute: Id | None = None  # the claim (stored fact about the entity) that it is about
     confidence: Fraction = None
     evidence: Annotated[list[Quotation], Field(max_length=100)] | None = None
     source_kind: Name | None = None

@@ -88,7 +88,7 @@ def _operation(route: Route[Any, Any], definitions: dict[str, Any]) -> dict[str,
     described: dict[str, Any] = {
         "summary": route.summary,
         "operationId": f"{route.method.lower()}_{route.path.strip('/').replace('/', '_')}",
-        "x-need": _need_text(route.operation.need),
+        "x-need": _need_text(route.operation.need),  # the required permission
     }
     statuses = [*ALWAYS, *(WITH_TARGET if is_about else ())]
     if route.has_body or "q" in properties:

@@ -46,7 +46,7 @@ def decision_view(exchange: Exchange[Any], decided: DecisionWithMemories) -> dic
         "action": note["action"],
         "reason": note["reason"],
         "review": note["review"],
-        "settled": note.get("settled"),
+        "settled": note.get("settled"),  # the outcome of a review: "replaced" or "kept"
         "decidedAt": iso_time(decided.row.decided_at),
         "memory": memory_view(exchange.services, decided.memory),
         "earlier": memory_view(exchange.services, decided.target),

@@ -42,7 +42,7 @@ def extracted_view(exchange: Exchange[ExtractInput], found: Extracted) -> dict[s
 
 
 def review_view(exchange: Exchange[ConsolidateInput], found: Review) -> dict[str, Any]:
-    """Suggested entity merges, and claims with conflicting values in pending proposals."""
+    """Suggested entity merges, and claims (facts) with conflicting values in pending proposals."""
     return {
         "sourceProposalCount": found.pending,
         "items": [
@@ -76,7 +76,7 @@ def conflicts_view(
 def _conflict(found: ClaimConflict) -> dict[str, Any]:
     return {
         "entity": found.entity,
-        "aspect": found.aspect,
+        "aspect": found.aspect,  # the topic that the claim belongs to
         "groupKey": found.group_key,
         "claimKey": found.claim_key,
         "values": [

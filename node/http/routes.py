@@ -211,10 +211,10 @@ def status_view(exchange: Exchange[Nothing], node: NodeStatus) -> dict[str, Any]
         "startedAt": iso_time(node.started_at),
         "ready": node.ready,
         "model": node.model,
-        "resident": node.resident,
-        "ceiling": node.ceiling,
-        "cold": node.cold,
-        "hot": node.hot,
+        "resident": node.resident,  # memories in the in-memory index
+        "ceiling": node.ceiling,  # their maximum
+        "cold": node.cold,  # whether some may be only in the database
+        "hot": node.hot,  # the state of the index's snapshots
         "disk": {"free_bytes": node.disk_free, "total_bytes": node.disk_total},
         "agents": node.agents,
         "projects": node.projects,
@@ -246,14 +246,15 @@ def members_view(exchange: Exchange[Nothing], mesh: MeshMembers) -> dict[str, An
             "linked": member.linked,
             "connection": member.connection,
             "last_contact": iso_time(member.last_contact),
-            "score": member.score,
-            "profile_entries": member.profile_entries,
-            "nearness": mesh.nearness[member.node_id],
+            "score": member.score,  # reputation; a low one disconnects the peer
+            "profile_entries": member.profile_entries,  # interest vectors that it published
+            "nearness": mesh.nearness[member.node_id],  # similarity of interests
             "clock_ahead_s": member.clock_ahead_s,
-            "skipped": dict(member.skipped),
+            "skipped": dict(member.skipped),  # its records that were not applied, by reason
         }
         for member in mesh.members
     ]
+    # A quarantine stops content while a node may have missed deletions.
     quarantines = [
         {"project": each.project, "node_id": each.peer, "text": each.text, "todo": each.todo}
         for each in mesh.quarantines
@@ -278,7 +279,7 @@ def retention_view(
                 **period,
                 "step": state and state.step,
                 "due": state and state.due,
-                "held": state and state.held,
+                "held": state and state.held,  # due, but retained, as by a legal hold
                 "last_run": iso_time(state.last_run) if state else None,
                 "next_run": iso_time(state.next_run) if state else None,
             }
@@ -288,7 +289,7 @@ def retention_view(
 
 
 def tokens_view(exchange: Exchange[Nothing], found: Sequence[IssuedToken]) -> dict[str, Any]:
-    """The issued tokens, without their text; the name of an erased scope is null."""
+    """The issued tokens, without their text; an erased agent or project has the name null."""
     services = exchange.services
 
     def scope(token: IssuedToken) -> str | dict[str, str | None]:

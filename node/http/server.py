@@ -79,8 +79,9 @@ async def serve(
 ) -> None:
     """Serve HTTP until cancelled; passes the URL to `task_status` once it listens.
 
-    While the server runs, the workspace's `.daemon` has its URL in `http`, its certificate in
-    `http.crt` if it has one, and the local credential, which is new at each start, in `credential`.
+    While the server runs, `.daemon` in the workspace (the node's data folder) has its URL in
+    `http`, its certificate in `http.crt` if it has one, and the local credential, which is new at
+    each start, in `credential`.
     A stop refuses new requests, answers running ones with 503, and takes about 0.2 s. Raises
     StartRefused when the address cannot be bound or the certificate cannot be used.
     """

@@ -55,7 +55,7 @@ def _exported(
     """A memory's export line, with agent and project ids, since names can be reused."""
     view = memory_view(exchange.services, row)
     if source is not None:
-        view["source_digest"] = source.digest.hex()
+        view["source_digest"] = source.digest.hex()  # hash of the fields at the last import
         view["source_visibility"] = source.visibility.value
     return (
         {"format": FORMAT}
@@ -64,6 +64,7 @@ def _exported(
             "agent": view["agent"] or view["agent_id"],
             "agent_id": id_text(row.agent_id),
             "project": None if row.project_id is None else id_text(row.project_id),
+            # Generations of the agent and the project; an erasure ends one.
             "epochs": [row.agent_epoch, row.project_epoch],
         }
     )
@@ -82,7 +83,7 @@ def move_reply(
         "read_policy": profile.read_policy.value,
         "policy_group": profile.policy_group,
         "project": id_text(profile.project_id or b""),
-        "home": agent.home.hex(),
+        "home": agent.home.hex(),  # the node that the agent moves to
         "after": version_text(agent.hlc),
     }
 

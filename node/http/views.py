@@ -73,7 +73,7 @@ def memory_view(services: Services, memory: Memory) -> dict[str, Any]:
         "agent_id": services.agents.label(memory.agent_id),
         "agent": services.agents.display_name(memory.agent_id),
         "project": project_label(services, memory.project_id),
-        "scope": memory.scope_label,
+        "scope": memory.scope_label,  # free text; duplicates are detected within one label
         "content": memory.content,
         "type": memory.type,
         "tags": list(memory.tags),
@@ -219,7 +219,7 @@ def deletion_view(done: str) -> Callable[[Exchange[DeletionInput], Deletion], di
             return {"dry_run": True, "candidates": hits, "limit": MAX_CANDIDATES}
         if isinstance(result, DeletionResult):
             ids = {done: result.done, "already": result.already}
-            if result.held:
+            if result.held:  # kept by a legal hold
                 ids["held"] = result.held
             return {name: [*map(id_text, each)] for name, each in ids.items()}
         if result.dry_run:
@@ -236,23 +236,23 @@ def hit_view(services: Services, hit: RecallHit) -> dict[str, Any]:
     scores: dict[str, Any] = {
         "score": round(hit.score, 6),
         "source": hit.source.value,
-        "tier": hit.tier,
+        "tier": hit.tier,  # where it was read: RAM, PostgreSQL or a peer
         "cosine": round(hit.cosine, 6),
         "words": round(hit.words, 6),
     }
-    if hit.claim:
+    if hit.claim:  # the path of a fact in the knowledge graph
         scores["claim"] = hit.claim
     if hit.around:
         scores["around"] = [memory_view(services, row) for row in hit.around]
     if origin is not None:
-        scores["home"] = origin.home.hex()
+        scores["home"] = origin.home.hex()  # the node of its agent
         scores["via"] = [each.hex() for each in origin.via]
         scores["verified"] = origin.verified
     return shown | scores
 
 
 def record_view(services: Services, memory: Resident) -> dict[str, Any]:
-    """The fields of a hit without its scores."""
+    """The fields of a hit without its scores, from its in-memory record (`Resident`)."""
     details = memory.details or NO_DETAILS
     return {
         "id": id_text(memory.id),
@@ -273,7 +273,7 @@ def record_view(services: Services, memory: Resident) -> dict[str, Any]:
         "metadata": json.loads(details.metadata or "{}"),
         "sequence": details.sequence,
         "position": details.position,
-        "foreign": memory.foreign,
+        "foreign": memory.foreign,  # written by another node
         "expires_at": iso_time_ms(details.expires_ms),
         "created_at": iso_time_ms(memory.created_ms),
         "updated_at": iso_time_ms(memory.updated_ms),
@@ -316,7 +316,7 @@ def answer_view(
     }
     if answer.mesh is not None:
         view["mesh"] = mesh_view(answer, answer.mesh, explain=explain)
-    if answer.walk:
+    if answer.walk:  # the traversal of the knowledge graph
         view["meta"]["traversal"] = {
             "entities": [*dict.fromkeys(one.entity for one in answer.walk)],
             "memoryCount": len(answer.walk),
@@ -348,7 +348,7 @@ def mesh_view(answer: RecallResult, mesh: MeshAnswer, *, explain: bool) -> dict[
         view["nodes"] = [
             {
                 "node": each.member.hex(),
-                "bound": round(each.bound, 6),
+                "bound": round(each.bound, 6),  # estimated best score of its memories
                 "status": each.status,
                 "durationMs": each.ms,
                 "hits": hit_counts[each.member],
@@ -362,7 +362,7 @@ def mesh_view(answer: RecallResult, mesh: MeshAnswer, *, explain: bool) -> dict[
 def meta_view(degraded: Sequence[str], stages: Sequence[Stage], *, weak: bool) -> dict[str, Any]:
     """The searches that failed or timed out, and the duration of each stage."""
     return {
-        "weak": weak,
+        "weak": weak,  # all matches score below `min_score`
         "degraded": list(degraded),
         "timedOut": any(name.endswith("deadline") for name in degraded),
         "stages": [
@@ -399,7 +399,7 @@ def agent_view(services: Services, agent: AgentProfile) -> dict[str, Any]:
 
 
 def project_view(project: ProjectAccess) -> dict[str, Any]:
-    """A project and its member nodes."""
+    """A project and its member nodes; a `domain` is the organisation that operates a node."""
     return {
         "id": id_text(project.project_id),
         "name": project.name,
@@ -409,5 +409,6 @@ def project_view(project: ProjectAccess) -> dict[str, Any]:
             {"node_id": node.node_id.hex(), "address": node.addr, "domain": node.domain}
             for node in sorted(project.nodes.values(), key=lambda node: node.node_id)
         ],
+        # Agents whose card (signed public key) names a member as their home node.
         "agents": sorted(map(id_text, filter(project.has_home, project.cards))),
     }

@@ -178,7 +178,7 @@ async def _refresh(context: MemoryContext, found: Sequence[FoundItem]) -> None:
             ends[item.memory.id] = now + timedelta(seconds=ttl_s * (1 + 1 / TTL_SLACK_DIVISOR))
     if ends:
         await context.db.transact(items.extend, ends)
-        await context.residency.refresh(context.db, list(ends))
+        await context.residency.refresh(context.db, list(ends))  # updates the in-memory index
 
 
 def _stored_key(key: Key) -> tuple[str, str]:

@@ -39,6 +39,7 @@ async def _replace_private(
     context: MemoryContext, found: Sequence[tuple[Memory, PreparedDraft]]
 ) -> set[MemoryId]:
     """Run the single update; returns the ids of the items that now have their draft's value."""
+    # Epochs are the generations of the agent and the project; an erasure ends one.
     epochs = context.epochs.get(found[0][1].scope)
     if epochs is None or context.settings.quotas != Quotas():
         return set()
@@ -53,6 +54,7 @@ async def _replace_private(
             unchanged.add(old.id)
             continue
         vector = draft.vector
+        # `cold` is the vector search in PostgreSQL, an IVF index.
         cluster = None if vector is None else context.cold.place(vector, None, new.agent_id)
         values[old.id] = NewValue(NewMemory(new, vector, cluster), old.hlc, changed), draft
     if not values:
@@ -64,7 +66,7 @@ async def _replace_private(
                 context.db, context.embedder.model_id, given, epochs.expected
             )
         except CommitUnknown:
-            await context.residency.make_cold([*values])
+            await context.residency.make_cold([*values])  # drops them from the in-memory index
             raise
         stored = [Changed(value.item.memory, value.item.vector) for value in given]
         await publish_changes(context, [each for each in stored if each.memory.id in done])

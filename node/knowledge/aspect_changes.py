@@ -1,4 +1,4 @@
-"""Ontology operations on aspects, the topics that group an entity's claims."""
+"""Ontology operations on aspects, the topics that group an entity's claims (statements)."""
 
 from __future__ import annotations
 
@@ -88,7 +88,7 @@ async def merge_aspects(change: OntologyChange, given: MergeAspects) -> dict[str
     for aspect in chosen.values():
         moved = await claims.move(change.tx, aspect.id, target.id)
         await change.save_aspect(change.archived(aspect, f"Merged into aspect '{target.name}'"))
-        merged.append({"aspect": aspect.name, "attributes": len(moved)})
+        merged.append({"aspect": aspect.name, "attributes": len(moved)})  # attributes: claims
     if given.new_name is not None:
         target = _renamed([each for each in known if each.id not in chosen], target, given.new_name)
     await change.save_aspect(target)

@@ -1,4 +1,7 @@
-"""Ontology operations on assertions: attributed statements, which never change a claim."""
+"""Ontology operations on assertions: attributed statements, which never change a claim.
+
+A claim is what the knowledge graph itself states about an entity.
+"""
 
 from __future__ import annotations
 
@@ -146,7 +149,7 @@ async def _claim_of(change: OntologyChange, entity_id: bytes, text: str) -> Memo
     claim = await find_claim(change, text)
     if not claim.is_active:
         raise NotFound("Claim not found")
-    known = await change.rows.aspects(entity_id)
+    known = await change.rows.aspects(entity_id)  # the topics that group its claims
     if all(each.id != claim.aspect_id for each in known):
         raise Conflict("the claim is one of another entity")
     return claim.id

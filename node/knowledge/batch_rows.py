@@ -2,7 +2,7 @@
 
 Rows that the payloads name are read on first use, with one statement per table. New and changed
 rows are visible to later operations and are stored by `write`. A slot holds the values of one
-claim: those with the same aspect, kind, group and claim key.
+claim (a statement about an entity): those with the same aspect (topic), kind, group and claim key.
 """
 
 from __future__ import annotations

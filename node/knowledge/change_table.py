@@ -1,6 +1,8 @@
 """Dispatch table of ontology operations, the changes of a knowledge graph.
 
-To add one, write its payload type and its handler, and list the handler here."""
+To add one, write its payload type and its handler, and list the handler here. An entity has aspects
+(topics), which hold claims (facts); an assertion is a statement with its speaker.
+"""
 
 from __future__ import annotations
 

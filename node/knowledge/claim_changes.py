@@ -1,6 +1,8 @@
-"""Ontology operations on claims.
+"""Knowledge graph (ontology) operations on claims, the statements about an entity.
 
-A claim is one value in a slot: entity, aspect, group, claim key and kind. Its text is a memory.
+A claim is one value in a slot: entity, aspect (topic), group, claim key and kind, which is
+attribute (a fact) or constraint (a rule). Its text is a memory. In payloads and results,
+`attribute` names the id of a claim of either kind.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Reads the most important rows of a knowledge graph for visualisation, in one snapshot.
 
 An agent with the read policy `shared` shares its graph, too. Others see it in the same project, if
-they may read the memories of that agent: claims and assertions are memories.
+they may read the memories of that agent: claims (statements about an entity, grouped by topic into
+aspects) and assertions (what a speaker said about it) are memories.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Whether two short statements contradict each other, and whether one replaces the other.
 
-Fixed rules on English words, applied only to values of the same claim; other languages never match.
-Pure functions.
+Fixed rules on English words, applied only to values of the same claim (one property of an entity);
+other languages never match. Pure functions.
 """
 
 from __future__ import annotations

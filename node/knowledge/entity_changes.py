@@ -1,4 +1,7 @@
-"""Ontology operations on entities and their aliases."""
+"""Ontology operations on entities and their aliases.
+
+A claim is a stored statement about an entity; an aspect groups claims by topic.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
 """Normalisation and validation of the names of entities, aspects, groups and claims.
 
+An entity has aspects (topics), which hold groups of claims (facts).
 Pure functions. Errors name the field and never contain its value, except where a caller adds it.
 """
 

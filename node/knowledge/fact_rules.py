@@ -73,6 +73,7 @@ def _claims(sentences: Iterable[str]) -> Iterator[FoundFact]:
         match = _CLAIM.match(sentence)
         key = strict_key(" ".join(sentence.split()[:KEY_WORDS]))
         if match and key and sentence.endswith(".") and _is_name(match[1]):
+            # Where the claim is filed under its entity: aspect (topic), group and key.
             slot = {"aspect": "extracted", "group_key": "transcript", "claim_key": key}
             payload = {"entity": match[1], **slot, "value": sentence}
             yield FoundFact("add_claim_value", payload, 0.55, "medium", sentence)

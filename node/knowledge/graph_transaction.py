@@ -30,7 +30,7 @@ MEMORY: Final = "memory"
 
 @dataclass(frozen=True, slots=True)
 class PreparedChange:
-    """An operation with its typed payload, and its claim's text with a vector."""
+    """An operation with its typed payload, and its statement's text with a vector."""
 
     proposal: Proposal
     payload: Payload
@@ -46,7 +46,7 @@ class GraphTransaction:
     tx: Tx
     context: MemoryContext
     agent: AgentProfile
-    epochs: Epochs
+    epochs: Epochs  # current generations of the agent and its project; an erasure ends one
     graphs: OpenGraphs
     changes: TouchedMemories = field(default_factory=TouchedMemories)
     sources: dict[MemoryId, Memory | None] = field(default_factory=dict)
@@ -54,7 +54,7 @@ class GraphTransaction:
 
     @classmethod
     async def begin(cls, tx: Tx, context: MemoryContext, agent: AgentProfile) -> Self:
-        """Lock the graphs. Raises ScopeErased, NotHome."""
+        """Lock the graphs. Raises ScopeErased, or NotHome if another node hosts the agent."""
         epochs = await context.node.scopes.epochs_for_write(tx, agent.id, agent.project_id)
         context.graph_owners.add(agent.id)
         locked = await graphs.lock(tx, context.agents.reader(agent), epochs)
@@ -117,7 +117,7 @@ class GraphTransaction:
         return rows
 
     async def finish(self) -> None:
-        """Link new entity names to memories, and deliver new memories. Call it last."""
+        """Link new entity names to memories, and deliver new ones to subscribers. Call it last."""
         if self.changes.names:
             await mentions.link_texts(self.tx, self.graphs.current, self.changes.names)
         await self.changes.deliver(self.tx, self.context)

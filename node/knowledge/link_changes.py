@@ -1,4 +1,4 @@
-"""Ontology operations on the links between entities."""
+"""Operations on the links between the entities of a knowledge graph (ontology)."""
 
 from __future__ import annotations
 

@@ -213,7 +213,7 @@ async def prepare_changes(
     *,
     is_new: bool = True,
 ) -> list[PreparedChange | MnemeshError]:
-    """Parse each payload and embed its claim text; an invalid one yields its error instead."""
+    """Parse each payload and embed its statement; an invalid one yields its error instead."""
     payloads: dict[int, Payload] = {}
     found: dict[int, PreparedChange | MnemeshError] = {}
     drafts: dict[int, Draft] = {}
@@ -273,6 +273,7 @@ async def change_graph(
         try:
             result = await context.db.transact(transaction)
         except CommitUnknown:
+            # Drop them from the in-memory index until their rows are read again.
             await context.residency.make_cold(sorted(attempts[-1].touched))
             raise
         await attempts[-1].publish(context)

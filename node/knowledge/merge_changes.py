@@ -38,7 +38,7 @@ class UndoMerge(Payload, kw_only=True):
 
 
 async def merge_entities(change: OntologyChange, given: MergeEntities) -> dict[str, Any]:
-    """Move claims, their groups (aspects), links and aliases of some entities to another one."""
+    """Move claims (facts), their topics (aspects), links and aliases to another entity."""
     target = await change.entity(given.entity)
     sources, already = await _sources(change, target, given.sources)
     if not sources and not already:

@@ -25,6 +25,7 @@ async def link_names(tx: Tx, context: MemoryContext, stored: Sequence[Memory]) -
     scopes: dict[object, list[Memory]] = {}
     for each in stored:
         if each.agent_id in context.graph_owners and each.source_type != ITEM:
+            # An epoch counts the erasures of an agent or project.
             scope = each.agent_id, each.project_id, each.agent_epoch, each.project_epoch
             scopes.setdefault(scope, []).append(each)
     for batch in scopes.values():

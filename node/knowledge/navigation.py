@@ -1,7 +1,7 @@
 """Reads of the knowledge graph: an entity by name, and what belongs to it.
 
-An entity has aspects (topics), which hold claims (facts); a slot holds the values of one claim. All
-functions read the graphs of one agent in one snapshot.
+An entity has aspects (topics), which hold claims (facts); a slot holds the values of one claim,
+and a group is a subtopic. All functions read the graphs of one agent in one snapshot.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ class ClaimPage:
 
 @dataclass(frozen=True, slots=True)
 class ClaimRecord:
-    """The values of one claim, with their contradictions and assertions."""
+    """The values of one claim, with their contradictions and assertions (who stated them)."""
 
     page: ClaimPage
     contradictions: Sequence[Contradiction]

@@ -36,9 +36,9 @@ from storage.rows.privacy import restrictions
 from storage.rows.scopes import Epochs
 
 MAX_ASPECTS = 20
-"""Maximum active aspects per entity."""
+"""Maximum active aspects (topics) per entity."""
 MAX_CLAIMS = 50
-"""Maximum active claims per aspect."""
+"""Maximum active claims (facts) per aspect."""
 
 R = TypeVar("R", bound=Archivable)
 S = TypeVar("S", Entity, Aspect, EntityLink)
@@ -101,6 +101,7 @@ class OntologyChange:
     rows: BatchRows
     """The row cache; operations in `change_table.BATCHABLE` use it instead of `tx`."""
     epochs: Epochs
+    """The current generations of the agent and its project; an erasure ends one."""
     proposal_id: bytes
     actor: str
     now: datetime
@@ -257,7 +258,7 @@ class OntologyChange:
         assert made.vector is not None  # only items can be without one
         self.changes.written.inserted.append((memory, made.vector))
         if made.diff is not None:
-            diff = made.diff
+            diff = made.diff  # the signed version for peers
             self.changes.announced[memory.id] = Announced(memory, diff.diff_id, diff.q8)
         return memory.id
 
@@ -284,7 +285,7 @@ class OntologyChange:
     async def restore(self, claim: Claim) -> None:
         """Make a superseded or deleted claim current again, with its memory.
 
-        Raises Conflict if the memory is restricted, has a tombstone or has lost its vector.
+        Raises Conflict if the memory is restricted from processing, has a tombstone or no vector.
         """
         (row,) = await memories.by_ids(self.tx, [claim.id], lock=True)
         model = self.context.embedder.model_id

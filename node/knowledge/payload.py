@@ -1,6 +1,7 @@
 """Payloads of ontology operations: typed structs, and their parser.
 
 Text is trimmed, and blank text counts as missing. Errors name the field.
+A claim is a stored statement about an entity.
 """
 
 from __future__ import annotations
@@ -37,12 +38,12 @@ LATEST: Final = datetime(9000, 1, 1, tzinfo=UTC)
 Names: TypeAlias = Annotated[list[str], Meta(min_length=1, max_length=100)]
 
 SPELLINGS: Final[Mapping[str, tuple[str, ...]]] = {
-    "selector": ("aspect", "entity"),
+    "selector": ("aspect", "entity"),  # aspect: a topic that groups an entity's claims
     "name": ("aspect", "interface", "entity"),
     "id": ("assertion", "link", "attribute", "entity"),
     "entity_id": ("entity",),
     "aspect_id": ("aspect",),
-    "attribute_id": ("attribute",),
+    "attribute_id": ("attribute",),  # attribute: a claim
     "claim_attribute_id": ("attribute",),
     "link_id": ("link",),
     "dependency_id": ("link",),

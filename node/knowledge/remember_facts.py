@@ -1,4 +1,4 @@
-"""Stores a text together with its entities, claims and links for the knowledge graph.
+"""Stores a text with its entities, claims (facts about them) and links for the knowledge graph.
 
 Text and operations are stored in one transaction. The operations have the text as their source, and
 what they store is forgotten with it.

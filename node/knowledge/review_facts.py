@@ -55,10 +55,10 @@ class Quoted:
 
 @dataclass(frozen=True, slots=True)
 class ClaimConflict:
-    """Pending proposals that give one claim different values."""
+    """Pending proposals that give one claim (a named fact about an entity) different values."""
 
     entity: str
-    aspect: str
+    aspect: str  # the topic that the claim belongs to
     group_key: str
     claim_key: str
     values: Sequence[tuple[Proposal, str]]

@@ -1,4 +1,4 @@
-"""Knowledge graph traversals (walks) during a recall, and the claims that they add to its hits."""
+"""Knowledge graph traversals (walks) in a recall, and the claims (facts) they add to its hits."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class WalkReport:
     entities: int
     claims: int
     """Number of claims, including memories that only mention an entity."""
-    constraints: int
+    constraints: int  # claims that state a rule
     is_whole: bool
     """False when the walk failed or took too long."""
 
@@ -64,6 +64,7 @@ class GraphWalk:
         """Read the claims of the start entities and of the entities that they link to."""
         reader = context.agents.reader(self.agent)
         self.entities, claims = await context.db.read_committed(walk, reader, self.start)
+        # Load them into the in-memory ("hot") vector index, whose memories are called residents.
         await context.residency.reload(context.db, [each.id for each in claims])
         self.claims = claims
 

@@ -2,6 +2,8 @@
 
 Tool descriptions are part of every model prompt, so they total at most 9 kB. The operations
 validate the arguments; the schemas only describe them.
+
+An entity of the knowledge graph has aspects (topics), which hold groups of claims (facts).
 """
 
 from __future__ import annotations
@@ -230,7 +232,7 @@ TOOLS: Final = (
 )
 
 RECENT_URI: Final = "mnemesh://recent"
-IDENTITY_URI: Final = "mnemesh://identity"
+IDENTITY_URI: Final = "mnemesh://identity"  # the files that describe the agent
 MEMORY_URI_TEMPLATE: Final = "mnemesh://memory/{id}"
 ENTITY_URI_TEMPLATE: Final = "mnemesh://entity/{name}"
 

@@ -1,4 +1,7 @@
-"""The MCP tools that read the knowledge graph and propose facts for it."""
+"""The MCP tools that read the knowledge graph and propose facts for it.
+
+A claim is a statement about an entity; an aspect groups claims by topic.
+"""
 
 from __future__ import annotations
 

@@ -55,7 +55,7 @@ class NodeSource:
         self, context: ServerRequestContext[Any], uri: str
     ) -> types.ReadResourceResult:
         """Read recent memories, a memory, an entity or identity files as text. Raises MCPError."""
-        if uri == IDENTITY_URI:
+        if uri == IDENTITY_URI:  # the files that tell an agent who it is and how it works
             found = await self.services.asyncio_thread.to_trio(
                 answer_identity, self._call(), self.request_id
             )

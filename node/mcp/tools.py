@@ -39,13 +39,13 @@ DAY_S: Final = 86_400
 MAX_ITEMS: Final = 100
 """Maximum memories per `remember_many` call."""
 SIDES: Final = ("before", "after")
-"""Fields of a hit that hold the texts of adjacent memories in its sequence."""
+"""Fields of a hit that hold the texts of adjacent memories in its conversation or file."""
 SHOWN: Final = (
     *(
         "id",
         "score",
         "content",
-        "claim",
+        "claim",  # its path in the knowledge graph
         "agent",
         "project",
         "type",
@@ -68,7 +68,7 @@ async def answer(
 
 
 async def answer_identity(call: ToolCall, request_id: str) -> ToolAnswer:
-    """The identity files of the agent, in the form of `answer`."""
+    """The files that describe the agent and its user, in the form of `answer`."""
 
     async def read() -> ToolAnswer:
         files = await call.run(AGENT_IDENTITY, {})
@@ -185,7 +185,7 @@ async def _forget(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
         raise InvalidInput("ids is required")
     done: DeletionResult = await call.run(FORGET, given)
     ids = {"forgotten": done.done, "already": done.already}
-    if done.held:
+    if done.held:  # kept by a legal hold
         ids["held"] = done.held
     text = ", ".join(f"{len(each)} {name}" for name, each in ids.items())
     return ToolAnswer({name: [*map(id_text, each)] for name, each in ids.items()}, text)
@@ -230,7 +230,7 @@ async def _recall(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     fields: dict[str, Any] = {
         "memories": kept,
         "degraded": list(found.degraded),
-        "weak": found.weak,
+        "weak": found.weak,  # all matches scored below the minimum
         "omitted": len(hits) - len(kept),
     }
     if found.mesh is not None:
@@ -285,6 +285,7 @@ async def _status(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     fields["permissions"] = sorted(credential.permissions)
     if Permission.DIAGNOSTICS in credential.permissions:
         node: NodeStatus = await call.run(STATUS, {})
+        # resident: the number of memories in the in-memory index
         fields |= {"resident": node.resident, "mesh": node.mesh}
         fields["problems"] = [each.text for each in node.problems]
         lines += [f"problem: {each}" for each in fields["problems"]]

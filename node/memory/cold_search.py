@@ -1,8 +1,8 @@
-"""Vector search in PostgreSQL, for memories that are not in the in-memory index (hot graph).
+"""Vector search in PostgreSQL, for cold memories: those not in the in-memory index (hot graph).
 
-The search is exact up to 8,000 rows in a reader's scope. Above that it uses an inverted file (IVF):
-it reads the nearest clusters up to a row budget, and all rows that are in no known cluster yet.
-The budget adapts to recall@10, which self-tests measure against an exact search.
+The search is exact up to 8,000 rows that a reader may see. Above that it uses an inverted file
+(IVF): it reads the nearest clusters up to a row budget, and all rows that are in no known cluster
+yet. The budget adapts to recall@10, which self-tests measure against an exact search.
 """
 
 from __future__ import annotations

@@ -59,7 +59,7 @@ async def follow(
 class Feed:
     """Deliveries to one agent, for one reader.
 
-    `agent` returns the present profile, and raises when the reader lost its access.
+    `agent` returns the agent's current settings, and raises when the reader lost its access.
     """
 
     def __init__(

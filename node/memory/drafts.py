@@ -252,7 +252,7 @@ def new_memory(
         id=make_memory_id(draft.agent_id, context.node.random_bytes(8))
         if draft.exported is None
         else draft.exported.copy_id(draft.agent_id, draft.project_id),
-        kind=MemoryKind.CELL,
+        kind=MemoryKind.CELL,  # an ordinary memory, not a summary
         agent_id=draft.agent_id,
         project_id=draft.project_id,
         scope_label=draft.scope_label,
@@ -287,7 +287,7 @@ def new_memory(
 
 
 def as_stored(vectors: NDArray[np.float32]) -> NDArray[np.float32]:
-    """Vectors rounded to half precision, so that rows, hot graph and diffs hold equal numbers."""
+    """Vectors rounded to half precision, so that rows, HNSW index and gossip agree."""
     return vectors.astype(WIRE_DTYPE).astype(np.float32)
 
 

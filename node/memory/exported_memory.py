@@ -36,7 +36,8 @@ _PERSON: Final = b"mnemesh/copy/v1"
 class ExportedMemory:
     """The memory that a draft is an imported copy of, as its export describes it.
 
-    `epochs` are its agent and its project, each with the epoch that it was written under.
+    `epochs` are its agent and its project, each with the epoch that it was written under: a
+    generation, which an erasure ends.
     """
 
     id: MemoryId
@@ -109,7 +110,7 @@ def _tombstone_applies(
     tombstone: tuple[MemoryId, Handle, ProjectId | None],
 ) -> bool:
     """False for a tombstone that another agent or project made for the id of the memory."""
-    memory_id, agent_handle, project_id = tombstone
+    memory_id, agent_handle, project_id = tombstone  # the handle is a pseudonym
     if memory_id != copy.id:
         return True
     return all(

@@ -48,10 +48,10 @@ async def forget(
     actor: str = "api",
     reason: str | None = None,
 ) -> ForgetResult:
-    """Remove 1 to 500 memories permanently, and the claims derived from them. Idempotent.
+    """Remove 1 to 500 memories permanently, and the knowledge graph facts derived from them.
 
-    Raises NotFound, with nothing changed, for an id that is neither a memory of the agent nor was
-    one.
+    Idempotent. Raises NotFound, with nothing changed, for an id that is neither a memory of the
+    agent nor was one.
     """
     _check_count(ids)
     return await _forget_ids(context, agent, sorted(set(ids)), actor, reason)
@@ -198,7 +198,7 @@ async def _forget_ids(
     *,
     skip_missing: bool = False,
 ) -> ForgetResult:
-    """Forget in one transaction, then update the hot graph and the mesh."""
+    """Forget in one transaction, then update the in-memory index (`residency`) and the mesh."""
 
     touched = [*ids]
 
@@ -236,7 +236,7 @@ async def _soft_delete_ids(
     *,
     skip_missing: bool = False,
 ) -> list[MemoryId]:
-    """Soft-delete in one transaction, then update the hot graph and the mesh."""
+    """Soft-delete in one transaction, then update the in-memory index and the mesh."""
 
     async def work(tx: Tx) -> list[MemoryId]:
         rows = await _own_rows(tx, agent, ids)
@@ -298,7 +298,7 @@ async def _recover(
         raise NotFound("memory not found")
     old, now = rows[0], context.now()
     await _check_recoverable(tx, context, old)
-    # A forgotten memory whose row was kept by a hold has no vector, and is not found.
+    # A forgotten memory whose row was kept by a legal hold has no vector, and is not found.
     vector = await memories.vector_of(tx, old.id, context.embedder.model_id)
     if stone is not None:
         old = await _under_new_id(tx, context, old, vector)

@@ -1,7 +1,8 @@
 """Group commit, as in PostgreSQL: items that wait during a commit share the next one.
 
 A commit waits for the disk, and a hundred rows take hardly longer than one. The first waiting task
-commits for all. Publishing a commit overlaps with the next commit and keeps the order of commits.
+commits for all. Publishing (the caller's work after a commit) overlaps with the next commit and
+keeps the order of commits.
 """
 
 from __future__ import annotations

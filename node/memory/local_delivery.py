@@ -32,7 +32,7 @@ class Announced:
     """
 
     memory: Memory
-    diff_id: bytes
+    diff_id: bytes  # of the announcement (diff), which offers the memory to peers
     q8: bytes
     has_new_text: bool = False
 
@@ -67,7 +67,7 @@ class LocalDelivery:
         """The agents to deliver a memory to, in ascending id order."""
         if memory.kind is MemoryKind.AGENT:
             return []
-        resident = Resident.of(memory, self._node.node_id)
+        resident = Resident.of(memory, self._node.node_id)  # its form in the in-memory index
         now_ms = wall_ms(self._node.wall)
         return [
             agent.reader.agent_id

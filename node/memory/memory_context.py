@@ -41,8 +41,10 @@ class MemoryContext:
     """The wall clock, as a timezone-aware UTC time."""
     db: Database
     residency: Residency
+    """Keeps the hot graph (in-memory vector index) in step with the rows."""
     queries: QueryBatcher
     cold: ColdTier
+    """The IVF search in PostgreSQL, for memories outside the hot graph."""
     embedder: Embedder
     query_embedder: Embedder
     """The same model, for search queries."""
@@ -67,7 +69,7 @@ class MemoryContext:
     last_walks: dict[AgentId, WalkReport] = field(default_factory=dict)
     """The last knowledge graph traversal of each agent."""
     modifications: FairQueue = field(default_factory=FairQueue)
-    """Held from the change of a row until the hot graph (in-memory vector index) is updated."""
+    """Held from the change of a row until the hot graph is updated."""
     long_texts: FairQueue = field(default_factory=partial(FairQueue, PAUSE_FACTOR))
     """Held while a long text is stored."""
     detections: trio.Lock = field(default_factory=trio.Lock)
@@ -76,3 +78,4 @@ class MemoryContext:
     """Held while metadata is searched."""
     usages: Usages = field(default_factory=Usages)
     masks: AccessMasks = field(default_factory=AccessMasks)
+    """Cached masks of what each reader may see in the hot graph."""

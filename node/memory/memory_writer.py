@@ -1,9 +1,9 @@
 """Writes new memories: row, vector, history, announcement and deliveries in one commit.
 
-There are two paths. Independent drafts are inserted by one autocommit statement, and conflicts fall
-back to a multi-statement transaction. A batch always uses that transaction. `publish` then updates
-the in-memory index, the mesh and subscribers; a crash before it loses nothing, since all three
-recover from the rows.
+There are two paths. Independent drafts (unsaved memories) are inserted by one autocommit statement,
+and conflicts fall back to a multi-statement transaction. A batch always uses that transaction.
+`publish` then updates the in-memory index (`residency`), the mesh and subscribers; a crash before
+it loses nothing, since all three recover from the rows.
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ async def write_group(context: MemoryContext, batch: Sequence[PreparedDraft]) ->
     try:
         inserted = await _insert_without_conflicts(context, batch)
     except CommitUnknown:
-        context.residency.has_cold = True
+        context.residency.has_cold = True  # rows may be missing from the in-memory index
         raise
     if not inserted:
         return await write_batch(context, batch)
@@ -127,7 +127,7 @@ async def write_batch(
 
 
 async def publish(context: MemoryContext, written: CommittedBatch) -> list[Outcome]:
-    """Update the hot graph, the mesh and subscribers after a commit; returns its outcomes."""
+    """Update the in-memory index, the mesh and subscribers after a commit; returns its outcomes."""
     if written.expired:
         await context.residency.hide(written.expired)
     await context.residency.add(written.inserted)
@@ -143,9 +143,10 @@ async def _insert_without_conflicts(
 ) -> dict[int, Memory]:
     """Insert with a single statement; returns the stored rows by position.
 
-    Nothing is stored when there are quotas, when an epoch is unknown or has changed, or when a
-    draft has recipients: usages and delivery rows need the transaction. So do drafts of agents with
-    a knowledge graph, which are left out, since their texts are linked to entities.
+    Nothing is stored when there are quotas, when an epoch (erasure generation) is unknown or has
+    changed, or when a draft has recipients: usages and delivery rows need the transaction. So do
+    drafts of agents with a knowledge graph, which are left out, since their texts are linked to
+    entities.
     """
     if context.settings.quotas != Quotas():
         return {}
@@ -404,6 +405,7 @@ def _with_announcements(
             group = memory.project_id if memory.announced_at else None
             alike.setdefault((group, memory.agent_id), {})[at] = vector
     for (group, agent_id), vectors in alike.items():
+        # `cold` is the IVF search in PostgreSQL.
         clusters = context.cold.place_many([*vectors.values()], group, agent_id)
         for (at, vector), cluster in zip(vectors.items(), clusters, strict=True):
             memory, digests = admitted[at], (batch[at].request_digest, batch[at].stored_digest)
@@ -477,6 +479,7 @@ def announcement(
         vector,
         kind,
         model=context.embedder.model_id,
+        # The budget for forwarding it from peer to peer.
         energy=context.walk_energy(memory.project_id, q8) if memory.project_id else 0,
         ttl_ms=settings.ttl_ms,
         hop_max=settings.hop_max,

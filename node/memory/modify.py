@@ -125,9 +125,10 @@ async def modify(
 ) -> Memory:
     """Change a memory of the agent, also an archived one; returns its new row.
 
-    Raises InvalidInput and ContentTooLarge as `remember` does, NotFound, NotHome, VersionConflict
-    unless the memory has `if_version`, StateConflict `duplicate` when the new text is stored
-    already and `held` when a legal hold keeps the old one, and ScopeErased.
+    Raises InvalidInput and ContentTooLarge as `remember` does, NotFound, NotHome (another node
+    hosts the agent), VersionConflict unless the memory has `if_version`, StateConflict `duplicate`
+    when the new text is stored already and `held` when a legal hold keeps the old one, and
+    ScopeErased (its agent or project was erased).
     """
     _check(changes)
     context.db.check_space()
@@ -196,7 +197,7 @@ async def merge(
 async def change_items(
     context: MemoryContext, found: Sequence[tuple[Memory, PreparedDraft]]
 ) -> None:
-    """Give stored items of an agent new values, 200 in a transaction.
+    """Give stored key-value items of an agent new values, 200 in a transaction.
 
     Items deleted meanwhile stay deleted. Raises as `modify`.
     """
@@ -336,7 +337,7 @@ async def archive_all(context: MemoryContext, agent: AgentProfile, *, actor: str
 
 async def _embed(context: MemoryContext, text: str) -> _Text:
     content = normal_content(context, text)
-    if refused := await pop_suppressed(context, {0: content}):
+    if refused := await pop_suppressed(context, {0: content}):  # a text blocked after an erasure
         raise refused[0]
     return _Text(content, as_stored(await context.embedder.embed([content.storage]))[0])
 
@@ -348,7 +349,7 @@ async def publish_changes(context: MemoryContext, batch: Sequence[Changed]) -> N
     if gone := [
         done.memory.id for done in batch if done.vector is None and done.memory.id in graph
     ]:
-        await context.residency.make_cold(gone)
+        await context.residency.make_cold(gone)  # evict them from the hot graph
     for done in batch:
         written.expired += done.expired
         written.recipients |= done.recipients
@@ -370,7 +371,7 @@ async def _modifiable(
     if row is None or not agent.owns(row.agent_id, row.project_id):
         raise await missing(tx, context, agent, [memory_id])
     if (
-        row.kind is not MemoryKind.CELL
+        row.kind is not MemoryKind.CELL  # not stored by an agent: a summary, for example
         or row.deleted_at is not None
         or (row.expires_at is not None and row.expires_at <= context.now())
         or await tombstones.existing(tx, [row.id])  # erased; the row is held or not yet removed

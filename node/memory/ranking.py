@@ -1,7 +1,8 @@
 """Fuses cosines, full-text (word) scores and knowledge graph claims into one ranking. No IO.
 
 A sequence is an ordered set of memories, such as a conversation. A lift is the score boost that a
-memory gets from its neighbours in a sequence."""
+memory gets from its neighbours in a sequence. A claim is a stored fact about an entity.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +26,7 @@ LIFTS: Final = {1: 1.0, 2: 0.5}
 BELOW_NEIGHBOUR: Final = 0.999
 """Cap on a lifted score, relative to the best neighbour's, so that an exact match ranks first."""
 BETWEEN_PARTS: Final = " / "
-"""Separator of entity, aspect, group and key in the path of a claim."""
+"""Separator of entity, aspect (topic), group and key in the path of a claim."""
 LEAST_MATCH: Final = 0.2
 """Minimum match between a query and a claim's path, 0 to 1; lower matches are ignored."""
 POOL_ROWS: Final = 125_000
@@ -62,7 +63,7 @@ class HitOrigin:
 class RecallHit:
     """A memory with its score and the parts of the score."""
 
-    memory: Resident
+    memory: Resident  # the part of a memory that is kept in RAM
     score: float
     source: Source
     tier: str

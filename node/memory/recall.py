@@ -1,7 +1,7 @@
 """Recall: hybrid vector and full-text search, in memory and in PostgreSQL, ranked as one list.
 
 A resident is a memory in the hot graph (in-memory vector index); a cold one is only in PostgreSQL.
-A walk is a traversal of the agent's knowledge graph."""
+A walk is a traversal of the agent's knowledge graph; it finds claims, statements about entities."""
 
 from __future__ import annotations
 
@@ -386,7 +386,7 @@ def _rank(
         for label, cosine in lookup.cosines(list(rough), search.vector):
             candidates.cosines[rough[label]] = max(cosine, 0.0)
         ranked = rank()
-    for place, score, lift in ranked:
+    for place, score, lift in ranked:  # lift: the part of the score from neighbours in a sequence
         memory = candidates.memories[place]
         if memory is None or context.residency.was_removed(memory.id):
             continue

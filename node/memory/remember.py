@@ -1,7 +1,8 @@
 """Remember: store new memories, which are durable and indexed when the call returns.
 
-A draft is prepared, waits for its group's commit, and is published; see `drafts`, `group_commit`
-and `memory_writer`. When its text is stored already, `merge` adds its other fields to that memory.
+A draft (a memory to store) is prepared, waits for its group's commit, and is published to the
+index, peers and subscribers; see `drafts`, `group_commit` and `memory_writer`. When its text is
+stored already, `merge` adds its other fields to that memory.
 """
 
 from __future__ import annotations
@@ -159,7 +160,7 @@ async def check_drafts(
     for the quotas.
     """
     checked, contents, _, refused = await trio.to_thread.run_sync(check_all, context, drafts)
-    refused |= await pop_suppressed(context, contents)
+    refused |= await pop_suppressed(context, contents)  # texts blocked after an erasure
     prepared = {
         position: PreparedDraft(checked[position], content, np.empty(0, np.float32))
         for position, content in contents.items()
@@ -362,7 +363,7 @@ async def merge_equal(
 async def _to_merge(
     context: MemoryContext, drafts: Mapping[int, PreparedDraft], results: Mapping[int, object]
 ) -> tuple[dict[int, Memory], dict[MemoryId, bytes]]:
-    """The memories that drafts may add to, by position, and the digests of their sources.
+    """The memories that drafts may add to, by position, and hashes of their last imported fields.
 
     A repeated request, and a copy of the memory itself, add nothing to it.
     """

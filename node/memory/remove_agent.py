@@ -39,7 +39,7 @@ async def remove_agent(
     count = await archive_or_forget(context, agent, actor=actor)
     await context.registry.remove(agent)
     count += await archive_or_forget(context, agent, actor=actor)
-    drop_epochs(context.epochs, agent.id)
+    drop_epochs(context.epochs, agent.id)  # its cached generation numbers, which writes check
     if purge:
         await context.db.transact(graphs.drop, agent.id)
     return RemovedAgent(forgotten=count) if purge else RemovedAgent(archived=count)

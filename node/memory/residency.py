@@ -71,7 +71,7 @@ class Residency:
         self.graph = graph
         self.digests = digests or OwnDigests()
         """Content summaries by which peers route queries; notified of every change once in use."""
-        self.maps = MapCache()
+        self.maps = MapCache()  # plots of memories as points
         self._on_removal = on_removal
         """Called with memories that are being deleted, in the trio thread; must not block long."""
         self.model = model
@@ -311,7 +311,7 @@ class Residency:
         return memory_id in self._removed
 
     def fence(self, scope: Scope) -> None:
-        """Refuse inserts of a scope's memories up to now; those in the graph stay."""
+        """Refuse inserts of a scope's (agent's or project's) memories up to now; residents stay."""
         self._fences[scope] = self._node.clock.last
         _drop_oldest(self._fences, MAX_REMOVED)
 
@@ -332,7 +332,7 @@ class Residency:
         return self.graph.evict(ids)
 
     def set_limits(self, settings: HotSettings) -> None:
-        """`HotGraph.set_limits`; memories evicted by a lower ceiling become cold."""
+        """`HotGraph.set_limits`; memories evicted by a lower ceiling (capacity) become cold."""
         if self.graph.set_limits(settings).evicted:
             self.has_cold = True
 

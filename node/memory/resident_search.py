@@ -37,7 +37,8 @@ if TYPE_CHECKING:
 GROWTH: Final = 8
 """Factor by which a search increases its candidates when too few pass the filters."""
 IN_SEQUENCES: Final = 4
-"""Candidate multiplier if the best match is in a sequence, where neighbours boost weak matches."""
+"""Candidate multiplier if the best match is in a sequence (a conversation or file), where
+neighbours boost weak matches."""
 
 Labels = NDArray[np.int64]
 Scores = NDArray[np.float32]
@@ -166,6 +167,7 @@ def with_row_counts(
     reached the cap, the frequency is extrapolated from the residents.
     """
     cap = context.settings.word_candidates
+    # `cold` is the vector search in PostgreSQL.
     total = context.cold.count_rows(readable_agents(search.reader, search.filters.agents))
     search = msgspec.structs.replace(search, words=tuple(found.words))
     terms = [term for word in found.words for term in word]

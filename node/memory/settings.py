@@ -36,7 +36,7 @@ class MemorySettings:
     """Minimum number of hits that a recall searches for."""
     min_score: float = 0.1
     graph_weight: float = 0.3
-    """Weight of importance in the score of a knowledge graph claim; 0 disables graph traversal."""
+    """Weight of importance in the score of a knowledge graph claim (fact); 0 disables traversal."""
     supersede: bool = True
     """Whether an added value of a claim replaces one that it corrects."""
     reach: RecallReach = "local"
@@ -49,7 +49,7 @@ class MemorySettings:
     hop_max: int = 12
     """Maximum hops of an announcement."""
     diff_grace_ms: int = 86_400_000
-    """Milliseconds that an expired announcement is kept."""
+    """Milliseconds that an expired announcement (diff) is kept."""
     soft_deleted_ttl_ms: int = 30 * 86_400_000
     """Milliseconds in which a soft-deleted memory can be recovered."""
     word_candidates: int = 1_000

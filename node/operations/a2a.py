@@ -95,8 +95,8 @@ async def get_task(call: Call, given: TaskInput) -> StoredTask:
 def _is_readable(call: Call, task: StoredTask) -> bool:
     """Whether the credential may read the task.
 
-    A credential for one project reads only tasks that such a credential created, since others can
-    have ids of memories outside the project.
+    A credential `confined` to one project reads only tasks that such a credential created, since
+    others can have ids of memories outside the project.
     """
     try:
         agent = call.reader(id_text(task.agent_id))
@@ -179,6 +179,7 @@ async def note_delivery(call: Call, task_id: str, after: int) -> bool:
     return await call.services.db.transact(a2a_tasks.note_delivery, task_id, after, now)
 
 
+# reach "within": a token restricted to one agent or project may call it for that one's data
 GET_TASK: Final = Operation(
     "get_task", Permission.RECALL, TaskInput, get_task, rate="recall", reach="within"
 )

@@ -118,7 +118,7 @@ class MeshMembers:
     nearness: dict[
         NodeId, dict[str, float]
     ]  # interest similarity; `GossipContext.profile_similarity`
-    quarantines: list[NodeProblem]
+    quarantines: list[NodeProblem]  # pauses of sharing while deletions may have been missed
 
 
 async def list_members(call: Call, given: Nothing) -> MeshMembers:
@@ -151,7 +151,7 @@ async def issue_token(call: Call, given: TokenInput) -> tuple[Claims, str]:
 
 async def _record(tx: Tx, node: LocalNode, claims: Claims, label: str) -> None:
     row = await node.scopes.lock(tx, claims.scope) if isinstance(claims.scope, Scope) else None
-    if row is not None and row.open_epoch is None:
+    if row is not None and row.open_epoch is None:  # erased and not reopened
         raise ScopeErased()
     await issued_tokens.put(
         tx,
@@ -192,6 +192,7 @@ async def show_retention(
     return [(each, states.get(each["category"])) for each in periods]
 
 
+# The hot graph is the in-memory vector index.
 async def audit(call: Call, given: AuditInput) -> AuditReport:
     """Compare the hot graph with the rows, and repair differences if requested."""
     return await audit_graph(call.services.memory, repair=given.repair)

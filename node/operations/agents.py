@@ -1,4 +1,4 @@
-"""The agents of this node, and their identity files.
+"""The agents of this node, and their identity files, in which a person describes them.
 
 An agent's home is the node that owns it and accepts its writes.
 """
@@ -191,7 +191,7 @@ async def adopt(call: Call, given: AdoptInput) -> TakenAgent:
     agent_id = agent_id_of(public_bytes(key))
     if given.home not in (None, services.local.node_id.hex()):
         raise Conflict(f"the agent moves to the node {given.home}")
-    cards = services.access.current.cards_of(agent_id)
+    cards = services.access.current.cards_of(agent_id)  # signed records of its home
     newest = max(cards, key=lambda card: card.hlc, default=None)
     if given.after is not None and newest is not None and newest.hlc > given.after:
         agent = services.agents.get(agent_id)
@@ -235,6 +235,7 @@ async def agent_identity(call: Call, given: IdentityInput) -> Mapping[str, str]:
     return {} if folder is None else await trio.to_thread.run_sync(read_identity, folder)
 
 
+# reach="within": also open to credentials that are bound to one agent or project.
 LIST_AGENTS: Final = Operation(
     "list_agents", Permission.RECALL, Nothing, list_agents, reach="within"
 )

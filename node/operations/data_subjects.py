@@ -191,8 +191,11 @@ async def _without_needless_homes(call: Call, given: EraseSelectionInput) -> Era
 
 
 async def _with_derived(tx: Tx, call: Call, ids: Sequence[MemoryId]) -> tuple[MemoryId, ...]:
-    """The memories, and their derived claims that the caller may erase. Raises InvalidInput."""
-    bound = call.credential.bound
+    """The memories, and their claims (extracted statements) that the caller may erase.
+
+    Raises InvalidInput.
+    """
+    bound = call.credential.bound  # the agent or project that it is restricted to, if any
     rows = await memories.by_ids(tx, await derived_memories.derived_from(tx, ids))
     derived = [
         row.id for row in rows if bound is None or bound.id in (row.agent_id, row.project_id)
@@ -283,7 +286,7 @@ async def _check_selected(
     bound = call.credential.bound
     if bound is None:
         return known is not None
-    handle = call.services.local.handle(bound)
+    handle = call.services.local.handle(bound)  # its pseudonym in erasure records
     if known is not None and known.config.get("within") == handle.hex():
         return True  # a repeated list; erased queries leave no record
     in_scope = dict.fromkeys(elsewhere if bound.project_id and known is None else (), True)
@@ -343,6 +346,7 @@ def _other_members(call: Call) -> list[MemberView]:
     return [each for each in members if project is not None and each.node_id in project.nodes]
 
 
+# reach "exact": a token restricted to one agent or project may call it for just that one
 SEARCH_SUBJECT: Final = Operation(
     "search_subject",
     Permission.ERASE,

@@ -150,6 +150,7 @@ async def _delete_matching(
 async def _candidates(call: Call, agent: AgentProfile, query: str) -> RecallResult:
     authorize(call.credential, RECALL)
     call.spend("recall")
+    # CELL: memories as the agent stored them, not summaries.
     own = Filters(agents=frozenset((agent.id,)), kinds=frozenset((MemoryKind.CELL,)))
     similar = RecallQuery(query=query, agent=agent, filters=own, limit=MAX_CANDIDATES)
     return await recall(call.services.memory, similar)
@@ -174,6 +175,7 @@ def _ids(call: Call, given: DeletionInput) -> list[MemoryId]:
     return list(dict.fromkeys(ids or ()))
 
 
+# reach="within": a credential bound to one agent or project may call it for that one's data.
 DELETE: Final = Operation(
     "delete", Permission.FORGET, DeletionInput, delete_memories, counted=True, reach="within"
 )

@@ -98,7 +98,7 @@ class EraseInput(RequestInput):
     """The scope to erase; `approve` is the id of another credential's request for the same."""
 
     scope: ScopeInput
-    assert_absent: bool = False
+    assert_absent: bool = False  # for an unknown scope, sign that nothing was found
     approve: IdText | None = None
 
 
@@ -136,7 +136,7 @@ class ErasureId(Input):
 class OpeningInput(ErasureId):
     """One erasure, and one of its memories."""
 
-    memory_id: Id
+    memory_id: Id  # to get its inclusion proof (opening) in the certificate
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,7 +152,7 @@ class Reopened:
     """A reopened scope and its new epoch."""
 
     scope: Scope
-    epoch: int
+    epoch: int  # generation of the scope; each erasure ends one
 
 
 async def erase(call: Call, given: EraseInput) -> ErasureStatus:
@@ -196,7 +196,7 @@ async def erase_self(call: Call, given: EraseSelfInput) -> ErasureStatus:
     row = await context.db.read(erasures.get, found.erasure_id or "")
     requester = requests.requester_of(context.node, call.credential.actor)
     if row is None or row.requester != requester.hex():
-        raise ScopeErased()  # only officers may see another request's requester and legal basis
+        raise ScopeErased()  # only compliance officers may see another request's details
     return found
 
 
@@ -323,8 +323,8 @@ async def reopen(call: Call, given: ReopenInput) -> Reopened:
 async def check_access(call: Call, erasure_id: str) -> None:
     """Raise NotFound unless the erasure exists and the caller may access its scope.
 
-    An erasure stores only a keyed hash (handle) of its scope, so handles are compared. A selection
-    has the handle of the scope in which it was made.
+    An erasure stores only a keyed hash (handle) of its scope, so handles are compared. An erasure
+    of selected memories has the handle of the scope in which they were selected.
     """
     row = await call.services.db.read(erasures.get, erasure_id)
     bound = call.credential.bound
@@ -392,6 +392,7 @@ def _write_cursor(row: dict[str, Any]) -> str:
     return f"{(row['requested_at'] - EARLIEST) // timedelta(microseconds=1)}-{row['erasure_id']}"
 
 
+# reach="exact": a credential bound to a scope may call it only for that very scope.
 ERASE: Final = Operation("erase", Permission.ERASE, EraseInput, erase, rate="erase", reach="exact")
 ERASE_SELF: Final = Operation(
     "erase_self", Permission.FORGET, EraseSelfInput, erase_self, rate="forceDelete", reach="exact"

@@ -56,7 +56,7 @@ class AgentHoldings:
     name: str  # as asked for, if no agent of this node has the id
     agent_id: AgentId | None  # None when only the hash of an erased agent's name is left
     state: str  # active, removed, erased, or elsewhere for an agent of another node
-    profile: AgentProfile | None
+    profile: AgentProfile | None  # the agent's settings
     at: datetime
     found: HeldRecords
     readers: tuple[tuple[str, int], ...]  # (agent of this node, live memories that it may read)
@@ -105,6 +105,7 @@ async def _read(tx: Tx, call: Call, scope: Scope, now: datetime) -> HeldRecords:
 
 
 async def _erasures(tx: Tx, handle: Handle) -> list[AgentErasure]:
+    """The erasures of the agent whose id has the keyed hash `handle`."""
     rows = await erasures.page(tx, handle=handle, state=None, before=None, limit=MAX_ERASURES)
     names = AgentErasure.__dataclass_fields__
     return [AgentErasure(**{name: row[name] for name in names}) for row in rows]
@@ -118,6 +119,7 @@ def _state(call: Call, agent_id: AgentId) -> str:
     return states[type(agents.missing(id_text(agent_id)))]
 
 
+# reach="exact": a credential bound to an agent or project may call it only for that one itself.
 REPORT_AGENT: Final = Operation(
     "report_agent", READERS, AgentName, report_agent, rate="admin", reach="exact"
 )

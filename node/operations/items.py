@@ -205,6 +205,8 @@ def _may_write(call: Call) -> bool:
     return Permission.REMEMBER in call.credential.permissions
 
 
+# reach "within": a token restricted to one agent or project may call it for that one's data
+# counted: its calls are counted in the metric of memory operations
 PUT_ITEMS: Final = Operation(
     "put_items",
     Permission.REMEMBER,

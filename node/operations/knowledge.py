@@ -1,6 +1,8 @@
 """Read the knowledge graph of an agent.
 
-An entity has aspects (topics), which hold groups of claims (facts); links connect entities.
+An entity has aspects (topics), which hold groups of claims: attributes (facts) and constraints
+(rules). Links connect entities. An assertion is a statement attributed to a speaker. A
+constellation is the part of a graph that is drawn.
 """
 
 from __future__ import annotations

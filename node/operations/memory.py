@@ -59,7 +59,7 @@ from storage.model import AgentProfile, Memory, ProjectId, Visibility
 T = TypeVar("T")
 
 MAX_FACTS: Final = 100
-"""Maximum entities, claims or links sent with a text."""
+"""Maximum entities, claims (statements about an entity) or links sent with a text."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -79,11 +79,11 @@ class MemoryInput(Input):
     visibility: Annotated[VisibilityField, described(enum=["global", "private"])] = (
         Visibility.GLOBAL
     )
-    scope: Label | None = None
+    scope: Label | None = None  # free text; duplicates are detected within one scope
     source_type: Label | None = None
     source_id: Label | None = None
     metadata: Metadata | None = None
-    sequence: Label | None = None
+    sequence: Label | None = None  # the conversation or file that it is a part of
     position: Position | None = None
     idempotency_key: Label | None = None
     ttl_seconds: Lifetime = None
@@ -463,6 +463,7 @@ async def modify_memories(call: Call, given: ModifyInput) -> Memory | int:
     )
 
 
+# reach="within": a credential bound to an agent or project may call it for what belongs to that.
 REMEMBER: Final = Operation(
     "remember",
     Permission.REMEMBER,

@@ -1,4 +1,7 @@
-"""The definition of an API operation and the context of one call, for HTTP and the agent port."""
+"""The definition of an API operation and the context of one call, for HTTP and the agent port.
+
+The agent port is the binary API for agents.
+"""
 
 from __future__ import annotations
 
@@ -121,7 +124,7 @@ class Call:
         agents = self.services.agents
         try:
             found = agents.reader_named(name)
-        except NotHome:
+        except NotHome:  # the agent is hosted by another node
             authorize(self.credential, self.operation, AccessTarget())
             raise
         found = self._admitted(found)
@@ -136,7 +139,7 @@ class Call:
         CALLER.set(None if self.credential.claims is None else self.credential.actor)
 
     def current(self, agent_id: AgentId) -> AgentProfile:
-        """The current profile of an agent, for connections and long calls such as a subscription.
+        """An agent's current profile (settings), for connections and long calls like subscriptions.
 
         Raises Unauthenticated when the credential is no longer valid, AccessDenied when it no
         longer covers the agent, NotFound when the agent is gone.
@@ -171,6 +174,7 @@ class Call:
             names = (each.name for each in self.services.agents.all())
             raise self._with_similar(missing, name, names)
         projects = self.services.access.current.projects.values()
+        # `cards` has the signed public key of each agent of a project.
         joined = next((each.project_id for each in projects if agent_id in each.cards), None)
         authorize(self.credential, self.operation, AccessTarget(agent_id, joined))
         return agent_id

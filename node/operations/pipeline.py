@@ -41,7 +41,7 @@ class PipelineState:
     """The queue, and the newest jobs that failed permanently."""
 
     enabled: bool
-    destructive: bool
+    destructive: bool  # a replaced memory is superseded at once, without review
     jobs: Mapping[str, int]
     """Job counts by status."""
     dead: Sequence[DeadJob]
@@ -84,6 +84,7 @@ async def settle_decision(call: Call, given: SettleInput) -> DecisionWithMemorie
 
 PIPELINE_STATE: Final = Operation("pipeline_state", Permission.DIAGNOSTICS, Nothing, pipeline_state)
 RETRY_JOBS: Final = Operation("retry_jobs", Permission.ADMIN, Nothing, retry_jobs, rate="admin")
+# reach="within": a credential bound to one agent or project may call it for that one's data.
 LIST_DECISIONS: Final = Operation(
     "list_decisions",
     Permission.RECALL,

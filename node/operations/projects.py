@@ -32,7 +32,7 @@ _KEY: Final = {"type": "string", "pattern": "^[0-9a-f]{64}$"}
 INVITATION_FORM: Final[Mapping[str, Any]] = {
     "v": {"const": 1},
     "mesh_id": {"type": "string"},
-    "handle_key": _KEY,
+    "handle_key": _KEY,  # the mesh's secret key for hashing ids and names
     "project_key": _KEY,
     "acl": {"type": "string", "pattern": "^([A-Za-z0-9+/]{4})+$"},
     "addresses": {"type": "array", "items": {"type": "string"}},
@@ -61,7 +61,7 @@ class AdmitInput(Input):
         str, Field(min_length=1, max_length=8192), described(format="pem-certificate")
     ]
     address: Annotated[str, Field(max_length=ADDRESS_CHARS), described(pattern=ADDRESS_FORM)] = ""
-    domain: Annotated[str, Field(max_length=128)] = ""
+    domain: Annotated[str, Field(max_length=128)] = ""  # the organisation that operates it
 
 
 @dataclass(slots=True, kw_only=True)
@@ -93,7 +93,7 @@ async def list_projects(call: Call, given: Nothing) -> list[ProjectAccess]:
         return [each for each in projects if each.project_id == bound.project_id]
     own = call.services.agents.get(bound.id)
     return [
-        replace(each, nodes={}, cards={})
+        replace(each, nodes={}, cards={})  # cards: signed records of the agents' public keys
         for each in projects
         if own is not None and each.project_id == own.project_id
     ]
@@ -128,6 +128,7 @@ async def set_address(call: Call, given: AddressInput) -> str:
     return given.address
 
 
+# `within`: a credential that is bound to one agent or project may call it, too.
 LIST_PROJECTS: Final = Operation(
     "list_projects", Permission.RECALL, Nothing, list_projects, reach="within"
 )

@@ -57,10 +57,10 @@ class OwnFilters(Input):
     importance_min: Fraction = None
     pinned: Flag | None = None
     visibility: Annotated[VisibilityField, described(enum=["global", "private"])] | None = None
-    scope: Name | None = None
+    scope: Name | None = None  # a free-text label of memories
     source_type: Name | None = None
     source_id: Name | None = None
-    sequence: Name | None = None
+    sequence: Name | None = None  # a conversation or file
     metadata: MetadataFilter | None = None
 
 
@@ -106,7 +106,7 @@ class RecallInput(Input):
     limit: Annotated[int, clamped(10, 1, 50)] = 10
     around: Around = 0
     include_superseded: bool = False
-    fast: bool = False
+    fast: bool = False  # search only the in-memory vector index
     explain: bool = False
     deadline_ms: DeadlineMs = None
     filters: HitFilters = field(default_factory=HitFilters)
@@ -225,5 +225,5 @@ RECALL: Final = Operation(
     recall_memories,
     rate="recall",
     counted=True,
-    reach="within",
+    reach="within",  # open to a credential bound to one agent or project, for that one's data
 )

@@ -59,9 +59,9 @@ class NodeStatus:
     model: str
     resident: int
     ceiling: int
-    cold: bool
-    hot: Mapping[str, Any]
-    disk_free: int  # bytes, on the disk of the workspace
+    cold: bool  # whether some memories may be only in PostgreSQL
+    hot: Mapping[str, Any]  # how the in-memory index was loaded, and its newest snapshot
+    disk_free: int  # bytes, on the disk of the node's folder
     disk_total: int  # bytes
     agents: list[str]
     projects: list[str]
@@ -133,6 +133,8 @@ async def status(call: Call, given: Nothing) -> NodeStatus:
     )
 
 
+# immediate: the handler never awaits, so it may run on the asyncio loop
+# reach "within": a token restricted to one agent or project may call it, too
 HEALTH: Final = Operation("health", OPEN, Nothing, health, immediate=True)
 READY: Final = Operation("ready", OPEN, Nothing, ready)
 WHOAMI: Final = Operation("whoami", OPEN, Nothing, whoami, immediate=True)

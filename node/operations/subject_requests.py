@@ -38,7 +38,7 @@ from storage.rows.privacy.subject_requests import SubjectRequest
 
 OTHER_RIGHTS: Final = frozenset({"gdpr-15", "gdpr-16", "gdpr-18", "gdpr-20", "gdpr-21"})
 """GDPR articles of rights other than erasure: access, correction, restriction, copy, objection."""
-REQUEST_BASES: Final = BASES | OTHER_RIGHTS
+REQUEST_BASES: Final = BASES | OTHER_RIGHTS  # BASES: the legal grounds of an erasure
 DECISIONS: Final = ("granted", "partly", "refused")
 REFUSALS: Final = frozenset(
     {

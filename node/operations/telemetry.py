@@ -41,7 +41,7 @@ class RecallLogInput(Input):
 
 @dataclass(frozen=True, slots=True)
 class RecallPage:
-    """Logged recalls, with labels for the hits that their agents may still read."""
+    """Logged recalls, with labels (previews) for the hits that their agents may still read."""
 
     enabled: bool
     recalls: Sequence[StoredRecall]

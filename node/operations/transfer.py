@@ -61,6 +61,7 @@ MAX_LINES: Final = 10_000
 BATCH_LINES: Final = 200
 """Memories per commit."""
 Epoch: TypeAlias = Annotated[int, Field(ge=0, lt=1 << 31), WHOLE]
+"""The generation of an agent or project; an erasure ends it."""
 
 SourceDigest: TypeAlias = Annotated[
     bytes, converted(Annotated[str, Field(pattern="^([0-9a-f]{16}){1,32}$")], bytes.fromhex)
@@ -183,7 +184,7 @@ async def import_lines(call: Call, given: ImportInput) -> Mapping[int, Outcome]:
     count_deduped(call, list(outcomes.values()))
     refused = sum(map(is_refused, outcomes.values()))
     metrics = call.services.metrics.gossip
-    metrics.resurrection_blocked_total.labels(guard="G9").inc(refused)  # G9: imports
+    metrics.resurrection_blocked_total.labels(guard="G9").inc(refused)  # metric label of imports
     return outcomes
 
 
@@ -255,7 +256,7 @@ def _exported(line: ImportLine) -> ExportedMemory:
 
 
 def _draft(call: Call, line: ImportLine) -> Draft:
-    """The draft of a line, without the exported idempotency key, which belongs to a request."""
+    """The memory to store, without the exported idempotency key, which belongs to a request."""
     if line.format not in (None, FORMAT):
         raise InvalidInput(f"format {line.format} is not known; this node reads {FORMAT}")
     if line.id is not None and call.credential.bound is not None:
@@ -298,6 +299,7 @@ async def watch(call: Call, given: WatchInput) -> Feed:
     return feed
 
 
+# reach="within": also open to credentials that are bound to one agent or project.
 EXPORT: Final = Operation(
     "export", Permission.RECALL, ExportInput, export, rate="recall", reach="within"
 )

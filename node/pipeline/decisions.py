@@ -1,4 +1,7 @@
-"""Human review of pipeline decisions: list them, then supersede or keep the earlier memory."""
+"""Human review of the decisions of the pipeline, which compares new memories with earlier ones.
+
+A reviewer lists them, then supersedes or keeps the earlier memory.
+"""
 
 from __future__ import annotations
 
@@ -75,6 +78,7 @@ async def resolve(
         return (await _with_memories(tx, context, agent, rows))[0]
 
     async with context.modifications.take(agent.id):
+        # `residency` keeps the in-memory vector index in step with the rows.
         decided: DecisionWithMemories = await context.residency.change(context.db, targets, work)
         with trio.CancelScope(shield=True):
             if not replaces:

@@ -44,7 +44,7 @@ ENQUEUED: Final = 2_000
 """Maximum jobs created per statement."""
 ATTEMPTS: Final = 3
 NEAR: Final = 20
-"""Nearest neighbours that are checked for earlier memories of the same scope."""
+"""Nearest neighbours that are checked for earlier memories with the same scope label."""
 FULL_LOOKBACK: Final = timedelta(seconds=90)
 """Lookback of a tick every FULL_SCAN_INTERVAL, to catch transactions of up to a minute."""
 FULL_SCAN_INTERVAL: Final = timedelta(seconds=30)
@@ -77,7 +77,7 @@ class Pipeline:
             self._since = None
             return 0
         db, started = self._context.db, trio.current_time()
-        graph = self._context.residency.graph
+        graph = self._context.residency.graph  # the in-memory vector index
         inserted = graph.stats().inserted_total
         is_busy = await self._enqueue() > JOBS_BESIDE_WRITES
         await db.transact(memory_jobs.release, ATTEMPTS, self._context.now())
@@ -175,6 +175,7 @@ class Pipeline:
             rows = {row.id: row for row in await memories.by_ids(tx, [new.id, old.id], lock=True)}
             if {one: row.hlc for one, row in rows.items()} != {new.id: new.hlc, old.id: old.hlc}:
                 raise Conflict("a memory changed while it was judged")
+            # Raises if the agent or project was erased.
             await context.node.scopes.epochs_for_write(tx, new.agent_id, new.project_id)
             now = context.now()
             if replaces:

@@ -42,9 +42,9 @@ ADD: Final = Judgement("add")
 
 
 def is_judged(memory: Memory) -> bool:
-    """Whether a memory is a live standalone statement, not part of a sequence or a store item."""
+    """Whether a memory is a live standalone statement, not part of a conversation, file or item."""
     return (
-        memory.kind is MemoryKind.CELL
+        memory.kind is MemoryKind.CELL  # as an agent stored it, not a summary
         and memory.deleted_at is None
         and memory.superseded_by is None
         and memory.visibility is not Visibility.ARCHIVED
@@ -54,7 +54,7 @@ def is_judged(memory: Memory) -> bool:
 
 
 def is_earlier(old: Memory, new: Memory) -> bool:
-    """Whether `old` has the same agent, project, scope and visibility, and was stored earlier."""
+    """Whether `old` has the same agent, project, scope label and visibility, and came earlier."""
     return (
         is_judged(old)
         and old.first_hlc < new.first_hlc

@@ -1,6 +1,6 @@
 """An in-memory cache of recent maps (projections of memories): ids and coordinates, no texts.
 
-A map is dropped at once when one of its memories is deleted, forgotten or withdrawn.
+A map is dropped at once when one of its memories is deleted, forgotten or no longer shared.
 """
 
 from __future__ import annotations
@@ -32,6 +32,7 @@ class MapKey(NamedTuple):
         """Whether a memory belongs on this map, ignoring expiry."""
         if not self.others and memory.agent_id != self.reader.agent_id:
             return False
+        # A Resident is the form of a memory in the in-memory index.
         return visible(Resident.of(memory, memory.origin_node), self.reader, 0)
 
 

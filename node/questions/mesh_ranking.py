@@ -1,6 +1,6 @@
 """Local and remote hits, ranked as one list with the score of a local recall.
 
-Remote hits (`MemberReply`, `RemoteRecord`) are those in the TELL replies of members.
+Remote hits (`MemberReply`, `RemoteRecord`) are those that other members sent in reply to a query.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class MeshRanking:
     """The hits of this node."""
     merged: Merged
     memories: Sequence[Resident]
-    """The memories of `merged.hits`, in the same order."""
+    """The in-memory records of `merged.hits`, in the same order."""
     scored: Sequence[Scored]
     """Sorted by descending score."""
     contested: Collection[RemoteRecord]
@@ -63,13 +63,14 @@ class MeshRanking:
 
     def hit(self, scored: Scored, home: NodeId) -> RecallHit:
         """A hit as callers get it; `home` is the owning node, ignored for a remote hit."""
-        place, score, lift = scored
+        place, score, lift = scored  # lift: the boost from neighbours in a conversation or document
         found, memory = self.merged.hits[place], self.memories[place]
         cosine, words = float(self.merged.cosines[place]), float(self.merged.words[place])
         origin = HitOrigin(home, self.merged.via[place], found.verified)
         if isinstance(found.record, RemoteRecord):
             origin = replace(origin, home=found.record.home)
         known = self.own.get(memory.id)
+        # tier: where the hit was read; claim: its path in the knowledge graph, if it has one.
         source, tier, claim = source_of(cosine, words), "mesh", ""
         if known is not None:
             tier, claim = known.tier, known.claim

@@ -60,7 +60,7 @@ async def recall_mesh(
     With `auto`, members are queried only if the third local hit is weak. Raises as `recall`; a
     member or network failure gives a partial answer, reported in `degraded`.
     """
-    if query.fast:
+    if query.fast:  # `fast` searches only the in-memory index; `reach` asks for other nodes
         raise InvalidInput("fast and reach exclude each other")
     begun = trio.current_time()
     (search,) = await prepare_queries(context, [query])
@@ -129,7 +129,7 @@ def _question(context: MemoryContext, search: PreparedQuery, project: ProjectId)
         write_filters(search.filters),
         max(search.wanted, LEAST_HITS),
         context.settings.alpha,
-        ResidentFilter(search, now_ms(context)),
+        ResidentFilter(search, now_ms(context)),  # whether a memory may be a hit
     )
 
 
@@ -208,7 +208,7 @@ def _result(
 
 
 def _home_of(context: MemoryContext, memory: Resident) -> NodeId:
-    """The node that owns the agent of a locally stored memory."""
+    """The node that owns the agent of a local hit, as its card (signed key record) states."""
     project = context.access.current.projects.get(memory.project_id or b"")
     if memory.foreign and project is not None and memory.agent_id in project.cards:
         return project.cards[memory.agent_id].home_node

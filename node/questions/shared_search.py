@@ -17,7 +17,7 @@ NO_AGENT = bytes(16)
 
 
 def member_of(project: ProjectId) -> Reader:
-    """A reader that sees all global memories of a project and nothing else."""
+    """A reader that sees all global (not private) memories of a project and nothing else."""
     return Reader(
         NO_AGENT, ReadPolicy.SHARED, projects=frozenset([project]), project=project, confined=True
     )

@@ -65,7 +65,10 @@ def verified_page(files: Mapping[str, bytes]) -> bytes:
 def certificate_page(
     certificate: bytes, receipts: Iterable[bytes], closure: bytes | None, report: Report
 ) -> str:
-    """The page for a certificate; `report` is the verifier's result for all documents."""
+    """The page for a certificate; `report` is the verifier's result for all documents.
+
+    `closure` is the signed final status of all peers.
+    """
     stated = _predicate(certificate)
     closed = _predicate(closure)["recipients"] if closure else ()
     answers = {one["node_id"]: ANSWERS[one["status"]] for one in closed}
@@ -124,6 +127,7 @@ def _request_facts(stated: Mapping[str, Any]) -> Iterable[tuple[str, object]]:
     yield "Legal basis", request["basis"]
     yield "Deleted", f"{stated['started_at']} to {stated['completed_at']}"
     yield "Erasure", stated["erasure_id"]
+    # The epoch is the generation of the agent or project that the erasure ended.
     yield "Keyed hash of what was erased", f"{scope['handle']}, epoch {scope['epoch']}"
     yield "Node", f"{stated['node_id']} of the mesh {stated['mesh_id']}"
 
@@ -136,6 +140,7 @@ def _facts(pairs: Iterable[tuple[str, object]]) -> str:
 
 
 def _tiers(tiers: Mapping[str, Mapping[str, Any]]) -> str:
+    """The counts for each tier: a table, cache or file that was searched."""
     found = {name: tier for name, tier in tiers.items() if tier["found"]}
     head = "".join(
         f"<th{' class=n' if number else ''}>{name}</th>"

@@ -72,7 +72,7 @@ class Officer:
     async def ask_consent(
         self, scope: Scope, homes: Mapping[NodeId, Sequence[MemoryId]], *, only_count: bool
     ) -> dict[NodeId, Consent | NotAnswered]:
-        """Ask the nodes that own the selected memories for consent to erase them, concurrently."""
+        """Ask the selected memories' owner nodes (`homes`) for consent to erase, concurrently."""
         answers: dict[NodeId, Consent | NotAnswered] = {}
 
         async def ask(member: NodeId, ids: Sequence[MemoryId]) -> None:

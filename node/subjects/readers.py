@@ -19,6 +19,7 @@ def find_readers(
 
     Decided by `filters.visible`, the rule of every recall, for one memory of each group.
     """
+    # CELL: a memory as an agent stored it, not a summary.
     live = [each for each in memories if each.state == "live" and each.kind == MemoryKind.CELL]
     rights: dict[tuple[Any, ...], Reader] = {}
     found = []
@@ -34,6 +35,7 @@ def find_readers(
 
 
 def _example(group: MemoryCount) -> Resident:
+    """A stand-in for the memories of a group, as a record of the in-memory index."""
     return Resident(
         id=b"",
         kind=MemoryKind.CELL,

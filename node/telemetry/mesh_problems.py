@@ -73,7 +73,7 @@ def quarantine_problems(mesh: GossipContext) -> Iterator[NodeProblem]:
 def stamp_problems(services: Services) -> Iterator[NodeProblem]:
     """Future timestamps, left by a clock that was set back while the node runs."""
     lead_ms = clock.millis(services.local.clock.last) - clock.wall_ms(services.local.wall)
-    if lead_ms > clock.PARK_MS:
+    if lead_ms > clock.PARK_MS:  # the most that peers tolerate
         yield NodeProblem(
             "stamps_ahead",
             f"the clock was set back by {timedelta(seconds=lead_ms // 1000)} while the node ran; "
@@ -164,7 +164,7 @@ def refusal_problems(services: Services) -> Iterator[NodeProblem]:
         found = [each for each in recent if each.peer == peer]
         counts = Counter(f"{each.kind} ({each.reason})" for each in found)
         yield NodeProblem(
-            "fence_refused",
+            "fence_refused",  # a fence is the signed record that blocks erased data
             "sent erasures that this node refused, so nothing was erased here: "
             + ", ".join(f"{n} x {what}" for what, n in counts.items()),
             "compare `mnemesh project list` on both nodes, the versions must be equal; if none "

@@ -52,6 +52,7 @@ class HotMetrics:
     starts_total: Annotated[Counter, "Starts, by the source of the graph", "source"]
     degraded: Annotated[Gauge, "1 while the graph is being filled; searches use PostgreSQL"]
     measured_recall: Annotated[Gauge, "Recall at 10 of the last self-test, NaN before it"]
+    # A cold search runs in PostgreSQL, over memories outside the hot graph.
     row_budget: Annotated[Gauge, "Rows that a cold search compares; follows the measured recall"]
 
 
@@ -66,6 +67,7 @@ class DatabaseMetrics:
 class GossipMetrics:
     """The mesh."""
 
+    # A diff is a signed version of a memory; a walk forwards it within a budget called energy.
     copies_total: Annotated[Counter, "Copies of diffs", "dir", "status"]
     refused_total: Annotated[Counter, "Copies refused", "reason"]
     walk_stop_total: Annotated[Counter, "Walks ended", "reason"]
@@ -107,11 +109,12 @@ class ErasureMetrics:
     erasures: Annotated[Gauge, "Erasures by state", "state"]
     oldest_open_seconds: Annotated[Gauge, "Age of the oldest erasure that is not closed"]
     phase_seconds: Annotated[Histogram, "Duration of a phase", "state", LONG_SECONDS]
+    # `tier` is the table.
     rows_removed_total: Annotated[Counter, "Rows removed", "tier"]
     residues_total: Annotated[Counter, "Records found by the verification after a removal", "place"]
     receipts_total: Annotated[Counter, "Receipts of peers", "status"]
     requests: Annotated[Gauge, "Unanswered requests of persons", "state"]
-    ledger_size: Annotated[Gauge, "Entries in the ledger"]
+    ledger_size: Annotated[Gauge, "Entries in the ledger"]  # the append-only log of erasures
 
 
 @dataclass(frozen=True, slots=True)

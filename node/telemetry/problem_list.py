@@ -57,18 +57,19 @@ async def _find(services: Services) -> list[NodeProblem]:
     found = [
         *node_problems.start_problems(services),
         *node_problems.disk_problems(services.workspace.root),
-        *node_problems.graph_problems(services),
+        *node_problems.graph_problems(services),  # of the in-memory vector index
         *node_problems.certificate_problems(services),
         *node_problems.configuration_problems(services),
-        *mesh_problems.quarantine_problems(mesh),
+        *mesh_problems.quarantine_problems(mesh),  # sending is paused: deletions may be missing
         *mesh_problems.address_problems(services),
-        *mesh_problems.stamp_problems(services),
+        *mesh_problems.stamp_problems(services),  # timestamps in the future
         *mesh_problems.link_problems(services),
         *mesh_problems.refusal_problems(services),
     ]
     try:
         found += [each async for each in node_problems.database_problems(services)]
         found += [each async for each in node_problems.ledger_problems(services)]
+        # the register of data subject requests and legal holds
         found += [each async for each in node_problems.register_problems(services)]
         found += [each async for each in mesh_problems.deletion_problems(services)]
     except MnemeshError as error:

@@ -100,11 +100,11 @@ class Consolidation:
         self,
         node: LocalNode,
         db: Database,
-        cold: ColdTier,
+        cold: ColdTier,  # the IVF search over the vectors in PostgreSQL
         model: str,
         *,
         owner: Callable[[], AgentId],
-        k_min: Callable[[], int],
+        k_min: Callable[[], int],  # fewest members of a cluster with a summary
         metrics: HotMetrics | None = None,
     ) -> None:
         self._node = node
@@ -333,7 +333,7 @@ class Consolidation:
             created_at=now,
             updated_at=now,
             origin_node=self._node.node_id,
-            agent_epoch=epochs.agent,
+            agent_epoch=epochs.agent,  # an epoch is a generation, ended by an erasure
             project_epoch=epochs.project,
             hlc=self._node.clock.now(),
             type="summary",
@@ -344,7 +344,8 @@ class Consolidation:
         if not await memories.insert(tx, memory, searchable=False):
             return False
         await cluster_rows.set_summary(tx, cluster.id, memory.id)
-        if memory.kind is MemoryKind.L1:
+        if memory.kind is MemoryKind.L1:  # summary of a cluster of memories, not of a parent
+            # Lets retention delete the delivery records of the members' diffs (signed versions).
             await cluster_rows.mark_diffs(tx, inputs, "consolidated")
         return True
 
@@ -372,7 +373,7 @@ class Consolidation:
         return True
 
     async def _beacons(self) -> int:
-        return await self._db.transact(self._promote)
+        return await self._db.transact(self._promote)  # stable summaries become beacons
 
     async def _promote(self, tx: Tx) -> int:
         now = self._node.wall()

@@ -1,4 +1,4 @@
-"""Samples the gauge metrics: graph, outbox, members, pool, erasures."""
+"""Samples the gauge metrics: in-memory vector index (`hot`), outbox, members, pool, erasures."""
 
 from __future__ import annotations
 
@@ -20,21 +20,22 @@ async def measure(services: Services) -> None:
     await services.problems.check(services)
     metrics, mesh, residency = services.metrics, services.mesh, services.memory.residency
     stats = residency.graph.stats()
-    metrics.hot.residents.set(stats.resident)
-    metrics.hot.exempt.set(stats.exempt)
+    metrics.hot.residents.set(stats.resident)  # entries of the index
+    metrics.hot.exempt.set(stats.exempt)  # entries that are never evicted
     metrics.hot.dead_slots.set(stats.dead)
-    metrics.hot.ceiling.set(stats.ceiling)
+    metrics.hot.ceiling.set(stats.ceiling)  # maximum entries
     _raise(metrics.hot.searches_total, stats.searches_total)
     _raise(metrics.hot.rebuilds_total, stats.rebuilds_total)
     _raise(metrics.eviction.reloaded_total, residency.reloaded_total)
     size, idle = services.db.connections
     metrics.database.connections.labels("open").set(size)
     metrics.database.connections.labels("idle").set(idle)
-    metrics.gossip.quarantined.set(mesh.quarantined())
+    metrics.gossip.quarantined.set(mesh.quarantined())  # may have missed deletions
     metrics.gossip.relay_cache_bytes.set(mesh.relay.size_bytes)
     metrics.gossip.members.clear()
     for status, n in Counter(member.status for member in mesh.members()).items():
         metrics.gossip.members.labels(status).set(n)
+    # Holders are peers with a copy of a memory.
     metrics.gossip.holders_rows.set(await services.db.read_committed(deliveries.count_holders))
     metrics.gossip.tomb_pending.set(await services.db.read_committed(tombstones.count_pending))
     await _measure_outbox(services)
@@ -66,7 +67,7 @@ async def _measure_erasures(services: Services) -> None:
     for state, n in Counter(each.state for each in waiting).items():
         metrics.requests.labels(state).set(n)
     head = await services.db.read_committed(ledger.head)
-    metrics.ledger_size.set(head.size if head else 0)
+    metrics.ledger_size.set(head.size if head else 0)  # entries of the erasure audit log
 
 
 def _raise(counter: Total, total: int) -> None:

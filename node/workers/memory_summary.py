@@ -1,7 +1,7 @@
 """Writes `MEMORY.md`, a summary of the top memories of the node's own agent.
 
-Pinned memories come first, then important and often recalled ones. When one of them is deleted or
-forgotten, the file is removed at once and then rewritten without it.
+Pinned memories come first, then important and often recalled ones. When one is soft-deleted or
+forgotten (deleted permanently), the file is removed at once and then rewritten without it.
 """
 
 from __future__ import annotations

@@ -53,10 +53,10 @@ LIFECYCLE: Final = (
     "jobs_dead",
     "erasure_names",
     "erasure_leaves",
-    "registers",
+    "registers",  # answered data subject requests and released legal holds
 )
 MESH: Final = (
-    "diffs",
+    "diffs",  # signed versions of memories, as sent to peers
     "deliveries",
     "a2a_tasks",
     "recall_log",
@@ -215,7 +215,7 @@ class Retention:
         self.last_success: dict[str, datetime] = {}
         self._node = node
         self._db = db
-        self._residency = residency
+        self._residency = residency  # keeps the in-memory vector index in step with the rows
         self._settings = settings
         self._metrics = metrics
         self._last_lifecycle: datetime | None = None
@@ -402,7 +402,7 @@ class Retention:
         return await expire_rows(tx, self._node, expired, actor="retention")
 
     async def _drop_tasks(self, at: Cutoffs) -> int:
-        """Delete finished tasks from the graph; their claims are soft-deleted like memories."""
+        """Delete finished tasks from the graph; their statements are soft-deleted like memories."""
         count, hidden = await self._db.transact(self._delete_tasks, at.now, self._limit)
         with trio.CancelScope(shield=True):
             await self._residency.hide(hidden)

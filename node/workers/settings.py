@@ -23,8 +23,8 @@ class RetentionSettings:
     history_ttl_ms: int = 180 * DAY_MS
     completed_job_ttl_ms: int = 14 * DAY_MS
     dead_job_ttl_ms: int = 30 * DAY_MS
-    register_ttl_ms: int = 1095 * DAY_MS
-    leaves_ttl_ms: int = 6 * 365 * DAY_MS
+    register_ttl_ms: int = 1095 * DAY_MS  # answered data subject requests and released legal holds
+    leaves_ttl_ms: int = 6 * 365 * DAY_MS  # Merkle leaves: the HMACs of erased ids
     delivery_ttl_ms: int = 30 * DAY_MS
     a2a_task_ttl_ms: int = 30 * DAY_MS
     recall_log_ttl_ms: int = 90 * DAY_MS
@@ -60,7 +60,7 @@ def retention_periods(config: Config) -> list[dict[str, str]]:
         ),
         (
             "log of the knowledge graph",
-            "evidence of claims",
+            "evidence of claims",  # statements about entities
             history,
             "after the decision",
             "retention.history_ttl",
@@ -90,8 +90,8 @@ def retention_periods(config: Config) -> list[dict[str, str]]:
         (
             "announcements",
             "copies at other nodes",
-            f"{kept.diff_grace_h}h",
-            "after their walk ended",
+            f"{kept.diff_grace_h}h",  # diff: a signed version of a memory
+            "after their walk ended",  # their forwarding from peer to peer
             "retention.diff_grace_h",
         ),
         (

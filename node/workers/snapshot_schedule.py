@@ -42,7 +42,7 @@ TICK_S: Final = 30.0
 MAX_COMMIT_LAG_S: Final = 25.0
 """Seconds within which every commit reaches the graph; a younger stamp is not used."""
 BUSY_INTERVAL_S: Final = 60.0
-"""Minimum seconds between two snapshots, after many changes or a forget."""
+"""Minimum seconds between two snapshots, after many changes or a permanent deletion (forget)."""
 MAX_INTERVAL_S: Final = 900.0
 """Seconds after which any change makes a snapshot due."""
 CHANGES: Final = 1_000
@@ -85,7 +85,7 @@ class _Mark:
 
 
 class Snapshots:
-    """The snapshots of `residency` in `folder`."""
+    """The snapshots of `residency`, which keeps the graph in step with the rows, in `folder`."""
 
     def __init__(
         self,
@@ -278,6 +278,7 @@ class Snapshots:
         if self._changed:  # a file written before they are resident must count them as changed
             self._stamps = deque([(time.monotonic(), stamp)])
         await trio.to_thread.run_sync(graph.hide, self._changed)  # their rows may differ
+        # Cold memories are those that are only in the database.
         residency.has_cold = any(memory_id not in graph for memory_id in present)
         return GraphLoadResult(len(graph), "snapshot", gone=len(gone), reloaded=len(changed))
 

@@ -32,7 +32,7 @@ class AccessMask:
 
     def __init__(self, is_visible: Callable[[Resident], bool]) -> None:
         self._is_visible = is_visible
-        self._epoch = 0
+        self._epoch = 0  # changes when the list of classes is compacted
         self._seen = 0
         self.some_expire = False
         """Whether any class may be UNTIL_EXPIRY."""

@@ -82,9 +82,11 @@ class Image:
     residents: list[Resident]
     labels: NDArray[np.int64]
     heat: NDArray[np.float64]
+    """Score of recent and frequent access; the lowest is evicted first."""
     last_ms: NDArray[np.int64]
     """Last access, milliseconds since 1970."""
     next_serial: int
+    """Number of the next write; a label is such a serial number and a row."""
     index: dict[str, Any]
     """The state that hnswlib pickles: scalars by name, and the arrays of INDEX_COLUMNS."""
     words: SavedWords = field(default_factory=SavedWords)
@@ -97,8 +99,9 @@ class Image:
             raise BadImage("the image is of another vector space")
         if (state["M"], state["ef_construction"]) != (settings.m, settings.ef_construction):
             raise BadImage("the parameters of the index have changed")
-        if max(count, state["max_elements"]) > settings.ceiling:
+        if max(count, state["max_elements"]) > settings.ceiling:  # the most residents allowed
             raise BadImage("the image is larger than the ceiling")
+        # Exempt kinds are never evicted.
         if sum(each.kind in EXEMPT_KINDS for each in self.residents) > settings.ceiling // 2:
             raise BadImage("more exempt memories than half of the ceiling")
         if dead_in(state) + count != state["cur_element_count"]:

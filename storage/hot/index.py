@@ -252,7 +252,7 @@ class LabelIndex:
             self.hnsw.mark_deleted(label)
 
     def erase_orphaned(self, label: int) -> None:
-        """`erase` for a live label without a resident, which `live` does not count."""
+        """`erase` for a live label without a memory record, which `live` does not count."""
         self._zero([label])
         self.hnsw.mark_deleted(label)
 

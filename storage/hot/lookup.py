@@ -3,7 +3,7 @@
 Such an index stores the label of each memory. Labels are never reused: a removed memory has none,
 and a changed vector gets a new one.
 
-A resident is a memory loaded into the in-memory index. An access class groups residents that the
+A resident is a memory loaded into the in-memory index. A class groups residents that the
 same readers may see.
 """
 
@@ -25,7 +25,7 @@ BLOCK: Final = 1 << 16
 """Labels compared per lock acquisition."""
 
 EF_FACTOR: Final = 1.5
-"""Factor on `ef` for a full recall, whose other steps take longer anyway. It finds 97 instead
+"""Factor on `ef` for a full memory query, whose other steps take longer anyway. It finds 97 instead
 of 95 of 100 neighbours of queries that are far from all texts."""
 
 Labels = NDArray[np.int64]

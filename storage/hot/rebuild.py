@@ -51,7 +51,7 @@ class Rebuilder:
         check: Callable[[], object] = lambda: None,
         is_due: Callable[[], object] = lambda: True,
     ) -> bool:
-        """Build a new index from the residents, in shuffled order, and serve from it.
+        """Build a new index from the residents (indexed memories), shuffled, and serve from it.
 
         Takes 0.4 ms for each resident. `check` is called every few ms and cancels by raising.
         `is_due` is called once, after any running rebuild; if false, returns False without work.
@@ -92,7 +92,7 @@ class Rebuilder:
         trim_heap()
 
     def _release_rows(self) -> None:
-        """Return the memory of free rows, of which a lower ceiling leaves many."""
+        """Return the memory of free rows, of which a lower limit on residents leaves many."""
         state = self._state
         for stop in range(RELEASED_ROWS, state.rows.used, RELEASED_ROWS):
             with state.lock:

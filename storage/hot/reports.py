@@ -28,9 +28,9 @@ class InsertReport:
     updated: int
     evicted: tuple[bytes, ...]
     refused: tuple[bytes, ...]
-    """Memories of never-evicted kinds, refused because these kinds fill half of the ceiling."""
+    """Memories of never-evicted kinds, refused because these kinds fill half of the size limit."""
     labels: Mapping[bytes, int] = field(default_factory=dict)
-    """The label of each memory that was written, by its id; see `ResidentLookup`."""
+    """The hnswlib label of each memory that was written, by its id; see `ResidentLookup`."""
 
 
 @dataclass(frozen=True, slots=True)

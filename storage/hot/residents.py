@@ -3,7 +3,8 @@
 An access class groups the memories that `storage.filters.visible` treats alike: a graph has one for
 each combination of agent, project, kind and visibility, far fewer than memories.
 
-A resident is a memory loaded into the in-memory index.
+A resident is a memory loaded into the in-memory index (the graph). Its heat scores how recent and
+frequent its accesses are; the coldest is evicted first.
 """
 
 from __future__ import annotations
@@ -176,7 +177,7 @@ class Residents:
     def __init__(self, rows: Rows) -> None:
         self.rows = rows
         self.exempt = 0
-        """Number of residents of EXEMPT_KINDS."""
+        """Number of residents of EXEMPT_KINDS, which are never evicted."""
         self.classes = AccessClasses()
         self.long_characters = 0
         """Characters of all long texts."""

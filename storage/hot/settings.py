@@ -11,7 +11,7 @@ from storage.errors import InvalidInput
 
 DAY_MS = 86_400_000
 MAX_CEILING = 1 << 27
-"""A label has 27 bits for its row and 36 for its serial number."""
+"""An hnswlib label has 27 bits for its row and 36 for its serial number."""
 RELOADABLE = frozenset(
     {"ceiling", "idle_ms", "half_life_ms", "ef", "batch", "exact_limit", "dead_share", "threads"}
 )

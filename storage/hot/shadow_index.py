@@ -26,7 +26,7 @@ ROUNDS: Final = 32
 """Replays before the rest of the journal is left for a replay while writers wait."""
 
 ReadVectors: TypeAlias = Callable[[NDArray[np.int64]], tuple[list[int], NDArray[np.float32]]]
-"""Those of the labels that are still resident, and copies of their vectors. Needs the lock."""
+"""Those of the labels still in the serving index, and copies of their vectors. Needs the lock."""
 
 
 class ShadowIndex:

@@ -6,7 +6,8 @@ The header is a canonical map with the owner, the stamp, and names and sizes in 
 columns. The file is replaced atomically. It is a cache: a file with any defect is refused, and the
 graph is filled from PostgreSQL.
 
-The hot graph is the in-memory HNSW index; a resident is a memory in it.
+The hot graph is the in-memory HNSW index; a resident is a memory in it. An image is the graph as
+arrays.
 """
 
 from __future__ import annotations
@@ -63,9 +64,9 @@ SYNCED: Final = 16 * CHUNK
 """Bytes between calls of fdatasync, which bounds the delay of a commit on the same disk."""
 TIMEOUT_S: Final = 300.0
 _ROWS: Final[dict[str, np.dtype[Any]]] = {
-    "labels": np.dtype("<i8"),
-    "heat": np.dtype("<f8"),
-    "last_ms": np.dtype("<i8"),
+    "labels": np.dtype("<i8"),  # ids in the HNSW index
+    "heat": np.dtype("<f8"),  # time-decayed access count, for eviction
+    "last_ms": np.dtype("<i8"),  # last access
 }
 _TYPES: Final[dict[str, np.dtype[Any]]] = {
     **RESIDENT_COLUMNS,

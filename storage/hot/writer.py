@@ -4,6 +4,7 @@ Each write holds the graph's lock for only a few rows at a time, so that searche
 
 The hot graph is the in-memory HNSW index; a resident is a memory in it. The ceiling is the maximum
 number of residents. A dead slot is marked deleted in hnswlib, but still contains its vector.
+Heat scores how recent and frequent accesses are; the coldest resident is evicted first.
 """
 
 from __future__ import annotations
@@ -98,9 +99,10 @@ class Writer:
 
         A resident with the same id is replaced, or kept with `only_absent`; of an id given twice
         the last one counts. Above the ceiling the coldest are evicted. New residents of
-        EXEMPT_KINDS are refused while these fill half of the ceiling, and an older version of a
-        refused one is removed. Takes 0.3 ms per memory, and 3 ms when it reuses slots. Raises
-        InvalidInput before any change, and IndexFault, after which part of the batch is missing.
+        EXEMPT_KINDS (never evicted) are refused while these fill half of the ceiling, and an older
+        version of a refused one is removed. Takes 0.3 ms per memory, and 3 ms when it reuses slots.
+        Raises InvalidInput before any change, and IndexFault, after which part of the batch is
+        missing.
         """
         state = self._state
         units = unit_rows(vectors, state.dim)

@@ -66,7 +66,7 @@ class Card:
     """An agent's public key and home; `wire` is the record signed by agent and home."""
 
     agent_id: AgentId
-    agent_handle: Handle
+    agent_handle: Handle  # keyed hash of the agent's id
     project_id: ProjectId
     home_node: NodeId
     public_key: bytes

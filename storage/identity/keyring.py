@@ -122,7 +122,7 @@ def _name_cipher(leaf_key: bytes) -> AESGCM:
 
 
 class KeyStore:
-    """The folder `keys/` of a workspace.
+    """The folder `keys/` of a workspace (a node's data directory).
 
     Raises KeyStoreError that names the file when a key is missing, damaged, owned by another user
     or readable by others.
@@ -236,7 +236,7 @@ class KeyStore:
         return self._signing_key(path, create=False) if path.exists() else None
 
     def agent(self, agent_id: AgentId) -> Ed25519PrivateKey | None:
-        """The key of an agent; None when its home is another node."""
+        """The key of an agent; None when another node hosts it."""
         path = self._agent_path(agent_id)
         return self._signing_key(path, create=False) if path.exists() else None
 
@@ -303,7 +303,7 @@ class KeyStore:
         _unlink(self.folder / "invitation.json")
 
     def create_leaf_key(self, erasure_id: str) -> bytes:
-        """The key for the leaf hashes of an erasure, created before its intent commits."""
+        """The key for the leaf hashes of an erasure, created before its request commits."""
         path = self._leaf_key_path(erasure_id)
         if path.exists():
             return self._secret(path)

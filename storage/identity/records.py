@@ -98,7 +98,7 @@ class DiffMeta(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     pinned: bool = False
     created_ms: Millis  # since 1970
     expires_ms: Millis | None = None  # since 1970
-    scope_label: Label | None = None
+    scope_label: Label | None = None  # free text; duplicates are detected within one label
     source_type: Label | UnsetType = UNSET
     source_id: Label | UnsetType = UNSET  # id in the system that it came from
     sequence: Label | UnsetType = UNSET  # the conversation or file that it is a part of
@@ -132,7 +132,9 @@ class DiffBody(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     hlc: Stamp8  # of the last change of the memory, big endian
     nonce: Id16  # random, makes equal diffs distinct
     memory: Id16
-    mkind: Literal["cell", "l1", "l2", "beacon", "agent"]  # kind of the memory
+    # kind of the memory: as an agent stored it (cell), summary of a cluster (l1) or of l1 clusters
+    # (l2), l2 that was stable for 24 h (beacon), or description of an agent
+    mkind: Literal["cell", "l1", "l2", "beacon", "agent"]
     model: Annotated[str, Meta(min_length=1, max_length=200)]  # embedding model
     emb: Annotated[bytes, Meta(min_length=2, max_length=4 * 4096)]  # little-endian vector
     emb_dtype: Literal["f16", "f32"] = "f16"
@@ -267,7 +269,7 @@ class NodeCard(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     kind: Literal["node"] = "node"
     node: Id16
     erasure: Digest32
-    ledger: Digest32
+    ledger: Digest32  # signs the heads of its Merkle log of erasures
     hlc: Stamp8  # its wall clock, which peers compare with theirs
 
 

@@ -39,6 +39,7 @@ _RESTRICT: Final = f"""
 REVOKE INSERT, UPDATE, DELETE ON ledger, ledger_head, schema_migrations FROM {ROLE};
 REVOKE DELETE ON fences FROM {ROLE};
 """
+"""Protects the log of erasures (`ledger`) and the blocks on rewriting erased data (`fences`)."""
 
 
 async def migrate_as_owner(

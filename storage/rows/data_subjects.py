@@ -1,4 +1,4 @@
-"""Finds what a node has about a person, in the memories and logged questions of all its agents.
+"""Finds what a node has about a person, in all its agents' memories and logged search questions.
 
 Deleted, expired and archived memories count too, since the node still has them.
 

@@ -28,8 +28,8 @@ class DiffRow:
     kind: str
     project_id: ProjectId
     agent_id: AgentId
-    agent_epoch: int
-    project_epoch: int
+    agent_epoch: int  # raised by each erasure of the agent
+    project_epoch: int  # likewise
     memory_id: MemoryId
     origin_node: NodeId
     hlc: Hlc
@@ -138,7 +138,8 @@ async def without_walk(
 ) -> list[bytes]:
     """Unexpired diffs of this node whose walk has not started, except in `quarantined` projects.
 
-    Round robin over agents, the oldest of each first, so that no agent starves the others.
+    Round robin over agents, the oldest of each first, so that no agent starves the others. A
+    project is quarantined while this node may have missed deletions in it.
     """
     rows = await tx.fetch(
         SQL.without_walk, node_id=node_id, now=now, limit=limit, quarantined=sorted(quarantined)
@@ -152,7 +153,7 @@ async def purge_of_memories(tx: Tx, ids: Sequence[MemoryId]) -> int:
 
 
 async def purge_unstored(tx: Tx, keys: Sequence[tuple[MemoryId, Handle]]) -> int:
-    """Delete the diffs of (memory, agent handle) pairs without a row here; returns their number."""
+    """Delete the diffs of (memory, hashed agent id) pairs not stored here; returns their number."""
     ids, handles = [key[0] for key in keys], [key[1] for key in keys]
     return await tx.execute(SQL.purge_unstored, ids=ids, handles=handles)
 

@@ -51,7 +51,7 @@ class HeldMemory:
 
     id: MemoryId
     hold_id: int | None
-    ground: str | None
+    ground: str | None  # the legal basis of the hold
 
 
 async def add(tx: Tx, erasure_id: str, tier: str, items: Sequence[ErasureItem]) -> None:

@@ -30,9 +30,9 @@ class ErasureRow:
     erasure_id: str
     scope_id: int
     epoch: int
-    role: str
+    role: str  # `origin` if this node started it, else `peer`
     state: str
-    basis: str
+    basis: str  # legal basis
     request_digest: bytes | None
     requester: str | None
     requested_by: str | None
@@ -42,12 +42,12 @@ class ErasureRow:
     completed_at: datetime | None
     config: Mapping[str, Any]
     verification: Mapping[str, Any] | None
-    tiers: Mapping[str, Any] | None
-    plan_root: bytes | None
+    tiers: Mapping[str, Any] | None  # results by table, cache or file
+    plan_root: bytes | None  # Merkle root of the records to remove
     removal_root: bytes | None
-    intent_seq: int
+    intent_seq: int  # number of its first entry in the ledger, the append-only audit log
     notice_sha256: bytes | None
-    sealed_name: bytes | None
+    sealed_name: bytes | None  # the scope's name, encrypted
     name_until: datetime | None
     kind: str
     ext_id: bytes | None
@@ -112,7 +112,7 @@ class DocumentRow:
 
 
 async def insert(tx: Tx, intent: ErasureIntent) -> bool:
-    """Insert an erasure in the state `intended`; False when it exists."""
+    """Insert an erasure in the state `intended` (committed, not yet run); False when it exists."""
     stored = await tx.fetchval(
         SQL.insert_erasure,
         erasure_id=intent.erasure_id,
@@ -301,7 +301,7 @@ async def request(tx: Tx, request_hmac: bytes) -> str | None:
 
 
 async def scope_hold(tx: Tx, scope_id: int) -> int | None:
-    """The id of the oldest open hold on a whole scope."""
+    """The id of the oldest open legal hold on a whole scope."""
     found = await tx.fetchval(SQL.scope_hold, scope_id=scope_id)
     return None if found is None else int(found)
 

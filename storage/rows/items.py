@@ -134,7 +134,7 @@ async def replace_autocommit(
 ) -> set[MemoryId]:
     """Store new values of private items in a transaction of their own; returns the stored ids.
 
-    Leaves out items that have another version by now, that were ever shared, or that are under a
+    Leaves out items that have another version by now, were ever shared, or are under a legal
     hold. Stores nothing when a scope is not in its expected epoch. Raises as `Database.autocommit`.
     """
     given = [each.item for each in values]

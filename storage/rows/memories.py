@@ -78,7 +78,7 @@ def from_row(row: Record) -> Memory:
         updated_at=row["updated_at"],
         updated_by=row["updated_by"],
         origin_node=row["origin_node"],
-        agent_epoch=row["agent_epoch"],
+        agent_epoch=row["agent_epoch"],  # epochs are generations, each ended by an erasure
         project_epoch=row["project_epoch"],
         hlc=row["hlc"],
         first_hlc=row["first_hlc"],
@@ -442,7 +442,7 @@ def reader_arguments(reader: Reader, now: datetime, superseded: bool) -> dict[st
         "group": sorted(reader.group),
         "projects": sorted(reader.projects),
         "project": reader.project,
-        "confined": reader.confined,
+        "confined": reader.confined,  # reads even its own memories only in its project
         "now": now,
         "with_superseded": superseded,
     }

@@ -71,8 +71,8 @@ async def around(
 ) -> list[list[Memory]]:
     """For each memory its visible neighbours up to `distance` positions away, in their order.
 
-    Neighbours have the same agent, project, scope label and sequence (conversation or file), and at
-    most 16 KiB of text.
+    `found` are residents, entries of the in-memory index. Neighbours have the same agent, project,
+    scope label (free text) and sequence (conversation or file), and at most 16 KiB of text.
     """
     details = [each.details or NO_DETAILS for each in found]
     rows = await tx.fetch(

@@ -144,7 +144,7 @@ def statement_arguments(
     return {
         "memories": [_columns(new, model) for new in memories],
         "kinds": [each.kind for each in expected],
-        "handles": [each.handle for each in expected],
+        "handles": [each.handle for each in expected],  # pseudonyms of the scopes
         "epochs": [each.epoch for each in expected],
     }
 
@@ -192,7 +192,7 @@ def _columns(new: NewMemory, model: str) -> tuple[Any, ...]:
             else (
                 diff.diff_id,
                 diff.kind,
-                diff.q8,
+                diff.q8,  # the vector quantised to int8
                 diff.body,
                 diff.sig,
                 diff.expires_at,

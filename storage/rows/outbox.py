@@ -96,7 +96,7 @@ async def mark_revised(
 
 
 async def drop_other_heads(tx: Tx, peer: NodeId, kept: Sequence[bytes]) -> None:
-    """Delete the ledger heads for a peer, except those whose subject is in `kept`."""
+    """Delete a peer's ledger heads (signed roots of the erasure log) with no subject in `kept`."""
     await tx.execute(SQL.delete_other_heads, peer=peer, kept=list(kept))
 
 

@@ -23,7 +23,7 @@ class Peer:
 
     peer_id: NodeId
     erasure_key: bytes | None
-    ledger_key: bytes | None
+    ledger_key: bytes | None  # signs the tree heads of the peer's Merkle log of erasures
 
 
 async def set_profile(

@@ -81,7 +81,7 @@ async def put_card(tx: Tx, card: Card) -> bool:
         SQL.upsert_card,
         limit=MAX_CARDS,
         agent_id=card.agent_id,
-        agent_handle=card.agent_handle,
+        agent_handle=card.agent_handle,  # keyed hash of the agent's id
         project_id=card.project_id,
         home_node=card.home_node,
         public_key=card.public_key,

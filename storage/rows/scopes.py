@@ -68,7 +68,7 @@ class ScopeRow:
 
 @dataclass(frozen=True, slots=True)
 class Move:
-    """An agent that moved to the node `home`, whose agent cards have timestamps above `hlc`."""
+    """An agent that moved to the node `home`, whose announcements of it are newer than `hlc`."""
 
     agent_id: AgentId
     handle: Handle
@@ -156,8 +156,8 @@ class Scopes:
     ) -> None:
         """Check that content of these scopes may exist, before a node stores or sends it.
 
-        Raises ScopeErased when its epoch is closed here or a fence refuses its epoch or timestamp,
-        Tombstoned when the memory is tombstoned.
+        Raises ScopeErased when its epoch is closed here or a fence (the signed record of an
+        erasure) refuses its epoch or timestamp, Tombstoned when the memory is tombstoned.
         """
         agent = Scope(ScopeKind.AGENT, agent_id).handle(self.handle_key)
         project = Scope(ScopeKind.PROJECT, project_id).handle(self.handle_key)
@@ -189,7 +189,7 @@ class Scopes:
     async def tombstoned(
         self, tx: Tx, agent_id: AgentId, project_id: ProjectId, memory_id: MemoryId
     ) -> bool:
-        """Whether a memory is tombstoned or withdrawn; checked just before content is sent."""
+        """Whether a memory is tombstoned or no longer shared; checked just before it is sent."""
         handle = Scope(ScopeKind.AGENT, agent_id).handle(self.handle_key)
         known = await tombstones.known(tx, [(memory_id, handle, project_id)])
         return bool(known or await withdrawals.withdrawn(tx, [memory_id]))
@@ -361,7 +361,7 @@ class ScopedTable:
 async def select_records(
     tx: Tx, query: Query, bounds: Bounds, size: int, constants: Mapping[str, Any]
 ) -> AsyncGenerator[list[tuple[str, str]], None]:
-    """(record id, plan) of all records of one tier, each once, in groups of `size`."""
+    """(record id, planned action) of all records of one tier, each once, in groups of `size`."""
     values = {
         "erasure_id": bounds.erasure_id,
         "agent": bounds.agent,
@@ -432,12 +432,12 @@ async def count_references(tx: Tx, ids: Sequence[MemoryId]) -> tuple[int, int]:
 
 
 async def count_marks(tx: Tx, erasure_id: str) -> int:
-    """The number of rows in `diff_marks` for an erasure's diffs."""
+    """The number of rows in `diff_marks` for an erasure's diffs (gossiped memory versions)."""
     return int(await tx.fetchval(SQL.count_marks, erasure_id=erasure_id))
 
 
 async def count_profiles(tx: Tx, erasure_id: str) -> int:
-    """The number of profiles that an erased agent's home made before the erasure."""
+    """The number of interest profiles that an erased agent's home made before the erasure."""
     return int(await tx.fetchval(SQL.count_profiles, erasure_id=erasure_id))
 
 
@@ -454,12 +454,12 @@ async def count_words(tx: Tx, ids: Sequence[MemoryId], queries: Sequence[str]) -
 async def count_canaries(
     tx: Tx, erasure_id: str, canaries: Sequence[bytes], *, intent_seq: int, since: datetime
 ) -> dict[str, int]:
-    """By table, the number of rows written since the erasure began that contain a canary."""
+    """By table, the rows with an erased text (canary) written since the erasure began."""
     row = await tx.fetchrow(
         SQL.count_canaries,
         erasure_id=erasure_id,
         canaries=list(canaries),
-        intent_seq=intent_seq,
+        intent_seq=intent_seq,  # the erasure's first entry in the audit log
         since=since,
     )
     return {name: int(value) for name, value in row.items()} if row else {}

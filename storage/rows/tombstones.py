@@ -202,7 +202,7 @@ async def get(tx: Tx, memory_id: MemoryId) -> TombstoneStatus | None:
 
 
 async def under_hold(tx: Tx, ids: Sequence[MemoryId]) -> set[MemoryId]:
-    """Those of the given memories that are under an open hold and must not be purged."""
+    """Those of the given memories that are under an open legal hold and must not be purged."""
     return {row["id"] for row in await tx.fetch(SQL.under_hold, ids=list(ids))}
 
 
@@ -213,7 +213,7 @@ async def purge(
     *,
     changed_by: str | None = None,
 ) -> list[MemoryId]:
-    """Delete memories with their vectors, diffs and history texts; returns the ids that existed.
+    """Delete memories with vectors, signed versions and history texts; returns those that existed.
 
     Their tombstones are marked as purged. With `changed_by`, each deletion is recorded in the
     history. Reasons are deleted too, since they may quote the texts.
@@ -231,7 +231,7 @@ async def unpurged(tx: Tx, no_notice_since: datetime, limit: int) -> list[Memory
     """Tombstoned memories whose rows a crash left behind, oldest tombstone first.
 
     Those of an erasure count only if their tombstone arrived before `no_notice_since` and no notice
-    has started the erasure here.
+    (a peer's request to erase) has started the erasure here.
     """
     rows = await tx.fetch(SQL.unpurged, no_notice_since=no_notice_since, limit=limit)
     return [row["memory_id"] for row in rows]

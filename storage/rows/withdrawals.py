@@ -23,7 +23,7 @@ class Withdrawal:
     memory_id: MemoryId
     agent_id: AgentId
     project_id: ProjectId
-    agent_epoch: int
+    agent_epoch: int  # an epoch is a generation of an agent or project, ended by an erasure
     project_epoch: int
     hlc: Hlc
     wire: bytes

@@ -19,8 +19,8 @@ WORD_COLUMNS: Final[dict[str, np.dtype[Any]]] = {
     "word_keys": np.dtype("<i8"),
     "word_offsets": np.dtype("<i8"),
     "word_documents": np.dtype("<i4"),
-    "word_impacts": np.dtype("u1"),
-    "word_labels": np.dtype("<i8"),
+    "word_impacts": np.dtype("u1"),  # quantised BM25 weights
+    "word_labels": np.dtype("<i8"),  # the documents' ids in the hot graph
     "word_ids": np.dtype("<u8"),
 }
 """`word_sizes` has the numbers of terms, postings and documents of each segment; each other column

@@ -158,6 +158,7 @@ class Buffer:
         )
 
     def _read(self, postings: NDArray[np.int64]) -> tuple[NDArray[np.intp], NDArray[np.uint8]]:
+        """The document and impact (quantised BM25 weight without IDF) of each posting."""
         documents = postings >> _WEIGHT_BITS
         weights = (postings & MAX_WEIGHT).astype(np.float32)
         return documents, segment.impacts(weights, self._words[documents], self.average)

@@ -1,4 +1,8 @@
-"""Commands that each run one change to the knowledge graph, generated from a table."""
+"""Commands that each run one change to the knowledge graph, generated from a table.
+
+An entity has aspects (topics), which hold groups of claims (facts). An `attribute` is one value of
+a claim; a `proposal` is the log record of a change.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Commands for one claim (fact) in the knowledge graph: inspect values, restore earlier ones."""
+"""Commands for one claim (fact) in the knowledge graph: inspect values, restore earlier ones.
+
+A claim is addressed by its entity, aspect (topic), group and key.
+"""
 
 from __future__ import annotations
 

@@ -47,7 +47,7 @@ def ontology() -> None:
 
 
 def _groups() -> Iterator[click.Group]:
-    """Yield a click group for each kind of graph object: entity, aspect, claim and so on."""
+    """Yield a click group per kind of graph object: entity, aspect (topic), claim (fact), etc."""
     for name, (summary, rows) in CHANGE_COMMANDS.items():
         group = CommandGroup(name, help=summary)
         for row in rows:

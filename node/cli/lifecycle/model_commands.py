@@ -1,4 +1,4 @@
-"""Commands for embedding models."""
+"""Commands for embedding models, which are kept in the workspace, the node's data folder."""
 
 from __future__ import annotations
 

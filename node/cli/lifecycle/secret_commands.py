@@ -1,4 +1,4 @@
-"""`mnemesh secrets`: encrypted values such as API keys."""
+"""`mnemesh secrets`: encrypted values such as API keys, in the node's folder (workspace)."""
 
 from __future__ import annotations
 

@@ -86,6 +86,7 @@ for _kind in ("agent", "project"):
     _hold_command(_kind)
 
 
+# Logged questions are the stored search queries of agents.
 @hold.command("selection")
 @click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
 @hold_options

@@ -22,7 +22,7 @@ from node.cli.terminal import safe
 from storage.errors import InvalidInput
 from storage.model import id_text, parse_id
 
-QUESTION = "question"
+QUESTION = "question"  # the `kind` of a logged query
 
 
 class SubjectList:

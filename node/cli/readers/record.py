@@ -32,7 +32,7 @@ IMPORTED: Final = frozenset(
         "importance",
         "pinned",
         "visibility",
-        "scope",
+        "scope",  # a label within which duplicates are detected
         "source_type",
         "source_id",
         "idempotency_key",
@@ -50,7 +50,7 @@ EXPORTED: Final = IMPORTED | {
     "format",
     "id",
     "agent_id",
-    "epochs",
+    "epochs",  # generations of its agent and project; an erasure ends one
     "source_digest",
     "source_visibility",
 }

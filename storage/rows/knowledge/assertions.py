@@ -1,7 +1,4 @@
-"""Assertions: attributed statements about an entity, read with the text and state of their memory.
-
-A claim is a stored statement about an entity.
-"""
+"""Assertions: attributed statements about an entity, read with their memory's text and state."""
 
 from __future__ import annotations
 
@@ -25,7 +22,7 @@ class Assertion:
     entity_id: bytes
     entity_name: str
     claim_id: MemoryId | None
-    """The claim that it is about."""
+    """The claim (a stored fact about the entity) that it is about."""
     predicate: str
     """How it was said, such as `claims` or `denies`."""
     content: str | None

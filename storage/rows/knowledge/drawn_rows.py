@@ -34,6 +34,7 @@ class DrawnEntity(NamedTuple):
     """Number of texts that mention it."""
     pinned_at: datetime | None
     proposal_id: bytes
+    """Its entry in the log of graph operations."""
 
 
 class DrawnAspect(NamedTuple):
@@ -100,7 +101,7 @@ class NetworkLink(NamedTuple):
 
 
 class DrawnAssertion(NamedTuple):
-    """An active assertion about a drawn entity."""
+    """An active assertion (a statement attributed to a speaker) about a drawn entity."""
 
     id: MemoryId
     entity_id: bytes

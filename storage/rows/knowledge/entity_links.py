@@ -32,6 +32,7 @@ class EntityLink:
     memory_id: MemoryId | None
     """The memory that last stated the link; the link is deleted with it."""
     proposal_id: bytes
+    """The operation on the graph that changed the link last."""
     created_at: datetime
     updated_at: datetime
     archived_at: datetime | None = None

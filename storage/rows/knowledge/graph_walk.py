@@ -71,7 +71,7 @@ class WalkedClaim:
     entity: str
     hop: int
     kind: str
-    """`constraint`, `attribute` or `text`."""
+    """`constraint` (a rule), `attribute` (any other claim) or `text`."""
     content: str | None
     """None for a text."""
     importance: float

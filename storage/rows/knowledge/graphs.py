@@ -39,7 +39,7 @@ def reader_arguments(reader: Reader) -> dict[str, Any]:
         "agent_id": reader.agent_id,
         "project_id": reader.project,
         "projects": sorted(reader.projects),
-        "confined": reader.confined,
+        "confined": reader.confined,  # whether it may read in its own project only
     }
 
 

@@ -1,7 +1,7 @@
 """Summaries of the knowledge graph for lists and trees; all counts are of active rows.
 
-A claim is a stored statement about an entity. An aspect groups the statements about an entity by
-topic.
+A claim is a stored statement about an entity. It is an attribute (a fact) or a constraint (a rule).
+An aspect groups the statements about an entity by topic.
 """
 
 from __future__ import annotations
@@ -91,7 +91,7 @@ class GraphTotals:
     constraints: int
     links: int
     pending: int
-    """Proposals that wait for a decision."""
+    """Proposed changes that wait for a decision."""
     texts: int
     """Memories that mention an entity."""
     used: int

@@ -1,6 +1,6 @@
 """Rows of `task_meta`: entities of the knowledge graph that are tasks.
 
-A claim is a stored statement about an entity.
+A claim is a stored statement about an entity; an assertion is one attributed to a speaker.
 """
 
 from __future__ import annotations

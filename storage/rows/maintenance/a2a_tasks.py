@@ -90,7 +90,7 @@ async def page(
     given = {
         "agent_id": agent.id,
         "project_id": agent.project_id,
-        "confined": agent.confined,
+        "confined": agent.confined,  # limited to its project
         "state": wanted.state,
         "context": wanted.context,
         "since": wanted.since,
@@ -107,7 +107,7 @@ async def cancel(tx: Tx, task_id: str, now: datetime) -> bool:
 
 
 async def note_delivery(tx: Tx, task_id: str, after: int, now: datetime) -> bool:
-    """Record up to which delivery a subscription was read; False when the task has ended."""
+    """Record the last delivered memory that a subscription read; False when the task has ended."""
     return bool(await tx.execute(SQL.note_delivery, task_id=task_id, after=after, now=now))
 
 

@@ -104,7 +104,7 @@ async def decisions(
         agent_id=agent.id,
         memory_id=memory_id,
         review=review,
-        confined=agent.confined,
+        confined=agent.confined,  # only memories of the agent's project
         project_id=agent.project_id,
         limit=limit,
         offset=offset,

@@ -1,7 +1,7 @@
 """Corrects timestamps that lie in the future because this node's clock was ahead.
 
 A fence is a signed record that blocks writes of erased data. A withdrawal revokes the sharing of a
-memory. An agent's home is the node that hosts it. A card is a signed record of public keys.
+memory. A diff is one signed version of a memory. A card is a signed record of public keys.
 """
 
 from __future__ import annotations
@@ -58,5 +58,5 @@ async def limit_deletions(tx: Tx, latest: Hlc) -> None:
 
 
 async def drop_cards(tx: Tx, latest: Hlc) -> None:
-    """Delete cards with a timestamp after `latest`; their homes issue new ones."""
+    """Delete cards with a timestamp after `latest`; their nodes issue new ones."""
     await tx.execute(SQL.drop_cards, latest=latest)

@@ -3,7 +3,8 @@
 Rows that are locked, under a legal hold or of an agent or project that is being erased are skipped.
 The DELETE repeats the condition of the SELECT. The caller supplies the cutoff times.
 
-A diff is one signed version of a memory. A holder is a peer with a copy.
+A diff is one signed version of a memory. A holder is a peer with a copy. A delivery records that a
+memory was sent to a peer or an agent.
 """
 
 from __future__ import annotations
@@ -81,7 +82,7 @@ async def drop_deleted(
     ids: Sequence[MemoryId],
     before: datetime,
     now: datetime,
-    is_home: Callable[[AgentId], bool],
+    is_home: Callable[[AgentId], bool],  # whether this node hosts the agent
 ) -> list[MemoryId]:
     """Delete those of `ids` that are still soft-deleted, with their diffs and history texts.
 
@@ -150,6 +151,7 @@ async def drop_dead_jobs(tx: Tx, before: datetime, limit: int) -> int:
 
 async def drop_diffs(tx: Tx, before: datetime, limit: int) -> int:
     """Delete expired `seen` rows and diffs, except those a holder lacks; returns diffs deleted."""
+    # `seen` has the gossip forwarding state of each diff.
     await tx.execute(SQL.delete_seen, before=before, limit=limit)
     return await tx.execute(SQL.delete_diffs, before=before, limit=limit)
 
@@ -158,6 +160,7 @@ async def compact_deliveries(tx: Tx, before: datetime, limit: int) -> int:
     """Delete old deliveries that nothing depends on and return their number; also unused marks."""
     await tx.execute(SQL.allow_purging)
     count = await tx.execute(SQL.compact_deliveries, before=before, limit=limit)
+    # A mark records that a summary represents the memory of a diff.
     await tx.execute(SQL.delete_marks, limit=limit)
     return count
 

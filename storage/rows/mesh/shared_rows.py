@@ -36,7 +36,7 @@ class DescribedMemory(NamedTuple):
 
 
 class SharedMemory(NamedTuple):
-    """An announced memory with its vector of shape (dim,)."""
+    """A memory announced to peers, with its vector of shape (dim,)."""
 
     memory: Memory
     vector: NDArray[np.float32]
@@ -49,8 +49,8 @@ class RemoteVersion(NamedTuple):
 
     memory_id: MemoryId
     agent_id: AgentId
-    agent_handle: Handle
-    agent_epoch: int
+    agent_handle: Handle  # pseudonym of the agent
+    agent_epoch: int  # generation; each erasure ends one
     project_epoch: int
     version: Hlc
 
@@ -95,7 +95,7 @@ async def for_reply(
 async def outdated(
     tx: Tx, remote_versions: Sequence[RemoteVersion], project_id: ProjectId, project_handle: Handle
 ) -> set[MemoryId]:
-    """Those memories that were forgotten, erased, withdrawn or replaced by a newer version."""
+    """Those memories that were forgotten, erased, unshared or replaced by a newer version."""
     if not remote_versions:
         return set()
     columns = [list(column) for column in zip(*remote_versions, strict=True)]

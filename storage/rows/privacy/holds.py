@@ -23,9 +23,9 @@ class Hold:
 
     hold_id: int
     covers: str
-    ext_id: bytes | None  # of the agent or project; None for memories, and after an erasure
+    ext_id: bytes | None  # id of the agent or project; None for memories, and after an erasure
     memories: int  # number of memories covered; 0 for an agent or project
-    ground: str
+    ground: str  # legal reason
     placed_by: str
     placed_at: datetime
     review_at: datetime | None

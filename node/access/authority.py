@@ -34,7 +34,7 @@ Need = Literal["open", "authenticated"] | Permission | tuple[Permission, ...]
 """The access that an operation requires; of several permissions one is enough."""
 
 Reach: TypeAlias = Literal["node", "within", "exact"]
-"""The scope that a credential needs: `all`, one that contains the target, or the target itself."""
+"""The scope that a credential needs: the node, one containing the target, or the target."""
 
 OUTSIDE: Final = "outside the scope of the credential"
 """The error text for out-of-scope agents and projects, whether they exist or not."""

@@ -72,8 +72,9 @@ def undo(
     """
     path = {"entity": entity, "aspect": aspect, "group": group, "claim": claim}
     known = node.get("/api/ontology/claims/versions", **path, agent_id=agent)["items"]
-    former = [one["previousAttributeId"] for one in known if one["status"] == "active"]
-    if not any(former):
+    active = [one for one in known if one["status"] == "active"]
+    former = [one["previousAttributeId"] for one in active if one["previousAttributeId"]]
+    if not former:
         raise Failure("the claim has no value before the current one")
     change = {"operation": "restore_claim_version", "payload": {"attribute": former[0]}}
     answer = node.post("/api/ontology/operations/apply", change | {"agent_id": agent})

@@ -72,5 +72,6 @@ async def test_a_text_that_leaves_the_old_home_takes_its_part_of_the_graph(
         await delete_behind_a_lock(a, partial(a.projects.revoke, "p", b.id.hex()))
     await until(partial(has_none, a, text), "a deletes the text")
     assert await tables_with(a, NAMES) == []
-    # The claim is a memory of the new home, which decides on it.
-    assert ("memories" in await tables_with(a, "lives in bergen")) == (end != "revoke")
+    # The claim is a memory of the new home, which decides on it; a private one has no copy.
+    has_claim = "memories" in await tables_with(a, "lives in bergen")
+    assert has_claim == (end in ("forget", "delete"))

@@ -208,7 +208,10 @@ class Ticks:
 
 @dataclass(slots=True)
 class RelaySweep:
-    """Evicts deleted memories from the relay cache, reading tombstones by sequence number."""
+    """Evicts deleted memories from the relay cache, reading tombstones by sequence number.
+
+    The cache identifies a memory by its id and its agent's handle, a keyed hash of the agent's id.
+    """
 
     mesh: GossipContext
     seq: int  # sequence number of the last tombstone that was applied

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -38,8 +39,9 @@ def files_with(folder: Path, text: str) -> set[str]:
     """Names of the folders whose files have a text."""
     found = set()
     for path in folder.rglob("*"):
-        if path.is_file() and text.encode() in path.read_bytes():
-            found.add(path.relative_to(folder).parts[0])
+        with suppress(FileNotFoundError):  # the server runs, and deletes files
+            if path.is_file() and text.encode() in path.read_bytes():
+                found.add(path.relative_to(folder).parts[0])
     return found
 
 

@@ -25,9 +25,7 @@ def programs(*names: str) -> Iterator[list[Node]]:
     nodes = [Node(name, root / name, root / f"{name}.log", free_port(), {}) for name in names]
     try:
         for node in nodes:
-            answer = ask(node, "init", "--port", "0", "--json")
-            assert answer["workspace"] == str(node.workspace)
-            prepared_cluster.place(node.workspace)
+            prepared_cluster.initialise(node.workspace)
             file = node.workspace / "agent.yaml"
             text = file.read_text(encoding="utf-8")
             gossip = f"gossip:\n  listen: {node.address}\n  repair: {{period_s: 2}}\n"

@@ -50,10 +50,8 @@ def command(*args: str) -> subprocess.CompletedProcess[str]:
 @pytest.fixture
 def workspace(tmp_path: Path) -> str:
     """A workspace whose node takes any free port."""
-    place = str(tmp_path / "ws")
-    assert command("init", "--path", place, "--port", "0").returncode == 0
-    prepared_cluster.place(Path(place))
-    return place
+    prepared_cluster.initialise(tmp_path / "ws")
+    return str(tmp_path / "ws")
 
 
 @pytest.fixture

@@ -7,6 +7,7 @@ import errno
 import io
 import json
 import logging
+import re
 import stat
 import sys
 from collections.abc import Iterator
@@ -172,34 +173,37 @@ def test_always_positional_text_and_unknown_names_stay_out(text: str, data: dict
     assert secret not in json.dumps(line, ensure_ascii=False)
 
 
-def test_our_log_calls_have_constant_messages() -> None:
-    levels = {"debug", "info", "warning", "error", "exception", "critical"}
-    found = []
+def parts_of_files_with(names: str) -> Iterator[tuple[Path, ast.AST]]:
+    """The syntax of the product's files whose text matches a pattern."""
     for package in ("node", "gossip", "erasure", "storage"):
         for path in (REPO / package).rglob("*.py"):
-            for node in ast.walk(ast.parse(path.read_text())):
-                if (
-                    isinstance(node, ast.Call)
-                    and isinstance(node.func, ast.Attribute)
-                    and node.func.attr in levels
-                    and isinstance(node.func.value, ast.Name)
-                    and node.func.value.id in {"log", "logger", "LOG"}
-                    and not isinstance(node.args[0], ast.Constant)
-                ):
-                    found.append(f"{path.relative_to(REPO)}:{node.lineno}")
+            if re.search(names, text := path.read_text()):
+                yield from ((path, node) for node in ast.walk(ast.parse(text)))
+
+
+def test_our_log_calls_have_constant_messages() -> None:
+    levels = {"debug", "info", "warning", "error", "exception", "critical"}
+    found = [
+        f"{path.relative_to(REPO)}:{node.lineno}"
+        for path, node in parts_of_files_with(r"\b(log|logger|LOG)\b")
+        if isinstance(node, ast.Call)
+        and isinstance(node.func, ast.Attribute)
+        and node.func.attr in levels
+        and isinstance(node.func.value, ast.Name)
+        and node.func.value.id in {"log", "logger", "LOG"}
+        and not isinstance(node.args[0], ast.Constant)
+    ]
     assert found == []
 
 
 def test_our_lines_have_our_names_and_named_values() -> None:
     """A logger of another name counts as that of a library, whose texts are withheld."""
     names, values = set[str](), set[str]()
-    for package in ("node", "gossip", "erasure", "storage"):
-        for path in (REPO / package).rglob("*.py"):
-            for node in ast.walk(ast.parse(path.read_text())):
-                if isinstance(node, ast.Call) and "getLogger(" in ast.unparse(node.func) + "(":
-                    names |= set() if path.name == "logs.py" else {ast.unparse(node)}
-                if isinstance(node, ast.keyword) and node.arg == "extra":
-                    values |= {ast.unparse(key) for key in getattr(node.value, "keys", ())}
+    for path, node in parts_of_files_with(r"getLogger|\bextra\b"):
+        if isinstance(node, ast.Call) and "getLogger(" in ast.unparse(node.func) + "(":
+            names |= set() if path.name == "logs.py" else {ast.unparse(node)}
+        if isinstance(node, ast.keyword) and node.arg == "extra":
+            values |= {ast.unparse(key) for key in getattr(node.value, "keys", ())}
     assert names == {"logging.getLogger(__name__)"}
     assert values == {"'data'"}
 

@@ -1,7 +1,7 @@
 """Whole nodes in one process: databases, keys, memories and gossip over real loopback TLS.
 
 `town` makes nodes on one PostgreSQL server. A node can be stopped and started again; its rows, keys
-and port stay, and so do the connections to its database. Periods are short, limits are wide.
+and port stay. Periods are short, limits are wide.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 import ssl
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import AsyncExitStack
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -42,8 +43,8 @@ from storage.identity import clock
 from storage.local_node import LocalNode
 from storage.model import AgentProfile, Memory, MemoryId, NodeId, ProjectId, ReadPolicy
 from storage.postgres.asyncio_thread import AsyncioThread
-from storage.postgres.database_errors import ServerStopped
-from storage.postgres.pool import Database
+from storage.postgres.embedded import EmbeddedServer
+from storage.postgres.pool import Database, open_database
 from tests.support.memory import (
     FakeEmbedder,
     Opened,
@@ -52,7 +53,7 @@ from tests.support.memory import (
     make_workspace,
     open_services,
 )
-from tests.support.postgres import SETTINGS, WarmDatabase, WarmDatabases
+from tests.support.postgres import SETTINGS, create_database, drop_database
 
 PREFIX = "mnemesh_gossip_"
 FAST = GossipSettings(
@@ -72,17 +73,6 @@ class OtherEmbedder(FakeEmbedder):
     """The same texts in a space of another name."""
 
     model_id = "other@64#0000"
-
-
-class BorrowedDatabase(Database):
-    """One run of a node on connections that outlive it; what is left of that run cannot write."""
-
-    is_closed = False
-
-    def _connection(self) -> Any:
-        if self.is_closed:
-            raise ServerStopped
-        return super()._connection()
 
 
 async def until(condition: Callable[[], Awaitable[Any]], what: str, seconds: float = 60.0) -> Any:
@@ -134,7 +124,7 @@ class MeshNode(Opened):
 
     name: str
     asyncio_thread: AsyncioThread
-    database: WarmDatabase
+    target: dict[str, Any]
     folder: Path
     nursery: trio.Nursery
     settings: GossipSettings = FAST
@@ -198,23 +188,27 @@ class MeshNode(Opened):
     ) -> None:
         self._ended = trio.Event()
         scope = trio.CancelScope()
-        db = BorrowedDatabase(self.asyncio_thread, self.database.pool, SETTINGS)
         try:
             with scope:
-                await self._open(db)
-                if not gossiping:
-                    await membership.admit_members(self.mesh)
-                    self._scope = scope
-                    task_status.started()
-                    await trio.sleep_forever()
-                async with trio.open_nursery() as self.tasks:
-                    bound = await self.tasks.start(partial(service.run, self.mesh, down_ms=down_ms))
-                    if bound:
-                        self.settings = replace(self.settings, listen=bound[0])
-                    self._scope = scope
-                    task_status.started()
+                async with AsyncExitStack() as stack:
+                    db = await stack.enter_async_context(
+                        open_database(self.asyncio_thread, self.target, SETTINGS)
+                    )
+                    await self._open(db)
+                    if not gossiping:
+                        await membership.admit_members(self.mesh)
+                        self._scope = scope
+                        task_status.started()
+                        await trio.sleep_forever()
+                    async with trio.open_nursery() as self.tasks:
+                        bound = await self.tasks.start(
+                            partial(service.run, self.mesh, down_ms=down_ms)
+                        )
+                        if bound:
+                            self.settings = replace(self.settings, listen=bound[0])
+                        self._scope = scope
+                        task_status.started()
         finally:
-            db.is_closed = True
             self._ended.set()
 
     async def _open(self, db: Database) -> None:
@@ -358,17 +352,18 @@ class Town:
     """Makes nodes and projects on one PostgreSQL server."""
 
     asyncio_thread: AsyncioThread
-    databases: WarmDatabases
+    server: EmbeddedServer
+    template: str
     folder: Path
     nursery: trio.Nursery
     nodes: list[MeshNode] = field(default_factory=list)
 
     async def node(self, name: str, *, started: bool = True, **options: Any) -> MeshNode:
         """A new node with a database of its own."""
-        database = await self.databases.take()
+        target = await create_database(self.asyncio_thread, self.server, self.template)
         folder = self.folder / name
         folder.mkdir(mode=0o700)
-        made = MeshNode(name, self.asyncio_thread, database, folder, self.nursery, **options)
+        made = MeshNode(name, self.asyncio_thread, target, folder, self.nursery, **options)
         self.nodes.append(made)
         if started:
             await made.start()
@@ -393,18 +388,17 @@ class Town:
             )
 
     async def close(self) -> None:
-        """Stop the nodes. The first database comes back last: the next first node gets it."""
         for each in self.nodes:
             if each.running:
                 await each.stop()
-        for each in reversed(self.nodes):
-            await self.databases.give_back(each.database)
+            await drop_database(self.asyncio_thread, self.server, each.target)
 
 
 @pytest.fixture
 async def town(
     asyncio_thread: AsyncioThread,
-    warm_databases: WarmDatabases,
+    postgres_server: EmbeddedServer,
+    migrated_template: str,
     tmp_path: Path,
     nursery: trio.Nursery,
     monkeypatch: pytest.MonkeyPatch,
@@ -412,7 +406,7 @@ async def town(
     """Room for nodes; a test has 60 seconds. Their clocks are not those of the kernel."""
     monkeypatch.setattr(clock, "largest_error_ms", lambda: None)
     with trio.fail_after(120):
-        made = Town(asyncio_thread, warm_databases, tmp_path, nursery)
+        made = Town(asyncio_thread, postgres_server, migrated_template, tmp_path, nursery)
         yield made
     with trio.fail_after(120):
         await made.close()

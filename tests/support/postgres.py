@@ -1,16 +1,15 @@
 """A PostgreSQL for the test session and an empty, migrated database for each test.
 
 The server is the embedded one with fsync off. A database is copied from a migrated template. After
-its test it is emptied and used again with its connections, since a new connection has to load the
-catalogs and prepare each statement again; it is dropped when the test changed its schema.
+its test it is emptied and used again with its connections, which takes half of the time; it is
+dropped when the test changed its schema or wrote what cannot be deleted.
 """
 
 from __future__ import annotations
 
 import itertools
 from collections.abc import AsyncIterator, Iterator, Mapping
-from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any
 
 import asyncpg
@@ -18,9 +17,8 @@ import pytest
 import trio
 
 from storage.postgres.asyncio_thread import AsyncioThread
-from storage.postgres.data_folder import SUPERUSER
 from storage.postgres.database_errors import DRIVER_ERRORS
-from storage.postgres.embedded import EmbeddedServer, allow_login, run_embedded
+from storage.postgres.embedded import EmbeddedServer, run_embedded
 from storage.postgres.migrate import migrate
 from storage.postgres.pool import Database, close_pool, open_database, open_pool
 from storage.settings import DatabaseSettings, EmbeddedSettings
@@ -29,10 +27,6 @@ TEMPLATE = "migrated_template"
 SETTINGS = DatabaseSettings(pool_min=1, pool_max=4, connect_retry_s=1.0)
 
 VACUUM_PATIENCE = 20
-MOST_WAITING = 6
-"""Databases that are kept for later tests; each has up to 4 of the server's 80 connections."""
-NO_ANALYSIS = "ALTER SYSTEM SET autovacuum_analyze_threshold = 2000000000"
-"""Statistics that the server collects by itself would let plans depend on earlier tests."""
 
 SCHEMA = """SELECT concat(
     (SELECT (count(*), max(xmin::text::bigint)) FROM pg_attribute),
@@ -46,9 +40,7 @@ SCHEMA = """SELECT concat(
 """What differs after a change of the schema, of a setting or of the planner's statistics."""
 USED = """SELECT string_agg(quote_ident(relname), ', ') FROM pg_class
 WHERE relkind = 'r' AND relnamespace = 'public'::regnamespace AND relname <> 'schema_migrations'
-    AND (pg_relation_size(oid) > 0 OR reltuples >= 0)"""
-"""Tables that were written or vacuumed; the planner knows the size of the latter."""
-LEDGER_GUARD = "ALTER TABLE ledger {} TRIGGER ledger_keep_all"
+    AND pg_relation_size(oid) > 0"""
 SEQUENCES = """SELECT setval(quote_ident(sequencename)::regclass, start_value, false)
 FROM pg_sequences WHERE last_value IS NOT NULL"""
 FOR_THE_OWNER = (
@@ -117,9 +109,7 @@ async def drop_database(
 def postgres_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EmbeddedServer]:
     """The running server of the session."""
     folder = tmp_path_factory.mktemp("postgres")
-    settings = EmbeddedSettings(
-        shared_buffers_mb=64, max_wal_mb=128, durable=False, max_connections=80
-    )
+    settings = EmbeddedSettings(shared_buffers_mb=64, durable=False, max_connections=80)
     with run_embedded(folder / "pg", folder / "postgres.log", settings) as server:
         yield server
 
@@ -133,8 +123,6 @@ def migrated_template(
 
     async def make() -> None:
         with trio.fail_after(120):
-            with allow_login(postgres_server.data_dir, SUPERUSER):  # its end reloads the settings
-                await session_asyncio_thread.call(run_sql, admin | {"user": SUPERUSER}, NO_ANALYSIS)
             await session_asyncio_thread.call(run_sql, admin, f"CREATE DATABASE {TEMPLATE}")
             await migrate(
                 session_asyncio_thread, {**admin, "database": TEMPLATE}, settings=SETTINGS
@@ -154,82 +142,58 @@ class WarmDatabase:
 
     async def empty(self) -> bool:
         """Delete all rows; False when the database cannot be used again."""
-        if self.pool.get_idle_size() != self.pool.get_size():
-            return False
         try:
             async with self.pool.acquire(timeout=5) as connection, connection.transaction():
                 if await connection.fetchval(SCHEMA) != self.schema:
                     return False
                 await connection.execute("SET LOCAL lock_timeout = '2s'")
                 await connection.fetch(SEQUENCES)
-                used = await connection.fetchval(USED) or ""
-                if "ledger" in used.split(", "):
-                    await connection.execute(LEDGER_GUARD.format("DISABLE"))
+                if used := await connection.fetchval(USED):
                     await connection.execute(f"TRUNCATE {used} CASCADE")
-                    await connection.execute(LEDGER_GUARD.format("ENABLE"))
-                    self.schema = await connection.fetchval(SCHEMA)
-                elif used:
-                    await connection.execute(f"TRUNCATE {used} CASCADE")
-        except (*DRIVER_ERRORS, TimeoutError):  # a test left a lock, or ended the connection
+        except (*DRIVER_ERRORS, TimeoutError):  # the ledger refuses it, or a test left a lock
             return False
         return True
 
 
-@dataclass
-class WarmDatabases:
-    """Lends empty migrated databases with open connections."""
-
-    asyncio_thread: AsyncioThread
-    server: EmbeddedServer
-    template: str
-    waiting: list[WarmDatabase] = field(default_factory=list)
-
-    async def take(self) -> WarmDatabase:
-        """The one that came back last, or a new copy of the template."""
-        if self.waiting:
-            return self.waiting.pop()
-        target = await create_database(self.asyncio_thread, self.server, self.template)
-        pool = await self.asyncio_thread.call(open_pool, target, SETTINGS)
-        return WarmDatabase(target, pool, await self.asyncio_thread.call(pool.fetchval, SCHEMA))
-
-    async def give_back(self, warm: WarmDatabase) -> None:
-        """Empty a database that nothing uses any more, or drop it."""
-        if len(self.waiting) < MOST_WAITING and await self.asyncio_thread.call(warm.empty):
-            self.waiting.append(warm)
-        else:
-            await self.asyncio_thread.call(close_pool, warm.pool, 5.0)
-            await drop_database(self.asyncio_thread, self.server, warm.target)
-
-    @asynccontextmanager
-    async def lend(self) -> AsyncIterator[WarmDatabase]:
-        """A database for the body of a fixture."""
-        with trio.fail_after(120):
-            warm = await self.take()
-        try:
-            yield warm
-        finally:
-            with trio.fail_after(120, shield=True):
-                await self.give_back(warm)
+async def make_warm(
+    asyncio_thread: AsyncioThread, server: EmbeddedServer, template: str
+) -> WarmDatabase:
+    """A copy of the template with its connections."""
+    target = await create_database(asyncio_thread, server, template)
+    pool = await asyncio_thread.call(open_pool, target, SETTINGS)
+    return WarmDatabase(target, pool, await asyncio_thread.call(pool.fetchval, SCHEMA))
 
 
 @pytest.fixture(scope="session")
-def warm_databases(
-    session_asyncio_thread: AsyncioThread, postgres_server: EmbeddedServer, migrated_template: str
-) -> Iterator[WarmDatabases]:
-    """Those of the session."""
-    databases = WarmDatabases(session_asyncio_thread, postgres_server, migrated_template)
-    yield databases
-    for warm in databases.waiting:
+def warm_databases(session_asyncio_thread: AsyncioThread) -> Iterator[list[WarmDatabase]]:
+    """At most one that waits for the next test."""
+    waiting: list[WarmDatabase] = []
+    yield waiting
+    for warm in waiting:
         trio.run(session_asyncio_thread.call, close_pool, warm.pool, 5.0)
 
 
 @pytest.fixture
 async def warm_database(
-    asyncio_thread: AsyncioThread, warm_databases: WarmDatabases
+    asyncio_thread: AsyncioThread,
+    postgres_server: EmbeddedServer,
+    migrated_template: str,
+    warm_databases: list[WarmDatabase],
 ) -> AsyncIterator[WarmDatabase]:
     """An empty migrated database with open connections."""
-    async with warm_databases.lend() as warm:
-        yield warm
+    with trio.fail_after(120):
+        warm = (
+            warm_databases.pop()
+            if warm_databases
+            else await make_warm(asyncio_thread, postgres_server, migrated_template)
+        )
+    yield warm
+    with trio.fail_after(120):
+        if await asyncio_thread.call(warm.empty):
+            warm_databases.append(warm)
+        else:
+            await asyncio_thread.call(close_pool, warm.pool, 5.0)
+            await drop_database(asyncio_thread, postgres_server, warm.target)
 
 
 @pytest.fixture

@@ -17,11 +17,7 @@ _MESSAGE: Final = re.compile(
 
 def read(file: SourceFile) -> Iterator[ReadResult]:
     """Yield one message per line, or a Fault for an invalid line."""
-    for each in file.read_lines():
-        if isinstance(each, Fault):
-            yield each
-            return
-        number, line = each
+    for number, line in file.read_lines():
         at = f":{number}"
         message = _MESSAGE.fullmatch(line.strip())
         if line.lstrip().startswith("{"):

@@ -13,11 +13,7 @@ from node.cli.readers.record import read_record
 
 def read(file: SourceFile) -> Iterator[ReadResult]:
     """Yield each line's memory or messages; a file that starts with `[` is read as JSON."""
-    for each in file.read_lines():
-        if isinstance(each, Fault):
-            yield each
-            return
-        number, line = each
+    for number, line in file.read_lines():
         if number == 1 and line.lstrip().startswith("["):
             yield from json_file.read(file)
             return

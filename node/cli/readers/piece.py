@@ -102,21 +102,17 @@ class SourceFile:
             return "", [Fault("", NO_TEXT)]
         return text, []
 
-    def read_lines(self) -> Iterator[tuple[int, str] | Fault]:
+    def read_lines(self) -> Iterator[tuple[int, str]]:
         """Yield the non-blank lines with their numbers, without line endings.
 
-        A UTF-8 file is streamed, unless its lines end with a bare `\\r`. An undecodable file
-        gives one Fault.
+        A UTF-8 file is streamed, unless its lines end with a bare `\\r`. Other files are decoded at
+        once, which raises UnicodeDecodeError.
         """
         with self.path.open("rb") as stream:
             head = stream.read(HEAD)
             has_only_returns = b"\r" in head and b"\n" not in head
             if self.encoding is not None or head.startswith(_UTF16) or has_only_returns:
-                try:
-                    lines = enumerate(self.read().split("\n"), 1)
-                except UnicodeDecodeError:
-                    yield Fault("", self.damage)
-                    return
+                lines = enumerate(self.read().split("\n"), 1)
                 yield from ((number, line) for number, line in lines if line.strip())
                 return
             stream.seek(0)

@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
+import msgspec
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from erasure.log_entries import stamp
@@ -235,8 +236,7 @@ class Addendum:
         return _statement(Doc.ADDENDUM, self.about_sha256, predicate)
 
 
-@dataclass(frozen=True, slots=True)
-class Absence:
+class Absence(msgspec.Struct, frozen=True):
     """A search for a scope that found nothing; not a certificate."""
 
     mesh_id: str
@@ -282,8 +282,7 @@ def seal(document: Document, key: Ed25519PrivateKey) -> Envelope:
     return signed_json.seal(document.statement(), key)
 
 
-@dataclass(frozen=True, slots=True)
-class ReceivedDocument:
+class ReceivedDocument(msgspec.Struct, frozen=True):
     """A well-formed document with consistent counts; its signature is not verified yet."""
 
     envelope: Envelope

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any, Protocol
 from weakref import WeakValueDictionary
 
+import msgspec
 import numpy as np
 import trio
 from numpy.typing import NDArray
@@ -157,8 +158,7 @@ def _no_checkpoint(point: str) -> None:
     """Default of `checkpoint`."""
 
 
-@dataclass(frozen=True, slots=True)
-class RefusedRecord:
+class RefusedRecord(msgspec.Struct, frozen=True):
     """A fence (signed end of an epoch) or notice of a peer that this node refused."""
 
     peer: NodeId
@@ -222,8 +222,7 @@ class ErasureContext:
         self.outbox_due.notify()
 
 
-@dataclass(frozen=True, slots=True)
-class Sample:
+class Sample(msgspec.Struct, frozen=True):
     """A memory to erase, kept in RAM so that the verification can search for it afterwards."""
 
     memory_id: MemoryId

@@ -15,6 +15,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import date, datetime
 
+import msgspec
+
 from erasure.log_entries import stamp
 from erasure.offline import hashes
 from erasure.offline.schema import METHOD, NOT_COVERED, Graph, RecipientStatus
@@ -29,8 +31,7 @@ class InvalidDocument(InvalidInput):
     code = "invalid_document"
 
 
-@dataclass(frozen=True, slots=True)
-class Software:
+class Software(msgspec.Struct, frozen=True):
     """The software build that ran the erasure."""
 
     version: str
@@ -43,8 +44,7 @@ class Software:
         return commit | {"name": self.name, "schema": self.schema, "version": self.version}
 
 
-@dataclass(frozen=True, slots=True)
-class ScopeRef:
+class ScopeRef(msgspec.Struct, frozen=True):
     """The erased scope and epoch."""
 
     kind: ScopeKind
@@ -98,8 +98,7 @@ class Tier:
         }
 
 
-@dataclass(frozen=True, slots=True)
-class Retained:
+class Retained(msgspec.Struct, frozen=True):
     """Records kept on purpose."""
 
     what: str
@@ -118,8 +117,7 @@ class Retained:
         }
 
 
-@dataclass(frozen=True, slots=True)
-class Pending:
+class Pending(msgspec.Struct, frozen=True):
     """Bytes that no query returns but that still exist."""
 
     physical: tuple[str, ...] = ()  # kinds of database files, `schema.LEFT_BYTES` or `pg.log`
@@ -164,8 +162,7 @@ class LedgerRef:
         return {"entry": self.entry, "log_id": self.log_id}
 
 
-@dataclass(frozen=True, slots=True)
-class Request:
+class Request(msgspec.Struct, frozen=True):
     """The request that caused the erasure."""
 
     id_digest: bytes  # `hashes.request_digest`
@@ -274,8 +271,7 @@ class Recipient:
         }
 
 
-@dataclass(frozen=True, slots=True)
-class Witness:
+class Witness(msgspec.Struct, frozen=True):
     """Another node's signature over a tree head of the origin."""
 
     node_id: bytes  # of the witness
@@ -298,8 +294,7 @@ class Witness:
         }
 
 
-@dataclass(frozen=True, slots=True)
-class LevelChange:
+class LevelChange(msgspec.Struct, frozen=True):
     """A tier that reached a higher removal level, and the method used."""
 
     before: str
@@ -310,8 +305,7 @@ class LevelChange:
         return {"from": self.before, "how": self.how, "to": self.after}
 
 
-@dataclass(frozen=True, slots=True)
-class Evidence:
+class Evidence(msgspec.Struct, frozen=True):
     """One measurement behind an addendum, a later addition to a certificate or receipt."""
 
     what: str

@@ -15,7 +15,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
+
+import msgspec
 
 from erasure import tombstone
 from erasure.erasure_context import ErasureContext
@@ -62,8 +64,7 @@ class ConsentEnded(InvalidInput):
     code = "consent_ended"
 
 
-@dataclass(frozen=True, slots=True)
-class Consent:
+class Consent(msgspec.Struct, frozen=True):
     """Another node's permission to erase memories of its agents."""
 
     node_id: NodeId

@@ -15,6 +15,8 @@ from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import Any, Final
 
+import msgspec
+
 from storage.errors import StartRefused
 from storage.hot.graph import HotGraph
 from storage.local_node import LocalNode
@@ -163,8 +165,7 @@ _EVIDENCE_COLUMNS: Final = frozenset({("deliveries", "memory_id")})
 """Columns that record which peers have copies; kept until all have acknowledged the tombstones."""
 
 
-@dataclass(frozen=True, slots=True)
-class Target:
+class Target(msgspec.Struct, frozen=True):
     """The records to remove from the tiers outside PostgreSQL."""
 
     scope: Scope | None  # None when only the scope's handle is known here
@@ -193,8 +194,7 @@ class ExternalTier:
     count: Callable[[Target], int]  # records left; must be 0 after `remove`
 
 
-@dataclass(frozen=True, slots=True)
-class Probe:
+class Probe(msgspec.Struct, frozen=True):
     """A read path that the verification tries."""
 
     name: str

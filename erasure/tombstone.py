@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Final, Literal
 
+import msgspec
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from storage.errors import Forbidden
@@ -64,8 +65,7 @@ class ForgetResult:
     void: tuple[bytes, ...] = ()  # a peer's tombstones that name the wrong agent or project
 
 
-@dataclass(frozen=True, slots=True)
-class SignedTombstone:
+class SignedTombstone(msgspec.Struct, frozen=True):
     """A signed tombstone and its content."""
 
     body: TombstoneBody

@@ -18,6 +18,7 @@ from datetime import datetime
 from operator import attrgetter
 from typing import Self
 
+import msgspec
 import numpy as np
 import trio
 
@@ -112,8 +113,7 @@ async def verify(ctx: ErasureContext, run: ErasureRun) -> Verification:
     return Verification(len(counts.paths), counts.probes, 0, 0, scanned)
 
 
-@dataclass(frozen=True, slots=True)
-class _Kept:
+class _Kept(msgspec.Struct, frozen=True):
     """Memories under a legal hold, and the tables that keep rows of them."""
 
     ids: frozenset[MemoryId]

@@ -16,6 +16,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any, TypeAlias
 
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
@@ -73,8 +74,7 @@ SharedSearch: TypeAlias = Callable[[Ask], Awaitable[Sequence[MemoryId]]]
 SubjectSearch: TypeAlias = Callable[[SubjectAsk, Collection[ProjectId | None]], Awaitable[bytes]]
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class LocalInterests:
+class LocalInterests(msgspec.Struct, frozen=True, eq=False):
     """The vectors from which this node's profile in a project is built."""
 
     agent_vectors: tuple[tuple[MemoryId, NDArray[np.float32]], ...]  # a unit vector per local agent
@@ -99,8 +99,7 @@ class MeshHooks:
     find_subject: SubjectSearch
 
 
-@dataclass(frozen=True, slots=True)
-class MemberView:
+class MemberView(msgspec.Struct, frozen=True):
     """A member as the API and the CLI show it."""
 
     node_id: NodeId

@@ -69,8 +69,15 @@ async def open_node(
     keys.prepare()
     async with AsyncExitStack() as stack:
         asyncio_thread = await stack.enter_async_context(open_asyncio_thread())
-        target = await _database(stack, config, workspace, nursery)
-        await migrate_as_owner(asyncio_thread, target, workspace.pg)
+        try:
+            async with trio.open_nursery() as starting:  # the model loads while PostgreSQL starts
+                models: list[Embedder] = []
+                starting.start_soon(_open_model, stack, config, workspace, models.append)
+                target = await _database(stack, config, workspace, nursery)
+                await migrate_as_owner(asyncio_thread, target, workspace.pg)
+        except* MnemeshError as errors:
+            raise first_error(errors) from None
+        (embedder,) = models
         db = await stack.enter_async_context(
             open_database(asyncio_thread, target, DatabaseSettings())
         )
@@ -80,12 +87,6 @@ async def open_node(
             log.warning("%s was missing and is restored", workspace.keys / "node.crt")
         place = f"{platform.node()}:{workspace.root}"
         await node_state.claim_database(db, keys.node().node_id, place)
-        embedder = await stack.enter_async_context(
-            open_embedder(
-                config.embedding.settings(),
-                with_secret(os.environ, config.embedding.api_key_env, workspace.secrets),
-            )
-        )
         await _check_model(db, embedder)
         await use_invitation(db, keys, keys.node().certificate_der)
         node, clock_start = await open_local_node(db, workspace, wall)
@@ -184,6 +185,14 @@ async def _database(
     )
     nursery.start_soon(server.watch)
     return server.connect_kwargs
+
+
+async def _open_model(
+    stack: AsyncExitStack, config: Config, workspace: Workspace, opened: Callable[[Embedder], None]
+) -> None:
+    """Open the configured embedder until the stack closes, and pass it to `opened`."""
+    environ = with_secret(os.environ, config.embedding.api_key_env, workspace.secrets)
+    opened(await stack.enter_async_context(open_embedder(config.embedding.settings(), environ)))
 
 
 async def _backfill_terms(db: Database) -> None:

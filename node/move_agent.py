@@ -8,7 +8,7 @@ from the new home. Each step can be retried after a crash.
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any
 
 import msgspec
@@ -72,8 +72,7 @@ class MovedMemory(
     source: SourceState | None = None  # state at its last import
 
 
-@dataclass(frozen=True, slots=True)
-class MovingAgent:
+class MovingAgent(msgspec.Struct, frozen=True):
     """The data sent to the new home besides the memories; `hlc` is later than the last write."""
 
     profile: AgentProfile

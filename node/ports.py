@@ -7,9 +7,9 @@ import os
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+import msgspec
 import psutil
 
 from gossip.settings import parse_address
@@ -19,8 +19,7 @@ if TYPE_CHECKING:
     from node.config.load import Config
 
 
-@dataclass(frozen=True, slots=True)
-class ListenAddress:
+class ListenAddress(msgspec.Struct, frozen=True):
     """A configured listen address; an empty host means all interfaces."""
 
     key: str  # its key in agent.yaml

@@ -11,9 +11,9 @@ import base64
 import json
 import ssl
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any
 
+import msgspec
 import trio
 from msgspec import structs
 
@@ -37,8 +37,7 @@ MAX_NAME = 64  # characters
 INVITATION_KEYS = {"v", "mesh_id", "handle_key", "project_key", "acl", "addresses"}
 
 
-@dataclass(frozen=True, slots=True)
-class Invitation:
+class Invitation(msgspec.Struct, frozen=True):
     """What a node needs to join a project."""
 
     mesh_id: str

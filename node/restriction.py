@@ -7,7 +7,9 @@ nor delete it and retention leaves it alone. Erasures remove it, and data subjec
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
+
+import msgspec
 
 from node.memory.memory_context import MemoryContext
 from node.memory.memory_writer import revise
@@ -22,8 +24,7 @@ from storage.rows.privacy import restrictions
 REASON = "restricted"
 
 
-@dataclass(frozen=True, slots=True)
-class Restricted:
+class Restricted(msgspec.Struct, frozen=True):
     """The result of `restrict`."""
 
     new: Sequence[MemoryId]  # memories that were not restricted before

@@ -9,8 +9,9 @@ import stat
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
 from pathlib import Path
+
+import msgspec
 
 from node.client.address import ownership_fault, workspace_folder
 from node.client.exceptions import InvalidArgument
@@ -34,8 +35,7 @@ def resolve_workspace(path: Path | None, environ: Mapping[str, str], home: Path)
         raise StartRefused(str(error)) from error
 
 
-@dataclass(frozen=True, slots=True)
-class Workspace:
+class Workspace(msgspec.Struct, frozen=True):
     """Paths of one workspace, and the actions on the folder itself."""
 
     root: Path

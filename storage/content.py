@@ -9,9 +9,10 @@ from __future__ import annotations
 
 import re
 import unicodedata
-from dataclasses import dataclass
 from hashlib import sha256
 from typing import Final
+
+import msgspec
 
 from storage.errors import ContentTooLarge, InvalidInput
 from storage.model import compose, find_id
@@ -44,8 +45,7 @@ _JOINER = re.compile(r"(?<=[^\x00-\x7f])[\u200c\u200d](?=[^\x00-\x7f])")
 """Joiners inside words of scripts that are written with them, and inside emoji."""
 
 
-@dataclass(frozen=True, slots=True)
-class NormalContent:
+class NormalContent(msgspec.Struct, frozen=True):
     """A text as given and its stored forms.
 
     Readers get `given`; search terms and vectors are computed from `storage`. `normalized` detects

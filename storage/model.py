@@ -71,8 +71,7 @@ OWNERS: Final = (ScopeKind.AGENT, ScopeKind.PROJECT)
 """Scopes that have a name, and to which memories belong."""
 
 
-@dataclass(frozen=True, slots=True)
-class Scope:
+class Scope(msgspec.Struct, frozen=True):
     """What an erasure covers: an agent, a project, or selected memories."""
 
     kind: ScopeKind
@@ -307,8 +306,7 @@ class Reader:
     """Whether its own memories too are readable only in its `project`."""
 
 
-@dataclass(frozen=True, slots=True)
-class Holder:
+class Holder(msgspec.Struct, frozen=True):
     """A peer that has or may have a copy of a memory."""
 
     memory_id: MemoryId
@@ -317,8 +315,7 @@ class Holder:
     state: str  # possible, stored, none or purged
 
 
-@dataclass(frozen=True, slots=True)
-class OutboxItem:
+class OutboxItem(msgspec.Struct, frozen=True):
     """A frame that must reach a peer; `subject` is the id of what it is about."""
 
     id: int

@@ -18,6 +18,7 @@ from dataclasses import dataclass, field
 from math import isqrt, sqrt
 from typing import Any
 
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
@@ -43,8 +44,7 @@ Without this cap, a node with memories on one subject would replicate hardly any
 _WIRE: dict[str, np.dtype[Any]] = {"f16": np.dtype("<f2"), "f32": np.dtype("<f4")}
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class Quantised:
+class Quantised(msgspec.Struct, frozen=True, eq=False):
     """The direction of a vector, one int8 per component; named `q`, and `q8` as bytes."""
 
     values: NDArray[np.int8]  # shape (d,)

@@ -7,9 +7,9 @@ sign bits of its mean vector and 16-bit hashes of its word stems.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from typing import Final
 
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
@@ -29,8 +29,7 @@ Codes64 = NDArray[np.uint64]
 Scores = NDArray[np.float32]
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class Question:
+class Question(msgspec.Struct, frozen=True, eq=False):
     """The parts of a query that are used to choose the members to ask."""
 
     project: ProjectId

@@ -13,7 +13,8 @@ from __future__ import annotations
 
 import random
 from collections.abc import Sequence
-from dataclasses import dataclass
+
+import msgspec
 
 from gossip.cores.affinity import distance
 from gossip.cores.energy import UNIT, cost, explorer_weight, split
@@ -29,8 +30,7 @@ PREFIX_BYTES = 4
 """Length of the node id prefixes in a hop header's list of peers to skip."""
 
 
-@dataclass(frozen=True, slots=True)
-class Pick:
+class Pick(msgspec.Struct, frozen=True):
     """A chosen recipient, and the fields for the hop header of its copy."""
 
     peer: NodeId
@@ -41,8 +41,7 @@ class Pick:
     best_ppm: int = -PPM  # highest affinity on this branch
 
 
-@dataclass(frozen=True, slots=True)
-class Fanout:
+class Fanout(msgspec.Struct, frozen=True):
     """The result of planning: picks with their energy shares, or the reason for none."""
 
     picks: tuple[Pick, ...] = ()
@@ -56,8 +55,7 @@ class Fanout:
         return self.paid + sum(self.shares)
 
 
-@dataclass(frozen=True, slots=True)
-class FanoutPlanner:
+class FanoutPlanner(msgspec.Struct, frozen=True):
     """Plans the recipients of one diff at one node."""
 
     self_id: NodeId

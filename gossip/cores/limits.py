@@ -13,8 +13,9 @@ from __future__ import annotations
 from collections import Counter, OrderedDict
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from enum import StrEnum
+
+import msgspec
 
 from gossip.cores.energy import UNIT
 from gossip.settings import LimitSettings
@@ -81,8 +82,7 @@ class Traffic(StrEnum):
     OTHER = "other"  # acks and answers
 
 
-@dataclass(frozen=True, slots=True)
-class Admission:
+class Admission(msgspec.Struct, frozen=True):
     """The decision about one frame."""
 
     accepted: bool  # False: drop the frame

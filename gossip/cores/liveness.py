@@ -13,6 +13,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import TypeAlias
 
+import msgspec
+
 from gossip.cores.moment import Moment
 from gossip.settings import MembershipSettings
 from storage.model import NodeId
@@ -29,42 +31,36 @@ class PeerState(StrEnum):
     DEAD = "dead"  # suspect for more than `dead_s`
 
 
-@dataclass(frozen=True, slots=True)
-class LinkUp:
+class LinkUp(msgspec.Struct, frozen=True):
     """A link to the peer passed its handshake."""
 
     peer: NodeId
 
 
-@dataclass(frozen=True, slots=True)
-class LinkDown:
+class LinkDown(msgspec.Struct, frozen=True):
     """The last link to the peer closed."""
 
     peer: NodeId
 
 
-@dataclass(frozen=True, slots=True)
-class FrameReceived:
+class FrameReceived(msgspec.Struct, frozen=True):
     """A frame arrived from the peer."""
 
     peer: NodeId
 
 
-@dataclass(frozen=True, slots=True)
-class LivenessTick:
+class LivenessTick(msgspec.Struct, frozen=True):
     """A timer tick; expected at least twice a second."""
 
 
-@dataclass(frozen=True, slots=True)
-class SendPing:
+class SendPing(msgspec.Struct, frozen=True):
     """Send a ping to the peer."""
 
     peer: NodeId
     seq: int  # counts the pings to this peer from 1
 
 
-@dataclass(frozen=True, slots=True)
-class StateChanged:
+class StateChanged(msgspec.Struct, frozen=True):
     """The state of a peer changed; the driver saves it."""
 
     peer: NodeId

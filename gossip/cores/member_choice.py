@@ -20,10 +20,10 @@ A digest is a compact summary of a member's memories. A memory's home is the nod
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
@@ -63,8 +63,7 @@ class MemberBound(NamedTuple):
     bound: float
 
 
-@dataclass(frozen=True, slots=True)
-class MemberChoice:
+class MemberChoice(msgspec.Struct, frozen=True):
     """The members that may answer a question, best first."""
 
     order: tuple[MemberBound, ...]

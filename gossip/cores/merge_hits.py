@@ -11,17 +11,16 @@ with its own query vector, the words with `MemberChoice.weights`. `merge` return
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from typing import NamedTuple
 
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
 from storage.model import Hlc, MemoryId, NodeId
 
 
-@dataclass(frozen=True, slots=True)
-class MemberHit:
+class MemberHit(msgspec.Struct, frozen=True):
     """A memory that this node or a member found."""
 
     memory_id: MemoryId

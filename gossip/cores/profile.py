@@ -77,8 +77,7 @@ class ProfileBody(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     version: records.Stamp8
 
 
-@dataclass(frozen=True, slots=True)
-class ProfileEntry:
+class ProfileEntry(msgspec.Struct, frozen=True):
     """One direction of interest."""
 
     memory_id: MemoryId
@@ -117,8 +116,7 @@ class Profile:
         return wants(self.interests, q, self.tau_ppm)
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class ProfileCandidate:
+class ProfileCandidate(msgspec.Struct, frozen=True, eq=False):
     """A vector that may enter the profile: the interests of an agent, or a summary.
 
     The caller omits summaries that are stale, contain an erased input or have fewer than
@@ -237,16 +235,14 @@ def should_publish(
     return since_sent_ms >= REFRESH_MS or (since_sent_ms >= MIN_PERIOD_MS and moved(old, entries))
 
 
-@dataclass(frozen=True, slots=True)
-class Candidate:
+class Candidate(msgspec.Struct, frozen=True):
     """A peer that a walk may choose."""
 
     peer: NodeId
     profile: Profile | None  # None when unknown or older than 21 min
 
 
-@dataclass(frozen=True, slots=True)
-class View:
+class View(msgspec.Struct, frozen=True):
     """The candidates of a walk, ordered by peer id so that one seed gives one run."""
 
     candidates: tuple[Candidate, ...] = ()

@@ -22,6 +22,8 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import TypeAlias
 
+import msgspec
+
 from gossip.cores.moment import Moment
 from gossip.settings import QuarantineSettings
 from storage.model import NodeId, ProjectId
@@ -47,8 +49,7 @@ class QuarantineCause(StrEnum):
     JOINED = "joined"  # the node has no tombstones of the project yet
 
 
-@dataclass(frozen=True, slots=True)
-class Started:
+class Started(msgspec.Struct, frozen=True):
     """The node started."""
 
     down_ms: int  # downtime since the last time saved in the database
@@ -57,38 +58,33 @@ class Started:
     cause: QuarantineCause | None = None  # as saved before the stop
 
 
-@dataclass(frozen=True, slots=True)
-class Synced:
+class Synced(msgspec.Struct, frozen=True):
     """A tombstone sync with a peer succeeded."""
 
     peer: NodeId
     in_sync: bool = True  # the peer has the tombstones of all live members
 
 
-@dataclass(frozen=True, slots=True)
-class ClockJump:
+class ClockJump(msgspec.Struct, frozen=True):
     """The wall clock moved differently from the monotonic one."""
 
     by_ms: int  # wall minus monotonic; negative when set back
 
 
-@dataclass(frozen=True, slots=True)
-class MemberChanged:
+class MemberChanged(msgspec.Struct, frozen=True):
     """A member became alive or dead; suspects count as alive."""
 
     peer: NodeId
     alive: bool
 
 
-@dataclass(frozen=True, slots=True)
-class MemberRemoved:
+class MemberRemoved(msgspec.Struct, frozen=True):
     """A member was removed from the project permanently."""
 
     peer: NodeId
 
 
-@dataclass(frozen=True, slots=True)
-class QuarantineTick:
+class QuarantineTick(msgspec.Struct, frozen=True):
     """A timer tick; expected once a second."""
 
     linked: frozenset[NodeId] = frozenset()  # nodes with an open link

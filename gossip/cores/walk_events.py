@@ -14,6 +14,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import TypeAlias
 
+import msgspec
+
 from gossip.cores.affinity import Quantised
 from gossip.cores.limits import PeerEvent
 from gossip.cores.profile import Profile, View
@@ -134,8 +136,7 @@ class SeenWalk:
         return len(self.sent)
 
 
-@dataclass(frozen=True, slots=True)
-class WalkContext:
+class WalkContext(msgspec.Struct, frozen=True):
     """The state that the driver read for one event."""
 
     seen: SeenWalk | None  # None for a diff that is new here
@@ -147,8 +148,7 @@ class WalkContext:
     refusal: Refusal | None = None  # verdict of the checks that need rows, keys or rates
 
 
-@dataclass(frozen=True, slots=True)
-class StartWalk:
+class StartWalk(msgspec.Struct, frozen=True):
     """Start the walk of a diff that was signed on this node. Ignored when a seen row exists."""
 
     diff: WalkDiff
@@ -168,8 +168,7 @@ class RecvCopy:
     read_ms: int | None = None  # monotonic time of its arrival, None when it did not wait
 
 
-@dataclass(frozen=True, slots=True)
-class RecvAck:
+class RecvAck(msgspec.Struct, frozen=True):
     """A peer acknowledged a copy; the driver has checked the nonce."""
 
     peer: NodeId
@@ -178,24 +177,21 @@ class RecvAck:
     reason: str = ""  # a `Refusal` when refused, else empty
 
 
-@dataclass(frozen=True, slots=True)
-class TimerExpired:
+class TimerExpired(msgspec.Struct, frozen=True):
     """A timer set by `ScheduleTimer` expired."""
 
     peer: NodeId
     diff_id: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class DeliveryIntent:
+class DeliveryIntent(msgspec.Struct, frozen=True):
     """The intent to send a copy to a peer, committed before the frame is sent."""
 
     peer: NodeId
     role: str  # `store` or `relay`: what the peer is expected to do
 
 
-@dataclass(frozen=True, slots=True)
-class Persist:
+class Persist(msgspec.Struct, frozen=True):
     """Commit the seen row, the body and the intents in one transaction.
 
     Later effects of the list run after the commit. The driver first checks for tombstones, erasures
@@ -211,16 +207,14 @@ class Persist:
     sender: NodeId | None = None  # None for a diff of this node
 
 
-@dataclass(frozen=True, slots=True)
-class PersistRefused:
+class PersistRefused(msgspec.Struct, frozen=True):
     """The transaction of `persist` was refused and changed nothing."""
 
     persist: Persist
     refusal: Refusal
 
 
-@dataclass(frozen=True, slots=True)
-class RecordDelivery:
+class RecordDelivery(msgspec.Struct, frozen=True):
     """Record the outcome of a copy that was sent; ignored when the peer was sent none."""
 
     diff_id: bytes
@@ -229,8 +223,7 @@ class RecordDelivery:
     reason: str = ""  # a `Refusal` when refused, else empty
 
 
-@dataclass(frozen=True, slots=True)
-class SendCopy:
+class SendCopy(msgspec.Struct, frozen=True):
     """Send the signed bytes of a diff to a peer, unless it was forgotten or erased meanwhile.
 
     The driver adds the time in the send queue to `hop.age_ms`.
@@ -242,8 +235,7 @@ class SendCopy:
     attempt: int = 0  # above 0 for a retry, which costs no energy
 
 
-@dataclass(frozen=True, slots=True)
-class SendAck:
+class SendAck(msgspec.Struct, frozen=True):
     """Acknowledge a copy to its sender."""
 
     peer: NodeId
@@ -252,16 +244,14 @@ class SendAck:
     reason: str = ""  # a `Refusal` when refused, else empty
 
 
-@dataclass(frozen=True, slots=True)
-class ScorePeer:
+class ScorePeer(msgspec.Struct, frozen=True):
     """Add an event to the peer's score."""
 
     peer: NodeId
     event: PeerEvent
 
 
-@dataclass(frozen=True, slots=True)
-class Metric:
+class Metric(msgspec.Struct, frozen=True):
     """Add `n` to a counter, or observe it when `name` is a histogram."""
 
     name: str
@@ -269,8 +259,7 @@ class Metric:
     n: int = 1
 
 
-@dataclass(frozen=True, slots=True)
-class ScheduleTimer:
+class ScheduleTimer(msgspec.Struct, frozen=True):
     """Feed `TimerExpired(peer, diff_id)` at a time."""
 
     peer: NodeId

@@ -11,9 +11,10 @@ A fence is a signed record that blocks writes to an erased agent or project.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
@@ -64,8 +65,7 @@ class Outdated(Tombstoned):
     code = "outdated"
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class Inbound:
+class Inbound(msgspec.Struct, frozen=True, eq=False):
     """A well-formed diff from a peer; see `open_diff`."""
 
     diff_id: bytes

@@ -13,8 +13,9 @@ because it may have missed deletions.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
 from datetime import timedelta
+
+import msgspec
 
 from gossip.cores.affinity import from_q8, wants_each
 from gossip.cores.walk_events import Refusal
@@ -72,8 +73,7 @@ SEEN_FOR = timedelta(days=2)
 DAY_MS = 86_400_000
 
 
-@dataclass(frozen=True, slots=True)
-class Pulled:
+class Pulled(msgspec.Struct, frozen=True):
     """The result of one pull of diffs."""
 
     project: ProjectId

@@ -9,10 +9,10 @@ An agent's home is the node that hosts it.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Sequence
-from dataclasses import dataclass
 from functools import cache, partial
 from typing import Final, ParamSpec, TypeVar
 
+import msgspec
 import numpy as np
 import trio
 from numpy.typing import NDArray
@@ -52,8 +52,7 @@ async def run_inline_or_in_thread(
     return await trio.to_thread.run_sync(partial(work, *args, **kwargs))
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class MeshQuestion:
+class MeshQuestion(msgspec.Struct, frozen=True, eq=False):
     """A question to the members of a project."""
 
     project: ProjectId
@@ -70,8 +69,7 @@ class MeshQuestion:
     """Whether a memory of the project is visible to the asking agent and matches the filters."""
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class RemoteRecord:
+class RemoteRecord(msgspec.Struct, frozen=True, eq=False):
     """A decoded hit of a member. Compared by identity, so `forged` verifies each separately."""
 
     resident: Resident  # the memory in the in-memory index's compact form

@@ -11,6 +11,8 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final
 
+import msgspec
+
 from erasure.erasure_context import State, reached
 from erasure.requests import ErasureStatus
 from node.access.authority import Authority, Credential
@@ -40,8 +42,7 @@ ERASURE: Final = "er_"
 erasure would delete it."""
 
 
-@dataclass(frozen=True, slots=True)
-class Sender:
+class Sender(msgspec.Struct, frozen=True):
     """The sender of a request, and the request's `size` in bytes."""
 
     services: Services
@@ -81,8 +82,7 @@ Start = Callable[[Sender, Mapping[str, Any], str], Awaitable[ShownTask]]
 """Runs a skill for one message in an A2A context."""
 
 
-@dataclass(frozen=True, slots=True)
-class Skill:
+class Skill(msgspec.Struct, frozen=True):
     """A skill; a message has the fields of the operation's HTTP route."""
 
     operation: Operation[Any, Any]

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import secrets
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Final
+
+import msgspec
 
 from erasure.erasure_context import ApprovalRequired
 from erasure.requests import EraseRequest
@@ -16,8 +18,7 @@ from storage.model import Scope
 VALID_FOR: Final = timedelta(hours=24)
 
 
-@dataclass(frozen=True, slots=True)
-class _Unapproved:
+class _Unapproved(msgspec.Struct, frozen=True):
     request: EraseRequest
     credential: Credential
     at: datetime

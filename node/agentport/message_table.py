@@ -6,10 +6,11 @@ Fields were validated when the message was decoded. `views` converts the results
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, fields
+from dataclasses import fields
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
+import msgspec
 from pydantic_core import PydanticCustomError
 
 from node.agentport import views
@@ -72,8 +73,7 @@ MAX_EVENTS: Final = 1000
 """Maximum number of history events in one answer."""
 
 
-@dataclass(frozen=True, slots=True)
-class MessageRow(Generic[M, I, R]):
+class MessageRow(msgspec.Struct, Generic[M, I, R], frozen=True):
     """The operation of a message, and its conversions."""
 
     operation: Operation[I, R]

@@ -16,12 +16,13 @@ from node.cli.command_group import (
     ERROR,
     CommandGroup,
     Failure,
+    find_workspace,
     json_option,
     node_options,
 )
-from node.cli.node_api import Node, find_workspace, open_node, print_json, read_json, with_node
+from node.cli.node_api import Node, open_node, read_json, with_node
 from node.cli.output_file import output_options, write_document
-from node.cli.terminal import print_pairs, safe, table
+from node.cli.terminal import print_json, print_pairs, safe, table
 from node.cli.times import up_to_a_year
 
 OFFLINE_TTL_S: Final = 86_400

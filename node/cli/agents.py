@@ -18,9 +18,9 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from node.cli.command_group import CommandGroup, Failure, json_option
 from node.cli.holdings import report_lines
-from node.cli.node_api import LONG_TIMEOUT_S, Node, print_json, with_node
+from node.cli.node_api import LONG_TIMEOUT_S, Node, with_node
 from node.cli.output_file import force_option, new_file, output_option
-from node.cli.terminal import print_pairs, safe, table
+from node.cli.terminal import print_json, print_pairs, safe, table
 
 MAX_FIRST: Final = 1 << 16
 """Maximum bytes of a key file, or of the first line of an `agent move` file."""

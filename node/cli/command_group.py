@@ -8,14 +8,18 @@ from __future__ import annotations
 
 import errno
 import math
+import os
+import shlex
 import sys
 from collections.abc import Callable, Iterable
 from difflib import get_close_matches
+from pathlib import Path
 from typing import Any, Final, NoReturn, TypeVar
 
 import click
 
 from node.cli.terminal import allow_all_characters, safe
+from node.workspace import Workspace, resolve_workspace
 from storage.errors import MnemeshError
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -124,6 +128,33 @@ def path_option(command: F) -> F:
         metavar="FOLDER",
         help="The node's workspace [env MNEMESH_WORKSPACE; default ~/.mnemesh].",
     )(command)
+
+
+def find_workspace(path: str | None) -> Workspace:
+    """The node's folder, from `--path`, MNEMESH_WORKSPACE or the default; it need not exist."""
+    given = Path(path) if path else None
+    return Workspace(resolve_workspace(given, os.environ, Path.home()))
+
+
+def existing_workspace(path: str | None) -> Workspace:
+    """As `find_workspace`. Raises Failure when the folder does not exist."""
+    workspace = find_workspace(path)
+    if not workspace.root.exists():
+        raise Failure(no_workspace(workspace))
+    return workspace
+
+
+def with_path(command: str, workspace: Workspace) -> str:
+    """The command with `--path` added, unless this workspace is the default."""
+    if workspace.root == find_workspace(None).root:
+        return command
+    return f"{command} --path {shlex.quote(str(workspace.root))}"
+
+
+def no_workspace(workspace: Workspace) -> str:
+    """The error text for a workspace that does not exist."""
+    command = with_path("mnemesh init", workspace)
+    return f"there is no workspace at {workspace.root}; make one with `{command}`"
 
 
 def node_options(command: F) -> F:

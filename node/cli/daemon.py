@@ -14,11 +14,17 @@ from typing import Final
 
 import click
 
-from node.cli.command_group import ERROR, Failure, json_option, path_option
-from node.cli.node_api import existing_workspace, find_workspace, print_json, with_path
+from node.cli.command_group import (
+    ERROR,
+    Failure,
+    existing_workspace,
+    find_workspace,
+    json_option,
+    path_option,
+    with_path,
+)
 from node.cli.output_file import new_file
-from node.cli.projects import read_invitation
-from node.cli.terminal import print_pairs, safe
+from node.cli.terminal import print_json, print_pairs, safe
 from node.workspace import Workspace
 
 PORT: Final = 3850
@@ -119,6 +125,7 @@ def _compare_port(workspace: Workspace, config: Path, port: int) -> None:
 
 def _keep_invitation(workspace: Workspace, source: str) -> str:
     """Store an invitation for the next start; returns its mesh id."""
+    from node.cli.projects import read_invitation
     from node.project_directory import check_invited, parse_invitation
     from storage.identity.keyring import KeyStore
 

@@ -20,9 +20,9 @@ import httpx
 
 from erasure.offline.glossary import PENDING_ITEMS, count_lines, tier_lines
 from node.cli.command_group import ERASURE_USAGE, ERROR, CommandGroup, Failure, json_option
-from node.cli.node_api import Node, error_text, print_json, read_json, with_node
+from node.cli.node_api import Node, error_text, read_json, with_node
 from node.cli.output_file import force_option, new_file, output_folder, output_option
-from node.cli.terminal import next_page, print_pairs, safe, table
+from node.cli.terminal import next_page, print_json, print_pairs, safe, table
 from storage.model import name_key
 
 PENDING: Final = 2

@@ -15,9 +15,14 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import click
 from rich.console import Console
 
-from node.cli.command_group import Failure, path_option
-from node.cli.node_api import existing_workspace, find_workspace, print_json, with_path
-from node.cli.terminal import print_pairs
+from node.cli.command_group import (
+    Failure,
+    existing_workspace,
+    find_workspace,
+    path_option,
+    with_path,
+)
+from node.cli.terminal import print_json, print_pairs
 from node.workspace import Workspace
 from storage.errors import MnemeshError, first_error
 

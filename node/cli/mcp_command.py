@@ -10,8 +10,8 @@ from urllib.parse import quote
 import click
 import httpx
 
-from node.cli.command_group import UNREACHABLE, Failure, node_options
-from node.cli.node_api import Node, error_text, find_workspace, open_node, read_json
+from node.cli.command_group import UNREACHABLE, Failure, find_workspace, node_options
+from node.cli.node_api import Node, error_text, open_node, read_json
 from node.mcp.catalog import HEADERS
 from node.mcp.host_config import HOSTS
 from storage.errors import MnemeshError

@@ -11,8 +11,16 @@ import click
 
 from node.cli.command_group import Failure, NumberRange, agent_option, json_option
 from node.cli.filter_options import filter_options, metadata_option, query_filters
-from node.cli.node_api import Node, print_json, with_node
-from node.cli.terminal import MEMORY_HEADS, memory_rows, next_page, print_pairs, safe, table
+from node.cli.node_api import Node, with_node
+from node.cli.terminal import (
+    MEMORY_HEADS,
+    memory_rows,
+    next_page,
+    print_json,
+    print_pairs,
+    safe,
+    table,
+)
 
 MAX_STDIN: Final = 2 << 20  # bytes
 _VERSION: Final = re.compile("[0-9a-f]{16}")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import shlex
 import ssl
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -21,11 +20,13 @@ from node.cli.command_group import (
     NOT_UTF8,
     UNREACHABLE,
     Failure,
+    find_workspace,
     is_erasure_command,
+    no_workspace,
     node_options,
+    with_path,
 )
-from node.cli.terminal import json_text
-from node.workspace import Workspace, resolve_workspace
+from node.workspace import Workspace
 
 TIMEOUT_S: Final = 60.0
 LONG_TIMEOUT_S: Final = 3_600.0
@@ -232,32 +233,6 @@ def read_json(response: httpx.Response) -> Any:
         raise Failure(f"the server at {response.url.host} is not a mnemesh node") from error
 
 
-def find_workspace(path: str | None) -> Workspace:
-    """The node's folder, from `--path`, MNEMESH_WORKSPACE or the default; it need not exist."""
-    given = Path(path) if path else None
-    return Workspace(resolve_workspace(given, os.environ, Path.home()))
-
-
-def existing_workspace(path: str | None) -> Workspace:
-    """As `find_workspace`. Raises Failure when the folder does not exist."""
-    workspace = find_workspace(path)
-    if not workspace.root.exists():
-        raise Failure(_no_workspace(workspace))
-    return workspace
-
-
-def with_path(command: str, workspace: Workspace) -> str:
-    """The command with `--path` added, unless this workspace is the default."""
-    if workspace.root == find_workspace(None).root:
-        return command
-    return f"{command} --path {shlex.quote(str(workspace.root))}"
-
-
-def _no_workspace(workspace: Workspace) -> str:
-    command = with_path("mnemesh init", workspace)
-    return f"there is no workspace at {workspace.root}; make one with `{command}`"
-
-
 def open_node(
     path: str | None, url: str | None, token: str | None, *, timeout_s: float = START_S
 ) -> Node:
@@ -303,11 +278,6 @@ def with_node(command: Callable[..., None]) -> Callable[..., None]:
         command(node=open_node(path, url, token), **options)
 
     return node_options(call)
-
-
-def print_json(value: Any) -> None:
-    """Prints compact JSON on one line."""
-    click.echo(json_text(json.dumps(value, ensure_ascii=False, separators=(",", ":"))))
 
 
 def _read_daemon_file(workspace: Workspace, file: Path) -> str | None:
@@ -357,7 +327,7 @@ def _not_running_text(workspace: Workspace) -> str:
     except OSError as error:
         return f"{workspace.root} cannot be read: {error.strerror}"
     if not workspace.root.is_dir():
-        return _no_workspace(workspace)
+        return no_workspace(workspace)
     command = with_path("mnemesh up", workspace)
     return f"the node of {workspace.root} is not running; start it with `{command}`"
 

@@ -11,9 +11,9 @@ from urllib.parse import quote
 import click
 
 from node.cli.command_group import CommandGroup, Failure, json_option
-from node.cli.node_api import Node, print_json, with_node
+from node.cli.node_api import Node, with_node
 from node.cli.output_file import output_options, write_document
-from node.cli.terminal import safe, table
+from node.cli.terminal import print_json, safe, table
 
 MAX_CERTIFICATE: Final = 16_384  # bytes
 MAX_INVITATION: Final = 2 << 20  # bytes

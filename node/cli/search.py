@@ -10,8 +10,8 @@ from rich.text import Text
 from node.cli.command_group import agent_option, json_option
 from node.cli.filter_options import filter_options, given_filters
 from node.cli.highlight import excerpt, highlighted, word_pattern
-from node.cli.node_api import Node, print_json, with_node
-from node.cli.terminal import created, safe, table, writer
+from node.cli.node_api import Node, with_node
+from node.cli.terminal import created, print_json, safe, table, writer
 
 ADVICE: Final = {
     "late": "too late; `--deadline` gives more time",

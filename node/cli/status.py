@@ -16,13 +16,14 @@ from node.cli.command_group import (
     CommandGroup,
     Failure,
     NumberRange,
+    find_workspace,
     json_option,
     node_options,
     path_option,
 )
-from node.cli.node_api import Node, error_text, find_workspace, open_node, print_json, with_node
+from node.cli.node_api import Node, error_text, open_node, with_node
 from node.cli.output_file import output_options, write_document
-from node.cli.terminal import age, print_pairs, safe, table
+from node.cli.terminal import age, print_json, print_pairs, safe, table
 from node.workspace import Workspace
 
 PROBLEMS: Final = 3  # exit code

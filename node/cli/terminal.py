@@ -9,15 +9,15 @@ import shutil
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
-from rich import box
+import click
 from rich.cells import cell_len
-from rich.console import Console
-from rich.table import Table
-from rich.text import Text
 
 from erasure.offline.report import escaped, printable
+
+if TYPE_CHECKING:
+    from rich.text import Text
 
 PLAIN_WIDTH: Final = 120  # columns, if the output is not a terminal
 MEMORY_HEADS: Final = ("id", "created", "agent", "type", "text")
@@ -48,11 +48,21 @@ def json_text(text: str) -> str:
     )
 
 
+def print_json(value: Any) -> None:
+    """Prints compact JSON on one line."""
+    click.echo(json_text(json.dumps(value, ensure_ascii=False, separators=(",", ":"))))
+
+
 def table(heads: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
     """Print a table whose last column takes the remaining width; `none` without rows.
 
     Nothing is truncated: if a column or a word does not fit, each row is printed as a block.
     """
+    from rich import box  # 70 ms, which commands without a table do not spend
+    from rich.console import Console
+    from rich.table import Table
+    from rich.text import Text
+
     cells = [[cell if isinstance(cell, Text) else Text(safe(cell)) for cell in row] for row in rows]
     if not cells:
         sys.stdout.write("none\n")

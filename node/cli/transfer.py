@@ -14,16 +14,16 @@ from urllib.parse import quote
 
 import click
 
-from node.cli.command_group import Failure, agent_option, node_options
+from node.cli.command_group import Failure, agent_option, find_workspace, node_options
 from node.cli.imports.import_check import check_import
 from node.cli.imports.import_progress import ProgressFile
 from node.cli.imports.import_run import ImportRun, Summary
 from node.cli.imports.sources import Entry, read_items
-from node.cli.node_api import Node, find_workspace, open_node, print_json, with_node
+from node.cli.node_api import Node, open_node, with_node
 from node.cli.output_file import new_file, output_options
 from node.cli.progress import shown_progress
 from node.cli.readers.formats import BY_SUFFIX, FORMATS
-from node.cli.terminal import json_text, safe
+from node.cli.terminal import json_text, print_json, safe
 
 PIPE: Final = Path("-")
 """The SOURCE argument for standard input."""

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
-from dataclasses import MISSING, dataclass, fields
+from dataclasses import MISSING, fields
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal, TypeVar, cast
 
+import msgspec
 from pydantic import BeforeValidator, Field, InstanceOf, ValidationError, model_validator
 from pydantic_core import ErrorDetails, PydanticCustomError
 
@@ -166,8 +167,7 @@ def _refused(text: str) -> PydanticCustomError:
     return keyed(InvalidInput(text))
 
 
-@dataclass(frozen=True, slots=True)
-class LoadedConfig:
+class LoadedConfig(msgspec.Struct, frozen=True):
     """A valid configuration."""
 
     config: Config

@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, Literal, TypeAlias
 
+import msgspec
 import trio
 from pydantic import BaseModel
 
@@ -68,8 +69,7 @@ Check: TypeAlias = Callable[[Config, Config], Awaitable[list[str]]]
 Status: TypeAlias = Literal["applied", "unchanged", "rejected"]
 
 
-@dataclass(frozen=True, slots=True)
-class Change:
+class Change(msgspec.Struct, frozen=True):
     """A changed key with its old and new value. Values can be secrets: never log them."""
 
     key: str
@@ -77,8 +77,7 @@ class Change:
     new: object
 
 
-@dataclass(frozen=True, slots=True)
-class ReloadPlan:
+class ReloadPlan(msgspec.Struct, frozen=True):
     """Changed keys, and the old configuration with the hot changes applied."""
 
     hot: tuple[Change, ...]

@@ -14,7 +14,6 @@ import trio
 from node.embed.embedder import Embedder, Vectors, load_bundled, make_model_id
 from node.embed.onnx import load_onnx
 from node.embed.prefixes import with_prefixes
-from node.embed.remote import open_remote
 from node.embed.settings import EmbeddingSettings
 from storage.errors import InvalidInput, StartRefused
 
@@ -30,6 +29,8 @@ async def open_embedder(
     Raises StartRefused naming the configuration key that is missing or does not fit the model.
     """
     if settings.provider == "remote":
+        from node.embed.remote import open_remote  # imports an HTTP client
+
         async with open_remote(
             base_url=_needed(settings.base_url, "base_url", settings),
             model=_needed(settings.model, "model", settings),

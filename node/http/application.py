@@ -444,9 +444,9 @@ def _single_method_route(method: str, path: str, answer: Endpoint) -> routing.Ro
 def _static_routes(routes: Sequence[Route[Any, Any]]) -> Iterator[tuple[str, str]]:
     """Method and path of the parameterless routes that no earlier route shadows."""
     for number, route in enumerate(routes):
-        earlier = (each for each in routes[:number] if each.method == route.method)
+        earlier = (one for one in routes[:number] if one.method == route.method and "{" in one.path)
         if "{" not in route.path and not any(
-            re.fullmatch(re.sub(r"{\w+}", "[^/]+", each.path), route.path) for each in earlier
+            re.fullmatch(re.sub(r"{\w+}", "[^/]+", one.path), route.path) for one in earlier
         ):
             yield route.method, route.path
 

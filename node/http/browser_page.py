@@ -7,12 +7,12 @@ other client.
 from __future__ import annotations
 
 import hashlib
-from dataclasses import dataclass
 from functools import cache
 from importlib import resources
 from importlib.resources.abc import Traversable
 from typing import Final
 
+import msgspec
 from starlette.requests import Request
 from starlette.responses import RedirectResponse, Response
 
@@ -38,8 +38,7 @@ MEDIA: Final = {
 """Media types by suffix; other files, such as licences, are not served."""
 
 
-@dataclass(frozen=True, slots=True)
-class PageFile:
+class PageFile(msgspec.Struct, frozen=True):
     """A file of the page."""
 
     body: bytes

@@ -72,8 +72,7 @@ class Reply:
     media_type: str = JSON
 
 
-@dataclass(frozen=True, slots=True)
-class Exchange(Generic[I]):
+class Exchange(msgspec.Struct, Generic[I], frozen=True):
     """The input and headers of a request, for the function that writes its response."""
 
     services: Services
@@ -81,8 +80,7 @@ class Exchange(Generic[I]):
     headers: Mapping[str, str]
 
 
-@dataclass(frozen=True, slots=True)
-class Route(Generic[I, R]):
+class Route(msgspec.Struct, Generic[I, R], frozen=True):
     """A method and a path for an operation.
 
     The input has the fields of the path and of the body, or of the query string where there is no

@@ -9,7 +9,6 @@ proposal is an entry in the log of graph operations, whether pending or decided.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import fields
 from datetime import datetime
 from functools import cache
 from typing import Any
@@ -43,7 +42,7 @@ from storage.model import id_text, iso_time
 from storage.rows.knowledge.assertions import Assertion
 from storage.rows.knowledge.claims import Claim, Contradiction
 from storage.rows.knowledge.communities import Community
-from storage.rows.knowledge.entities import Alias, Archivable, Entity
+from storage.rows.knowledge.entities import Alias, Archivable, Entity, field_names
 from storage.rows.knowledge.entity_links import EntityLink
 from storage.rows.knowledge.outlines import EntitySummary, GraphTotals, NamedLink, SlotSummary
 from storage.rows.knowledge.proposals import APPLIED, REJECTED, Proposal
@@ -51,7 +50,7 @@ from storage.rows.knowledge.proposals import APPLIED, REJECTED, Proposal
 
 def row_view(row: Any) -> dict[str, Any]:
     """The fields of a row in camelCase."""
-    return {_camel(each.name): _value(getattr(row, each.name)) for each in fields(row)}
+    return {_camel(name): _value(getattr(row, name)) for name in field_names(row)}
 
 
 @cache

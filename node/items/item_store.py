@@ -6,9 +6,10 @@ An item is a memory whose `source_id` is the key, so concurrent writers of a key
 from __future__ import annotations
 
 from collections.abc import Sequence, Sized
-from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Final, TypeAlias
+
+import msgspec
 
 from node.items.replacement import replace_items
 from node.memory.drafts import Draft, prepare
@@ -37,8 +38,7 @@ Key: TypeAlias = tuple[tuple[str, ...], str]
 """The namespace, as a path of labels, and the key within it."""
 
 
-@dataclass(frozen=True, slots=True)
-class NewItem:
+class NewItem(msgspec.Struct, frozen=True):
     """An item to put: its value as JSON text, and its lifetime in seconds.
 
     `index` are the paths of the fields that are searched, None for all texts.

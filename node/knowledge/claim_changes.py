@@ -7,8 +7,9 @@ attribute (a fact) or constraint (a rule). Its text is a memory. In payloads and
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Any, Literal, TypeAlias
+
+import msgspec
 
 from node.knowledge.contradiction import contradiction_risk, is_likely_supersession
 from node.knowledge.entity_changes import EntityType
@@ -93,8 +94,7 @@ class CreatePolicy(Payload, kw_only=True):
         return self.content
 
 
-@dataclass(frozen=True, slots=True)
-class _FilledSlot:
+class _FilledSlot(msgspec.Struct, frozen=True):
     """A slot with its loaded `versions`: the newest one first, and all active ones."""
 
     entity: Entity

@@ -8,9 +8,11 @@ aspects) and assertions (what a speaker said about it) are memories.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import timedelta
 from typing import Final, Self
+
+import msgspec
 
 from node.memory.memory_context import MemoryContext
 from storage.errors import NotFound
@@ -35,8 +37,7 @@ MAX_NOTES: Final = 80
 """Maximum proposals, and maximum assertions."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class SubgraphLimits:
+class SubgraphLimits(msgspec.Struct, frozen=True, kw_only=True):
     """Limits and filters of a visualisation."""
 
     entities: int
@@ -53,8 +54,7 @@ class SubgraphLimits:
     """If set, the id of the only entity to draw."""
 
 
-@dataclass(frozen=True, slots=True)
-class Constellation:
+class Constellation(msgspec.Struct, frozen=True):
     """A subgraph to draw: entities with their aspects, claims, mutual links and assertions."""
 
     entities: Sequence[DrawnEntity]
@@ -67,8 +67,7 @@ class Constellation:
     counts: ProposalCounts
 
 
-@dataclass(frozen=True, slots=True)
-class GraphViewer:
+class GraphViewer(msgspec.Struct, frozen=True):
     """A viewing agent, and the agents whose graphs are shared with it."""
 
     reader: Reader
@@ -137,8 +136,7 @@ async def draw(
     return await context.db.read(snapshot)
 
 
-@dataclass(frozen=True, slots=True)
-class Network:
+class Network(msgspec.Struct, frozen=True):
     """The most important entities, and the strongest links between them."""
 
     entities: Sequence[NetworkEntity]

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Final, Literal
+
+import msgspec
 
 NEGATIONS: Final = frozenset(
     ["not", "no", "never", "cannot", "cant", "doesnt", "dont", "isnt", "wasnt", "wont", "without"]
@@ -38,8 +39,7 @@ _OTHERS: Final = re.compile(r"[^a-z0-9\s]")
 _OTHERS_OR_DASH: Final = re.compile(r"[^a-z0-9\s-]")
 
 
-@dataclass(frozen=True, slots=True)
-class Risk:
+class Risk(msgspec.Struct, frozen=True):
     """The result of a check; `overlap` counts the first text's words that are in the second."""
 
     overlap: int

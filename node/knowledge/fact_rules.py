@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from typing import Any, Final
+
+import msgspec
 
 from node.knowledge.entity_names import MAX_NAME, refusal_of_name, strict_key
 
@@ -29,8 +30,7 @@ _LINK: Final = re.compile(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class FoundFact:
+class FoundFact(msgspec.Struct, frozen=True):
     """An ontology operation, and the quote that it was extracted from."""
 
     operation: str

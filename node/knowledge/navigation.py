@@ -7,8 +7,9 @@ and a group is a subtopic. All functions read the graphs of one agent in one sna
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
 from typing import Concatenate, Final, ParamSpec, TypeVar
+
+import msgspec
 
 from node.knowledge.entity_names import canonical, refusal_of_name, slot_key
 from node.knowledge.ontology_change import choose_aspect
@@ -40,16 +41,14 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-@dataclass(frozen=True, slots=True)
-class Outline:
+class Outline(msgspec.Struct, frozen=True):
     """An entity with its active aspects by descending weight, and their slots."""
 
     entity: Entity
     aspects: Sequence[tuple[Aspect, Sequence[SlotSummary]]]
 
 
-@dataclass(frozen=True, slots=True)
-class ClaimPage:
+class ClaimPage(msgspec.Struct, frozen=True):
     """Claims of an aspect, and the operations that made them."""
 
     entity: Entity
@@ -58,8 +57,7 @@ class ClaimPage:
     proposals: dict[bytes, Proposal]
 
 
-@dataclass(frozen=True, slots=True)
-class ClaimRecord:
+class ClaimRecord(msgspec.Struct, frozen=True):
     """The values of one claim, with their contradictions and assertions (who stated them)."""
 
     page: ClaimPage
@@ -67,8 +65,7 @@ class ClaimRecord:
     assertions: Sequence[Assertion]
 
 
-@dataclass(frozen=True, slots=True)
-class Expansion:
+class Expansion(msgspec.Struct, frozen=True):
     """The claims of an entity that fit a token budget, and its links."""
 
     entity: Entity
@@ -79,8 +76,7 @@ class Expansion:
     """Number of claims omitted to stay within the budget."""
 
 
-@dataclass(frozen=True, slots=True)
-class HygieneReport:
+class HygieneReport(msgspec.Struct, frozen=True):
     """Possible errors in a graph."""
 
     suspicious: Sequence[tuple[EntitySummary, str]]
@@ -88,8 +84,7 @@ class HygieneReport:
     duplicates: Sequence[SameName]
 
 
-@dataclass(frozen=True, slots=True)
-class LinkRecord:
+class LinkRecord(msgspec.Struct, frozen=True):
     """A link, its changes, and the operations that made them."""
 
     link: EntityLink

@@ -8,8 +8,9 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any, Final
+
+import msgspec
 
 from node.knowledge.entity_names import GENERAL, UNKNOWN, canonical, key_form
 from node.knowledge.fact_rules import FoundFact, find_facts
@@ -34,8 +35,7 @@ REFERENCES: Final = ("artifact:", "source:")
 CLAIMS: Final = ("add_claim_value", "set_claim_value")
 
 
-@dataclass(frozen=True, slots=True)
-class Extracted:
+class Extracted(msgspec.Struct, frozen=True):
     """Facts with their source memories, and their proposals if any."""
 
     texts: int
@@ -43,8 +43,7 @@ class Extracted:
     proposed: Sequence[Proposal]
 
 
-@dataclass(frozen=True, slots=True)
-class Quoted:
+class Quoted(msgspec.Struct, frozen=True):
     """Evidence for a proposal, with the memory that contains it, if any."""
 
     memory: Memory | None
@@ -53,8 +52,7 @@ class Quoted:
     source that was not found."""
 
 
-@dataclass(frozen=True, slots=True)
-class ClaimConflict:
+class ClaimConflict(msgspec.Struct, frozen=True):
     """Pending proposals that give one claim (a named fact about an entity) different values."""
 
     entity: str
@@ -64,8 +62,7 @@ class ClaimConflict:
     values: Sequence[tuple[Proposal, str]]
 
 
-@dataclass(frozen=True, slots=True)
-class Review:
+class Review(msgspec.Struct, frozen=True):
     """Suggested merges and conflicts, for the reviewer of pending proposals."""
 
     pending: int

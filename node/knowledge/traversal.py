@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Final
 
+import msgspec
 import numpy as np
 
 from node.knowledge.entity_names import canonical, names_in
@@ -35,8 +36,7 @@ SHORTEST: Final = 2
 _SEPARATOR: Final = re.compile(r"[/\\]+")
 
 
-@dataclass(frozen=True, slots=True)
-class WalkReport:
+class WalkReport(msgspec.Struct, frozen=True):
     """The last walk of an agent, without texts and names."""
 
     at: datetime

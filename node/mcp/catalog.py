@@ -9,8 +9,9 @@ An entity of the knowledge graph has aspects (topics), which hold groups of clai
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any, Final
+
+import msgspec
 
 HEADERS: Final = {"Accept": "application/json", "MCP-Protocol-Version": "2025-11-25"}
 """Headers of the requests from `mnemesh mcp` to the node, which need no prior handshake."""
@@ -21,8 +22,7 @@ INSTRUCTIONS: Final = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class ToolDescription:
+class ToolDescription(msgspec.Struct, frozen=True):
     """A tool: its name, what it does, its arguments as JSON schema, and hints for the host."""
 
     name: str
@@ -237,8 +237,7 @@ MEMORY_URI_TEMPLATE: Final = "mnemesh://memory/{id}"
 ENTITY_URI_TEMPLATE: Final = "mnemesh://entity/{name}"
 
 
-@dataclass(frozen=True, slots=True)
-class PromptDescription:
+class PromptDescription(msgspec.Struct, frozen=True):
     """A prompt with one argument, which is put in place of `{}` in the text."""
 
     name: str

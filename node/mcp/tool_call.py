@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
+
+import msgspec
 
 from node.access.authority import Authority, Credential
 from node.operations.inputs import parse
@@ -15,8 +16,7 @@ if TYPE_CHECKING:
     from node.services import Services
 
 
-@dataclass(frozen=True, slots=True)
-class ToolAnswer:
+class ToolAnswer(msgspec.Struct, frozen=True):
     """The result of a tool, as structured fields and as readable text."""
 
     fields: Mapping[str, Any]
@@ -24,8 +24,7 @@ class ToolAnswer:
     failed: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class ToolCall:
+class ToolCall(msgspec.Struct, frozen=True):
     """One tool call: the caller's credential, and the agent named in the URL, if any."""
 
     services: Services

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Final
 
+import msgspec
 import trio
 
 from node.memory.memory_context import MemoryContext
@@ -28,8 +28,7 @@ CHECK_S: Final = 2.0
 """Maximum seconds between checks that the reader of a waiting feed still has access."""
 
 
-@dataclass(frozen=True, slots=True)
-class DeliveredMemory:
+class DeliveredMemory(msgspec.Struct, frozen=True):
     """A memory with the number of its delivery."""
 
     seq: int

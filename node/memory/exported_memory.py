@@ -8,9 +8,10 @@ file could contain that of another agent's memory.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from hashlib import blake2b
 from typing import Final
+
+import msgspec
 
 from storage.errors import MnemeshError, ScopeErased, Tombstoned
 from storage.local_node import LocalNode
@@ -32,8 +33,7 @@ from storage.rows.scopes import ScopeKey
 _PERSON: Final = b"mnemesh/copy/v1"
 
 
-@dataclass(frozen=True, slots=True)
-class ExportedMemory:
+class ExportedMemory(msgspec.Struct, frozen=True):
     """The memory that a draft is an imported copy of, as its export describes it.
 
     `epochs` are its agent and its project, each with the epoch that it was written under: a

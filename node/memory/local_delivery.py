@@ -8,9 +8,9 @@ the memory; subscribers are notified afterwards and read the rows.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from weakref import WeakValueDictionary
 
+import msgspec
 import trio
 
 from gossip.cores.affinity import Quantised, cos_ppm, from_q8, quantise
@@ -24,8 +24,7 @@ from storage.rows import deliveries
 from storage.rows.memories import StoredMemory
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class Announced:
+class Announced(msgspec.Struct, frozen=True, eq=False):
     """A stored memory, the id of its announcement, and its int8 vector.
 
     A new text of a known memory is delivered again.
@@ -37,8 +36,7 @@ class Announced:
     has_new_text: bool = False
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class LocalAgent:
+class LocalAgent(msgspec.Struct, frozen=True, eq=False):
     """The interest vector and the read rights of an agent of this node."""
 
     interests: Quantised

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import TypeAlias, TypeGuard
 
+import msgspec
 import numpy as np
 import trio
 from numpy.typing import NDArray
@@ -43,8 +44,7 @@ MAX_CONFLICTS = 4
 """Maximum insert attempts per draft: it can conflict by source, by idempotency key and by text."""
 
 
-@dataclass(frozen=True, slots=True)
-class RememberResult:
+class RememberResult(msgspec.Struct, frozen=True):
     """The stored row; `deduped` if the memory already existed and nothing was inserted.
 
     `merged` are the fields that the call changed in it.

@@ -56,8 +56,7 @@ SAME_TEXT: Final = 0.9999
 _Work: TypeAlias = Callable[[], Awaitable[None]]
 
 
-@dataclass(frozen=True, slots=True)
-class Stage:
+class Stage(msgspec.Struct, frozen=True):
     """One step of a recall."""
 
     name: str

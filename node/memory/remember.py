@@ -10,12 +10,13 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import datetime
 from functools import partial
 from hashlib import sha256
 from typing import Any, Final
 
+import msgspec
 import numpy as np
 import trio
 
@@ -197,8 +198,7 @@ async def remember_batch(context: MemoryContext, drafts: Sequence[Draft]) -> lis
     return [outcomes[position] for position in range(len(drafts))]
 
 
-@dataclass(frozen=True, slots=True)
-class Chunked:
+class Chunked(msgspec.Struct, frozen=True):
     """The parts of a long text in their order; `deduped` when they existed already."""
 
     group_id: str
@@ -267,8 +267,7 @@ async def _remember_whole(
     return tuple(results)
 
 
-@dataclass(frozen=True, slots=True)
-class Turn:
+class Turn(msgspec.Struct, frozen=True):
     """One message of a conversation; a blank text takes a position, but is not stored."""
 
     who: str
@@ -277,8 +276,7 @@ class Turn:
     created_at: datetime | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class Conversation:
+class Conversation(msgspec.Struct, frozen=True):
     """The stored turns in their order; `deduped` when all existed already.
 
     The next turn of the `sequence` gets `next_position`.

@@ -5,7 +5,7 @@ A certified removal of everything is an erasure, which works on a removed agent 
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+import msgspec
 
 from node.agent_directory import DEFAULT_AGENT
 from node.memory.forget import forget_all
@@ -17,8 +17,7 @@ from storage.rows.knowledge import graphs
 from storage.rows.scopes import drop_epochs
 
 
-@dataclass(frozen=True, slots=True)
-class RemovedAgent:
+class RemovedAgent(msgspec.Struct, frozen=True):
     """Numbers of the agent's memories that were archived or forgotten."""
 
     archived: int = 0

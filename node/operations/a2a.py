@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Annotated, Any, Final, TypeAlias
 
+import msgspec
 from pydantic import Field
 
 from node.access.refusals import AccessDenied
@@ -75,8 +76,7 @@ class TaskListInput(Input):
     limit: Annotated[int, clamped(50, 1, 100)] = 50
 
 
-@dataclass(frozen=True, slots=True)
-class TaskPage:
+class TaskPage(msgspec.Struct, frozen=True):
     """Tasks, most recently updated first, their total count, and the next page's cursor."""
 
     rows: list[StoredTask]

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Annotated, Final, Literal, TypeAlias
 
+import msgspec
 from pydantic import BeforeValidator, Field
 
 from gossip.gossip_context import MemberView
@@ -84,8 +85,7 @@ class AuditInput(Input):
     repair: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class OwnIdentity:
+class OwnIdentity(msgspec.Struct, frozen=True):
     """What other nodes need to admit this one; `fingerprint` is SHA-256 of the certificate."""
 
     node_id: NodeId
@@ -110,8 +110,7 @@ async def identity(call: Call, given: Nothing) -> OwnIdentity:
     )
 
 
-@dataclass(frozen=True, slots=True)
-class MeshMembers:
+class MeshMembers(msgspec.Struct, frozen=True):
     """The other nodes, and why memories are not exchanged with some."""
 
     members: list[MemberView]

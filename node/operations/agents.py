@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
 from typing import Annotated, Any, ClassVar, Final, Literal
 
+import msgspec
 import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from pydantic import Field
@@ -81,8 +82,7 @@ class RemovalInput(AgentName):
     purge: Flag = False
 
 
-@dataclass(frozen=True, slots=True)
-class SavedAgent:
+class SavedAgent(msgspec.Struct, frozen=True):
     """The stored agent; `created` when it is new."""
 
     agent: AgentProfile
@@ -116,8 +116,7 @@ class AdoptInput(Input):
     memories: Annotated[list[dict[str, Any]], Field(max_length=MAX_MOVED)] | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class TakenAgent:
+class TakenAgent(msgspec.Struct, frozen=True):
     """The adopted agent (None if only memories were stored), and counts of its memories."""
 
     agent: AgentProfile | None

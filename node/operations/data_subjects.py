@@ -13,6 +13,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Annotated, Any, ClassVar, Final, Generic, TypeVar
 
+import msgspec
 from pydantic import Field
 
 from erasure.requests import ErasureStatus, requester_of
@@ -122,8 +123,7 @@ class EraseSelectionInput(RequestInput):
     )
 
 
-@dataclass(frozen=True, slots=True)
-class SubjectAnswer(Generic[F]):
+class SubjectAnswer(msgspec.Struct, Generic[F], frozen=True):
     """What one node has about the person, and the members that can have more."""
 
     node_id: NodeId

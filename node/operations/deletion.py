@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Annotated, Any, ClassVar, Final, TypeAlias
 
+import msgspec
 from pydantic import Field
 
 from node.access.authority import authorize
@@ -59,8 +60,7 @@ class DeletionInput(Input):
     reason: Annotated[StorableText, Field(max_length=1024)] | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class DeletionResult:
+class DeletionResult(msgspec.Struct, frozen=True):
     """Ids deleted by this call (`done`) or earlier (`already`); a legal hold keeps `held`."""
 
     done: tuple[MemoryId, ...]
@@ -68,8 +68,7 @@ class DeletionResult:
     held: tuple[MemoryId, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class MatchCount:
+class MatchCount(msgspec.Struct, frozen=True):
     """The number of deleted memories, or in a dry run that of the matches, up to MAX_COUNT."""
 
     count: int

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Annotated, Any, Final, TypeAlias
 
+import msgspec
 import trio
 from pydantic import Field
 
@@ -139,16 +140,14 @@ class OpeningInput(ErasureId):
     memory_id: Id  # to get its inclusion proof (opening) in the certificate
 
 
-@dataclass(frozen=True, slots=True)
-class ErasurePage:
+class ErasurePage(msgspec.Struct, frozen=True):
     """Erasures, newest first, and the cursor of the next page if there may be one."""
 
     rows: list[dict[str, Any]]
     cursor: str | None
 
 
-@dataclass(frozen=True, slots=True)
-class Reopened:
+class Reopened(msgspec.Struct, frozen=True):
     """A reopened scope and its new epoch."""
 
     scope: Scope

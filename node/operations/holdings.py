@@ -8,6 +8,8 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Final
 
+import msgspec
+
 from erasure.erasure_context import State
 from erasure.tier_registry import check_catalog, has_rows, scope_counts
 from node.operations.agents import AgentName
@@ -49,8 +51,7 @@ class HeldRecords:
     erasures: Sequence[AgentErasure] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class AgentHoldings:
+class AgentHoldings(msgspec.Struct, frozen=True):
     """The report about an agent."""
 
     name: str  # as asked for, if no agent of this node has the id

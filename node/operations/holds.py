@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Annotated, Any, ClassVar, Final
 
+import msgspec
 from pydantic import Field
 
 from erasure import legal_holds
@@ -69,8 +70,7 @@ class HoldListInput(Input):
     limit: Annotated[int, clamped(50, 1, 200)] = 50
 
 
-@dataclass(frozen=True, slots=True)
-class HoldPage:
+class HoldPage(msgspec.Struct, frozen=True):
     """Holds, newest first, and the cursor of the next page if there may be one."""
 
     rows: Sequence[Hold]
@@ -135,8 +135,7 @@ class RestrictionListInput(Input):
     limit: Annotated[int, clamped(200, 1, 1_000)] = 200
 
 
-@dataclass(frozen=True, slots=True)
-class RestrictionPage:
+class RestrictionPage(msgspec.Struct, frozen=True):
     """Restricted memories in id order, and the cursor of the next page if there may be one."""
 
     rows: Sequence[RestrictedMemory]

@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Annotated, Concatenate, Final, Literal, ParamSpec, TypeAlias
 
+import msgspec
 from pydantic import Field
 
 from node.access.tokens import Permission
@@ -217,8 +218,7 @@ async def read_graph(
     return await navigation.read_graph(call.services.memory, agent, work, *args, **kwargs)
 
 
-@dataclass(frozen=True, slots=True)
-class LastWalk:
+class LastWalk(msgspec.Struct, frozen=True):
     """A graph traversal, and those of its start entities that still exist."""
 
     report: WalkReport

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Annotated, Final
 
+import msgspec
 import trio
 from pydantic import Field
 
@@ -53,8 +54,7 @@ class LogInput(Input):
     log_id: Annotated[str, Field(min_length=64, max_length=64), described(pattern="^[0-9a-f]{64}$")]
 
 
-@dataclass(frozen=True, slots=True)
-class Consistency:
+class Consistency(msgspec.Struct, frozen=True):
     """A proof that the first `old` entries of a ledger are the same in both sizes."""
 
     old: int
@@ -62,8 +62,7 @@ class Consistency:
     path: Sequence[bytes]
 
 
-@dataclass(frozen=True, slots=True)
-class LedgerReport:
+class LedgerReport(msgspec.Struct, frozen=True):
     """The result of a check of the whole ledger."""
 
     log_id: str

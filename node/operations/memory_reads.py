@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 from typing import Annotated, Final, TypeAlias
 
+import msgspec
 from pydantic import Field
 
 from node.access.tokens import Permission
@@ -129,8 +130,7 @@ async def get(call: Call, given: GetInput) -> Memory:
     return await reads.get(call.services.memory, call.reader(given.agent_id), given.id)
 
 
-@dataclass(frozen=True, slots=True)
-class FoundMemories:
+class FoundMemories(msgspec.Struct, frozen=True):
     """Memories in the order of the ids in the request, and the ids that were not found."""
 
     rows: list[Memory]
@@ -146,8 +146,7 @@ async def get_many(call: Call, given: GetManyInput) -> FoundMemories:
     )
 
 
-@dataclass(frozen=True, slots=True)
-class HistoryPage:
+class HistoryPage(msgspec.Struct, frozen=True):
     """Events of a memory, oldest first; `more` when others follow."""
 
     memory_id: MemoryId
@@ -168,8 +167,7 @@ async def history(call: Call, given: HistoryInput) -> HistoryPage:
     return HistoryPage(given.id, events, more)
 
 
-@dataclass(frozen=True, slots=True)
-class MemoryPage:
+class MemoryPage(msgspec.Struct, frozen=True):
     """Memories, and the sort key for the next page; None on the last page."""
 
     rows: list[Memory]
@@ -205,8 +203,7 @@ class CopiesInput(Input):
     id: Id
 
 
-@dataclass(frozen=True, slots=True)
-class MemoryCopies:
+class MemoryCopies(msgspec.Struct, frozen=True):
     """The holders of a memory and its newest 200 deliveries; `more` when older ones exist."""
 
     holders: list[Holder]

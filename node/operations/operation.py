@@ -10,11 +10,12 @@ from bisect import bisect_left
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from difflib import get_close_matches
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
+import msgspec
 import trio
 from prometheus_client import Histogram
 
@@ -37,8 +38,7 @@ PRIORITY: Final = "recall"
 """The operation for which background work pauses."""
 
 
-@dataclass(frozen=True, slots=True)
-class Operation(Generic[I, R]):
+class Operation(msgspec.Struct, Generic[I, R], frozen=True):
     """An operation with its access rules; its summary comes from the handler's docstring."""
 
     name: str
@@ -62,8 +62,7 @@ class Operation(Generic[I, R]):
         return (self.handler.__doc__ or "").strip().splitlines()[0].rstrip(".")
 
 
-@dataclass(frozen=True, slots=True)
-class Call:
+class Call(msgspec.Struct, frozen=True):
     """One call of an operation: its caller and the services of the node.
 
     Handlers look agents and projects up with `agent`, `reader` and `project` only, which check

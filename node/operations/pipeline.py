@@ -6,6 +6,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Annotated, Final
 
+import msgspec
+
 from node.access.tokens import Permission
 from node.operations.inputs import Flag, Id, Input, Name, Nothing, clamped
 from node.operations.operation import Call, Operation
@@ -36,8 +38,7 @@ class SettleInput(Input):
     agent_id: Name | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class PipelineState:
+class PipelineState(msgspec.Struct, frozen=True):
     """The queue, and the newest jobs that failed permanently."""
 
     enabled: bool

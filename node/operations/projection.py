@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Annotated, Final, Literal
 
+import msgspec
 from pydantic import BeforeValidator, Field
 
 from node.access.tokens import Permission
@@ -41,8 +42,7 @@ class MapInput(OwnFilters):
     offset: Annotated[int, clamped(0, 0, 100_000)] = 0
 
 
-@dataclass(frozen=True, slots=True)
-class MapPage:
+class MapPage(msgspec.Struct, frozen=True):
     """A map, the indexes of its memories on this page, and their labels."""
 
     made: MemoryMap

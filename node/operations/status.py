@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
+import msgspec
 import trio
 from prometheus_client import generate_latest
 
@@ -32,24 +33,21 @@ class MetricsInput(Input):
     name: Names = ()
 
 
-@dataclass(frozen=True, slots=True)
-class Caller:
+class Caller(msgspec.Struct, frozen=True):
     """The credential of the caller, and the current `auth.mode`."""
 
     credential: Credential
     mode: str
 
 
-@dataclass(frozen=True, slots=True)
-class ApiFacts:
+class ApiFacts(msgspec.Struct, frozen=True):
     """The API version and the vector dimension."""
 
     version: str
     dimension: int
 
 
-@dataclass(frozen=True, slots=True)
-class NodeStatus:
+class NodeStatus(msgspec.Struct, frozen=True):
     """The status page; `resident` and `ceiling` count memories in the in-memory index."""
 
     node_id: NodeId

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Annotated, Any, ClassVar, Final
 
+import msgspec
 from pydantic import Field
 
 from erasure import bundle, requests
@@ -99,16 +100,14 @@ class ChangeRequestInput(RequestNumber):
     refusal_ground: Annotated[str, described(enum=sorted(REFUSALS))] | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class RequestPage:
+class RequestPage(msgspec.Struct, frozen=True):
     """Requests, newest first, and the cursor of the next page if there may be one."""
 
     rows: Sequence[SubjectRequest]
     cursor: int | None
 
 
-@dataclass(frozen=True, slots=True)
-class RequestFile:
+class RequestFile(msgspec.Struct, frozen=True):
     """A request with the erasures that were made for it."""
 
     request: SubjectRequest

@@ -9,6 +9,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Annotated, Any, Final
 
+import msgspec
+
 from node.access.tokens import Permission
 from node.operations.inputs import Flag, Input, Name, Nothing, Timestamp, clamped
 from node.operations.operation import Call, Operation
@@ -39,8 +41,7 @@ class RecallLogInput(Input):
     offset: Annotated[int, clamped(0, 0, 1_000_000)] = 0
 
 
-@dataclass(frozen=True, slots=True)
-class RecallPage:
+class RecallPage(msgspec.Struct, frozen=True):
     """Logged recalls, with labels (previews) for the hits that their agents may still read."""
 
     enabled: bool

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Annotated, Final, Literal, TypeAlias
 
+import msgspec
 from pydantic import BeforeValidator, Field
 
 from node.access.tokens import Permission
@@ -155,8 +156,7 @@ class WatchInput(Input):
     after: SequenceNumber = None
 
 
-@dataclass(frozen=True, slots=True)
-class ExportedPage:
+class ExportedPage(msgspec.Struct, frozen=True):
     """Memories, with their source digests where known."""
 
     rows: list[Memory]
@@ -188,8 +188,7 @@ async def import_lines(call: Call, given: ImportInput) -> Mapping[int, Outcome]:
     return outcomes
 
 
-@dataclass(frozen=True, slots=True)
-class CheckedImport:
+class CheckedImport(msgspec.Struct, frozen=True):
     """The outcomes that an import would have, and the resulting (memories, bytes) under quotas."""
 
     outcomes: list[Outcome]

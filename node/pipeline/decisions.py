@@ -6,8 +6,9 @@ A reviewer lists them, then supersedes or keeps the earlier memory.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+import msgspec
 import trio
 
 from node.memory.memory_context import MemoryContext
@@ -21,8 +22,7 @@ from storage.rows.maintenance import memory_jobs
 from storage.rows.maintenance.memory_jobs import DecisionRow
 
 
-@dataclass(frozen=True, slots=True)
-class DecisionWithMemories:
+class DecisionWithMemories(msgspec.Struct, frozen=True):
     """A decision with the memories that it is about."""
 
     row: DecisionRow

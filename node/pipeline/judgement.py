@@ -7,8 +7,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Final, Literal
+
+import msgspec
 
 from node.knowledge.contradiction import NEGATIONS, contradiction_risk, is_likely_supersession
 from storage.item_values import ITEM
@@ -26,8 +27,7 @@ _NUMBER: Final = re.compile(r"\d+(?:[.,:]\d+)*")
 _WORD: Final = re.compile(r"[^\W\d]+")
 
 
-@dataclass(frozen=True, slots=True)
-class Judgement:
+class Judgement(msgspec.Struct, frozen=True):
     """A decision about a new memory, with the earlier one that it is about."""
 
     action: Literal["add", "none", "update", "contradiction"]

@@ -7,9 +7,10 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 
+import msgspec
 import numpy as np
 import trio
 
@@ -22,8 +23,7 @@ from storage.errors import MnemeshError
 from storage.model import MemoryId, NodeId, Resident
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class MeshRanking:
+class MeshRanking(msgspec.Struct, frozen=True, eq=False):
     """The local and remote hits of one mesh recall, merged and scored."""
 
     own: Mapping[MemoryId, RecallHit]

@@ -38,8 +38,7 @@ MAX_REPORTED: Final = 100_000
 """Maximum memories in a report."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Conditions:
+class Conditions(msgspec.Struct, frozen=True, kw_only=True):
     """Search conditions for a person; a memory that matches any of them is found."""
 
     who: Sequence[str]  # speakers
@@ -72,8 +71,7 @@ class SubjectHoldings:
     other_projects: int = 0  # as in `SubjectPage`
 
 
-@dataclass(frozen=True, slots=True)
-class SubjectFinder:
+class SubjectFinder(msgspec.Struct, frozen=True):
     """Data subject searches on this node. `retention` returns the retention periods."""
 
     memory: MemoryContext

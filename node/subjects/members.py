@@ -7,7 +7,6 @@ claim another node's memory as its own.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
 from itertools import pairwise
@@ -31,8 +30,7 @@ T = TypeVar("T", SubjectPage, SubjectHoldings)
 UNREADABLE: Final = "its answer is not valid"
 
 
-@dataclass(frozen=True, slots=True)
-class Officer:
+class Officer(msgspec.Struct, frozen=True):
     """A compliance officer who queries members: the credential's pseudonym and project, if any."""
 
     mesh: GossipContext

@@ -15,6 +15,8 @@ from datetime import datetime
 from pathlib import Path
 from typing import Final
 
+import msgspec
+
 from node.embed.embedder import Embedder
 from storage.errors import Conflict, StartRefused
 from storage.model import MemoryId
@@ -64,8 +66,7 @@ class Estimate:
         return self.free_bytes is None or self.bytes <= self.free_bytes
 
 
-@dataclass(frozen=True, slots=True)
-class Step:
+class Step(msgspec.Struct, frozen=True):
     """The progress of a run, in memories."""
 
     done: int

@@ -13,6 +13,7 @@ from dataclasses import asdict, dataclass, field
 from datetime import datetime, timedelta
 from typing import Final
 
+import msgspec
 import trio
 
 from node.config.load import Config
@@ -172,8 +173,7 @@ def next_run(
     return tick
 
 
-@dataclass(frozen=True, slots=True)
-class StepState:
+class StepState(msgspec.Struct, frozen=True):
     """The backlog of a step: expired rows, and how many of them are still retained."""
 
     step: str

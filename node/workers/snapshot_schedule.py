@@ -16,6 +16,7 @@ from datetime import datetime
 from functools import partial
 from typing import Final
 
+import msgspec
 import trio
 
 from node.memory.residency import Residency
@@ -60,8 +61,7 @@ PAGE: Final = 2_000
 """Changed rows read per batch at startup."""
 
 
-@dataclass(frozen=True, slots=True)
-class GraphLoadResult:
+class GraphLoadResult(msgspec.Struct, frozen=True):
     """How the graph was filled."""
 
     residents: int

@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
@@ -45,8 +46,7 @@ class FastQuery:
     is_removed: Callable[[bytes], bool] | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class FastHits:
+class FastHits(msgspec.Struct, frozen=True):
     """The hits of several vectors in one sequence, best first; vector i has offsets[i : i + 2].
 
     `values` are the cached bytes of the hits; where None, `missing` has the record by position.

@@ -33,8 +33,7 @@ class InsertReport:
     """The hnswlib label of each memory that was written, by its id; see `ResidentLookup`."""
 
 
-@dataclass(frozen=True, slots=True)
-class PurgeReport:
+class PurgeReport(msgspec.Struct, frozen=True):
     """Where a purge found the vectors of each id."""
 
     mode: str
@@ -45,8 +44,7 @@ class PurgeReport:
     """Int8 vectors by id, 0 or 1."""
 
 
-@dataclass(frozen=True, slots=True)
-class LimitsReport:
+class LimitsReport(msgspec.Struct, frozen=True):
     """Names of the changed settings that were applied and refused, and the ids evicted."""
 
     applied: frozenset[str]
@@ -54,8 +52,7 @@ class LimitsReport:
     evicted: tuple[bytes, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class HotStats:
+class HotStats(msgspec.Struct, frozen=True):
     """Current counts, and totals since the start."""
 
     resident: int

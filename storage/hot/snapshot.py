@@ -27,6 +27,7 @@ from itertools import accumulate
 from pathlib import Path
 from typing import Any, BinaryIO, Final
 
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
@@ -115,8 +116,7 @@ class SnapshotOwner:
     schema: int
 
 
-@dataclass(frozen=True, slots=True)
-class SnapshotReport:
+class SnapshotReport(msgspec.Struct, frozen=True):
     """Counts of a written snapshot; `size` in bytes."""
 
     residents: int

@@ -76,8 +76,7 @@ class Card:
     """Display name, not unique."""
 
 
-@dataclass(frozen=True, slots=True)
-class NodeEntry:
+class NodeEntry(Struct, frozen=True):
     """A member node of a project; `domain` is its operator."""
 
     node_id: NodeId

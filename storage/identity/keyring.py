@@ -16,10 +16,10 @@ import os
 import secrets
 import stat
 from collections.abc import Iterable
-from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
+import msgspec
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, InvalidTag
 from cryptography.hazmat.primitives import serialization
@@ -43,8 +43,7 @@ MAX_KEY_FILE = 16 * 1024  # bytes
 MAX_INVITATION = 2 << 20  # bytes
 
 
-@dataclass(frozen=True, slots=True)
-class NodeIdentity:
+class NodeIdentity(msgspec.Struct, frozen=True):
     """The node's key and certificate; `repr` omits the private key."""
 
     node_id: NodeId

@@ -21,8 +21,9 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from pathlib import Path
+
+import msgspec
 
 from storage.durable_files import sync_folder
 from storage.errors import StartRefused
@@ -63,8 +64,7 @@ CREATE DATABASE {DATABASE} OWNER {ROLE};
 """Run in template1, so that every database has pgvector; one statement a line."""
 
 
-@dataclass(frozen=True, slots=True)
-class ServerFolder:
+class ServerFolder(msgspec.Struct, frozen=True):
     """A folder as the server addresses it: `name` is its path or an inherited descriptor."""
 
     path: Path

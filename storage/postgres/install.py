@@ -18,9 +18,10 @@ import shutil
 import subprocess
 import tempfile
 import time
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+
+import msgspec
 
 from storage.errors import StartRefused
 
@@ -43,8 +44,7 @@ LOCKED = (1, 10)
 """Exit codes of useradd when it cannot lock the files of users and groups."""
 
 
-@dataclass(frozen=True, slots=True)
-class Account:
+class Account(msgspec.Struct, frozen=True):
     """The account of the server; `foreign` when it is not the node's user."""
 
     uid: int

@@ -19,11 +19,11 @@ import sys
 import tempfile
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
 import asyncpg
+import msgspec
 import trio
 
 from storage.errors import StartRefused
@@ -58,8 +58,7 @@ CREATE TABLE IF NOT EXISTS public.schema_migrations (
 Progress = Callable[[str], None]
 
 
-@dataclass(frozen=True, slots=True)
-class Migration:
+class Migration(msgspec.Struct, frozen=True):
     """A migration file."""
 
     version: int
@@ -68,8 +67,7 @@ class Migration:
     checksum: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class Applied:
+class Applied(msgspec.Struct, frozen=True):
     """A row of `schema_migrations`."""
 
     version: int

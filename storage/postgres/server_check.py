@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
 
 import asyncpg
+import msgspec
 
 from storage.errors import StartRefused
 
@@ -28,8 +28,7 @@ LEFT JOIN pg_catalog.pg_namespace AS n ON n.oid = e.extnamespace
 """
 
 
-@dataclass(frozen=True, slots=True)
-class ServerFacts:
+class ServerFacts(msgspec.Struct, frozen=True):
     """Versions and rights: `version` as in server_version_num, `vector_*` None without pgvector."""
 
     version: int

@@ -15,7 +15,6 @@ graph is the in-memory HNSW index.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from types import MappingProxyType
 from typing import Final
@@ -36,8 +35,7 @@ RECOMPUTE_BATCH: Final = 50
 """Clusters that are recomputed in one transaction."""
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class Cluster:
+class Cluster(msgspec.Struct, frozen=True, eq=False):
     """A cluster; `centroid` is the mean of its members, float32 of shape (dim,), not normalised.
 
     `project_id` is None for the group of memories that are not shared; it has no summaries.
@@ -60,8 +58,7 @@ class ClusterMember(msgspec.Struct, frozen=True, eq=False, gc=False):
     cluster_id: int | None = None
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class ClusterSummary:
+class ClusterSummary(msgspec.Struct, frozen=True, eq=False):
     """A summary for the interest profile; `mass` is the number of members plus their recalls."""
 
     memory_id: MemoryId

@@ -11,6 +11,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
@@ -27,8 +28,7 @@ NEAREST = 50
 """Nearest memories that are returned for each text of `SubjectTraces.near`."""
 
 
-@dataclass(frozen=True, slots=True)
-class SubjectTraces:
+class SubjectTraces(msgspec.Struct, frozen=True):
     """Search conditions for a person; a memory that matches any of them is found."""
 
     who: Sequence[str] = ()  # speakers; exact match, case-insensitive
@@ -38,8 +38,7 @@ class SubjectTraces:
     metadata: str | None = None  # conditions of `storage/metadata.py`
 
 
-@dataclass(frozen=True, slots=True)
-class SearchedPart:
+class SearchedPart(msgspec.Struct, frozen=True):
     """The part of a node's memories and logged questions that a search covers; None: all."""
 
     agent: AgentId | None = None

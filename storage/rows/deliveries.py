@@ -6,8 +6,9 @@ A diff is one signed version of a memory.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import datetime
+
+import msgspec
 
 from storage.model import AgentId, Hlc, Holder, Memory, MemoryId, NodeId, ProjectId, Reader
 from storage.postgres.pool import Tx
@@ -17,8 +18,7 @@ from storage.rows import memories
 SQL = load("deliveries")
 
 
-@dataclass(frozen=True, slots=True)
-class RecordedDelivery:
+class RecordedDelivery(msgspec.Struct, frozen=True):
     """A copy that was sent, or the answer to it."""
 
     diff_id: bytes | None

@@ -7,9 +7,10 @@ energy from a budget that the origin signed. `hlc` is a timestamp of the hybrid 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from typing import NamedTuple
+
+import msgspec
 
 from storage.model import AgentId, Handle, Hlc, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Tx
@@ -20,8 +21,7 @@ START = (0, b"")
 """The cursor before the first diff."""
 
 
-@dataclass(frozen=True, slots=True)
-class DiffRow:
+class DiffRow(msgspec.Struct, frozen=True):
     """A signed diff with the columns that queries need; `q8` is the vector in 8-bit integers."""
 
     diff_id: bytes
@@ -41,8 +41,7 @@ class DiffRow:
     drop_after: datetime
 
 
-@dataclass(frozen=True, slots=True)
-class SignedDiff:
+class SignedDiff(msgspec.Struct, frozen=True):
     """A stored diff as it is sent to a peer."""
 
     diff_id: bytes
@@ -70,8 +69,7 @@ class DiffSummary(NamedTuple):
     kind: str
 
 
-@dataclass(frozen=True, slots=True)
-class SeenRow:
+class SeenRow(msgspec.Struct, frozen=True):
     """The state of one walk at this node; energies in thousandths."""
 
     diff_id: bytes

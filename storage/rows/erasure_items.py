@@ -7,9 +7,10 @@ is a table, file or cache with records (`erasure/tier_registry.py`).
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from operator import attrgetter
 from typing import Final, NamedTuple
+
+import msgspec
 
 from storage.model import MemoryId
 from storage.postgres.pool import Tx
@@ -45,8 +46,7 @@ class LeafBatch(NamedTuple):
     removed: bool
 
 
-@dataclass(frozen=True, slots=True)
-class HeldMemory:
+class HeldMemory(msgspec.Struct, frozen=True):
     """A memory that an erasure left under a legal hold; `hold_id` is None after its release."""
 
     id: MemoryId

@@ -15,6 +15,8 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
+import msgspec
+
 from storage.model import AgentId, Handle, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
@@ -57,8 +59,7 @@ class ErasureRow:
     closed_epoch: int
 
 
-@dataclass(frozen=True, slots=True)
-class ErasureState:
+class ErasureState(msgspec.Struct, frozen=True):
     """The state of an erasure, and whether this node started it."""
 
     erasure_id: str
@@ -66,8 +67,7 @@ class ErasureState:
     role: str
 
 
-@dataclass(frozen=True, slots=True)
-class ErasureIntent:
+class ErasureIntent(msgspec.Struct, frozen=True):
     """The columns of a new erasure."""
 
     erasure_id: str
@@ -88,8 +88,7 @@ class ErasureIntent:
     name_until: datetime | None = None  # retention deletes the name after it
 
 
-@dataclass(frozen=True, slots=True)
-class RecipientRow:
+class RecipientRow(msgspec.Struct, frozen=True):
     """A node that an erasure is sent to, and its answer."""
 
     node_id: NodeId
@@ -99,8 +98,7 @@ class RecipientRow:
     settled_at: datetime | None
 
 
-@dataclass(frozen=True, slots=True)
-class DocumentRow:
+class DocumentRow(msgspec.Struct, frozen=True):
     """A signed document; `sha256` is the digest of its payload."""
 
     sha256: bytes

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import datetime
+
+import msgspec
 
 from storage.model import AgentId, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Tx
@@ -15,8 +16,7 @@ MAX_HOLDS = 1_000
 """Most legal holds in a report."""
 
 
-@dataclass(frozen=True, slots=True)
-class MemoryCount:
+class MemoryCount(msgspec.Struct, frozen=True):
     """The number of memories with the same agent, kind, visibility, project and state."""
 
     agent_id: AgentId
@@ -30,8 +30,7 @@ class MemoryCount:
     expiring: int  # how many have an expiry time
 
 
-@dataclass(frozen=True, slots=True)
-class PeerCopies:
+class PeerCopies(msgspec.Struct, frozen=True):
     """Memories at a peer, as far as this node knows."""
 
     peer_id: NodeId
@@ -39,8 +38,7 @@ class PeerCopies:
     possible: int  # sent, without an answer
 
 
-@dataclass(frozen=True, slots=True)
-class LegalHold:
+class LegalHold(msgspec.Struct, frozen=True):
     """An open legal hold that covers some of the memories."""
 
     hold_id: int
@@ -50,8 +48,7 @@ class LegalHold:
     covers: str  # agent, project or memory
 
 
-@dataclass(frozen=True, slots=True)
-class Inventory:
+class Inventory(msgspec.Struct, frozen=True):
     """The inventory of a set of memories: counts, copies at peers and legal holds."""
 
     groups: Sequence[MemoryCount] = ()

@@ -5,8 +5,9 @@ A token's scope is the agent or project that it is valid for.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from datetime import datetime
+
+import msgspec
 
 from storage.model import ScopeKind
 from storage.postgres.pool import Tx
@@ -15,8 +16,7 @@ from storage.postgres.queries import load
 SQL = load("issued_tokens")
 
 
-@dataclass(frozen=True, slots=True)
-class IssuedToken:
+class IssuedToken(msgspec.Struct, frozen=True):
     """A token as it was issued; `scope` names its agent or project."""
 
     id: str

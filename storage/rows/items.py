@@ -11,10 +11,10 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
+import msgspec
 import numpy as np
 import trio
 from numpy.typing import NDArray
@@ -34,8 +34,7 @@ _LAST: Final = "\U0010ffff" * (MAX_NAMESPACE + 1)
 """Sorts after all namespaces."""
 
 
-@dataclass(frozen=True, slots=True)
-class FoundItem:
+class FoundItem(msgspec.Struct, frozen=True):
     """The memory of an item; `score` is its cosine to the question, None without one."""
 
     memory: Memory
@@ -120,8 +119,7 @@ async def extend(tx: Tx, ends: Mapping[MemoryId, datetime]) -> None:
     await tx.execute(SQL.extend, ids=ids, ends=[ends[each] for each in ids])
 
 
-@dataclass(frozen=True, slots=True)
-class NewValue:
+class NewValue(msgspec.Struct, frozen=True):
     """An item with its new value, the version that it replaces, and the fields that differ."""
 
     item: NewMemory

@@ -7,8 +7,9 @@ delete an entry. `erasure/` computes the content and the hashes.
 from __future__ import annotations
 
 from collections.abc import Collection
-from dataclasses import dataclass
 from datetime import datetime
+
+import msgspec
 
 from storage.model import NodeId
 from storage.postgres.pool import Tx
@@ -17,8 +18,7 @@ from storage.postgres.queries import load
 SQL = load("ledger")
 
 
-@dataclass(frozen=True, slots=True)
-class HeadRow:
+class HeadRow(msgspec.Struct, frozen=True):
     """Size and root of the Merkle tree, its newest leaf, and the roots of its complete subtrees."""
 
     size: int
@@ -27,8 +27,7 @@ class HeadRow:
     frontier: tuple[bytes, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class EntryRow:
+class EntryRow(msgspec.Struct, frozen=True):
     """An entry, with the signed head of the tree that ends with it."""
 
     seq: int
@@ -97,8 +96,7 @@ async def leaves(tx: Tx, upto: int) -> list[bytes]:
     return [row["leaf"] for row in await tx.fetch(SQL.leaves, upto=upto)]
 
 
-@dataclass(frozen=True, slots=True)
-class WitnessedRow:
+class WitnessedRow(msgspec.Struct, frozen=True):
     """The largest tree head received of a log; for this node's own log, with cosignatures."""
 
     size: int
@@ -133,8 +131,7 @@ async def set_cosigned(tx: Tx, node_id: NodeId, size: int) -> None:
     await tx.execute(SQL.set_cosigned, node_id=node_id, size=size)
 
 
-@dataclass(frozen=True, slots=True)
-class ForkRow:
+class ForkRow(msgspec.Struct, frozen=True):
     """Two signed heads of one log that contradict each other."""
 
     log_id: bytes

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
@@ -39,8 +39,7 @@ from storage.words.terms import INLINE_CHARACTERS, full_text_part, lexemes
 SQL = load("memories")
 
 
-@dataclass(frozen=True, slots=True)
-class StoredMemory:
+class StoredMemory(msgspec.Struct, frozen=True):
     """A memory with its vector, float32 of shape (dim,)."""
 
     memory: Memory
@@ -241,8 +240,7 @@ async def by_ids(tx: Tx, ids: Sequence[MemoryId], *, lock: bool = False) -> list
     return [from_row(row) for row in rows]
 
 
-@dataclass(frozen=True, slots=True)
-class FoundRow:
+class FoundRow(msgspec.Struct, frozen=True):
     """A search result.
 
     `cosine` is None for a row without a vector of the model, `words` is the BM25 score, 0 without a

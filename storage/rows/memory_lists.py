@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
@@ -37,8 +37,7 @@ NEWEST: Final = 5_000
 """How many of an agent's newest memories `for_summary` considers."""
 
 
-@dataclass(frozen=True, slots=True)
-class MapLabel:
+class MapLabel(msgspec.Struct, frozen=True):
     """The label of a memory on a map, a plot of memories as points."""
 
     id: MemoryId

@@ -15,9 +15,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Annotated, Any, Final
 
+import msgspec
 import numpy as np
 import trio
 from msgspec import Meta
@@ -35,8 +35,7 @@ CHUNK: Final = "chunk"
 """The source type of the parts of a text that was split."""
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class NewMemory:
+class NewMemory(msgspec.Struct, frozen=True, eq=False):
     """A memory to insert with its vector, float32 of shape (dim,), and its diff, if there are any.
 
     A cluster that no longer exists is stored as None. `request_digest` is the hash of the request
@@ -51,8 +50,7 @@ class NewMemory:
     source_digest: bytes | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class SourceState:
+class SourceState(msgspec.Struct, frozen=True):
     """A hash of the fields, and the visibility, from the last import of a memory.
 
     It is exported with the memory, so that importing the source again keeps later edits.

@@ -13,10 +13,10 @@ The ledger is a node's append-only audit log.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
+import msgspec
 import trio
 
 from storage.durable_files import write_file
@@ -53,16 +53,14 @@ class DatabaseTaken(StartRefused):
     code = "database_taken"
 
 
-@dataclass(frozen=True, slots=True)
-class ClockStart:
+class ClockStart(msgspec.Struct, frozen=True):
     """The first timestamp after a start, and the wall time at which the node last ran, in ms."""
 
     start: Hlc
     last_seen_ms: int | None
 
 
-@dataclass(frozen=True, slots=True)
-class ClockReserve:
+class ClockReserve(msgspec.Struct, frozen=True):
     """The durable reserve of a running clock."""
 
     end: Hlc
@@ -79,8 +77,7 @@ class ClockReserve:
         return last != self.last or not LEAST_AHEAD_MS <= ahead_ms <= AHEAD_MS
 
 
-@dataclass(frozen=True, slots=True)
-class ServerState:
+class ServerState(msgspec.Struct, frozen=True):
     """The state of the PostgreSQL server, for status reports."""
 
     version: str
@@ -97,8 +94,7 @@ async def server_state(tx: Tx) -> ServerState:
     return ServerState(row["version"], row["fsync"], row["standby"], ahead.total_seconds())
 
 
-@dataclass(frozen=True, slots=True)
-class DatabaseFacts:
+class DatabaseFacts(msgspec.Struct, frozen=True):
     """The database's metadata at the time of a backup; `snapshot` is for pg_dump."""
 
     snapshot: str

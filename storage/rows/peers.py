@@ -7,8 +7,9 @@ stored; `sync_marks` has the cursors of their sync with each peer.
 from __future__ import annotations
 
 from collections.abc import Collection
-from dataclasses import dataclass
 from datetime import datetime
+
+import msgspec
 
 from storage.model import Hlc, NodeId, ProjectId
 from storage.postgres.pool import Tx
@@ -17,8 +18,7 @@ from storage.postgres.queries import load
 SQL = load("peers")
 
 
-@dataclass(frozen=True, slots=True)
-class Peer:
+class Peer(msgspec.Struct, frozen=True):
     """The raw Ed25519 public keys that a peer published."""
 
     peer_id: NodeId

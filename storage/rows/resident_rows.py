@@ -9,8 +9,9 @@ The hot graph is the in-memory HNSW index; a resident is a memory in it.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import datetime
+
+import msgspec
 
 from storage.hot.snapshot import SnapshotStamp
 from storage.model import Hlc, Memory, MemoryId
@@ -22,8 +23,7 @@ from storage.rows.memories import StoredMemory
 SQL = load("resident_rows")
 
 
-@dataclass(frozen=True, slots=True)
-class ResidentState:
+class ResidentState(msgspec.Struct, frozen=True):
     """Why a memory is not live; for a live one only `has_row` is True."""
 
     has_row: bool

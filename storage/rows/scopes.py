@@ -19,10 +19,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from functools import cache
 from typing import Any, NamedTuple, Self, TypeAlias
+
+import msgspec
 
 from storage.errors import NotHome, ScopeErased, Tombstoned
 from storage.identity.access_list import AccessList
@@ -54,8 +55,7 @@ SCOPE_COLUMNS = (
 _NAME = re.compile(r"[a-z_][a-z0-9_]{0,62}\Z")
 
 
-@dataclass(frozen=True, slots=True)
-class ScopeRow:
+class ScopeRow(msgspec.Struct, frozen=True):
     """A scope with its epochs; `ext_id` is the raw id, None after an erasure."""
 
     scope_id: int
@@ -66,8 +66,7 @@ class ScopeRow:
     closed_epoch: int
 
 
-@dataclass(frozen=True, slots=True)
-class Move:
+class Move(msgspec.Struct, frozen=True):
     """An agent that moved to the node `home`, whose announcements of it are newer than `hlc`."""
 
     agent_id: AgentId
@@ -77,16 +76,14 @@ class Move:
     hlc: Hlc
 
 
-@dataclass(frozen=True, slots=True)
-class Epochs:
+class Epochs(msgspec.Struct, frozen=True):
     """The epochs that a row is written under; `project` is 0 without a project."""
 
     agent: int
     project: int
 
 
-@dataclass(frozen=True, slots=True)
-class ExpectedEpoch:
+class ExpectedEpoch(msgspec.Struct, frozen=True):
     """The epoch that a writer read before; its INSERT checks that it is still open."""
 
     kind: str
@@ -112,8 +109,7 @@ def drop_epochs(epochs: dict[ScopeKey, OpenEpochs], scope_id: bytes) -> None:
             epochs.pop(key, None)
 
 
-@dataclass(frozen=True, slots=True)
-class Scopes:
+class Scopes(msgspec.Struct, frozen=True):
     """The scopes of one mesh. `handle_key` is the HMAC key of their handles."""
 
     handle_key: bytes
@@ -329,8 +325,7 @@ async def change_mesh(tx: Tx, handle_key: bytes) -> bool:
     return True
 
 
-@dataclass(frozen=True, slots=True)
-class Bounds:
+class Bounds(msgspec.Struct, frozen=True):
     """The rows of an erasure: those of an agent or project up to an epoch, or selected ones."""
 
     erasure_id: str
@@ -349,8 +344,7 @@ class Bounds:
         return cls(erasure_id, scope.agent_id, scope.project_id, epoch, selected)
 
 
-@dataclass(frozen=True, slots=True)
-class ScopedTable:
+class ScopedTable(msgspec.Struct, frozen=True):
     """A table with its columns that refer to a scope or to a memory."""
 
     name: str

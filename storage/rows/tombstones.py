@@ -11,6 +11,8 @@ from collections.abc import AsyncIterator, Sequence
 from dataclasses import asdict, dataclass
 from datetime import datetime
 
+import msgspec
+
 from storage.model import AgentId, Handle, Hlc, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
@@ -39,8 +41,7 @@ class Tombstone:
     purged_at: datetime | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class TombstoneStatus:
+class TombstoneStatus(msgspec.Struct, frozen=True):
     """A stored tombstone; `recv_seq` is its number in this node's sequence of deletions."""
 
     memory_id: MemoryId
@@ -53,8 +54,7 @@ class TombstoneStatus:
     wire: bytes | None
 
 
-@dataclass(frozen=True, slots=True)
-class Fence:
+class Fence(msgspec.Struct, frozen=True):
     """Refuses rows of a scope up to an epoch or up to a timestamp, permanently."""
 
     scope_kind: str

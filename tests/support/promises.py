@@ -21,6 +21,7 @@ from mypy.types import FunctionLike, Instance, Type, TypeVarType, UnionType, get
 
 ROOT = Path(__file__).parents[2]
 PRODUCT = ("node", "gossip", "erasure", "storage")
+DATACLASS_CALLS = ("asdict", "fields", "replace")
 
 Place: TypeAlias = tuple[int, int, int | None, int | None]
 """First line and column, last line and column of an expression."""
@@ -71,6 +72,8 @@ class Program:
     logged: list[LogCall] = field(default_factory=list)
     maps: set[tuple[str, str, bool]] = field(default_factory=set)
     """Package of a written-out map, one of its keys, and whether its value is empty."""
+    as_dataclass: set[str] = field(default_factory=set)
+    """Full names of the classes that are given to `replace`, `asdict` or `fields`."""
 
     def below(self, base: str) -> list[str]:
         """The classes that derive from the one of this short name."""
@@ -208,6 +211,10 @@ class _Reader(ast.NodeVisitor):
             named = frozenset(key for key, value in pairs if self._is_text(value))
             self._program.logged.append(LogCall(self._place, node.lineno, fills_text, named))
         self.visit(node.func)
+        if ast.unparse(node.func).removeprefix("dataclasses.") in DATACLASS_CALLS and node.args:
+            kind = self._type(node.args[0])
+            given = [kind.type_object()] if _is_class(kind) else _classes(kind)
+            self._program.as_dataclass.update(each.fullname for each in given)
         name = ast.unparse(node.func).rpartition(".")[2]
         for each in node.args:
             self._program.texts.update((name, text) for text in _texts(each))

@@ -9,8 +9,10 @@ import textwrap
 from collections.abc import Set
 from dataclasses import fields
 from pathlib import Path
+from pkgutil import resolve_name
 
 import click
+import msgspec
 
 from node.cli.main import cli
 from node.config.reload import is_hot
@@ -259,3 +261,10 @@ def work(name: str, path: str, count: int, error: ValueError) -> None:
     log.info("c", extra={"data": {"text": name}})
 """)
     assert [call.line for call in program.logged if call.withheld({"path"})] == [6, 8]
+
+
+def test_no_struct_is_given_to_a_function_for_dataclasses() -> None:
+    """mypy accepts such a call, since a Struct is declared as a dataclass; it fails when it runs."""
+    given = product().as_dataclass
+    structs = [name for name in given if issubclass(resolve_name(name), msgspec.Struct)]
+    assert (structs, "storage.model.Memory" in given) == ([], True)

@@ -13,8 +13,8 @@ from typing import Any, Final, TypeVar
 import click
 
 from node.cli.command_group import agent_option, json_option
-from node.cli.node_api import Node, print_json, with_node
-from node.cli.terminal import print_pairs
+from node.cli.node_api import Node, with_node
+from node.cli.terminal import print_json, print_pairs
 
 F = TypeVar("F", bound=Callable[..., Any])
 

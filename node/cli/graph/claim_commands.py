@@ -13,8 +13,8 @@ import click
 from node.cli.command_group import Failure, agent_option, json_option
 from node.cli.graph.change_commands import print_change
 from node.cli.graph.knowledge_commands import value_line
-from node.cli.node_api import Node, print_json, with_node
-from node.cli.terminal import age, one_line, table
+from node.cli.node_api import Node, with_node
+from node.cli.terminal import age, one_line, print_json, table
 
 HEADS: Final = ("version", "status", "since", "id", "value")
 

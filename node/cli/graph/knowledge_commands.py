@@ -12,8 +12,8 @@ from urllib.parse import quote
 import click
 
 from node.cli.command_group import CommandGroup, agent_option, json_option
-from node.cli.node_api import Node, print_json, with_node
-from node.cli.terminal import age, one_line, print_pairs, safe, table
+from node.cli.node_api import Node, with_node
+from node.cli.terminal import age, one_line, print_json, print_pairs, safe, table
 
 READS = "/api/knowledge/navigation"
 ALL: Final = {"max_aspects": 100, "max_groups": 100, "max_claims": 200}

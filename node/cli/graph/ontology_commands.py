@@ -21,8 +21,8 @@ from node.cli.graph.change_commands import (
 )
 from node.cli.graph.claim_commands import CLAIM_COMMANDS
 from node.cli.imports.sources import origin_of
-from node.cli.node_api import Node, print_json, with_node
-from node.cli.terminal import age, print_pairs, safe, table
+from node.cli.node_api import Node, with_node
+from node.cli.terminal import age, print_json, print_pairs, safe, table
 
 AT_ONCE: Final = 500
 """Operations per request; each request is atomic."""

@@ -10,8 +10,8 @@ from rich.console import Console
 
 from node.cli.command_group import agent_option, json_option
 from node.cli.filter_options import filter_options, query_filters
-from node.cli.node_api import Node, print_json, with_node
-from node.cli.terminal import one_line, table
+from node.cli.node_api import Node, with_node
+from node.cli.terminal import one_line, print_json, table
 
 PAUSE_S: Final = 0.5
 

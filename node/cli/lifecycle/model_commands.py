@@ -6,8 +6,8 @@ from pathlib import Path
 
 import click
 
-from node.cli.command_group import json_option, path_option
-from node.cli.node_api import existing_workspace, print_json
+from node.cli.command_group import existing_workspace, json_option, path_option
+from node.cli.terminal import print_json
 
 
 @click.group("model")

@@ -8,8 +8,8 @@ from urllib.parse import quote
 import click
 
 from node.cli.command_group import CommandGroup, agent_option, json_option
-from node.cli.node_api import Node, print_json, with_node
-from node.cli.terminal import age, one_line, print_pairs, table
+from node.cli.node_api import Node, with_node
+from node.cli.terminal import age, one_line, print_json, print_pairs, table
 
 
 @click.group(cls=CommandGroup)

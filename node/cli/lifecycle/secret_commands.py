@@ -7,9 +7,8 @@ import sys
 
 import click
 
-from node.cli.command_group import CommandGroup, path_option
-from node.cli.node_api import existing_workspace, print_json
-from node.cli.terminal import table
+from node.cli.command_group import CommandGroup, existing_workspace, path_option
+from node.cli.terminal import print_json, table
 from node.secret_store import SecretStore
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import click
 
 from node.cli.command_group import CommandGroup, agent_option, json_option
-from node.cli.node_api import Node, print_json, with_node
-from node.cli.terminal import age, one_line, table
+from node.cli.node_api import Node, with_node
+from node.cli.terminal import age, one_line, print_json, table
 
 
 @click.group(cls=CommandGroup)

@@ -9,9 +9,9 @@ from typing import Any, Final, TypeVar
 import click
 
 from node.cli.command_group import CommandGroup, json_option
-from node.cli.node_api import Node, print_json, with_node
+from node.cli.node_api import Node, with_node
 from node.cli.privacy.subject_list import memories_here
-from node.cli.terminal import next_page, print_pairs, table
+from node.cli.terminal import next_page, print_json, print_pairs, table
 from node.cli.times import day
 
 F = TypeVar("F", bound=Callable[..., Any])

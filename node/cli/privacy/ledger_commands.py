@@ -11,9 +11,9 @@ import click
 
 from node.cli.command_group import CommandGroup, json_option
 from node.cli.erasures import INCONSISTENT, checked
-from node.cli.node_api import Node, print_json, read_json, with_node
+from node.cli.node_api import Node, read_json, with_node
 from node.cli.output_file import force_option, new_file, output_option
-from node.cli.terminal import print_pairs, safe
+from node.cli.terminal import print_json, print_pairs, safe
 
 PAGE: Final = 1_000  # entries per request
 _FILE: Final = click.Path(exists=True, dir_okay=False, path_type=Path)

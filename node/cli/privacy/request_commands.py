@@ -7,9 +7,9 @@ from typing import Any, Final
 import click
 
 from node.cli.command_group import CommandGroup, json_option
-from node.cli.node_api import Node, print_json, with_node
+from node.cli.node_api import Node, with_node
 from node.cli.privacy.erase_commands import BASES
-from node.cli.terminal import next_page, print_pairs, safe, table
+from node.cli.terminal import next_page, print_json, print_pairs, safe, table
 from node.cli.times import day, past_day
 
 REQUEST_BASES: Final = ("gdpr-15", "gdpr-16", *BASES, "gdpr-18", "gdpr-20", "gdpr-21")

@@ -9,9 +9,9 @@ from typing import Final
 import click
 
 from node.cli.command_group import CommandGroup, json_option
-from node.cli.node_api import LONG_TIMEOUT_S, Node, print_json, with_node
+from node.cli.node_api import LONG_TIMEOUT_S, Node, with_node
 from node.cli.privacy.subject_list import memories_here
-from node.cli.terminal import next_page, safe, table
+from node.cli.terminal import next_page, print_json, safe, table
 
 BATCH_SIZE: Final = 500
 """Maximum memories per request."""

@@ -17,11 +17,11 @@ import click
 from node.cli.command_group import CommandGroup, Failure, json_option
 from node.cli.filter_options import read_metadata
 from node.cli.holdings import subject_lines
-from node.cli.node_api import LONG_TIMEOUT_S, Node, NodeBusy, print_json, with_node
+from node.cli.node_api import LONG_TIMEOUT_S, Node, NodeBusy, with_node
 from node.cli.output_file import new_file, output_options, resumed_file
 from node.cli.privacy.subject_list import SubjectList, read_list
 from node.cli.progress import shown_progress
-from node.cli.terminal import one_line, safe, table
+from node.cli.terminal import one_line, print_json, safe, table
 
 F = TypeVar("F", bound=Callable[..., Any])
 

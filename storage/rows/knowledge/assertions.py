@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import datetime
+
+import msgspec
 
 from storage.model import MemoryId
 from storage.postgres.pool import Tx
@@ -14,8 +15,7 @@ from storage.rows.knowledge.entities import from_record
 SQL = load("assertions")
 
 
-@dataclass(frozen=True, slots=True)
-class Assertion:
+class Assertion(msgspec.Struct, frozen=True):
     """A statement with its speaker. Its id is that of its memory."""
 
     id: MemoryId

@@ -10,6 +10,8 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
+import msgspec
+
 from storage.model import MemoryId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
@@ -22,8 +24,7 @@ ACTIVE = "active"
 SUPERSEDED = "superseded"
 
 
-@dataclass(frozen=True, slots=True)
-class Slot:
+class Slot(msgspec.Struct, frozen=True):
     """The key shared by all versions of one statement."""
 
     aspect_id: bytes
@@ -120,8 +121,7 @@ async def is_hidden(tx: Tx, claim: Claim) -> bool:
     return bool(await tx.fetchval(SQL.is_hidden, aspect_id=claim.aspect_id))
 
 
-@dataclass(frozen=True, slots=True)
-class Contradiction:
+class Contradiction(msgspec.Struct, frozen=True):
     """Two values of a slot that exclude each other."""
 
     id: bytes
@@ -136,8 +136,7 @@ class Contradiction:
     detected_at: datetime
 
 
-@dataclass(frozen=True, slots=True)
-class NewContradiction:
+class NewContradiction(msgspec.Struct, frozen=True):
     """A contradiction between a new claim and another one of its slot."""
 
     id: bytes

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Final, TypeAlias
+
+import msgspec
 
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
@@ -21,8 +22,7 @@ Pair: TypeAlias = tuple[bytes, bytes, float]
 """Two entities and the total strength of their links."""
 
 
-@dataclass(frozen=True, slots=True)
-class Community:
+class Community(msgspec.Struct, frozen=True):
     """Entities that are linked with each other more than with others."""
 
     id: bytes

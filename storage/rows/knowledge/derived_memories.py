@@ -10,7 +10,8 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence, Set
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+
+import msgspec
 
 from storage.model import MemoryId
 from storage.postgres.pool import Tx
@@ -21,8 +22,7 @@ from storage.rows.knowledge import mentions
 SQL = load("derived_memories")
 
 
-@dataclass(frozen=True, slots=True)
-class OrphanCandidates:
+class OrphanCandidates(msgspec.Struct, frozen=True):
     """Entities and aspects that may be orphaned once the memories are deleted, and their links."""
 
     entities: frozenset[bytes]

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, TypeVar
+
+import msgspec
 
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import Query, load
@@ -48,8 +50,7 @@ class Aspect(Archivable):
     weight: float
 
 
-@dataclass(frozen=True, slots=True)
-class Alias:
+class Alias(msgspec.Struct, frozen=True):
     """Another name of an entity."""
 
     id: bytes
@@ -59,8 +60,14 @@ class Alias:
 
 
 def from_record(kind: type[T], row: Record) -> T:
-    """Build a dataclass from the columns named like its fields."""
-    return kind(**{name: row[name] for name in kind.__dataclass_fields__})  # type: ignore[attr-defined]
+    """Build a dataclass or Struct from the columns named like its fields."""
+    return kind(**{name: row[name] for name in field_names(kind)})
+
+
+def field_names(kind: Any) -> Iterable[str]:
+    """The names of the fields of a dataclass or Struct."""
+    names: Iterable[str] = getattr(kind, "__struct_fields__", None) or kind.__dataclass_fields__
+    return names
 
 
 async def write(tx: Tx, query: Query, rows: Collection[Any], **others: Any) -> None:

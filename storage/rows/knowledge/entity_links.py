@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import TypeAlias
 
+import msgspec
+
 from storage.model import MemoryId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
@@ -45,8 +47,7 @@ class EntityLink:
         return self.source_entity_id, self.target_entity_id, self.dependency_type
 
 
-@dataclass(frozen=True, slots=True)
-class LinkEvent:
+class LinkEvent(msgspec.Struct, frozen=True):
     """A change of a link, as a trigger recorded it."""
 
     event: str

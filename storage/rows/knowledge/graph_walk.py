@@ -7,8 +7,9 @@ topic.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Final
+
+import msgspec
 
 from storage.model import MemoryId, Reader
 from storage.postgres.pool import Tx
@@ -39,8 +40,7 @@ STARTS: Final = ("pinned", "given", "folder", "name")
 """The reasons for which an entity can be a start entity."""
 
 
-@dataclass(frozen=True, slots=True)
-class WalkStart:
+class WalkStart(msgspec.Struct, frozen=True):
     """The start of a walk, besides pinned entities; the first field with a match is used."""
 
     entities: Sequence[bytes] = ()
@@ -51,8 +51,7 @@ class WalkStart:
     """Canonical names and aliases."""
 
 
-@dataclass(frozen=True, slots=True)
-class Visited:
+class Visited(msgspec.Struct, frozen=True):
     """An entity that a walk reached."""
 
     id: bytes
@@ -63,8 +62,7 @@ class Visited:
     """For a start entity, the index of its reason in `STARTS`."""
 
 
-@dataclass(frozen=True, slots=True)
-class WalkedClaim:
+class WalkedClaim(msgspec.Struct, frozen=True):
     """A claim that a walk found, or a memory (`text`) that mentions one of its entities."""
 
     id: MemoryId

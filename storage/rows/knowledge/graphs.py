@@ -9,8 +9,9 @@ is a stored statement about an entity.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Any
+
+import msgspec
 
 from storage.model import AgentId, Reader
 from storage.postgres.pool import Tx
@@ -20,8 +21,7 @@ from storage.rows.scopes import Epochs
 SQL = load("graphs")
 
 
-@dataclass(frozen=True, slots=True)
-class OpenGraphs:
+class OpenGraphs(msgspec.Struct, frozen=True):
     """The graphs that a request may read, and the one that its new rows belong to."""
 
     readable: tuple[int, ...]

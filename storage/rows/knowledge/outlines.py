@@ -7,9 +7,10 @@ An aspect groups the statements about an entity by topic.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
+
+import msgspec
 
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
@@ -23,8 +24,7 @@ PREVIEW: Final = 200
 MAX_LINKS: Final = 500  # most links that are listed for one entity
 
 
-@dataclass(frozen=True, slots=True)
-class EntitySummary:
+class EntitySummary(msgspec.Struct, frozen=True):
     """An entity with the counts of its related rows."""
 
     entity: Entity
@@ -40,8 +40,7 @@ class EntitySummary:
     """Set for a task."""
 
 
-@dataclass(frozen=True, slots=True)
-class SlotSummary:
+class SlotSummary(msgspec.Struct, frozen=True):
     """A slot, one group and claim key of an aspect, with the counts of its values."""
 
     aspect_id: bytes
@@ -55,8 +54,7 @@ class SlotSummary:
     """The start of the most important active value."""
 
 
-@dataclass(frozen=True, slots=True)
-class NamedLink:
+class NamedLink(msgspec.Struct, frozen=True):
     """A link with the names of its source and target."""
 
     id: bytes
@@ -72,8 +70,7 @@ class NamedLink:
     updated_at: datetime
 
 
-@dataclass(frozen=True, slots=True)
-class SameName:
+class SameName(msgspec.Struct, frozen=True):
     """A canonical name that several active entities have."""
 
     canonical_name: str
@@ -81,8 +78,7 @@ class SameName:
     types: Sequence[str]
 
 
-@dataclass(frozen=True, slots=True)
-class GraphTotals:
+class GraphTotals(msgspec.Struct, frozen=True):
     """The size of an agent's graph."""
 
     entities: int

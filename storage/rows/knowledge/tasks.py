@@ -6,9 +6,10 @@ A claim is a stored statement about an entity; an assertion is one attributed to
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
+
+import msgspec
 
 from storage.model import MemoryId
 from storage.postgres.pool import Tx
@@ -19,8 +20,7 @@ SQL = load("tasks")
 FINISHED: Final = ("done", "cancelled")
 
 
-@dataclass(frozen=True, slots=True)
-class Task:
+class Task(msgspec.Struct, frozen=True):
     """The status and deadlines of a task."""
 
     status: str

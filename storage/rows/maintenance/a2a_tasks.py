@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final, TypeAlias
+
+import msgspec
 
 from storage.model import AgentId, AgentProfile, ProjectId
 from storage.postgres.pool import Record, Tx
@@ -28,8 +29,7 @@ TaskSortKey: TypeAlias = tuple[datetime, str]
 """The sort key of a task: the time of its last change, and its id."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class StoredTask:
+class StoredTask(msgspec.Struct, frozen=True, kw_only=True):
     """A task; `project_id` is that of the agent when the task was made."""
 
     task_id: str
@@ -46,8 +46,7 @@ class StoredTask:
         return self.updated_at, self.task_id
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class TaskFilter:
+class TaskFilter(msgspec.Struct, frozen=True, kw_only=True):
     """Filters on the tasks of an agent; None matches all."""
 
     state: str | None = None

@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
+
+import msgspec
 
 from storage.model import AgentId, AgentProfile, MemoryId
 from storage.postgres.pool import Tx
@@ -18,8 +19,7 @@ from storage.postgres.queries import load
 SQL = load("memory_jobs")
 
 
-@dataclass(frozen=True, slots=True)
-class LeasedJob:
+class LeasedJob(msgspec.Struct, frozen=True):
     """A job leased by a worker, for one memory."""
 
     id: int
@@ -27,8 +27,7 @@ class LeasedJob:
     agent_id: AgentId
 
 
-@dataclass(frozen=True, slots=True)
-class DecisionRow:
+class DecisionRow(msgspec.Struct, frozen=True):
     """The decision from comparing a memory with an earlier one, the target."""
 
     memory_id: MemoryId
@@ -37,8 +36,7 @@ class DecisionRow:
     decided_at: datetime
 
 
-@dataclass(frozen=True, slots=True)
-class DeadJob:
+class DeadJob(msgspec.Struct, frozen=True):
     """A job that failed permanently, and the code of its last error."""
 
     memory_id: MemoryId

@@ -7,9 +7,9 @@ Until `swap` the old vectors are complete, and searches use them.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import datetime
 
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
@@ -20,8 +20,7 @@ from storage.postgres.queries import load
 SQL = load("reembed_rows")
 
 
-@dataclass(frozen=True, slots=True)
-class ReembedProgress:
+class ReembedProgress(msgspec.Struct, frozen=True):
     """A running re-embedding; `total` is the number of memories at its start."""
 
     old_model: str
@@ -30,8 +29,7 @@ class ReembedProgress:
     started_at: datetime
 
 
-@dataclass(frozen=True, slots=True)
-class Remaining:
+class Remaining(msgspec.Struct, frozen=True):
     """Memories without a vector of the new model, and the number of characters in them."""
 
     rows: int

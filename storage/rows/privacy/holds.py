@@ -7,8 +7,9 @@ first calls `block_holds`, so that no hold is placed between its check and its c
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import datetime
+
+import msgspec
 
 from storage.model import MemoryId
 from storage.postgres.pool import Tx
@@ -17,8 +18,7 @@ from storage.postgres.queries import load
 SQL = load("holds")
 
 
-@dataclass(frozen=True, slots=True)
-class Hold:
+class Hold(msgspec.Struct, frozen=True):
     """A hold; `covers` is agent, project or memory."""
 
     hold_id: int
@@ -32,8 +32,7 @@ class Hold:
     released_at: datetime | None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class HoldFacts:
+class HoldFacts(msgspec.Struct, frozen=True, kw_only=True):
     """Why a hold is placed, by whom, and when it is due for review."""
 
     ground: str

@@ -6,8 +6,9 @@ An officer is a user who handles data protection requests.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import datetime
+
+import msgspec
 
 from storage.model import AgentId, MemoryId, ProjectId
 from storage.postgres.pool import Tx
@@ -16,8 +17,7 @@ from storage.postgres.queries import load
 SQL = load("restrictions")
 
 
-@dataclass(frozen=True, slots=True)
-class RestrictedMemory:
+class RestrictedMemory(msgspec.Struct, frozen=True):
     """A restricted memory, without its text."""
 
     id: MemoryId

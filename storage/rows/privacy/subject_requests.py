@@ -6,6 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
+import msgspec
+
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 
@@ -30,8 +32,7 @@ class SubjectRequest:
     last_at: datetime  # the latest date to which `due_at` can be extended
 
 
-@dataclass(frozen=True, slots=True)
-class WaitingRequest:
+class WaitingRequest(msgspec.Struct, frozen=True):
     """An unanswered request; `state` is open, due_soon (after 80 % of its time) or overdue."""
 
     number: int

@@ -54,6 +54,8 @@ class LabelIndex:
         self.capacity = capacity
         self.limit = settings.ceiling
         self.live = 0
+        self.is_disconnected = False
+        """Whether so many slots were zeroed at once that a search may not reach all live ones."""
         self._dim = dim
         self._slot_bytes = _slot_bytes(dim, settings)
         self._dead_ids: dict[int, bytes] = {}
@@ -74,7 +76,7 @@ class LabelIndex:
         index = cls.__new__(cls)
         index.capacity = state["max_elements"]
         index.limit = settings.ceiling
-        index.live = live
+        index.live, index.is_disconnected = live, False
         index._dim = state["dim"]
         index._slot_bytes = _slot_bytes(state["dim"], settings)
         index._dead_ids, index._dead_labels, index._recheck = {}, {}, deque()
@@ -190,8 +192,10 @@ class LabelIndex:
 
         Queries have the shape (n, dim), both results (n, count). hnswlib uses several threads only
         above four queries per thread. None when fewer than `count` are reachable from the entry
-        point: the caller then compares all vectors.
+        point, or may be: the caller then compares all vectors.
         """
+        if self.is_disconnected:
+            return None
         count = min(count, self.live)
         if count == 0:
             return np.empty((len(queries), 0), np.int64), np.empty((len(queries), 0), np.float32)

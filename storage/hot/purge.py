@@ -10,6 +10,8 @@ import time
 from collections.abc import Callable, Iterable
 from typing import Final
 
+from storage.hot.image import zero_dead_slots
+from storage.hot.index import LabelIndex
 from storage.hot.rebuild import Rebuilder
 from storage.hot.reports import PurgeReport
 from storage.hot.state import GraphState
@@ -18,7 +20,9 @@ from storage.hot.writer import Writer, parts_of
 INSERTED: Final = 16
 """Vectors that a rebuild inserts in the time that overwriting one slot takes."""
 FEW_SLOTS: Final = 64
-"""Up to this many slots, overwriting is preferred to a rebuild, however small the graph is."""
+"""Up to this many slots are overwritten one by one, however small the graph is."""
+COPIED_SLOTS: Final = 50_000
+"""Largest index that is copied to overwrite many slots; the GIL is held for 1 to 4 µs a slot."""
 REPLAY_S: Final = 0.005
 """Seconds between polls while a running rebuild may still hold a removed vector."""
 
@@ -37,9 +41,10 @@ class Purger:
         """Remove every byte of these memories, and report what was found.
 
         With `rebuild` the other residents move to a new index in shuffled order: that also drops
-        the links that hnswlib made because of the removed vectors. Without it the slots are
-        overwritten, unless a rebuild takes less time. `check` cancels a rebuild by raising. Raises
-        IndexFault too; idempotent, so the caller can retry.
+        the links that hnswlib made because of the removed vectors. Without it few slots are
+        overwritten one by one. Many are overwritten in a copy of a small index, and a large index
+        is rebuilt. `check` cancels a rebuild by raising. Raises IndexFault too; idempotent, so the
+        caller can retry.
         """
         state = self._state
         slots: dict[bytes, int] = {}
@@ -55,11 +60,15 @@ class Purger:
         found = sum(slots.values())
         if not found:
             return PurgeReport("untouched", slots, vectors)
-        if rebuild or found > max(FEW_SLOTS, len(state.residents) // INSERTED):
+        many = found > max(FEW_SLOTS, len(state.residents) // INSERTED)
+        if rebuild or (many and state.index.used > COPIED_SLOTS):
             # A rebuild that was running may have inserted the vectors, and overwritten them.
             is_new = self._rebuilder.rebuild(check, lambda: rebuild or self.occupants(chosen))
             return PurgeReport("rebuilt" if is_new else "overwritten", slots, vectors)
-        self._writer.forget(chosen)
+        if many:
+            self._overwrite_dead_slots()
+        else:
+            self._writer.forget(chosen)
         return PurgeReport("overwritten", slots, vectors)
 
     def occupants(self, ids: Iterable[bytes]) -> set[bytes]:
@@ -76,3 +85,14 @@ class Purger:
                     ):
                         found.add(memory_id)
         return found
+
+    def _overwrite_dead_slots(self) -> None:
+        """Replace the index by a copy with zeros in all dead slots.
+
+        Searches do not pass through these, so they compare all vectors until the next rebuild.
+        """
+        state = self._state
+        with state.write_lock, state.lock:
+            copy = zero_dead_slots(state.index.state())
+            state.index = LabelIndex.restored(copy, state.index.live, state.settings)
+            state.index.is_disconnected = True

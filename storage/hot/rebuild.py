@@ -39,12 +39,12 @@ class Rebuilder:
         self._rebuild_lock = threading.Lock()
 
     def needs_rebuild(self) -> bool:
-        """Whether too many slots are dead."""
+        """Whether too many slots are dead, or searches cannot use the index."""
         state = self._state
         with state.lock:
             dead, live = state.index.dead, len(state.residents)
             share = ERASED_SHARE if state.has_erased_slots else state.settings.dead_share
-            return dead > share * (live + dead)
+            return state.index.is_disconnected or dead > share * (live + dead)
 
     def rebuild(
         self,

@@ -151,7 +151,46 @@ def test_a_purge_can_empty_the_graph(ten, resident, rng):
     assert len(hot.search(np.ones(32), 5)) == 1
 
 
-def test_a_purge_of_many_leaves_an_index_that_finds_the_rest(graph, resident, rng, saved):
+@pytest.fixture
+def large(monkeypatch):
+    """Every index counts as too large for a copy."""
+    monkeypatch.setattr("storage.hot.purge.COPIED_SLOTS", 0)
+
+
+def test_after_a_purge_of_many_all_are_compared_until_a_rebuild(graph, resident, rng, saved):
+    hot = graph(dim=32, exact_limit=0)
+    vectors = rng.normal(size=(301, 32)).astype(np.float32)
+    hot.insert([resident(n) for n in range(300)], vectors[:300])
+    stored = [hot.vector(one).tobytes() for one in ids(*range(300))]
+
+    def found():
+        return [hot.search(vector, 1)[0].resident.id for vector in vectors[290:]]
+
+    assert hot.purge(ids(*range(290)), rebuild=False).mode == "overwritten"
+    hot.insert([resident(300)], vectors[300:])
+
+    image = saved(hot)
+    assert [vector in image for vector in stored] == [False] * 290 + [True] * 10
+    assert (found(), hot.needs_rebuild()) == (ids(*range(290, 301)), True)
+    hot.rebuild()
+    assert (found(), hot.needs_rebuild()) == (ids(*range(290, 301)), False)
+
+
+def test_a_purge_of_many_during_a_rebuild_leaves_no_vector(graph, resident, rng, saved):
+    hot = graph(dim=32)
+    hot.insert([resident(n) for n in range(600)], rng.normal(size=(600, 32)))
+    stored = [hot.vector(one).tobytes() for one in ids(*range(600))]
+    many, purges = ids(*range(300)), []
+    hot.hide(many)
+
+    hot.rebuild(lambda: purges.append(hot.purge(many, rebuild=False).mode))
+
+    image = saved(hot)
+    assert [vector in image for vector in stored] == [False] * 300 + [True] * 300
+    assert (purges[:2], hot.needs_rebuild()) == (["overwritten", "untouched"], False)
+
+
+def test_a_purge_of_many_rebuilds_a_large_index(large, graph, resident, rng, saved):
     hot = graph(dim=32, exact_limit=0)
     vectors = rng.normal(size=(300, 32)).astype(np.float32)
     hot.insert([resident(n) for n in range(300)], vectors)
@@ -165,7 +204,7 @@ def test_a_purge_of_many_leaves_an_index_that_finds_the_rest(graph, resident, rn
     assert (found, hot.stats().dead) == (ids(*range(290, 300)), 0)
 
 
-def test_a_purge_of_many_takes_the_rebuild_that_runs(graph, resident, rng):
+def test_a_purge_of_many_takes_the_rebuild_that_runs(large, graph, resident, rng):
     hot = graph(dim=32)
     hot.insert([resident(n) for n in range(600)], rng.normal(size=(600, 32)))
     many, purges = ids(*range(300)), []
@@ -184,7 +223,7 @@ def test_a_purge_of_many_takes_the_rebuild_that_runs(graph, resident, rng):
     assert (hot.stats().rebuilds_total, hot.occupants(many)) == (1, set())
 
 
-def test_a_purge_whose_rebuild_is_cancelled_can_be_repeated(graph, resident, rng):
+def test_a_purge_whose_rebuild_is_cancelled_can_be_repeated(large, graph, resident, rng):
     hot = graph(dim=32)
     hot.insert([resident(n) for n in range(200)], rng.normal(size=(200, 32)))
     many = ids(*range(100))

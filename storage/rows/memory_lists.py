@@ -18,6 +18,7 @@ from storage.model import (
     MemoryId,
     ProjectId,
     Reader,
+    ReadPolicy,
     Resident,
     SortKey,
     position_at,
@@ -105,7 +106,10 @@ async def page(
 
     `after` is the sort key of the previous page's last row, for a sequence its `place_in_sequence`.
     """
-    await tx.execute(memories.SQL.plan_for_values)
+    # These conditions have indexes of their own, and sorting their few rows can be the best plan.
+    indexed = filters.agents, filters.projects, filters.sequence, filters.source_id, filters.pinned
+    in_order = not any(indexed) and reader.policy is not ReadPolicy.GROUP
+    await tx.execute(SQL.plan_in_index_order if in_order else memories.SQL.plan_for_values)
     if filters.sequence is None:
         query, place = SQL.page, _place("before", after)
     else:
@@ -127,7 +131,7 @@ async def export_page(
     tx: Tx, agent_id: AgentId, reader: Reader, now: datetime, *, after: SortKey | None, limit: int
 ) -> list[Memory]:
     """Visible memories of one agent after `after`, oldest first."""
-    await tx.execute(memories.SQL.plan_for_values)
+    await tx.execute(SQL.plan_in_index_order)
     rows = await tx.fetch(
         SQL.export_page,
         agent_id=agent_id,

@@ -12,15 +12,17 @@ import trio
 
 from node.memory import forget as ending
 from node.memory import reads
+from node.memory.drafts import Draft
 from node.memory.ranking import Source
+from node.memory.remember import remember_batch
 from storage.errors import InvalidInput, MnemeshError, NotFound
 from storage.filters import Filters
 from storage.model import AgentProfile, Memory, MemoryId, ReadPolicy, Visibility
 from storage.postgres.database_errors import DatabaseUnavailable
-from storage.postgres.pool import Database
-from storage.rows import full_text, memories
+from storage.postgres.pool import Database, Tx
+from storage.rows import full_text, memories, memory_lists
 from storage.words.terms import bigrams
-from tests.support.memory import World, lit
+from tests.support.memory import World, lit, statement
 
 TEXT = "the harbour opens at dawn"
 Path = Callable[[World, AgentProfile, MemoryId], Awaitable[set[MemoryId]]]
@@ -485,3 +487,27 @@ async def test_an_answer_does_not_wait_for_a_reload(
     assert await world.found(agent, TEXT) == {memory.id}
     assert (await reads.get(world.context, agent, memory.id)).id == memory.id
     assert memory.id not in world.graph
+
+
+FETCHED = (
+    "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_xact_user_tables WHERE relname = 'memories'"
+)
+
+
+@pytest.mark.parametrize("policy", [ReadPolicy.ISOLATED, ReadPolicy.SHARED])
+async def test_a_page_of_rows_without_statistics_reads_few_of_them(
+    world: World, policy: ReadPolicy
+) -> None:
+    agent, now = await world.agent("a1", policy), world.now[0]
+    await remember_batch(world.context, [Draft(f"note {n}", agent.id) for n in range(200)])
+    reader, facts = world.context.agents.reader(agent), Filters(types=frozenset({"fact"}))
+
+    async def fetched(tx: Tx) -> tuple[int, int]:
+        before = await tx.fetchval(statement(FETCHED))
+        rows = await memory_lists.page(tx, reader, now, limit=3)
+        rows += await memory_lists.page(tx, reader, now, limit=3, filters=facts)
+        rows += await memory_lists.export_page(tx, agent.id, reader, now, after=None, limit=3)
+        return len(rows), await tx.fetchval(statement(FETCHED)) - before
+
+    returned, read = await world.db.read(fetched)
+    assert (returned, read < 200) == (9, True)

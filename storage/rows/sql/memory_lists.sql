@@ -8,6 +8,11 @@ SELECT m.* FROM live_rows m
 WHERE m.id = ANY ((SELECT :ids::bytea[])::bytea[])
   AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded);
 
+-- name: plan_in_index_order
+-- As `plan_for_values`, for a page that an index has in its order. Statistics that are older than
+-- an agent's rows expect a single row, and the planner would read and sort all for each page.
+SELECT set_config('plan_cache_mode', 'force_custom_plan', true), set_config('enable_sort', 'off', true);
+
 -- name: page
 -- Visible memories before a (created_at, first_hlc, id) cursor, newest first.
 SELECT m.* FROM live_rows m

@@ -6,7 +6,7 @@ no longer shared.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
@@ -46,6 +46,7 @@ from storage.model import (
 )
 from storage.postgres.pool import Tx
 from storage.rows import history, memories, memory_lists, new_memories, tombstones
+from storage.rows.knowledge import derived_memories, graphs
 
 T = TypeVar("T")
 
@@ -134,16 +135,44 @@ async def modify(
     context.db.check_space()
     text = None if changes.content is None else await _embed(context, changes.content)
 
-    async def work(tx: Tx) -> Changed:
+    async def work(tx: Tx) -> list[Changed]:
         old = await _modifiable(tx, context, agent, memory_id, changes)
         if if_version is not None and old.hlc != if_version:
             raise VersionConflict(old.hlc)
-        return await _change(tx, context, old, changes, text, actor)
+        return [await _change(tx, context, old, changes, text, actor)]
+
+    return (await _commit(context, agent, [memory_id], changes, actor, work))[0].memory
+
+
+async def _commit(
+    context: MemoryContext,
+    agent: AgentProfile,
+    ids: Sequence[MemoryId],
+    changes: Changes,
+    actor: str,
+    work: Callable[[Tx], Awaitable[list[Changed]]],
+) -> list[Changed]:
+    """Commit and publish `work`; claims of texts that it makes private or archived get private."""
+    touched, private = [*ids], Changes(visibility=Visibility.PRIVATE)
+
+    async def with_claims(tx: Tx) -> tuple[list[Changed], list[Changed]]:
+        if changes.visibility in (None, Visibility.GLOBAL) or agent.id not in context.graph_owners:
+            return await work(tx), []
+        await graphs.lock_all(tx, agent.id)  # before any memory
+        texts, claims = await work(tx), []
+        made = await derived_memories.derived_from(tx, [each.memory.id for each in texts])
+        touched.extend(made)
+        erased = await tombstones.existing(tx, made)
+        for row in await memories.by_ids(tx, made, lock=True):
+            if row.visibility is Visibility.GLOBAL and row.id not in erased:
+                claim = await _change(tx, context, row, private, None, actor)
+                claims.append(replace(claim, vector=None) if row.deleted_at else claim)
+        return texts, claims
 
     async with context.modifications.take(agent.id):
-        done = await context.residency.change(context.db, [memory_id], work)
-        await publish_changes(context, [done])
-    return done.memory
+        texts, claims = await context.residency.change(context.db, touched, with_claims)
+        await publish_changes(context, [*texts, *claims])
+    return texts
 
 
 def _check(changes: Changes) -> None:
@@ -305,9 +334,7 @@ async def modify_matching(
         memory_lists.matching, agent.id, filters, BATCH_ROWS, after=after, deleted=False
     ):
         check()
-        async with context.modifications.take(agent.id):
-            done = await context.residency.change(context.db, ids, work)
-            await publish_changes(context, done)
+        done = await _commit(context, agent, ids, changes, actor, work)
         total, after = total + len(done), ids[-1]
     return total
 

@@ -12,11 +12,12 @@ from node.access.tokens import Permission
 from node.client.wire.values import Constraint
 from node.knowledge import navigation
 from node.knowledge.make_changes import apply_all
-from node.memory.forget import forget, soft_delete
-from node.memory.modify import Changes, modify
+from node.memory.forget import forget, recover, soft_delete
+from node.memory.modify import Changes, modify, modify_matching
 from storage.errors import NotFound
+from storage.filters import Filters
 from storage.item_values import ITEM
-from storage.model import AgentProfile, ReadPolicy
+from storage.model import AgentProfile, ReadPolicy, Visibility
 from tests.postgres.test_ontology_changes import asked, change
 from tests.support.memory import World
 from tests.support.port import Port, port
@@ -262,3 +263,48 @@ async def test_a_claim_of_a_private_text_is_private(edge: Edge) -> None:
     for path in ("/api/memories", "/api/knowledge/constellation"):
         seen = [(await edge.get(f"{path}?agent_id={name}")).text for name in ("ann", "bob")]
         assert [HOME["value"] in text for text in seen] == [True, False], path
+
+
+async def claim_readers(edge: Edge) -> list[str]:
+    """Those of ann and bob who get the claim `HOME` in a list, a drawing or a recall."""
+    readers = []
+    for name in ("ann", "bob"):
+        answers = [
+            await edge.get(f"/api/memories?agent_id={name}"),
+            await edge.get(f"/api/knowledge/constellation?agent_id={name}"),
+            await edge.post("/api/memory/recall", {"query": "lives Bergen", "agent_id": name}),
+        ]
+        assert [each.status_code for each in answers] == [200] * 3
+        if any(HOME["value"] in each.text for each in answers):
+            readers.append(name)
+    return readers
+
+
+async def shared_claim(edge: Edge) -> AgentProfile:
+    """The agent ann, with a text of the type `event` and its claim, which bob reads."""
+    project = await edge.world.project("red")
+    ann = await edge.world.agent("ann", ReadPolicy.SHARED, project_id=project)
+    await edge.world.agent("bob", ReadPolicy.SHARED, project_id=project)
+    await remember(edge, agent_id="ann", type="event", facts=FACTS | {"apply": True})
+    assert await claim_readers(edge) == ["ann", "bob"]
+    return ann
+
+
+async def test_a_claim_becomes_private_with_its_text(edge: Edge) -> None:
+    ann = await shared_claim(edge)
+    text = await edge.world.value("SELECT source_id FROM derived_memories")
+    await modify(edge.world.context, ann, text, Changes(visibility=Visibility.PRIVATE))
+    assert await claim_readers(edge) == ["ann"]
+
+
+async def test_a_claim_that_was_deleted_when_its_text_became_private_is_recovered_as_private(
+    edge: Edge,
+) -> None:
+    ann, context = await shared_claim(edge), edge.world.context
+    claim = await edge.world.value("SELECT memory_id FROM derived_memories")
+    await soft_delete(context, ann, [claim])
+    events, private = Filters(types=frozenset(["event"])), Changes(visibility=Visibility.PRIVATE)
+    assert await modify_matching(context, ann, events, private) == 1
+    assert await claim_readers(edge) == []
+    await recover(context, ann, claim)
+    assert await claim_readers(edge) == ["ann"]

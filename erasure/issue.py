@@ -73,6 +73,8 @@ SERVER_LOG, SERVER_COPIES = "database server log", "replicas of the database ser
 """Listed in `not_covered` by a node that uses an external PostgreSQL server."""
 ONE_ROLE = "changes of the ledger by the node's database role, which owns the tables"
 """Listed in `not_covered` by a node whose role can switch off the triggers of the ledger."""
+PROJECT_AGENTS = "names and descriptions of the project's agents"
+"""Listed in `not_covered` for a project: they are in the scope of each agent."""
 MIN_RECEIPT_WAIT = timedelta(days=1)
 """Minimum wait for receipts, from the start of an erasure, even if its due date has passed."""
 
@@ -385,6 +387,7 @@ async def _summary(tx: Tx, ctx: ErasureContext, row: ErasureRow, entry: LedgerRe
         not_covered=(
             *await not_covered(tx, ctx),
             *(NOT_SELECTED if row.kind == ScopeKind.SELECTION else ()),
+            *((PROJECT_AGENTS,) if row.kind == ScopeKind.PROJECT else ()),
             *(
                 f"node {one}, which was not searched completely"
                 for one in row.config.get("not_searched", ())

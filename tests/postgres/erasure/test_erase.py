@@ -210,6 +210,16 @@ async def test_records_of_other_agents_and_projects_stay(
             assert await origin.one("SELECT content FROM live_rows WHERE id = $1", memory.id)
 
 
+async def test_the_certificate_of_a_project_says_that_its_agents_stay(origin: ErasureNode) -> None:
+    with trio.fail_after(LIMIT):
+        p1 = await join([origin], "p1")
+        await remember(origin, await add_agent(origin, "a1", p1), "a note", p1)
+
+        done = await requests.erase(origin.ctx, request(project(p1)))
+
+        assert issue.PROJECT_AGENTS in predicate(done.certificate)["not_covered"]
+
+
 @pytest.mark.parametrize("invalid", ["", None, "*", "%", "all", 7, "00000000" * 4])
 async def test_an_invalid_scope_is_refused_and_changes_nothing(
     origin: ErasureNode, invalid: object

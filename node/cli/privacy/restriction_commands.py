@@ -34,8 +34,9 @@ def restriction() -> None:
 def restriction_place(node: Node, file: Path, as_json: bool) -> None:
     """Restrict the memories that FILE lists, a reviewed list of `mnemesh subject search -o FILE`.
 
-    Data derived from them is restricted, too. A memory is restricted on the node that owns its
-    agent: also run the search and this command on the nodes named in the output.
+    Claims and links derived from them are restricted, too; names and descriptions of entities are
+    not. A memory is restricted on the node that owns its agent: also run the search and this
+    command on the nodes named in the output.
 
     \b
     Example:

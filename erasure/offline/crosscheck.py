@@ -58,7 +58,7 @@ class SignedDocument:
 
 
 def still_held(receipt: dict[str, Any], addenda: Iterable[dict[str, Any]]) -> int:
-    """The number of records that a receipt retains and none of its addenda has released."""
+    """The number of records that a receipt or certificate retains and no addendum released."""
     released = [one["removed"] for one in addenda if one["kind"] == AddendumKind.HOLD_RELEASE]
     held: int = sum(tier["retained"] for tier in receipt["tiers"].values())
     held -= sum(tier["n"] for removed in released for tier in removed.values())
@@ -116,6 +116,12 @@ class Crosscheck:
             for node_id, receipt in sorted(self.receipts.items())
         }
         return {node_id: n for node_id, n in held.items() if n}
+
+    @property
+    def held(self) -> int:
+        """The number of records that a legal hold still keeps, on all nodes."""
+        later = (one.predicate for one in self.addenda.get(self.certificate.node_id, ()))
+        return still_held(self.certificate.predicate, later) + sum(self.held_by_peers.values())
 
     def check(self) -> None:
         """Compare all documents; adds errors and pending items to the report."""

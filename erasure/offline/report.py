@@ -104,7 +104,8 @@ class Report:
     """Errors, pending items, notes, and facts that the certificate states.
 
     `records` has the certificate's counts as human-readable lines. `not_covered` has the places
-    that any of the documents excludes.
+    that any of the documents excludes. `held` counts the records, on all nodes, that a legal hold
+    kept and no addendum released; they do not change the exit code.
     """
 
     causes: list[Cause] = field(default_factory=list)
@@ -113,6 +114,7 @@ class Report:
     facts: dict[str, Json] = field(default_factory=dict)
     records: list[str] = field(default_factory=list)
     not_covered: list[str] = field(default_factory=list)
+    held: int = 0
 
     def add_error(self, verdict: Verdict, document: str, message: str) -> None:
         """Add an error; at most 500 are stored."""
@@ -153,6 +155,7 @@ class Report:
             "causes": [cause.as_json() for cause in self.causes],
             "certificate": self.facts,
             "exit": self.exit_code,
+            "held": self.held,
             "notes": list(self.notes),
             "pending": [item.as_json() for item in self.pending],
             "result": self.verdict.name.lower(),
@@ -161,6 +164,8 @@ class Report:
     def lines(self) -> list[str]:
         """The output of `mnemesh verify`, without line ends."""
         lines = [f"result: {_HEADLINES[self.verdict]} (exit {self.exit_code})"]
+        if self.held:
+            lines[0] += f"; records NOT ERASED because of a legal hold: {self.held}"
         lines.extend(f"{name}: {value}" for name, value in self.facts.items())
         lines.extend(self.records)
         lines.extend(f"cause: {cause.document}: {cause.message}" for cause in self.causes)

@@ -321,6 +321,7 @@ class _Verification:
         self.report.not_covered = sorted(
             {place for one in documents.documents for place in _not_covered(one)}
         )
+        self.report.held = documents.held
         tiers, request, software = stated["tiers"].values(), stated["request"], stated["software"]
         self.report.facts = {
             "erasure": stated["erasure_id"],

@@ -359,3 +359,13 @@ def test_report_is_plain_json(folder: Folder) -> None:
     value = folder.keep("cert.json", "keys.json").verify().as_json()
     assert json.loads(json.dumps(value)) == value
     assert (value["exit"], value["result"]) == (2, "pending")
+
+
+def test_the_result_names_records_that_a_legal_hold_still_keeps(folder: Folder) -> None:
+    report = folder.keep("cert.json", "keys.json").verify()
+    held = sum(
+        tier["retained"]
+        for tier in EXAMPLE["statements"]["certificate"]["predicate"]["tiers"].values()
+    )
+    assert f"records NOT ERASED because of a legal hold: {held}" == report.lines()[0].split("; ")[1]
+    assert held == report.as_json()["held"]

@@ -32,6 +32,7 @@ The operator gives you a folder with the documents:
   log.jsonl          the ledger since then: that no document is missing
 Get the trusted keys (trust.json) from another source than the operator whom you
 check: with keys from the folder you see only that the documents fit together.
+A statement of absence (erase --assert-absent) is not checked: it exits with 4.
 """
 EXIT_CODES = """\
 exit codes:

@@ -40,8 +40,11 @@ _TIME_FIELD = {
     Doc.CLOSURE: "closed_at",
     Doc.ADDENDUM: "at",
     Doc.NOTICE: "issued_at",
-    Doc.ABSENCE: "searched_at",  # states that a node has no records of an agent or project
 }
+_NO_ERASURE = (
+    "is a statement of absence (a node's search found nothing to erase); only the documents of an "
+    "erasure are verified, so its signature was not checked"
+)
 _OPENING = checks.record(
     {
         "tier": checks.text,
@@ -182,7 +185,9 @@ class _Verification:
         if examined.malformed or examined.doc is None:
             return None
         if examined.doc not in wanted:
-            if strict:
+            if strict and examined.doc is Doc.ABSENCE:
+                self.report.add_error(Verdict.MALFORMED, label, _NO_ERASURE)
+            elif strict:
                 self.report.add_error(
                     Verdict.MALFORMED, label, f"is an {examined.doc.value} document"
                 )

@@ -110,7 +110,7 @@ def _erase_command(kind: str) -> click.Command:
         "--assert-absent",
         is_flag=True,
         help="If the node has no data of this id: sign that, instead of the error `not found`. "
-        "--json prints the statement; `mnemesh verify` does not read it.",
+        "--json prints the statement; `mnemesh verify` refuses it with exit code 4.",
     )
     @erase_options
     @with_node

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -19,6 +20,7 @@ from erasure.offline.schema import AddendumKind, ReceiptStatus, RecipientStatus
 from erasure.parts import InvalidDocument, LedgerRef, Pending, Recipient
 from storage.model import ScopeKind
 from tests.unit.erasure import example
+from tests.unit.erasure.files import Folder
 
 NOW = datetime(2026, 11, 30, 9, 0, 0, 999_999, tzinfo=UTC)
 COUNTS = st.lists(st.binary(min_size=32, max_size=32), unique=True, max_size=12)
@@ -128,8 +130,8 @@ def test_opening_of_an_absent_record_is_refused() -> None:
         hashes.open_record(b"k" * 32, "pg.memories", "mem-1", [])
 
 
-def test_absence_is_a_document_of_its_own() -> None:
-    absence = Absence(
+def absence() -> Absence:
+    return Absence(
         mesh_id=example.MESH,
         node_id=example.node("a"),
         kind=ScopeKind.AGENT,
@@ -141,7 +143,18 @@ def test_absence_is_a_document_of_its_own() -> None:
         verification=example.verification(0),
         ledger=LedgerRef(example.EXAMPLE["keys"]["ledger_origin"]["keyid"], 9),
     )
-    examined = examine(signed_json.decode(seal(absence, example.key("erasure_origin")).payload))
+
+
+def test_the_verifier_says_that_it_does_not_check_an_absence(tmp_path: Path) -> None:
+    folder = Folder(tmp_path).keep("keys.json")
+    folder.files["cert.json"] = seal(absence(), example.key("erasure_origin")).to_bytes()
+    report = folder.verify()
+    [cause] = report.causes
+    assert (report.exit_code, cause.message.split(" (")[0]) == (4, "is a statement of absence")
+
+
+def test_absence_is_a_document_of_its_own() -> None:
+    examined = examine(signed_json.decode(seal(absence(), example.key("erasure_origin")).payload))
     assert (examined.malformed, examined.wrong, examined.unknown) == ((), (), ())
     assert examined.predicate["searched_at"] == "2026-11-30T09:00:00Z"
 

@@ -41,10 +41,12 @@ from storage.rows.tombstones import Fence
 APPLIED, ALREADY = "applied", "already"
 MAX_FENCES = 10_000
 """Limit per sending node on fences for selections and for agents without data on this node."""
+MAX_SCOPE_FENCES = 10_000
+"""Limit per agent or project, which has one fence for each erased epoch."""
 
 
 class TooManyFences(InvalidInput):
-    """The node has sent too many fences of selections, or of agents that are unknown here."""
+    """Too many fences: of one agent or project, or of a node's selections and unknown agents."""
 
     code = "too_many_fences"
 
@@ -190,12 +192,17 @@ async def _store_fence(
     """Store a fence and close its epoch.
 
     Returns (fence is new, scope whose epoch it closed, ids to hide or None for the whole scope).
-    Can raise Unverifiable and TooManyFences for an agent without data on this node.
+    Raises TooManyFences, and Unverifiable for an agent without data on this node.
     """
     node = ctx.node
     row = await node.scopes.lock_by_handle(
         tx, body.scope_kind, body.scope_handle, local.id if local else None
     )
+    if (
+        await tombstones.count_scope_fences(tx, body.scope_kind, body.scope_handle)
+        >= MAX_SCOPE_FENCES
+    ):
+        raise TooManyFences()
     home = fence_home(body, ctx.access.current)
     if local is None and row.ext_id is None:
         if home is None and not _was_member(ctx.access.current, body):

@@ -32,6 +32,8 @@ from storage.rows.erasures import DocumentRow, ErasureRow, RecipientRow
 ACCEPTED, DUPLICATE = "accepted", "duplicate"
 MAX_ADDENDA = 1_000
 """Limit per node and erasure."""
+MAX_ADDENDUM_BYTES = 32 << 10
+"""Limit of an envelope; an addendum that names every tier has less than half of it."""
 
 _STATUS = {
     ReceiptStatus.APPLIED.value: RecipientStatus.ACKED.value,
@@ -56,6 +58,8 @@ async def record_document(ctx: ErasureContext, peer: NodeId, data: bytes) -> str
         document = certificates.read(data)
         if document.doc not in _STORED_AS:
             raise DocumentRefused("unexpected_document")
+        if document.doc is Doc.ADDENDUM and len(data) > MAX_ADDENDUM_BYTES:
+            raise DocumentRefused("addendum_too_large")
         if document.node_id == ctx.node.node_id:
             raise DocumentRefused("own_document")
         own_log = log_id(await trio.to_thread.run_sync(ctx.node.keys.ledger_key))

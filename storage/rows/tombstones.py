@@ -297,6 +297,11 @@ async def count_fences(tx: Tx, home: NodeId | None) -> int:
     return int(await tx.fetchval(SQL.count_fences, home=home))
 
 
+async def count_scope_fences(tx: Tx, kind: str, handle: bytes) -> int:
+    """The number of fences of one agent or project."""
+    return int(await tx.fetchval(SQL.count_scope_fences, kind=kind, handle=handle))
+
+
 async def fenced_after(tx: Tx, project_id: ProjectId, home: NodeId, hlc: Hlc) -> bool:
     """Whether an agent of `home` was erased in a project after a timestamp."""
     return bool(await tx.fetchval(SQL.fenced_after, project_id=project_id, home=home, hlc=hlc))

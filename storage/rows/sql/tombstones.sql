@@ -193,8 +193,12 @@ SELECT scope_kind, scope_handle, epoch_floor, hlc_floor, erasure_id, wire, hlc, 
 WHERE scope_kind = :kind AND scope_handle = :handle AND epoch_floor = :epoch;
 
 -- name: count_fences
--- The number of fences with this `home` node; NULL counts those without one.
-SELECT count(*) FROM fences WHERE home IS NOT DISTINCT FROM :home::bytea;
+-- The number of fences with this `home` node; NULL counts those of agents without one.
+SELECT count(*) FROM fences WHERE home IS NOT DISTINCT FROM :home::bytea AND scope_kind <> 'project';
+
+-- name: count_scope_fences
+-- The number of fences of one agent or project.
+SELECT count(*) FROM fences WHERE scope_kind = :kind AND scope_handle = :handle;
 
 -- name: fenced_after
 -- Whether an agent of a node was erased in a project after a timestamp.

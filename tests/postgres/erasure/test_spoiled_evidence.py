@@ -9,16 +9,18 @@ from typing import Any
 
 import pytest
 
-from erasure import addenda, bundle, driver, log_entries, receipts, requests, tree_heads
+from erasure import addenda, bundle, driver, log_entries, notices, receipts, requests, tree_heads
 from erasure.log_entries import LedgerKind, LogState, log_id
+from erasure.offline import hashes
 from erasure.offline.schema import AddendumKind, RecipientStatus
 from erasure.offline.signed_json import Envelope, Signature, keyid, public_bytes, seal
 from erasure.parts import Recipient
 from node.subjects.certificate_page import verified_page
 from storage import peer_keys
+from storage.identity import records
 from storage.identity.keyring import KeyStore
 from storage.identity.records import InvalidRecord
-from storage.rows import erasures, peers
+from storage.rows import erasures, peers, tombstones
 from tests.postgres.erasure.test_mesh import drive_all, shared_agent
 from tests.support.erasure_nodes import ErasureNode, agent, carry, join, project, request
 
@@ -151,3 +153,47 @@ async def test_a_member_that_acknowledges_no_answer_to_its_heads_has_one_waiting
         head = log_entries.tree_head(state, peer.wall(), peer.ctx.node.keys.ledger_key())
         await tree_heads.record_head(origin.ctx, peer.id, head.to_bytes())
     assert await origin.one("SELECT count(*) FROM outbox") == 1
+
+
+async def test_an_addendum_may_name_every_tier_but_not_be_padded(
+    origin: ErasureNode, peer: ErasureNode
+) -> None:
+    erasure_id = await erased(origin, peer, (await shared_agent(origin, peer))[1])
+    await carry(peer, origin)
+    row = await peer.db.read(erasures.get, erasure_id)
+    assert row is not None
+    [[receipt]] = addenda.chains(peer.ctx, row, await peer.db.read(erasures.documents, erasure_id))
+    removed = dict.fromkeys(receipt.predicate["tiers"], (10**9, bytes(32)))
+    change = addenda.LateChange(AddendumKind.SUPPLEMENT, "residue", removed)
+    await peer.db.transact(addenda.add, peer.ctx, row, peer.ctx.node.keys.erasure_key(), change)
+    true = await peer.one("SELECT envelope FROM erasure_documents WHERE doc = 'addendum'")
+    padded = changed(peer, true, padding=["x" * 500] * 64)
+    verdicts = [await receipts.record_document(origin.ctx, peer.id, one) for one in (padded, true)]
+    assert verdicts == ["refused:addendum_too_large", "accepted"]
+    assert len(true) < receipts.MAX_ADDENDUM_BYTES // 2
+
+
+async def test_the_fences_of_a_project_are_limited_and_use_no_quota_of_agents(
+    origin: ErasureNode, peer: ErasureNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(notices, "MAX_SCOPE_FENCES", 2)
+    p1, node = await join([origin, peer]), origin.ctx.node
+    key = node.keys.project(p1)
+    assert key is not None
+    handle, verdicts = node.handle(project(p1)), []
+    for epoch in (1, 2, 3):
+        body = records.FenceBody(
+            scope_kind="project",
+            scope_handle=handle,
+            projects=(p1,),
+            epoch_floor=epoch,
+            hlc_floor=bytes(8),
+            hlc=bytes(8),
+            origin=origin.id,
+            nonce=bytes(16),
+            erasure_id=hashes.erasure_id(node.mesh_id, handle, epoch),
+        )
+        wire = records.sign_record(key, records.DOMAIN_FENCE, body)
+        verdicts.append(await notices.accept_fence(peer.ctx, wire, origin.id))
+    assert verdicts == ["applied", "applied", "refused:too_many_fences"]
+    assert await peer.db.read(tombstones.count_fences, None) == 0

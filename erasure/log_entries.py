@@ -27,7 +27,7 @@ _TOKEN = re.compile(r"[0-9A-Za-z_.:/\-]{1,128}", re.ASCII)
 
 
 class LedgerKind(StrEnum):
-    """Kinds of entries."""
+    """Kinds of entries that a node writes; readers accept any kind."""
 
     LOG_OPENED = "log_opened"
     INTENT = "intent"  # an erasure was accepted and will run
@@ -40,15 +40,10 @@ class LedgerKind(StrEnum):
     HOLD_RELEASED = "hold_released"
     OPENED = "opened"  # a memory's inclusion proof in a certificate was given out
     REOPENED = "reopened"  # an erased agent or project accepts writes again
-    KEY_ROTATED = "key_rotated"
-    KEY_REVOKED = "key_revoked"
-    KEY_DESTROYED = "key_destroyed"
     REFUSED = "refused"  # a peer's erasure message was refused
-    EXPELLED = "expelled"  # an erasure stopped waiting for a peer, which may still have copies
-    DECOMMISSIONED = "decommissioned"  # as `expelled`, for a peer that was revoked
+    DECOMMISSIONED = "decommissioned"  # an erasure stopped waiting for a peer that was revoked
     RESTORED = "restored"  # a backup was restored, or a fork of a log was settled
     SEARCHED = "searched"  # another node searched for a person's data
-    PRUNED = "pruned"  # unused
 
 
 class InvalidEntry(InvalidInput):

@@ -83,12 +83,12 @@ async def record_document(ctx: ErasureContext, peer: NodeId, data: bytes) -> str
     return verdict
 
 
-async def release_recipient(ctx: ErasureContext, peer: NodeId, *, decommissioned: bool) -> int:
+async def release_recipient(ctx: ErasureContext, peer: NodeId) -> int:
     """Stop waiting for the receipts of a node that left the mesh; returns the erasures changed."""
     key = await trio.to_thread.run_sync(ctx.node.keys.erasure_key)
     released = 0
     for erasure_id, _ in await ctx.db.read(erasures.unsettled_of_node, peer):
-        released += await ctx.db.transact(_release, ctx, erasure_id, peer, key, decommissioned)
+        released += await ctx.db.transact(_release, ctx, erasure_id, peer, key)
         if not await issue.close_if_due(ctx, erasure_id):
             await tree_heads.publish(ctx, erasure_id)
     return released
@@ -234,12 +234,7 @@ async def _add_late_receipt(
 
 
 async def _release(
-    tx: Tx,
-    ctx: ErasureContext,
-    erasure_id: str,
-    peer: NodeId,
-    key: Ed25519PrivateKey,
-    decommissioned: bool,
+    tx: Tx, ctx: ErasureContext, erasure_id: str, peer: NodeId, key: Ed25519PrivateKey
 ) -> bool:
     row = await erasures.lock(tx, erasure_id)
     recipients = await erasures.recipients(tx, erasure_id)
@@ -247,8 +242,9 @@ async def _release(
     if row is None or before is None or before.status in issue.FINAL:
         return False
     now = ctx.node.wall()
-    kind = LedgerKind.DECOMMISSIONED if decommissioned else LedgerKind.EXPELLED
-    await journal.append(tx, ctx.node, kind, now, {"erasure_id": erasure_id, "node_id": peer})
+    await journal.append(
+        tx, ctx.node, LedgerKind.DECOMMISSIONED, now, {"erasure_id": erasure_id, "node_id": peer}
+    )
     await erasures.settle_recipient(tx, erasure_id, peer, "expelled", None, now)
     if await _is_in_closure(tx, ctx, row, peer):
         expelled = Recipient(peer, RecipientStatus.EXPELLED, before.receipt_sha256, now)

@@ -367,7 +367,7 @@ async def release_retired(mesh: GossipContext) -> None:
     if gone:
         await mesh.db.transact(outbox.release, gone, mesh.node.wall())
         for node_id in await mesh.db.read(erasures.awaited_nodes, gone):
-            await receipts.release_recipient(mesh.erasure, node_id, decommissioned=True)
+            await receipts.release_recipient(mesh.erasure, node_id)
 
 
 def update_liveness(mesh: GossipContext, event: LivenessEvent) -> list[NodeId]:

@@ -350,7 +350,7 @@ async def test_a_node_that_a_late_receipt_names_is_notified_and_named_by_no_adde
 
         sent = await origin.db.read(outbox.ready, third.id, origin.wall(), 500)
         assert {OutboxTopic.FENCE, OutboxTopic.NOTICE} <= {OutboxTopic(one.topic) for one in sent}
-        assert await receipts.release_recipient(origin.ctx, third.id, decommissioned=True) == 1
+        assert await receipts.release_recipient(origin.ctx, third.id) == 1
         report = verify(tmp_path / "files", await bundle.collect(origin.ctx, erasure_id))
         assert report.causes == []
 
@@ -397,12 +397,12 @@ async def test_an_erasure_does_not_wait_for_a_decommissioned_node(
         _, a1 = await shared_agent(origin, peer)
         done = await requests.erase(origin.ctx, request(agent(a1)))
 
-        released = await receipts.release_recipient(origin.ctx, peer.id, decommissioned=True)
+        released = await receipts.release_recipient(origin.ctx, peer.id)
 
         assert released == 1
         closed = await requests.status(origin.ctx, done.erasure_id or "")
         assert (closed.state, closed.recipients) == ("closed", ((peer.id, "expelled"),))
-        assert await receipts.release_recipient(origin.ctx, peer.id, decommissioned=True) == 0
+        assert await receipts.release_recipient(origin.ctx, peer.id) == 0
 
 
 async def test_two_origins_of_one_erasure_exchange_receipts(

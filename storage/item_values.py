@@ -9,8 +9,10 @@ Pure functions.
 from __future__ import annotations
 
 import json
+import math
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from hashlib import sha256
 from typing import Any, Final
 
@@ -33,9 +35,15 @@ MAX_LEVELS: Final = 100
 Parsers have their own limits, Python's depending on the call stack; within this one, a stored value
 can be read anywhere.
 """
+SPARE_VISITS: Final = 1_000
+"""The paths of an item may visit this many parts of its value, and one more per character.
+
+One path needs at most half of that; without a limit, 32 paths cost 32 passes over the value.
+"""
 _SEGMENT: Final = r"(?:[^.\[\]]|\[(?:\*|\d{1,6})\])+"
 FIELD_PATH: Final = rf"\$|{_SEGMENT}(?:\.{_SEGMENT})*"
-"""Regular expression of a path for `select`; unambiguous, so it matches in linear time."""
+"""Regular expression of a path for `_select`; unambiguous, so it matches in linear time."""
+_CONTAINERS: Final = (dict, list, tuple)
 _STEPS: Final = re.compile(r"([^.\[\]]+)|\[(\*|\d+)\]")
 
 
@@ -80,10 +88,8 @@ def value_text(value: object) -> str:
 def _is_too_deep(value: Any) -> bool:
     parts = [value]
     for _ in range(MAX_LEVELS):
-        inner = (each.values() if isinstance(each, Mapping) else each for each in parts)
-        parts = [
-            each for part in inner for each in part if isinstance(each, Mapping | list | tuple)
-        ]
+        inner = (each.values() if isinstance(each, dict) else each for each in parts)
+        parts = [each for part in inner for each in part if isinstance(each, _CONTAINERS)]
     return bool(parts)
 
 
@@ -137,11 +143,14 @@ def item_content(value: str, options: str | None, max_bytes: int = MAX_BYTES) ->
     `storage` has the first 64 Ki characters of what is searched, and is empty without any. Raises
     InvalidInput and ContentTooLarge.
     """
+    too_large = f"value exceeds {max_bytes} bytes"
+    if len(value) > max_bytes:
+        raise ContentTooLarge(too_large)
     parsed = _parse(value)
     text = value_text(parsed)
-    if len(text) > max_bytes or len(text.encode()) > max_bytes:
-        raise ContentTooLarge(f"value exceeds {max_bytes} bytes")
-    form = _searched_form(parsed, options)
+    if len(text.encode()) > max_bytes:
+        raise ContentTooLarge(too_large)
+    form = _searched_form(parsed, options, _Visits(len(text) + SPARE_VISITS))
     return NormalContent(text, form, form, sha256(text.encode()).hexdigest())
 
 
@@ -150,21 +159,34 @@ def searched_text(resident: Resident) -> str:
     details = resident.details
     if details is None or details.source_type != ITEM:
         return resident.content
-    return _searched_form(json.loads(resident.content), details.metadata)
+    return _searched_form(json.loads(resident.content), details.metadata, _Visits(math.inf))
 
 
-def _searched_form(value: Any, options: str | None) -> str:
+@dataclass(slots=True)
+class _Visits:
+    """Counts the parts of a value that are looked at."""
+
+    limit: float
+    count: int = 0
+
+    def spend(self, parts: int) -> None:
+        self.count += parts
+        if self.count > self.limit:
+            raise InvalidInput(f"index visits more than {self.limit} parts of the value")
+
+
+def _searched_form(value: Any, options: str | None, visits: _Visits) -> str:
     paths = _paths(metadata_object(options).get("index"))
-    searched = _searched_text(value, paths).replace("\x00", " ")[:MAX_SEARCHED]
+    searched = _searched_text(value, paths, visits).replace("\x00", " ")[:MAX_SEARCHED]
     return normalize(searched).storage if searched.strip() else ""
 
 
-def _searched_text(value: Any, paths: Sequence[str] | None) -> str:
+def _searched_text(value: Any, paths: Sequence[str] | None, visits: _Visits) -> str:
     """The texts of the fields, with the field names if there are several."""
-    chosen = [value] if paths is None else [part for path in paths for part in select(value, path)]
+    chosen = (_select(value, path, visits) for path in (["$"] if paths is None else paths))
     leaves: list[tuple[str, str]] = []
     size = 0
-    for leaf in (leaf for part in chosen for leaf in _leaves(part)):
+    for leaf in (leaf for parts in chosen for leaf in _leaves(parts, visits)):
         leaves.append(leaf)
         size += len(leaf[1])
         if size > MAX_SEARCHED:
@@ -181,7 +203,7 @@ def _searched_text(value: Any, paths: Sequence[str] | None) -> str:
     return "\n".join(lines)
 
 
-def select(value: Any, path: str) -> list[Any]:
+def _select(value: Any, path: str, visits: _Visits) -> list[Any]:
     """The parts of a JSON value at a path such as `title`, `chapters[*].text` or `authors[0].name`.
 
     `$` is the value itself, and `$.title` the same as `title`. A missing part is left out.
@@ -190,6 +212,7 @@ def select(value: Any, path: str) -> list[Any]:
     if path == "$":
         return found
     for name, place in _STEPS.findall(path.removeprefix("$.")):
+        visits.spend(len(found))
         found = [part for each in found for part in _step(each, name, place)]
     return found
 
@@ -202,14 +225,16 @@ def _step(value: Any, name: str, place: str) -> list[Any]:
     return value if place == "*" else value[int(place) : int(place) + 1]
 
 
-def _leaves(value: Any, name: str = "") -> Iterator[tuple[str, str]]:
+def _leaves(value: Any, visits: _Visits, name: str = "") -> Iterator[tuple[str, str]]:
     """The texts and numbers in a value, each with the name of its field."""
     if isinstance(value, dict):
+        visits.spend(len(value))
         for key, part in value.items():
-            yield from _leaves(part, key)
+            yield from _leaves(part, visits, key)
     elif isinstance(value, list):
+        visits.spend(len(value))
         for part in value:
-            yield from _leaves(part, name)
+            yield from _leaves(part, visits, name)
     elif isinstance(value, str):
         if value.strip():
             yield name, value

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from storage.errors import InvalidInput
+from storage.errors import ContentTooLarge, InvalidInput
 from storage.item_values import item_content, item_options, namespace_text, value_text
 
 VALUES = st.recursive(
@@ -66,6 +66,25 @@ def test_the_chosen_fields_are_searched(
 def test_options_from_elsewhere_are_checked(index: object) -> None:
     with pytest.raises(InvalidInput, match=r"^index "):
         item_content('{"a":1}', json.dumps({"index": index}))
+
+
+@pytest.mark.parametrize("path", ["$", "a[*]", "a[*].b"])
+def test_paths_that_pass_over_a_value_again_and_again_are_refused(path: str) -> None:
+    value = value_text({"a": [{}] * 1_000})
+    assert item_content(value, item_options([path], None)).storage == ""
+    with pytest.raises(InvalidInput, match=r"^index visits more than 4007 parts of the value$"):
+        item_content(value, item_options([path] * 32, None))
+
+
+def test_each_column_of_a_table_can_have_a_path() -> None:
+    value = value_text({"rows": [{f"c{column}": 0 for column in range(32)}] * 200})
+    options = item_options([f"rows[*].c{column}" for column in range(32)], None)
+    assert item_content(value, options).storage.count("0") == 32 * 200
+
+
+def test_a_text_above_the_limit_is_not_parsed() -> None:
+    with pytest.raises(ContentTooLarge):
+        item_content("[" * 11, None, max_bytes=10)
 
 
 def test_a_large_value_is_searched_by_its_beginning() -> None:

@@ -33,6 +33,8 @@ ORDERS: Final[Mapping[str, frozenset[int]]] = {
 }
 """For each ordering operator, the signs of (value - operand) that satisfy it."""
 COMPARISONS: Final = frozenset(("$eq", "$ne", *ORDERS))
+_PLAIN: Final = frozenset((int, float, bool, type(None)))
+"""Types with nothing to check; a request can have a million such values."""
 
 
 def metadata_text(value: object) -> str:
@@ -156,15 +158,21 @@ def _parse(text: str, field: str) -> object:
     return value
 
 
-def _check(value: object, depth: int, field: str) -> None:
-    """Check depth and texts. Raises InvalidInput that names `field`."""
+def _check(value: object, depth: int, field: str) -> int:
+    """Check depth, size and texts; returns the count of parts. Raises InvalidInput for `field`."""
     if isinstance(value, str):
         check_text(value, field)
-    elif isinstance(value, Mapping | list | tuple):
-        if depth > MAX_DEPTH:
-            raise InvalidInput(f"{field} has more than {MAX_DEPTH} levels")
-        for each in (*value, *value.values()) if isinstance(value, Mapping) else value:
-            _check(each, depth + 1, field)
+    if not isinstance(value, list | tuple | Mapping):
+        return 0
+    if depth > MAX_DEPTH:
+        raise InvalidInput(f"{field} has more than {MAX_DEPTH} levels")
+    parts = len(value)
+    for each in (*value, *value.values()) if isinstance(value, Mapping) else value:
+        if parts > MAX_BYTES:
+            raise _too_large(field)
+        if type(each) not in _PLAIN:
+            parts += _check(each, depth + 1, field)
+    return parts
 
 
 def _dump(value: object, field: str) -> str:

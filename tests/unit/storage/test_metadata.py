@@ -99,3 +99,8 @@ def test_a_merge_has_the_keys_of_both_and_the_new_values() -> None:
     old, new = metadata_text({"a": 1, "b": 1}), metadata_text({"b": 2, "c": 2})
     assert merged_metadata(old, new) == metadata_text({"a": 1, "b": 2, "c": 2})
     assert merged_metadata(old, None) == old
+
+
+def test_too_many_parts_are_refused_before_all_are_checked() -> None:
+    with pytest.raises(InvalidInput, match="more than 16384 bytes"):
+        metadata_text({"a": [[0] * 6_000] * 3, "b": "\x00"})

@@ -17,7 +17,7 @@ from node.agentport import views
 from node.agentport.fast_recall import read_vector
 from node.client.wire import messages, values
 from node.operations.deletion import DELETE, FORGET, RECOVER, DeletionInput
-from node.operations.inputs import Nothing, parse, parse_json
+from node.operations.inputs import MAX_ELEMENTS, Nothing, exceeds_elements, parse, parse_json
 from node.operations.items import (
     DELETE_ITEMS,
     GET_ITEMS,
@@ -225,6 +225,8 @@ def _list(services: Services, request: messages.List) -> ListInput:
 
 
 def _put_items(services: Services, request: messages.PutItems) -> PutItemsInput:
+    if exceeds_elements(each.value.encode() for each in request.items):
+        raise InvalidInput(f"items have more than {MAX_ELEMENTS} objects, arrays and strings")
     return PutItemsInput(
         items=[
             ItemInput(

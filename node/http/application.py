@@ -461,3 +461,17 @@ async def _routing_error(request: Request, error: Exception) -> Response:
     text, code = texts.get(status, ("the request is not valid", "invalid"))
     headers = error.headers if isinstance(error, HTTPException) else None
     return json_response({"error": text, "code": code}, status, headers)
+
+
+def replayed(raw: bytes) -> Receive:
+    """An ASGI `receive` that replays a body which was already read."""
+    has_body = True
+
+    async def receive() -> Message:
+        nonlocal has_body
+        if has_body:
+            has_body = False
+            return {"type": "http.request", "body": raw, "more_body": False}
+        return await asyncio.Future()  # the caller closes broken connections
+
+    return receive

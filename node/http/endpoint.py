@@ -11,7 +11,7 @@ import json
 import logging
 import re
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
@@ -19,12 +19,13 @@ from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 import msgspec
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
-from starlette.types import Message, Receive, Scope, Send
+from starlette.types import Receive, Scope, Send
 
 from node.access.authority import NO_CREDENTIAL, OPEN, SCRAPER, Authority, Credential
 from node.access.refusals import TooManyConnections, Unauthenticated
 from node.http import problems
 from node.http.problems import BodyTooLarge, BodyTooSlow, WrongMediaType
+from node.operations import inputs
 from node.operations.inputs import Input, Nothing, parse, parse_json, parse_query, printable_name
 from node.operations.operation import Call, Operation
 from node.operations.status import METRICS
@@ -38,6 +39,7 @@ if TYPE_CHECKING:
 JSON: Final = "application/json"
 NDJSON: Final = "application/x-ndjson"
 MAX_BODY: Final = 2 << 20  # bytes
+MAX_IMPORT_ELEMENTS: Final = 100 * MAX_LINES  # replaces `inputs.MAX_ELEMENTS` for imports
 MAX_EMPTY: Final = 1024
 """Maximum body bytes for a route that takes no body."""
 BODY_S: Final = 60.0
@@ -234,7 +236,9 @@ async def _answer(
         call.spend(operation.rate, calls=0, size=len(raw))
     reply = None if immediate is None else await immediate(call, raw)
     if reply is None:
-        exchange = Exchange(services, _input(route, request, raw), request.headers)
+        sent = route, request, raw
+        given = await asyncio.to_thread(_input, *sent) if len(raw) > MAX_BODY else _input(*sent)
+        exchange = Exchange(services, given, request.headers)
         if operation.immediate:
             reply = await _run(route, call, exchange)
         else:
@@ -307,23 +311,32 @@ async def _refuse_fields(request: Request) -> None:
 def parse_lines(raw: bytes) -> dict[int, dict[str, Any] | InvalidInput]:
     """Parse JSON Lines into objects or errors by line number, from 1; skips blank lines.
 
-    Raises BodyTooLarge for more than MAX_LINES.
+    Raises BodyTooLarge for more than MAX_LINES or MAX_IMPORT_ELEMENTS.
     """
-    found: dict[int, dict[str, Any] | InvalidInput] = {}
+    lines: dict[int, bytes] = {}
     number, start = 1, 0
     for line in re.finditer(rb"\S.*", raw):
-        if len(found) == MAX_LINES:
+        if len(lines) == MAX_LINES:
             raise BodyTooLarge(f"the body exceeds {MAX_LINES} lines")
         number, start = number + raw.count(b"\n", start, line.start()), line.end()
+        lines[number] = line[0]
+    _check_elements(lines.values(), MAX_IMPORT_ELEMENTS)
+    found: dict[int, dict[str, Any] | InvalidInput] = {}
+    for number, text in lines.items():
         try:
-            found[number] = parse_json(line[0])
+            found[number] = parse_json(text)
         except InvalidInput as error:
             found[number] = error
     return found
 
 
+def _check_elements(texts: Iterable[bytes], limit: int) -> None:
+    if inputs.exceeds_elements(texts, limit):
+        raise BodyTooLarge(f"the body has more than {limit} objects, arrays and strings")
+
+
 async def read_body(request: Request, wanted: str, limit: int) -> bytes:
-    """Read the body, after checking its media type and Content-Length."""
+    """Read the body, after checking its media type and Content-Length; limits JSON elements."""
     media, _, parameters = request.headers.get("content-type", "").partition(";")
     charset = parameters.replace(" ", "").lower()
     if media.strip().lower() != wanted or charset not in ("", "charset=utf-8"):
@@ -331,7 +344,10 @@ async def read_body(request: Request, wanted: str, limit: int) -> bytes:
     announced = request.headers.get("content-length", "0")
     if announced.isascii() and announced.isdigit() and int(announced[:15]) > limit:
         raise BodyTooLarge(f"the body exceeds {limit} bytes")
-    return await _read(request, limit)
+    raw = await _read(request, limit)
+    if wanted != NDJSON and len(raw) > SMALL_BODY:
+        _check_elements([raw], MAX_IMPORT_ELEMENTS if limit > MAX_BODY else inputs.MAX_ELEMENTS)
+    return raw
 
 
 async def _read(request: Request, limit: int) -> bytes:
@@ -353,20 +369,6 @@ async def _received(request: Request, limit: int) -> bytes:
             raise BodyTooLarge(f"the body exceeds {limit} bytes")
         parts.append(part)
     return b"".join(parts)
-
-
-def replayed(raw: bytes) -> Receive:
-    """An ASGI `receive` that replays a body which was already read."""
-    has_body = True
-
-    async def receive() -> Message:
-        nonlocal has_body
-        if has_body:
-            has_body = False
-            return {"type": "http.request", "body": raw, "more_body": False}
-        return await asyncio.Future()  # the caller closes broken connections
-
-    return receive
 
 
 # --- responses ------------------------------------------------------------------------------------

@@ -42,6 +42,9 @@ MAX_ERRORS: Final = 1_000
 """Maximum validation errors that are read; pydantic formats all of them or none."""
 MAX_VALUES: Final = 32  # of one filter
 MAX_OFFSET: Final = 100_000
+MAX_ELEMENTS: Final = 250_000
+"""Maximum objects, arrays and strings, keys included, in the JSON of a request; each blocks the
+event loop for about a microsecond. Numbers are cheaper and vectors need many: they do not count."""
 VECTOR: Final = "vector"
 """The JSON format of vectors, whose length depends on the node's model."""
 EARLIEST: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -389,6 +392,18 @@ def parse_query(pairs: Iterable[tuple[str, str]]) -> dict[str, str]:
             raise InvalidInput(f"duplicate filter: {printable_name(name)}")
         found[name] = value
     return found
+
+
+def exceeds_elements(texts: Iterable[bytes], limit: int = MAX_ELEMENTS) -> bool:
+    """Whether JSON texts together have more objects, arrays and strings; does not parse them."""
+    for raw in texts:
+        is_utf8 = b"\x00" not in raw  # in UTF-16 and UTF-32 every such byte is counted
+        plain = raw.replace(rb"\\", b"").replace(rb"\"", b"") if is_utf8 else raw
+        limit -= plain.count(b'"') // 2
+        if limit >= 0 and is_utf8:
+            plain = b"".join(plain.split(b'"')[::2])
+        limit -= plain.count(b"[") + plain.count(b"{")
+    return limit < 0
 
 
 def parse_json(raw: bytes) -> dict[str, Any]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 import tracemalloc
 from collections.abc import AsyncIterator
 from contextlib import suppress
@@ -81,6 +82,8 @@ async def test_a_head_that_drips_is_not_waited_for_longer(
 async def test_what_never_ends_is_cut_off_by_its_length(
     edge: Edge, door: tuple[str, int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(application, "HEAD_S", 600.0)  # no timeout ends the connection instead
+    monkeypatch.setattr(endpoint, "BODY_S", 600.0)
     for begun in (b"GET /", HEALTH[:-2] + b"X-A: "):
         stream = await trio.open_tcp_stream(*door)
         await stream.send_all(begun)
@@ -304,3 +307,36 @@ def test_lines_above_the_limit_are_refused_without_a_copy_of_each() -> None:
         assert tracemalloc.get_traced_memory()[1] < 10 << 20
     finally:
         tracemalloc.stop()
+
+
+@pytest.mark.parametrize(
+    ("path", "media", "limit"),
+    [
+        ("/api/items/put", endpoint.JSON, 250_000),
+        ("/mcp", endpoint.JSON, 250_000),
+        ("/api/memory/import/check", endpoint.JSON, 1_000_000),
+        ("/api/memory/import", endpoint.NDJSON, 1_000_000),
+    ],
+)
+async def test_a_body_of_too_many_elements_is_refused(
+    edge: Edge, path: str, media: str, limit: int
+) -> None:
+    raw = b"[" + b"{}," * limit + b"0]"
+    refused = await edge.request("POST", path, content=raw, headers={"Content-Type": media})
+    expected = f"the body has more than {limit} objects, arrays and strings"
+    assert (refused.status_code, refused.json()["error"]) == (413, expected)
+
+
+async def test_a_large_import_is_parsed_outside_the_event_loop(
+    edge: Edge, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    threads: list[threading.Thread] = []
+
+    def parse_json(raw: bytes) -> dict[str, object]:
+        threads.append(threading.current_thread())
+        return {}
+
+    monkeypatch.setattr(endpoint, "parse_json", parse_json)
+    for size in (2, endpoint.MAX_BODY + 1):
+        await edge.request("POST", "/api/memory/import/check", content=b" " * size, headers=JSON)
+    assert len(set(threads)) == 2

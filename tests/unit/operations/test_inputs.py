@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from pydantic_core import PydanticCustomError
 
 from node.http.routes import SearchQuery
-from node.operations.inputs import parse, parse_json, parse_query
+from node.operations.inputs import exceeds_elements, parse, parse_json, parse_query
 from node.operations.memory import BatchInput, MemoryInput
 from node.operations.memory_reads import GetManyInput, ListInput, read_cursor, write_cursor
 from storage.errors import InvalidInput
@@ -77,6 +77,20 @@ def test_a_body_that_is_no_json_is_refused(raw: bytes) -> None:
 @pytest.mark.parametrize("raw", [b"", b"  ", b"[]", b"7", b'"x"', b"null", b"{}"])
 def test_a_body_without_an_object_is_an_empty_one(raw: bytes) -> None:
     assert parse_json(raw) == {}
+
+
+@pytest.mark.parametrize(
+    ("texts", "count"),
+    [
+        ([b'{"a": [[], {}, "b"]}'], 6),
+        ([b"[0.5, 1, null, true]"], 1),
+        ([rb'["[{ \" [{", "\\", []]'], 4),
+        ([b'"', b"[[], []]"], 3),
+        (['["\u2200", [], []]'.encode("utf-16")], 4),
+    ],
+)
+def test_objects_arrays_and_strings_are_counted(texts: list[bytes], count: int) -> None:
+    assert [exceeds_elements(texts, limit) for limit in (count - 1, count)] == [True, False]
 
 
 def test_a_duplicate_name_is_refused() -> None:

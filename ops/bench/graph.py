@@ -100,10 +100,10 @@ def _measure(size: int, node: Node, result: Result, console: Console) -> None:
     for what, timing in reads.items():
         result.compare(what, 1, timing, None)
     node.write_config({"search": {"graph_weight": 0.0}})
-    node.reload_config()
+    node.api.post("/api/reload")  # unlike SIGHUP, returns when the settings apply
     plain = _recalls(node, entities)
     node.write_config({"search": {"graph_weight": GRAPH_WEIGHT}})
-    node.reload_config()
+    node.api.post("/api/reload")
     with_graph = _recalls(node, entities)
     walks = _walks(node, entities)
     result.compare("walk of a recall", 1, walks, None)

@@ -346,12 +346,16 @@ async def test_more_connections_than_the_node_has_room_for_wait_their_turn(port:
     await port.stop()
     port.settings = replace(port.settings, connections=1)
     await port.start()
+    order: list[str] = []
     async with trio.open_nursery() as nursery, port.client() as first:
         await first.ping()
 
         async def second() -> None:
             async with port.client(connect_timeout_s=math.inf) as client:
                 await client.ping()
+                order.append("second is answered")
 
         nursery.start_soon(second)
         await trio.sleep(0.2)
+        order.append("first leaves")
+    assert order == ["first leaves", "second is answered"]

@@ -116,18 +116,21 @@ async def test_a_role_without_rights_gets_the_statements_that_help(
         assert await migrate(asyncio_thread, target)
 
 
-async def test_of_several_hosts_the_one_that_accepts_writes_is_used(
+async def test_a_silent_and_a_closed_host_are_passed_over(
     asyncio_thread: AsyncioThread, server: PostgresServer
 ) -> None:
     silent = socket.create_server(("127.0.0.1", 0))
     hosts = f"127.0.0.1:{silent.getsockname()[1]},127.0.0.1:{free_port()},{server.address}"
 
-    async def connect_once() -> None:
+    async def connected_port() -> int:
         """In the thread of the connection, which no other one may end."""
-        (await connect(f"postgresql://guest@{hosts}/mnemesh", SETTINGS)).terminate()
+        connection = await connect(f"postgresql://guest@{hosts}/mnemesh", SETTINGS)
+        port: int = await connection.fetchval("SELECT inet_server_port()")
+        connection.terminate()
+        return port
 
     with trio.fail_after(10), silent:
-        await asyncio_thread.call(connect_once)
+        assert await asyncio_thread.call(connected_port) == server.port
 
 
 @pytest.mark.parametrize("per_transaction", [True, False])

@@ -10,6 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from gossip.cores import profile
+from gossip.cores.affinity import from_q8
 from gossip.cores.profile import ProfileBody, ProfileEntryBody
 from storage.identity import clock, records
 from storage.identity.access_list import AclBody, AclNode
@@ -136,6 +137,9 @@ def test_a_profile_of_any_numbers_is_usable_or_refused(data: Any) -> None:
         version=data.draw(st.binary(min_size=8, max_size=8)),
     )
     try:
-        profile.decode(records.encode(body))
+        decoded = profile.decode(records.encode(body))
     except (InvalidRecord, NonCanonical):
         return
+    for each in decoded.entries:
+        direction = from_q8(each.q)
+        assert decoded.wants(direction) == (decoded.affinity(direction) >= body.tau_ppm)

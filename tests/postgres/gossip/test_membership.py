@@ -213,10 +213,11 @@ async def test_a_member_state_stays_unsaved_until_its_commit() -> None:
     assert mesh.unsaved_states == {}
 
 
-async def test_a_jump_of_the_clock_holds_content_back_until_the_next_sync(town: Town) -> None:
+async def test_a_jump_of_the_clock_starts_a_quarantine_that_ends_again(town: Town) -> None:
     a, b = [await town.node(name) for name in "ab"]
     await town.join("p", a, b)
     await a.linked(b)
+    assert not await _entered(a)
     a.skew = timedelta(minutes=10)
     await until(lambda: _entered(a), "a noticed and freed itself by a sync")
     await until(lambda: _free(a), "a is free")

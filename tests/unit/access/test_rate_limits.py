@@ -37,13 +37,19 @@ def test_the_next_window_starts_anew() -> None:
     for _ in range(2):
         limiter.spend("a", "forget", LIMIT)
     now[0] = at(60)
-    limiter.spend("a", "forget", LIMIT)
+    for _ in range(2):
+        limiter.spend("a", "forget", LIMIT)
+    with pytest.raises(TooManyRequests) as refused:
+        limiter.spend("a", "forget", LIMIT)
+    assert refused.value.until_ms == 120_000
 
 
 def test_actors_and_operations_are_counted_apart() -> None:
     limiter = RateLimiter(lambda: EPOCH)
     for actor, operation in (("a", "forget"), ("b", "forget"), ("a", "modify")):
         for _ in range(2):
+            limiter.spend(actor, operation, LIMIT)
+        with pytest.raises(TooManyRequests):
             limiter.spend(actor, operation, LIMIT)
 
 

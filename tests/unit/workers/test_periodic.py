@@ -120,13 +120,17 @@ async def test_a_zero_interval_still_lets_others_run(
     assert 1 <= passes <= 20
 
 
-async def test_it_reports_that_it_started(autojump_clock: trio.testing.MockClock) -> None:
+async def test_it_reports_its_start_before_any_pass(autojump_clock: trio.testing.MockClock) -> None:
+    passes: list[float] = []
+
     async def work() -> None:
-        raise AssertionError("too early")
+        passes.append(trio.current_time())
 
     async def service(task_status: trio.TaskStatus[None]) -> None:
         await every(lambda: 60, work, name="test", task_status=task_status)
 
-    async with trio.open_nursery() as nursery:
-        await nursery.start(service)
-        nursery.cancel_scope.cancel()
+    with trio.fail_after(600):
+        async with trio.open_nursery() as nursery:
+            await nursery.start(service)
+            nursery.cancel_scope.cancel()
+    assert passes == []

@@ -93,7 +93,7 @@ class LedgerForked(Conflict):
 
 
 class ScopePresent(Conflict):
-    """Records of the scope are on this node, so no absence is stated."""
+    """The node cannot sign that it has no records of the scope, since it has some."""
 
     code = "scope_present"
 

@@ -85,6 +85,7 @@ async def remember_facts(
             (stored,) = written.outcomes
             assert isinstance(stored, RememberResult)  # others are raised
             graph.changes.written = written
+            # Announced memories are those that are gossiped to peers.
             graph.changes.announced |= {each.memory.id: each for each in announced}
             if apply:
                 given = [replace(one, proposal=_with_source(one.proposal, stored)) for one in ready]

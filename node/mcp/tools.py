@@ -57,7 +57,8 @@ SHOWN: Final = (
     *("created_at", "expires_at", "metadata", "sequence", "position", "scope", "superseded_by"),
     *("source_type", "source_id", "version"),
 )
-"""Memory fields included in results; the other HTTP fields are of little use to a model."""
+"""Memory fields included in results; the other HTTP fields are of little use to a model. `sequence`
+names the conversation or file of a memory, and `scope` is a label of the agent's choice."""
 
 
 async def answer(

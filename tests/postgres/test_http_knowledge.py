@@ -470,6 +470,21 @@ async def test_the_command_line_builds_and_shows_a_graph(served: Edge) -> None:
     assert ("platform" in shown.stdout, "os: Linux" in shown.stdout) == (False, True)
 
 
+async def test_all_proposals_are_applied_oldest_first_also_from_several_pages(
+    served: Edge, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("node.cli.graph.ontology_commands.PAGE", 2)
+    claim = ("Harbour", "runtime", "db")
+    for value in "abc":
+        await done(served, "ontology", "claim", "set", *claim, value, "--propose")
+        served.world.pass_time(seconds=1)
+
+    await run(served, "ontology", "proposals", "apply", "--all")
+
+    versions = (await done(served, "ontology", "claim", "versions", *claim))["items"]
+    assert [each["content"] for each in versions] == ["c", "b", "a"]
+
+
 async def test_a_failed_detection_of_communities_logs_its_reason(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -264,7 +264,7 @@ def work(name: str, path: str, count: int, error: ValueError) -> None:
 
 
 def test_no_struct_is_given_to_a_function_for_dataclasses() -> None:
-    """mypy accepts such a call, since a Struct is declared as a dataclass; it fails when it runs."""
+    """mypy accepts such a call, since a Struct is typed as a dataclass; it fails at run time."""
     given = product().as_dataclass
     structs = [name for name in given if issubclass(resolve_name(name), msgspec.Struct)]
     assert (structs, "storage.model.Memory" in given) == ([], True)

@@ -27,6 +27,7 @@ from node.cli.terminal import age, print_json, print_pairs, safe, table
 AT_ONCE: Final = 500
 """Operations per request; each request is atomic."""
 LOG: Final = "/api/ontology/proposals"
+PAGE: Final = 200  # proposals per request
 _PLACE: Final = re.compile(r"^operation (\d+): |^operations\[(\d+)\]\.?")
 """Matches the failed operation in an error message: a 1-based number or a 0-based index."""
 
@@ -264,7 +265,7 @@ def proposals_show(node: Node, proposal: str, agent: str | None, as_json: bool) 
 
 @proposals.command("apply")
 @click.argument("proposals", metavar="ID ...", nargs=-1)
-@click.option("--all", "is_all", is_flag=True, help="All that wait, at most 200, oldest first.")
+@click.option("--all", "is_all", is_flag=True, help="All that wait, oldest first.")
 @agent_option
 @json_option
 @with_node
@@ -281,8 +282,7 @@ def proposals_apply(
     if bool(proposals) == is_all:
         raise click.UsageError("name proposals by their ids, or give --all")
     if is_all:
-        waiting = node.get(LOG, status="pending", limit=200, agent_id=agent)["items"]
-        proposals = tuple(one["id"] for one in reversed(waiting))
+        proposals = tuple(reversed(dict.fromkeys(_pending_ids(node, agent))))
     is_refused = False
     for each in proposals:
         try:
@@ -296,6 +296,17 @@ def proposals_apply(
             print_json(made) if as_json else print_change(made)
     if is_refused:
         raise SystemExit(1)
+
+
+def _pending_ids(node: Node, agent: str | None) -> Iterator[str]:
+    """Ids of all pending proposals, newest first; one that arrives meanwhile repeats another."""
+    offset = 0
+    while True:
+        page = node.get(LOG, status="pending", limit=PAGE, offset=offset, agent_id=agent)
+        yield from (one["id"] for one in page["items"])
+        if len(page["items"]) < PAGE or page["offset"] < offset:  # the node limits the offset
+            return
+        offset += PAGE
 
 
 @proposals.command("reject")
@@ -389,6 +400,7 @@ def consolidate(
         return
     found = [("merge", one["rationale"]) for one in answer["items"]]
     for one in answer["conflicts"]:
+        # The path of a claim; a group is a heading for some claims of an aspect.
         place = " ".join(one[name] for name in ("entity", "aspect", "groupKey", "claimKey"))
         found.append(
             ("conflict", f"{place}: " + ", ".join(each["value"] for each in one["values"]))

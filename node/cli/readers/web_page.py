@@ -15,9 +15,10 @@ from node.cli.readers.piece import Fault, ReadResult, Skipped, SourceFile
 from node.cli.readers.splitter import split
 
 _HIDDEN: Final = (
-    "script, style, template, noscript, nav, form, button, svg, [hidden], [role=navigation],"
-    " [role=search], a.headerlink, a.anchor"
+    "script, style, template, noscript, nav, button, label, select, textarea, svg, [hidden],"
+    " [role=navigation], [role=search], a.headerlink, a.anchor"
 )
+"""Of a form only the controls: some frameworks put the whole page into one."""
 _EXPORTS: Final = {
     ".chat_page .message": "a chat of Telegram",
     ".outer-cell .content-cell": "an activity of Google",

@@ -30,10 +30,10 @@ class LateChange:
 
     kind: AddendumKind
     cause: str
-    removed: Mapping[str, tuple[int, bytes]] = field(default_factory=dict)  # tier: (n, root)
-    recipients: tuple[Recipient, ...] = ()
-    evidence: tuple[Evidence, ...] = ()
-    not_covered: tuple[str, ...] = ()
+    removed: Mapping[str, tuple[int, bytes]] = field(default_factory=dict)  # tier: (n, Merkle root)
+    recipients: tuple[Recipient, ...] = ()  # notified peers whose status changed
+    evidence: tuple[Evidence, ...] = ()  # measurements that support it
+    not_covered: tuple[str, ...] = ()  # places that were not searched
 
 
 async def add(
@@ -62,7 +62,7 @@ async def add(
                 continue
         elif change.removed:
             pending = issue.pending(ctx, row, now, found=True)
-        asked_by = None if origin else issue.notice_of(documents, about)
+        asked_by = None if origin else issue.notice_of(documents, about)  # request to erase
         certificates = [
             one.sha256
             for one in documents
@@ -83,7 +83,7 @@ async def add(
                 software=ctx.software,
                 at=now,
                 pending=pending,
-                ledger=await journal.next_entry(tx, node, now),
+                ledger=await journal.next_entry(tx, node, now),  # its place in the audit log
                 removed=change.removed,
                 levels=_raised_levels(chain) if before.physical and not pending.physical else {},
                 evidence=change.evidence,

@@ -2,7 +2,7 @@
 
 The ledger is a node's append-only audit log. The origin is the node that started the erasure and
 signs its certificate; each peer answers the origin's notice with a signed receipt. The closure
-is the signed final status of all peers.
+is the signed final status of all peers; an addendum is a signed later change.
 """
 
 from __future__ import annotations
@@ -113,7 +113,7 @@ async def prove_inclusion(
         raise Conflict("the certificate is of another node; ask there")
     if not reached(row.state, State.CERTIFIED):
         raise Conflict("the erasure has no certificate yet")
-    count = (row.tiers or {})["tiers"][MEMORIES]["n"]
+    count = (row.tiers or {})["tiers"][MEMORIES]["n"]  # rows erased; a tier is a table or cache
     leaves = await ctx.db.read(erasure_items.first_leaves, erasure_id, MEMORIES, count)
     key = await trio.to_thread.run_sync(ctx.node.keys.leaf_key, erasure_id)
     if key is None or len(leaves) < count * erasure_items.LEAF_BYTES:
@@ -184,7 +184,7 @@ async def _collect(
 async def _read_proof(tx: Tx, seq: int, log: bytes) -> tuple[bytes | None, bytes | None]:
     """Inclusion proof and tree head: the largest cosigned head, else the newest."""
     entry = await ledger.entry(tx, seq)
-    cosigned = await ledger.witnessed(tx, log)
+    cosigned = await ledger.witnessed(tx, log)  # a tree head that a peer has signed, too
     if entry is None:
         return None, None
     if cosigned is not None and cosigned.size >= seq:

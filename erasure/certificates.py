@@ -74,7 +74,7 @@ class Certificate:
         ids = {node.hex() for node in self.recipients}
         pending, clock = self.run.pending, {"source": self.clock_source}
         predicate = self.run.as_json() | {
-            "beyond_use": None
+            "beyond_use": None  # backups that still have the data are unused until they expire
             if pending.stance != "beyond-use"
             else {
                 "deleted_by": day_text(pending.clear_after),
@@ -157,7 +157,7 @@ class Closure:
     recipients: tuple[Recipient, ...]
     ledger: LedgerRef
     added_after_certificate: tuple[bytes, ...] = ()  # recipients that the certificate omits
-    witnesses: tuple[Witness, ...] = ()
+    witnesses: tuple[Witness, ...] = ()  # other nodes' signatures over the ledger's tree head
 
     def statement(self) -> dict[str, Json]:
         """The in-toto statement. Raises InvalidDocument."""
@@ -343,6 +343,7 @@ def read(data: bytes) -> ReceivedDocument:
 
 
 def _statement(doc: Doc, subject: bytes, predicate: Mapping[str, Json]) -> dict[str, Json]:
+    # `crit` lists extensions that a verifier must understand.
     whole: dict[str, Json] = {"crit": [], "v": VERSION, **predicate}
     statement = signed_json.statement(doc.predicate_type, doc.subject, subject, whole)
     try:

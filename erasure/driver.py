@@ -5,7 +5,8 @@ loop retries it.
 
 A scope is the agent, project or set of memories to erase. A fence is a signed record that blocks
 writes of erased data. A tier is a table, cache or file that can contain copies. A receipt is a
-peer's signed confirmation of an erasure. The hot graph is the in-memory HNSW index.
+peer's signed confirmation of a notice, the request to erase. The hot graph is the in-memory HNSW
+index.
 """
 
 from __future__ import annotations
@@ -38,13 +39,13 @@ FIRST_RETRY_SECONDS, LAST_RETRY_SECONDS = 1.0, 60.0
 async def drive(ctx: ErasureContext, erasure_id: str) -> ErasureRow:
     """Run an erasure until it is certified, and closed if no receipt is missing.
 
-    A second call waits for the first and returns the same row. Raises ResidueFound and the errors
-    of tiers.
+    A second call waits for the first and returns the same row. Raises ResidueFound if data remains
+    after the removal, and the errors of tiers.
     """
     async with ctx.run_lock(erasure_id):
         run = await _load_run(ctx, erasure_id)
         while not reached(run.row.state, State.CERTIFIED):
-            ctx.checkpoint(run.row.state)
+            ctx.checkpoint(run.row.state)  # a hook for tests
             state, started = run.row.state, trio.current_time()
             with ctx.node.in_background():
                 await _step(ctx, run)
@@ -54,7 +55,7 @@ async def drive(ctx: ErasureContext, erasure_id: str) -> ErasureRow:
                 "erasure state", extra={"data": {"erasure": erasure_id, "state": run.row.state}}
             )
         ctx.checkpoint(run.row.state)
-    await journal.extend_file(ctx)
+    await journal.extend_file(ctx)  # the file copy of the ledger, a Merkle log of erasures
     if receivers := await ctx.db.read_committed(erasures.document_receivers, erasure_id):
         await tree_heads.send_head(ctx, receivers)
     ctx.hidden.pop(erasure_id, None)
@@ -92,7 +93,9 @@ async def _hide(ctx: ErasureContext, run: ErasureRun) -> None:
 async def _load_run(ctx: ErasureContext, erasure_id: str) -> ErasureRun:
     """The run of an erasure in its committed state. Raises NotFound."""
     row = await ctx.db.read_committed(_load, erasure_id)
+    # False if the scope was reopened: rows of a later epoch (generation) must stay.
     whole_scope = await ctx.db.read_committed(erasures.is_newest, row)
+    # The HMAC key for the Merkle leaves of the erased records.
     leaf_key = await trio.to_thread.run_sync(ctx.node.keys.create_leaf_key, erasure_id)
     scope = Scope(ScopeKind(row.kind), row.ext_id) if row.ext_id is not None else None
     selected = await ctx.db.read_committed(tombstones.selected_memories, erasure_id)
@@ -108,7 +111,7 @@ async def resume(ctx: ErasureContext) -> None:
     """
     await ctx.db.read(check_catalog)
     check_other_tiers(removal.external_tiers(ctx))
-    await ledger_check.check(ctx)  # the append-only log of erasures
+    await ledger_check.check(ctx)
     await journal.extend_file(ctx)
     await _remove_unused_keys(ctx)
     for erasure_id in await _due(ctx):
@@ -200,7 +203,7 @@ async def _step(ctx: ErasureContext, run: ErasureRun) -> None:
         await removal.clear_memory(ctx, run)
         await ctx.db.transact(erasures.set_state, run.id, State.PURGED.value)
     elif state is State.PURGED:
-        # Removed rows left their clusters marked dirty.
+        # Removed rows left their vector clusters marked dirty.
         while await ctx.db.transact(cluster_rows.recompute, ctx.node.wall()):
             ctx.checkpoint("batch:clusters")
         await ctx.clusters_changed()

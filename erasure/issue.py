@@ -7,7 +7,7 @@ addenda, each with the digest of the previous one.
 
 A fence is a signed record that blocks writes of erased data. The ledger is a node's append-only
 audit log. A notice asks a peer to erase its copies. The origin is the node that started the
-erasure; its recipients are the peers that it notifies.
+erasure; its recipients are the peers that it notifies. A run is one node's part of an erasure.
 """
 
 from __future__ import annotations
@@ -106,7 +106,7 @@ async def issue_certificate(
             due_by=row.due_by,
             requester=bytes.fromhex(row.requester) if row.requester else None,
             approver=bytes.fromhex(row.config.get("approver", "")) or None,
-            two_keys="approver" in row.config,
+            two_keys="approver" in row.config,  # whether an approver was required
             by=row.requested_by,
         ),
         intent_seq=row.intent_seq,  # the ledger entry that began the erasure
@@ -147,8 +147,8 @@ async def close_if_due(ctx: ErasureContext, erasure_id: str) -> bool:
     key = await trio.to_thread.run_sync(ctx.node.keys.erasure_key)
     if not await ctx.db.transact(_close, ctx, erasure_id, key):
         return False
-    ctx.checkpoint(State.CLOSED.value)
-    await journal.extend_file(ctx)
+    ctx.checkpoint(State.CLOSED.value)  # a hook for tests
+    await journal.extend_file(ctx)  # the ledger's copy on disk
     if receivers := await ctx.db.read_committed(erasures.document_receivers, erasure_id):
         await tree_heads.send_head(ctx, receivers)
     ctx.outbox_due.notify()
@@ -329,6 +329,7 @@ def pending(ctx: ErasureContext, row: ErasureRow, at: datetime, *, found: bool) 
     window = row.config.get("backup_window_ms")
     if not window:
         return Pending(physical, "undeclared" if window is None else "none")
+    # "beyond-use": backups exist, unused, until they expire.
     return Pending(physical, "beyond-use", (at + timedelta(milliseconds=window)).date())
 
 
@@ -379,7 +380,7 @@ async def _summary(tx: Tx, ctx: ErasureContext, row: ErasureRow, entry: LedgerRe
         started_at=row.started_at,
         completed_at=completed,
         tiers=tiers,
-        graph=Graph(counted["graph"]),
+        graph=Graph(counted["graph"]),  # how the in-memory vector index was cleaned
         retained=tuple(Retained(**one) for one in verified["retained"]),
         pending=pending(ctx, row, completed, found=found),
         verification=Verification(**{**done, "scanned": tuple(done["scanned"])}),
@@ -403,6 +404,7 @@ async def _summary(tx: Tx, ctx: ErasureContext, row: ErasureRow, entry: LedgerRe
 
 def _tier(fields: dict[str, Any]) -> Tier:
     stated = {name: value for name, value in fields.items() if name != "n"}
+    # Merkle roots over the removed records and over all that were found (the plan).
     roots = {name: bytes.fromhex(stated[name]) for name in ("root", "plan_root")}
     return Tier(**{**stated, **roots})
 
@@ -435,6 +437,7 @@ async def _sign_closure(
     node = ctx.node
     documents = await erasures.documents(tx, row.erasure_id)
     own = [one for one in documents if one.node_id == node.node_id]
+    # A peer that stays offline until then is expelled from the cluster.
     expelled_at = now + timedelta(milliseconds=int(row.config["max_offline_ms"]))
     counted = set((row.tiers or {})["counted"])
     entry = await journal.next_entry(tx, node, now)
@@ -450,7 +453,7 @@ async def _sign_closure(
             added_after_certificate=tuple(
                 one.node_id for one in recipients if one.node_id.hex() not in counted
             ),
-            witnesses=await journal.witnesses(tx, entry.log_id),
+            witnesses=await journal.witnesses(tx, entry.log_id),  # peers that cosigned the ledger
         ),
         key,
     )

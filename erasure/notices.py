@@ -1,8 +1,9 @@
 """Accepts the fences and notices of peers.
 
 A fence closes an epoch of a scope: this node refuses its writes and hides its memories at once. The
-notice that follows starts this node's own erasure of the scope, which ends with a receipt. A node
-that was restored from a backup gets the fences again, but no notices, since it had answered them.
+notice that follows, a signed request to erase, starts this node's own erasure of the scope, which
+ends with a receipt. A node that was restored from a backup gets the fences again, but no notices,
+since it had answered them.
 
 A scope is the agent, project or set of memories to erase. An epoch is a generation of an agent or
 project, ended by an erasure. The ledger is a node's append-only audit log. A receipt is a peer's
@@ -98,14 +99,15 @@ async def accept_notice(ctx: ErasureContext, data: bytes, peer: NodeId) -> str:
         return f"refused:{refusal}"
     await journal.extend_file(ctx)
     await supplement.remove_selected_later(ctx, notice.erasure_id)
-    ctx.intent_committed()
+    ctx.intent_committed()  # wakes the worker that runs erasures
     return verdict
 
 
 async def replay_fences(ctx: ErasureContext) -> int:
     """Start an erasure for each stored fence that has none; returns their number.
 
-    For a node restored from a backup. The erasures run in the peer role, without a certificate.
+    For a node restored from a backup. The erasures run in the peer role, without a certificate (the
+    signed proof, which the node that began an erasure issues).
     """
     unknown = await ctx.db.read(erasures.unknown_fences)
     for erasure_id, scope_id, epoch, handle in unknown:
@@ -174,6 +176,7 @@ async def _check_fence(
     ctx: ErasureContext, body: FenceBody, signed: SignedRecord, wire: bytes
 ) -> FenceBody | None:
     """The verified fence, or None if it is already stored. Raises InvalidInput."""
+    # `epoch_floor` is the last epoch that the fence closes, `scope_handle` the scope's pseudonym.
     stored = await ctx.db.read(
         tombstones.fence_at, body.scope_kind, body.scope_handle, body.epoch_floor
     )
@@ -227,6 +230,7 @@ async def _store_fence(
     if body.epoch_floor <= row.closed_epoch:
         return new is not None, None, None
     await scopes.close_epoch(tx, row.scope_id, body.epoch_floor)
+    # An erased project may already have been opened again, in a newer epoch.
     await node.scopes.follow_reopenings(tx, ctx.access.current)
     if row.ext_id is None:
         return new is not None, None, None
@@ -261,6 +265,7 @@ async def _store_notice(
             tx, ctx, notice.erasure_id, handle, locked.scope_id, epoch, issued, notice.sha256
         )
         verdict = APPLIED
+    # The second notice of an erasure names its certificate.
     n = 1 if notice.digest("certificate_sha256") is None else 2
     await erasures.add_document(
         tx,
@@ -296,7 +301,7 @@ async def _insert_intent(
     issued: datetime,
     notice_sha256: bytes | None,
 ) -> None:
-    # The intent is the first record of an erasure; `handle` is the pseudonym of its scope.
+    # The intent is the first record of an erasure; `basis` is its legal basis.
     now = ctx.node.wall()
     requested = min(max(issued, datetime.fromtimestamp(0, UTC)), now)  # year 1 is -infinity in SQL
     seq = await journal.append(

@@ -191,7 +191,7 @@ class Request(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class RunSummary:
-    """The common part of certificate and receipt: one node's removal of its copies."""
+    """The common part of the origin's certificate and a peer's receipt: one node's removal."""
 
     mesh_id: str
     node_id: bytes
@@ -200,7 +200,7 @@ class RunSummary:
     started_at: datetime
     completed_at: datetime
     tiers: Mapping[str, Tier]
-    graph: Graph
+    graph: Graph  # how the in-memory HNSW index was cleaned
     retained: tuple[Retained, ...]
     pending: Pending
     verification: Verification

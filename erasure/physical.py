@@ -78,7 +78,7 @@ async def clean(ctx: ErasureContext, erasure_id: str) -> int:
     signed = [await ctx.db.transact(_sign, ctx, one, n, key, change) for one, n in removals.items()]
     for one, count in zip(removals, signed, strict=True):
         if count:
-            await tree_heads.publish(ctx, one)
+            await tree_heads.publish(ctx, one)  # the signed Merkle root of the erasure log
     return signed[0]
 
 
@@ -89,6 +89,7 @@ async def _left(tx: Tx, ctx: ErasureContext, erasure_id: str) -> bool:
         raise NotFound("erasure not found")
     if not reached(row.state, State.CERTIFIED):
         raise StillRunning()
+    # A chain is this node's certificate or receipt, followed by its addenda.
     chains = addenda.chains(ctx, row, await erasures.documents(tx, erasure_id))
     return any(addenda.pending_after(chain).physical for chain in chains)
 

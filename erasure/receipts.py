@@ -5,7 +5,8 @@ receipt of a node sets its status; a second one with other bytes is refused.
 
 The ledger is a node's append-only audit log. A receipt is a peer's signed confirmation of an
 erasure. The closure is the signed final status of all peers. An addendum is a later addition to a
-certificate or receipt. The origin is the node that started the erasure and notifies the recipients.
+certificate or receipt. The origin is the node that started the erasure and sends the recipients a
+notice, the signed request to erase.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ ACCEPTED, DUPLICATE = "accepted", "duplicate"
 MAX_ADDENDA = 1_000
 """Limit per node and erasure."""
 MAX_ADDENDUM_BYTES = 32 << 10
-"""Limit of an envelope; an addendum that names every tier has less than half of it."""
+"""Limit of an envelope; an addendum that names every storage tier has less than half of it."""
 
 _STATUS = {
     ReceiptStatus.APPLIED.value: RecipientStatus.ACKED.value,

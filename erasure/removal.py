@@ -6,6 +6,7 @@ was removed. Every function can run again after a crash.
 
 A scope is the agent, project or set of memories to erase. A tier is a table, cache or file that can
 contain copies. The hot graph is the in-memory HNSW index. `rid` is a record's id as text.
+`ctx.checkpoint` marks a point where tests inject a crash.
 """
 
 from __future__ import annotations
@@ -81,7 +82,7 @@ async def plan_rows(
 
     `tiers` are in their order of planning, since later ones refer to planned memories.
     """
-    await erasure_items.forget_held(tx, bounds.erasure_id)
+    await erasure_items.forget_held(tx, bounds.erasure_id)  # clears the list of legally held rows
     for tier in tiers:
         async for rows in scopes.select_records(tx, tier.plan, bounds, size, tier.constants):
             leaves = hashes.leaves(leaf_key, tier.name, [rid for rid, _ in rows])
@@ -101,6 +102,7 @@ async def target_of(ctx: ErasureContext, run: ErasureRun) -> Target:
 
 async def _read_target(tx: Tx, run: ErasureRun) -> Target:
     row = run.row
+    # The fence is the signed marker of the erasure; `handle` is the keyed hash of the scope's id.
     fence = await tombstones.fence_at(tx, row.kind, row.handle, row.epoch)
     ids = await erasure_items.memories(tx, run.id, run.batch_rows)
     return Target(run.scope, tuple(ids), run.whole_scope, fence)
@@ -111,7 +113,7 @@ async def write_tombstones(ctx: ErasureContext, run: ErasureRun) -> None:
     ids = (await target_of(ctx, run)).ids
     for start in range(0, len(ids), run.batch_rows):
         part = ids[start : start + run.batch_rows]
-        if run.row.config.get("content_suppression_ms"):
+        if run.row.config.get("content_suppression_ms"):  # refuse the same texts for a while
             await ctx.db.transact(
                 suppressed_texts.add, ctx.node.identity.private_key, run.row, part
             )
@@ -122,7 +124,7 @@ async def write_tombstones(ctx: ErasureContext, run: ErasureRun) -> None:
 async def insert_tombstones(
     tx: Tx, node: LocalNode, run: ErasureRun, ids: Sequence[MemoryId]
 ) -> None:
-    """Insert tombstones for those of `ids` that have a row, dated as the fence (erasure marker)."""
+    """Insert tombstones for those of `ids` that have a row, dated as the fence."""
     fence = await tombstones.fence_at(tx, run.row.kind, run.row.handle, run.row.epoch)
     await tombstones.insert_erased(
         tx,
@@ -308,8 +310,8 @@ async def _remove_batch(tx: Tx, node: LocalNode, run: ErasureRun, tier: TableTie
 async def _remove_from_graphs(tx: Tx, node: LocalNode, run: ErasureRun) -> Counter[str]:
     """Delete the knowledge graph rows of selected memories; returns the number of rows by tier.
 
-    Orphaned entities are deleted too, as after a forget. This must be one transaction: after a
-    crash in between, no row would refer to them.
+    Orphaned entities are deleted too, as after any permanent deletion. This must be one
+    transaction: after a crash in between, no row would refer to them.
     """
     await erasures.begin_removal(tx)
     held = await tombstones.under_hold(tx, run.bounds.selected)

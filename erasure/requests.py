@@ -83,7 +83,7 @@ class EraseRequest:
     by: str | None = None  # who asked, 1 to 200 characters; copied verbatim into documents
     requested_at: datetime | None = None  # None: now
     memories: tuple[MemoryId, ...] = ()  # for a selection; `scope` is `selection_of(memories)`
-    consents: tuple[Consent, ...] = ()  # from the home nodes of remote memories
+    consents: tuple[Consent, ...] = ()  # permissions to erase, from the homes of remote memories
     not_searched: tuple[NodeId, ...] = ()  # nodes that may have more data about the person
     not_found: int = 0  # of `memories`: unknown here, and not listed for another node
     dry_run: bool = False  # only count
@@ -102,11 +102,11 @@ class ErasureStatus:
     receipts_have: int = 0
     receipts_of: int = 0  # number of recipients
     closure: bytes | None = None  # the final status of every recipient
-    addenda: tuple[bytes, ...] = ()
+    addenda: tuple[bytes, ...] = ()  # signed later additions to a certificate or receipt
     recipients: tuple[tuple[NodeId, str], ...] = ()  # (node, status)
     due_by: datetime | None = None  # the closure is signed at this time at the latest
     waits_for: str | None = None  # error of the last step, which will be retried
-    absence: bytes | None = None
+    absence: bytes | None = None  # signed statement that no data of the scope was found
     held: tuple[HeldMemory, ...] = ()  # retained under a legal hold
     plan: Mapping[str, Any] = field(default_factory=dict)  # of a dry run, see `survey.dry_run`
 

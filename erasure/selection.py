@@ -55,7 +55,7 @@ from storage.rows.tombstones import Fence
 
 EPOCH = 1
 """The only epoch (erasure generation) of a selection: the same list again is the same erasure."""
-MAX_STAMP = 2**63 - 1
+MAX_STAMP = 2**63 - 1  # highest hybrid logical clock timestamp
 
 
 class ConsentEnded(InvalidInput):
@@ -170,6 +170,7 @@ async def insert_fence(
     wire = records.sign_record(node.identity.private_key, DOMAIN_SELECTION, fence)
     await tombstones.insert_fence(tx, _row(ctx, scope, fence, wire))
     here = {row.id for row in rows}
+    # held: the memory's row exists on this node
     stones = [each.row(now, held=each.body.target in here) for each in signed]
     await tombstones.insert_all(tx, [replace(each, erasure_id=erasure_id) for each in stones])
     await tombstones.insert_erased(
@@ -187,7 +188,7 @@ async def insert_fence(
 
 
 async def _forgotten_here(tx: Tx, ctx: ErasureContext, ids: Sequence[MemoryId]) -> list[MemoryId]:
-    """The shared memories that this node has forgotten, of which a peer can still keep a copy.
+    """The shared memories deleted here by an ordinary `forget`; peers may still have copies.
 
     Omits those whose tombstone no longer verifies, since peers would refuse the whole fence.
     """
@@ -250,7 +251,7 @@ async def _fenced_rows(tx: Tx, ctx: ErasureContext, rows: Sequence[Memory]) -> s
     """The ids of the shared memories among `rows` whose agent or project is erased."""
     groups: dict[tuple[AgentId, int, ProjectId, int], list[MemoryId]] = {}
     for row in rows:
-        if row.announced_at is not None and row.project_id is not None:
+        if row.announced_at is not None and row.project_id is not None:  # published to peers
             key = (row.agent_id, row.agent_epoch, row.project_id, row.project_epoch)
             groups.setdefault(key, []).append(row.id)
     fenced: set[MemoryId] = set()

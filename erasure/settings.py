@@ -39,12 +39,12 @@ class ErasureSettings:
     batch_rows: int = 500  # rows per transaction
     # how erased vectors are removed from RAM: by zeroing their slots or rebuilding the hot graph
     graph: Literal["rebuild", "overwrite"] = "overwrite"
-    k_min: int = 5  # a summary of fewer memories is dropped
+    k_min: int = 5  # minimum memories in a cluster summary, so that it reveals none of them
     backup_window_ms: int | None = None  # age at which backups are deleted; None: not stated
-    max_offline_ms: int = 30 * DAY_MS  # an unreachable recipient is expelled after this time
+    max_offline_ms: int = 30 * DAY_MS  # then an erasure gives up on an unreachable peer
     due_ms: int = 30 * DAY_MS  # from the request to the closure
     audit_until_ms: int = 6 * YEAR_MS  # how long HMACs of erased ids and their key are kept
-    keep_names_ms: int = YEAR_MS  # how long the list of erasures has names; 0: not at all
+    keep_names_ms: int = YEAR_MS  # how long erased agents and projects stay named; 0: not at all
     content_suppression_ms: int = 0  # how long erased texts are refused; 0: not at all
     # nodes whose officers may search and erase this node's data about a person
     officer_nodes: frozenset[NodeId] = frozenset()

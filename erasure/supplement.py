@@ -57,6 +57,7 @@ async def remove_residue(ctx: ErasureContext, row: ErasureRow, scope: Scope) -> 
     leaf_key = await trio.to_thread.run_sync(ctx.node.keys.create_leaf_key, row.erasure_id)
     key = await trio.to_thread.run_sync(ctx.node.keys.erasure_key)
     row = replace(row, ext_id=scope.id)  # the stored id is deleted at the closure
+    # True unless the scope was reopened: then records without an epoch belong to the new one.
     whole_scope = await ctx.db.read(erasures.is_newest, row)
     selected = await ctx.db.read(tombstones.selected_memories, row.erasure_id)
     bounds = Bounds.of(scope, row.erasure_id, row.epoch, selected)
@@ -69,11 +70,11 @@ async def remove_residue(ctx: ErasureContext, row: ErasureRow, scope: Scope) -> 
             break
         total += removed
         if ctx.tiers.graph is not None and ids:
-            await trio.to_thread.run_sync(ctx.tiers.graph.forget, ids)
+            await trio.to_thread.run_sync(ctx.tiers.graph.forget, ids)  # removes their vectors
         found = {}
     if total:
         await ctx.access.reload(ctx.db)
-        await tree_heads.publish(ctx, run.id)
+        await tree_heads.publish(ctx, run.id)  # the audit log's Merkle root, to the peers
     return total
 
 
@@ -95,9 +96,9 @@ async def _selection_with_residue(tx: Tx, erasure_id: str) -> tuple[ErasureRow, 
     ids = await tombstones.selected_memories(tx, erasure_id)
     left = {one.id for one in await memories.by_ids(tx, ids)}
     left -= await tombstones.under_hold(tx, ids)
-    if not left and not await logged_recalls.owners(tx, ids):
+    if not left and not await logged_recalls.owners(tx, ids):  # `ids` may name logged searches
         return None
-    fence = await tombstones.fence_at(tx, row.kind, row.handle, row.epoch)
+    fence = await tombstones.fence_at(tx, row.kind, row.handle, row.epoch)  # handle: hashed id
     body = records.open_fence(fence.wire)[0] if fence else None
     if not isinstance(body, records.SelectionFence):
         return None
@@ -123,7 +124,7 @@ async def _remove_released(
         return 0
     items = await erasure_items.released(tx, erasure_id, int(row.config["batch_rows"]))
     ids = [bytes.fromhex(item.rid) for item in items if item.tier in MEMORY_TIERS]
-    named = await derived_memories.unlink(tx, ids)
+    named = await derived_memories.unlink(tx, ids)  # the knowledge graph entities that they mention
     removed = {}
     for name in dict.fromkeys(item.tier for item in items):
         part = [item for item in items if item.tier == name]

@@ -81,7 +81,7 @@ async def state_absence(ctx: ErasureContext, scope: Scope, requester: bytes | No
             raise ScopePresent(f"the scope has records in {tier.name}")
     key = await trio.to_thread.run_sync(ctx.node.keys.erasure_key)
     data = await ctx.db.transact(_sign_absence, ctx, scope, requester, key)
-    await journal.extend_file(ctx)
+    await journal.extend_file(ctx)  # updates the file copy of the audit log
     return data
 
 
@@ -110,8 +110,8 @@ async def _sign_absence(
     handle = node.handle(scope)  # keyed hash of its id
     # EXEMPT tables have no content and keep their rows in an erasure.
     tables = [one for one in await check_catalog(tx) if one.name not in EXEMPT]
-    paths = len(tables) + len(OTHER_TIERS)
-    entry = await journal.next_entry(tx, node, now)
+    paths = len(tables) + len(OTHER_TIERS)  # places searched
+    entry = await journal.next_entry(tx, node, now)  # its place in the ledger (audit log)
     signed = seal(
         Absence(
             mesh_id=node.mesh_id,

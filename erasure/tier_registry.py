@@ -99,6 +99,7 @@ TABLE_TIERS: Final = (
     TableTier("pg.embeddings", "embeddings", SQL.plan_embeddings, SQL.remove_embeddings),
     TableTier("pg.memory_accesses", "memory_accesses", SQL.plan_accesses, SQL.remove_accesses),
     TableTier("pg.diffs", "diffs", SQL.plan_diffs, SQL.remove_diffs),  # signed memory versions
+    # Marks flag diffs whose memory was summarised; withdrawals end the sharing of a memory.
     TableTier("pg.diff_marks", "diff_marks", SQL.plan_marks, SQL.remove_marks),
     TableTier("pg.withdrawals", "withdrawals", SQL.plan_withdrawals, SQL.remove_withdrawals),
     TableTier("pg.memory_history", "memory_history", SQL.plan_history, SQL.remove_history),
@@ -205,12 +206,12 @@ OTHER_TIERS: Final[Mapping[str, tuple[str, str]]] = MappingProxyType(
     {
         "file.agent": ("L2", "unlink"),
         "file.snapshot": ("L2", "unlink"),
-        "mem.digests": ("L1", "drain"),
+        "mem.digests": ("L1", "drain"),  # what nodes hold, in brief, for routing searches
         "mem.gossip": ("L1", "drain"),
-        "mem.maps": ("L1", "drain"),
+        "mem.maps": ("L1", "drain"),  # UMAP projections
         "mem.profiles": ("L1", "drain"),
-        "mem.questions": ("L1", "drain"),
-        "mem.words": ("L2", "overwrite"),
+        "mem.questions": ("L1", "drain"),  # running searches at peers
+        "mem.words": ("L2", "overwrite"),  # the full-text index
     }
 )
 """(removal level, method) of each tier that is neither a table nor the hot graph."""

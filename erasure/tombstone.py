@@ -4,8 +4,9 @@ A tombstone is inserted before the purge, so that copies that commit later are r
 copies get it through the outbox. The caller removes the memories from the in-memory index after
 the commit.
 
-A scope is the agent, project or set of memories to erase. A notice asks a peer to erase its copies.
-A memory's home is the node of its agent; a holder is a peer with a copy.
+An erasure is the certified deletion of a scope: an agent, a project or a set of memories. Its
+notice asks a peer to erase its copies. A memory's home is the node of its agent; a holder is a peer
+with a copy.
 """
 
 from __future__ import annotations
@@ -154,7 +155,7 @@ async def forget(
     rows: list[Tombstone] = []
     for memory in new:
         stamp = node.clock.now()
-        if memory.announced_at is None or memory.project_id is None:
+        if memory.announced_at is None or memory.project_id is None:  # never published to peers
             rows.append(_unsigned(node, memory, stamp, now))
             continue
         signed[memory.id] = sign_tombstone(node, access, memory, memory.project_id, stamp)
@@ -182,6 +183,7 @@ async def apply_tombstones(
     the erasure's notice arrives. Idempotent.
     """
     now = node.wall()
+    # The knowledge graphs of their agents are locked before any row.
     await derived_memories.lock_graphs(tx, [each.body.target for each in received])
     rows, valid, void = await check_rows(tx, node, received)
     new: dict[MemoryId, SignedTombstone] = {}
@@ -197,6 +199,7 @@ async def apply_tombstones(
         if one in rows and one not in erased and (one in new or rows[one].deleted_at is None)
     ]
     _, derived = await purge_with_derived(tx, node, due, actor=f"peer:{peer.hex()}")
+    # A diff (signed version) may be here although its memory was not stored.
     await diffs.purge_unstored(tx, [(each.body.target, each.body.agent) for each in valid])
     return ForgetResult(
         gone=tuple(new),
@@ -252,7 +255,7 @@ def sign_tombstone(
     *,
     cause: Literal["forget", "erase"] = "forget",
 ) -> SignedTombstone:
-    """The tombstone of an announced memory. Raises NoSigningKey."""
+    """The tombstone of a memory that was published to peers. Raises NoSigningKey."""
     key = signing_key(node, access, memory.agent_id, project_id)
     body = TombstoneBody(
         project=project_id,
@@ -313,7 +316,7 @@ async def _at_home(tx: Tx, node: LocalNode, ids: Sequence[MemoryId]) -> list[Mem
 async def purge(
     tx: Tx, rows: Sequence[Memory], *, now: datetime, actor: str, reason: str | None
 ) -> set[MemoryId]:
-    """Delete rows, vectors, diffs (signed versions) and history texts; returns ids on legal hold.
+    """Delete rows, vectors, diffs and history texts; returns ids on legal hold.
 
     Those rows are soft-deleted without their vectors; retention purges them after the release.
     """

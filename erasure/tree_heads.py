@@ -9,7 +9,7 @@ back. Both nodes store the two conflicting heads, which are signed by the log's 
 signs no more heads, and the log's node no certificates, until an operator has resolved the fork on
 that node.
 
-The ledger is a node's append-only audit log.
+The ledger is a node's append-only audit log, kept in the database and copied to a file.
 """
 
 from __future__ import annotations
@@ -185,7 +185,7 @@ async def resolve_fork(ctx: ErasureContext, log_of: bytes) -> int:
 
 async def _settle(tx: Tx, ctx: ErasureContext, log_of: bytes, own: bool) -> int:
     now = ctx.node.wall()
-    if not await ledger.has_open_fork(tx, log_of):
+    if not await ledger.has_open_fork(tx, log_of):  # open: not yet settled (resolved)
         raise NotFound("this log has no fork that waits for a person")
     settled = await ledger.settle_forks(tx, log_of, now)
     if own:

@@ -80,7 +80,7 @@ class _Counts:
 
 
 async def verify(ctx: ErasureContext, run: ErasureRun) -> Verification:
-    """Search everywhere for the scope and its planned memories.
+    """Search everywhere for the scope and the memories planned for removal.
 
     Raises ResidueFound with the names of the locations, never with content.
     """
@@ -186,6 +186,7 @@ def _count_residents(graph: HotGraph, target: Target) -> int:
 async def _search_samples(
     ctx: ErasureContext, run: ErasureRun, erased: frozenset[MemoryId], counts: _Counts
 ) -> None:
+    """Search by text and vector for the samples: erased memories kept in RAM for this check."""
     if not run.samples:
         return
     ids = [sample.memory_id for sample in run.samples]
@@ -293,7 +294,7 @@ def _count_records(planned: dict[str, list[LeafBatch]]) -> defaultdict[str, Tier
 async def finalize_counts(
     ctx: ErasureContext, run: ErasureRun, graph: Graph, verification: Verification
 ) -> None:
-    """Store the counts for the certificate or receipt, and set the state `verified`.
+    """Store the counts for the certificate or a peer's receipt, and set the state `verified`.
 
     Counts and roots come from the plan, of which only the leaves are kept. Raises ResidueFound when
     a planned record was not removed.
@@ -350,7 +351,7 @@ def _tier(records: TierRecords, level: str, how: str) -> Tier:
         found=records.plan.n,
         removed=records.by_plan["remove"],
         recomputed=records.by_plan["recompute"],
-        dropped=records.by_plan["drop"],
+        dropped=records.by_plan["drop"],  # summaries with too few inputs left to recompute
         retained=kept,
         after=kept,
         level=level,
@@ -385,7 +386,7 @@ async def _retained(tx: Tx, run: ErasureRun) -> list[Retained]:
     )
     if tombs:
         kept.append(Retained("tombstones", tombs, "refuse late copies", _INTEREST, _UNTIL_STABLE))
-    if copies:
+    if copies:  # which peers have copies, and so get a notice (request to erase them)
         what = "holder and delivery rows of peers"
         kept.append(Retained(what, copies, "address the notices", "gdpr-19", _UNTIL_STABLE))
     if scope.kind is ScopeKind.PROJECT:

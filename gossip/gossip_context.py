@@ -78,7 +78,7 @@ class LocalInterests(msgspec.Struct, frozen=True, eq=False):
     """The vectors from which this node's profile in a project is built."""
 
     agent_vectors: tuple[tuple[MemoryId, NDArray[np.float32]], ...]  # a unit vector per local agent
-    summaries: tuple[ProfileCandidate, ...] = ()
+    summaries: tuple[ProfileCandidate, ...] = ()  # centroids of clusters of memories
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +90,7 @@ class MeshHooks:
     interests: InterestSource  # every 5 s, for each project; None if erased; reads only
     sample: SampleSource  # vectors of a project, for the threshold of a new profile; reads only
     count: Count  # a metric by name; must not block
-    agents_taken: Callable[[], Awaitable[None]]  # another node has adopted agents
+    agents_taken: Callable[[], Awaitable[None]]  # agents have moved to another node
     # in the transaction that stores a peer's memory, in the asyncio thread; may run again
     deliver: DeliverHook
     # searches the project's shared memories for a peer's question, best first; reads only
@@ -167,15 +167,17 @@ class GossipContext:
     last_contact: dict[NodeId, datetime] = field(default_factory=dict, init=False)
     clock_ahead_s: dict[NodeId, int] = field(default_factory=dict, init=False)  # see `MemberView`
     unsaved_states: dict[NodeId, PeerState] = field(default_factory=dict, init=False)
+    # when diffs were last signed for older memories that the peer wants
     reannounced_ms: dict[tuple[NodeId, ProjectId], int] = field(default_factory=dict, init=False)
+    # when a pull last included memories whose diffs have expired
     full_pull_ms: dict[tuple[NodeId, ProjectId], int] = field(default_factory=dict, init=False)
-    # hash of the access list that was announced last
+    # hash of the access list that was last sent to the peers
     announced_acls: dict[ProjectId, bytes] = field(default_factory=dict, init=False)
     # when the first tombstone pull on the current link succeeded, or its deadline; the deadline is
     # kept across links that close without an answer, until the peer is dead
     settled_ms: dict[tuple[NodeId, ProjectId], int] = field(default_factory=dict, init=False)
     asked_again_ms: int = field(default=-ASK_AGAIN_MS, init=False)
-    announced_hlc: int = field(default=0, init=False)  # of the newest agent announcement sent
+    announced_hlc: int = field(default=0, init=False)  # of the newest agent key sent to peers
     skipped: dict[NodeId, SkippedRecords] = field(default_factory=dict, init=False)
     # deletions of this node that a peer refused; a later acknowledgement removes them
     refused: dict[NodeId, SkippedRecords] = field(default_factory=dict, init=False)
@@ -395,7 +397,7 @@ class GossipContext:
         return found
 
     def status(self) -> Mapping[str, Any]:
-        """Numbers for the status page."""
+        """Numbers for the status page; a copy is a message that carries a diff."""
         members = self.members()
         return {
             "listening": list(self.bound),

@@ -113,7 +113,7 @@ async def publish_profiles(mesh: GossipContext) -> None:
     """Send this node's profile of each project to its members, when it is due."""
     published = [await _publish(mesh, each) for each in sorted(mesh.access.current.projects)]
     if any(published):
-        mesh.repair_due.notify()
+        mesh.repair_due.notify()  # repair: anti-entropy
 
 
 async def _publish(mesh: GossipContext, project: ProjectId) -> bool:
@@ -122,6 +122,7 @@ async def _publish(mesh: GossipContext, project: ProjectId) -> bool:
     if interests is None:
         mesh.published.pop(project, None)
         return False
+    # A vector of the kind AGENT is of an agent's description, a summary of a cluster of memories.
     entries = profile.select_entries(
         [
             *(
@@ -159,6 +160,7 @@ async def _publish(mesh: GossipContext, project: ProjectId) -> bool:
     message = ProfileMsg(body, profile.sign(mesh.node.identity.private_key, body))
     mesh.published[project] = PublishedProfile(fresh, message, mono)
     mesh.profiles.accept(fresh, mono)
+    # `tombstones_only`: the peer does not check memories against deletions, so it gets no content.
     for channel in mesh.links.live():
         if project in channel.shared_projects and not channel.tombstones_only:
             mesh.post(channel.peer_id, message)

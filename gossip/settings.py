@@ -6,7 +6,8 @@ starts with the full key. Fields made by `_hot` may change while the node runs; 
 code.
 
 A diff is one signed version of a memory; a walk forwards it from peer to peer, within a budget
-called energy. Affinity is the similarity of a memory to a node's interests.
+called energy. Each message that carries it is a copy; exploration sends copies to peers regardless
+of their interests. Affinity is the similarity of a memory to a node's interests.
 """
 
 from __future__ import annotations

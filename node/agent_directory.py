@@ -77,7 +77,10 @@ class AgentDirectory:
         self._by_name[agent.name] = agent
 
     def remove(self, agent_id: AgentId) -> None:
-        """Remove an agent and archive its identity files. Can be retried after OSError."""
+        """Remove an agent and archive its identity files, in which a person describes it.
+
+        Can be retried after OSError.
+        """
         self._move_files(agent_id)
         self._unlist(agent_id)
 
@@ -184,7 +187,7 @@ class AgentDirectory:
         return NotFound(f"agent not found: {text[:MAX_NAME]}")
 
     def reader_named(self, text: str | None) -> AgentProfile:
-        """`resolve` for a read. An agent that is not found gets an isolated profile.
+        """`resolve` for a read. An agent that is not found gets a stand-in profile.
 
         For a UUID that profile reads the memories with this agent id, for a name none. Raises
         NotHome for the name of an agent that moved to another node.

@@ -237,7 +237,7 @@ class AgentRegistry:
         content = normalize(agent.description)
         new = Memory(
             id=self._node.new_id(),
-            kind=MemoryKind.AGENT,
+            kind=MemoryKind.AGENT,  # marks an interest memory
             agent_id=agent.id,
             project_id=agent.project_id,
             content=content.storage,
@@ -319,4 +319,5 @@ class AgentRegistry:
 
 def _check_group(agent: AgentProfile) -> None:
     if agent.read_policy is ReadPolicy.GROUP and not agent.policy_group:
+        # The policy group names the agents whose memories this one may read.
         raise InvalidInput("policy_group is required for read_policy group")

@@ -94,6 +94,7 @@ async def open_node(
         await _backfill_terms(db)
         hot = config.eviction.settings()  # limits of the in-memory vector index
         has_model = config.embedding.provider != "precomputed"
+        # The calibration adapts similarity thresholds to the embedding model.
         calibration = await stored_calibration(db, embedder) if has_model else Calibration()
         services = compose(workspace, reloader, db, node, embedder, calibration, clock_start, hot)
         await load(services)
@@ -112,12 +113,13 @@ async def open_local_node(
     """
     keys = KeyStore(workspace.keys)
     keys.prepare()
+    # The reserve is the persisted upper bound on timestamps; the ledger is the audit log.
     clock_start = await read_reserve(db, workspace.ledger)
     node = LocalNode(
         identity=keys.node(),
         keys=keys,
         clock=HybridClock(partial(wall_ms, wall), clock_start.start),
-        scopes=Scopes(_handle_key(keys)),
+        scopes=Scopes(_handle_key(keys)),  # agents and projects as units of erasure
         mesh_id=await _mesh_id(db),
         wall=wall,
     )
@@ -125,20 +127,21 @@ async def open_local_node(
 
 
 async def load(services: Services) -> None:
-    """Load revoked tokens, access lists, agents, the vector index and clusters into memory."""
+    """Load revoked tokens, access lists, agents, the vector index and IVF clusters into memory."""
     revoked = await services.db.read(issued_tokens.revoked, services.local.wall())
     services.authority.revoke(revoked)
     await services.access.reload(services.db)
     await services.registry.load()
     services.memory.graph_owners |= await services.db.read(graphs.owners)
-    await follow_cards(services.memory)  # releases agents that have moved to another node
+    # Releases agents whose card (signed record of their host node) shows that they have moved.
+    await follow_cards(services.memory)
     if await replace_future_stamps(services.memory):
-        await services.lower_clock_reserve()  # the persisted upper bound on timestamps
+        await services.lower_clock_reserve()
     try:
         await sync_roster(services)
     except NameBeingErased:  # an interrupted erasure resumes first; retried later
         services.roster_due.set()
-    await services.update_recipients()
+    await services.update_recipients()  # the local agents to which new memories are delivered
     try:
         async with trio.open_nursery() as nursery:  # one counts rows, the other reads a file
             model = services.memory.embedder.model_id
@@ -168,6 +171,7 @@ def apply_config(services: Services, config: Config) -> None:
     services.memory.settings = memory_settings(config, services.calibration)
     services.erasure.settings = config.erasure.settings()
     kept = config.retention
+    # A diff is a signed version of a memory; `ask` configures the queries to peers.
     services.mesh.configure(
         config.gossip, kept.diff_grace_h, kept.tomb_min_retention_d, config.ask.settings()
     )

@@ -76,7 +76,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     node_id: str
     mesh_id: str
     memories: int
-    ledger_size: int
+    ledger_size: int  # entries in the ledger, the Merkle log of erasures
     ledger_root: str
     files: dict[str, FileChecksum]  # by path in the backup
     sha256: str = ""  # of this manifest with this field empty
@@ -212,6 +212,7 @@ def _copy_files(workspace: Workspace, folder: Path) -> None:
     the parent of `folder` is deleted meanwhile.
     """
     root, servers = workspace.root, workspace.pg.parent.glob("pg*")
+    # `hot` has the vector index snapshots.
     made = {workspace.hot, workspace.ledger, workspace.daemon, *servers}
     files = [workspace.auth_secret]  # startup recreates the other files in `daemon`
     for place, folders, names in os.walk(root):

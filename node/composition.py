@@ -124,6 +124,7 @@ def compose(
             k_min=lambda: parts.erasure.settings.k_min,  # minimum memories in a cluster summary
             metrics=parts.metrics.hot,
         ),
+        # The pipeline detects superseded memories; maps are 2D or 3D plots of their vectors.
         pipeline=Pipeline(parts.memory, lambda: reloader.current.pipeline),
         maps=MapMaker(parts.memory, parts.residency.maps, workspace.daemon / "numba"),
         summary=MemorySummary(parts.memory, parts.summary_file),
@@ -165,10 +166,10 @@ class _Parts:
         self.deliveries = LocalDelivery(node)
         self.cold = ColdTier()  # vector search in the database
         self.outbox_due = Notifier()
-        self.relay = RelayCache()
+        self.relay = RelayCache()  # memories being forwarded to other peers
         self.profiles = KnownProfiles()  # peers' interests
         self.digests = MemberDigests()  # summaries of what peers share
-        self.questions: dict[bytes, RunningQuestion] = {}
+        self.questions: dict[bytes, RunningQuestion] = {}  # searches sent to peers
         self.epochs: dict[ScopeKey, OpenEpochs] = {}  # generations; an erasure ends one
         self.last_walks: dict[AgentId, WalkReport] = {}  # knowledge graph traversals
         self.graph = HotGraph(embedder.dimension, hot, partial(wall_ms, node.wall))
@@ -238,7 +239,7 @@ class _Parts:
             settings=self.config.gossip,
             hooks=MeshHooks(
                 stored=self._stored,
-                forgotten=self.residency.forget,
+                forgotten=self.residency.forget,  # memories were deleted permanently
                 interests=self.interests.for_profile,
                 sample=self.interests.sample,
                 count=count_into(self.metrics.gossip),
@@ -248,7 +249,7 @@ class _Parts:
                 find_subject=self._find_subject,
             ),
             model=self.model,
-            model_tau=self.calibration.tau,
+            model_tau=self.calibration.tau,  # minimum cosine to match an interest
             dim=self.embedder.dimension,
             diff_grace_h=self.config.retention.diff_grace_h,  # diff: signed version of a memory
             tombstones_kept_d=self.config.retention.tomb_min_retention_d,
@@ -350,5 +351,5 @@ def memory_settings(config: Config, calibration: Calibration) -> MemorySettings:
         hop_max=config.gossip.hop_max,
         diff_grace_ms=config.retention.diff_grace_h * 3_600_000,
         soft_deleted_ttl_ms=config.retention.soft_deleted_ttl,
-        suppresses=config.erasure.content_suppression > 0,
+        suppresses=config.erasure.content_suppression > 0,  # refuses erased texts
     )

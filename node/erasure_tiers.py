@@ -105,7 +105,7 @@ async def drop_scope(
         relay.drop(relay.ids_of_scope(scope.id))
     if residency.digests.in_use:
         residency.digests.drop()
-    drop_epochs(epochs, scope.id)
+    drop_epochs(epochs, scope.id)  # cached generation numbers, which each erasure raises
     last_walks.clear()  # other agents' graph traversals can name entities of the scope
     if scope.kind is ScopeKind.AGENT:
         await agents.erase(scope.id)
@@ -272,8 +272,8 @@ def _maps(maps: MapCache) -> ExternalTier:
 def _snapshot(snapshots: Snapshots) -> ExternalTier:
     """Snapshots of the hot graph; those that contain the target are deleted.
 
-    Erasing a selection (hand-picked memories) also deletes snapshots with forgotten memories, which
-    no search can list.
+    Erasing a selection (hand-picked memories) also deletes snapshots with memories that were
+    forgotten (deleted singly, by tombstone) earlier, which no search can list.
     """
     folder = snapshots.folder
 
@@ -354,7 +354,7 @@ def _contains(path: Path, needles: Collection[bytes]) -> bool:
     try:
         with path.open("rb") as file:
             for part in iter(partial(file.read, CHUNK), b""):
-                pause()
+                pause()  # gives way to running searches
                 seam = overlap + part[:ID_BYTES]
                 if any(one in seam or _MEMMEM(part, len(part), one, len(one)) for one in needles):
                     return True

@@ -67,10 +67,11 @@ async def _move_page(tx: Tx, context: MemoryContext, latest: Hlc, ahead: timedel
     node, now = context.node, context.now()
     base = node.clock.last
     ids = await restamp.restamp_memories(tx, node.node_id, latest, base, ahead, now, PAGE)
-    await withdrawals.drop(tx, ids)
+    await withdrawals.drop(tx, ids)  # records that tell peers a memory is no longer shared
     live = await memories.with_vectors(tx, ids, context.embedder.model_id)
     vectors = {each.memory.id: each.vector for each in live}
     for row in await memories.by_ids(tx, ids):
+        # To announce is to send peers a diff, one signed version of a memory.
         if row.announced_at is None or not node.keys.has_agent(row.agent_id):
             continue
         if row.is_shared and row.id in vectors:

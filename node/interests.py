@@ -90,8 +90,8 @@ class AgentInterests:
         self, tx: Tx, agents: Iterable[AgentProfile], project_id: ProjectId
     ) -> LocalInterests | None:
         scope = Scope(ScopeKind.PROJECT, project_id)
-        row = await scopes.by_handle(tx, scope.kind, self._node.handle(scope))
-        if row is not None and row.open_epoch is None:  # erased and not reopened
+        row = await scopes.by_handle(tx, scope.kind, self._node.handle(scope))  # by its pseudonym
+        if row is not None and row.open_epoch is None:  # erased, and no new generation begun
             return None
         vectors = await self._agent_vectors(tx, agents, project_id)
         now = self._node.wall()
@@ -130,7 +130,7 @@ class AgentInterests:
                     tx, agent.id, self._model, origin, INTEREST_MEMORIES
                 )
             else:
-                own = await interest_vectors.announced_vectors(
+                own = await interest_vectors.announced_vectors(  # of memories shared with peers
                     tx,
                     agent.id,
                     project_id,

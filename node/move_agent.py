@@ -97,6 +97,7 @@ async def hand_over(context: MemoryContext, agent: AgentProfile, home: NodeId) -
         if home == own or project is None or home not in project.nodes:
             name = project.name if project else "its project"
             raise Conflict(f"the agent can move to another member of {name} only")
+    # A restriction (GDPR Art. 18) hides a memory from all agents.
     if await context.db.read(restrictions.page, agent=agent.id, limit=1):
         raise Conflict("the agent has restricted memories; lift the restriction, or erase them")
     hlc = await context.registry.hand_over(agent.id, home)
@@ -185,6 +186,7 @@ async def _store(
     for each, vector in zip(given, vectors, strict=True):
         memory = replace(each.memory, origin_node=own)
         old = known.get(memory.id)
+        # The newest version known here, stored or withdrawn (no longer shared).
         newest = await withdrawals.known_version(tx, memory.id, agent_id) or 0
         is_hidden = old is not None and old.deleted_at is not None and memory.deleted_at is None
         is_stored = old is not None and old.origin_node == own and not is_hidden
@@ -227,7 +229,10 @@ async def _replace(tx: Tx, old: Memory, new: Memory) -> bool:
 async def _ended(
     tx: Tx, context: MemoryContext, agent_id: AgentId, given: Sequence[MovedMemory]
 ) -> set[MemoryId]:
-    """The ids of forgotten or erased memories. Blocks new tombstones until the commit."""
+    """The ids of memories that were forgotten (tombstoned), or erased with their agent or project.
+
+    Blocks new tombstones until the commit.
+    """
     await tombstones.lock_shared(tx)
     rows = [each.memory for each in given]
     agent = Scope(ScopeKind.AGENT, agent_id)
@@ -293,7 +298,7 @@ async def follow_cards(context: MemoryContext) -> None:
         while gone := await context.db.transact(_delete_unshared, context, agent_id):
             await context.residency.forget(gone)
         await context.db.transact(registry.remove_agent, agent_id)
-        context.agents.arrived(agent_id)
+        context.agents.arrived(agent_id)  # at its new home: drops the cached profile
         node.keys.remove_agent(agent_id)
 
 

@@ -139,7 +139,7 @@ class ProjectDirectory:
             parse_address(address)
         async with self._change:
             project = self.resolve(name)
-            if node_id in project.acl.retired:
+            if node_id in project.acl.retired:  # the revoked nodes
                 raise Conflict("the node was revoked; it may join again only with a new key")
             nodes = self._members(project, without=node_id)
             _check_room(len(nodes), len(project.acl.retired))

@@ -59,7 +59,7 @@ class RepeatedErasure(msgspec.Struct, frozen=True):
 
     erasure_id: str
     state: str
-    """`certified` when it has ended."""
+    """`certified` when it has ended with a signed erasure certificate."""
 
 
 class RestoreState(msgspec.Struct, frozen=True):
@@ -122,7 +122,7 @@ async def restore_backup(
     _check_empty(workspace)
     manifest = await trio.to_thread.run_sync(read_backup, folder, say)
     known = migrate.read_migrations()[-1].version
-    if manifest.compat > known:
+    if manifest.compat > known:  # the oldest schema version whose code can use the backup
         raise BackupRefused(
             f"{folder}: made by mnemesh {manifest.version} with schema {manifest.schema}, this one "
             f"knows {known}: install that version or a newer one"

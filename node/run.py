@@ -46,11 +46,11 @@ from storage.postgres.install import SYSTEM_USER, add_system_user
 log = logging.getLogger(__name__)
 
 UNPURGED_BATCH = 500
-"""Memories purged per transaction when finishing interrupted forgets."""
+"""Memories purged per transaction when finishing interrupted forgets (permanent deletions)."""
 UNPURGED_S = 3_600.0
 """Seconds between scans for unfinished deletions."""
 ROSTER_RETRY_S = 5.0
-"""Seconds before retrying to store the agents of `agents.roster`."""
+"""Seconds before retrying to store the agents that the setting `agents.roster` lists."""
 STOP_S = 7.0
 """Seconds that a graceful stop may take; the embedded PostgreSQL may need some more."""
 LATE_FENCES_S = 3_600.0
@@ -171,6 +171,7 @@ def _end() -> None:
 async def _serve(services: Services, signals: Signals, announce: Announce) -> None:
     await services.extend_clock_reserve()  # the stored upper bound of issued timestamps
     await driver.resume(services.erasure)
+    # A notice asks a peer to erase its copies. Lost erasures are known only from the audit log.
     if await notices.repeat_lost(services.erasure):
         await driver.resume(services.erasure)
     await _finish_forgets(services)
@@ -233,6 +234,7 @@ def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) 
     nursery.start_soon(services.snapshots.run)
     residency = services.memory.residency  # the in-memory index; "cold" memories are outside it
     words, wanted = residency.keep_words, partial(residency.load_wanted, services.db)
+    # `words` maintains the full-text index; `wanted` loads queued cold memories.
     nursery.start_soon(partial(every, lambda: 1.0, words, name="words", first_after=0.0))
     nursery.start_soon(partial(every, lambda: 1.0, wanted, name="cold memories"))
     trim = heap_trim.HeapTrim().tick
@@ -240,7 +242,7 @@ def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) 
     nursery.start_soon(services.consolidation.run)  # summarises clusters of memories
     nursery.start_soon(services.pipeline.run)  # compares new memories with earlier ones
     nursery.start_soon(services.maps.run)  # UMAP projections
-    nursery.start_soon(services.summary.run)
+    nursery.start_soon(services.summary.run)  # writes MEMORY.md
     nursery.start_soon(services.recall_log.run)
     nursery.start_soon(partial(every, lambda: 5.0, partial(measure, services), name="gauges"))
     nursery.start_soon(

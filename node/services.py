@@ -71,22 +71,23 @@ class Services:
     consolidation: Consolidation  # summarises clusters of similar memories
     pipeline: Pipeline  # compares new memories with earlier ones
     maps: MapMaker  # 2D and 3D layouts of memories
-    summary: MemorySummary
+    summary: MemorySummary  # writes `MEMORY.md`
     recall_log: RecallLog
     subjects: SubjectFinder  # searches for a person's data
-    calibration: Calibration
+    calibration: Calibration  # search and gossip defaults for the embedding model
     clock_start: ClockStart
     """The first timestamp of this run, and when the node last ran."""
     started_at: datetime
     clock_reserve: ClockReserve = field(default=ClockReserve(0, 0))
     """The last persisted upper bound of the clock's timestamps."""
     roster_due: trio.Event = field(default_factory=trio.Event)
-    """Set when `agents.roster` of the configuration may have changed."""
+    """Set when `agents.roster`, the configured list of agents, may have changed."""
     not_ready: str | None = "starting"
     """Why requests are refused; None while the node serves."""
     last_reload: tuple[datetime, ReloadResult] | None = None
     """Time and result of the last reload since the start."""
     approvals: Approvals = field(default_factory=Approvals)
+    """Erasures of projects that wait for a second credential."""
     problems: ProblemList = field(default_factory=ProblemList)
     call_durations: Durations = field(default_factory=new_durations)
 
@@ -145,7 +146,7 @@ class Services:
         await lower_reserve(self.db, self.local.clock, self.workspace.ledger, now_ms)
 
     async def update_recipients(self) -> None:
-        """Update the recipients of local deliveries; see `update_recipients`."""
+        """Update which local agents are sent new memories that match their interests."""
         await update_recipients(self.interests, self.memory.deliveries, self.mesh)
 
 

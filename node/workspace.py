@@ -62,7 +62,7 @@ class Workspace(msgspec.Struct, frozen=True):
 
     @property
     def skills(self) -> Path:
-        """Installed skills."""
+        """Installed skills (instruction packages for agents)."""
         return self.root / "skills"
 
     @property

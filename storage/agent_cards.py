@@ -23,13 +23,14 @@ async def issue_missing(
     """Issue the missing cards of this node's agents in unerased projects; returns their number.
 
     Each agent gets a card in its own project. `writers` are further (agent, project) pairs that
-    need one, because the agent announces a memory in that project.
+    need one, because the agent gossips a memory to the members of that project.
     """
     missing = await registry.without_card(tx)
     issued = 0
     for agent_id, project_id in sorted(missing | set(writers)):
         try:
-            await node.scopes.epochs_for_write(tx, agent_id, project_id)  # may it write here?
+            # Only a check: raises if the agent moved away, or it or the project was erased.
+            await node.scopes.epochs_for_write(tx, agent_id, project_id)
         except (NotHome, ScopeErased):
             continue
         issued += await issue(tx, node, agent_id, project_id)

@@ -76,6 +76,7 @@ async def _replace(tx: Tx, node: LocalNode, ids: dict[AgentId, AgentId]) -> None
         SQL.delete_foreign_tombstones,
     ):
         await tx.execute(query, node_id=node.node_id)
+    # Holders record which peers have copies; marks are cursors of the tombstone sync.
     for query in (SQL.delete_diffs, SQL.delete_holders, SQL.delete_marks, SQL.delete_messages):
         await tx.execute(query)
     await tx.execute(SQL.clear_signatures)

@@ -113,7 +113,7 @@ class SaveFailed(MnemeshError):
 class ScopeErased(MnemeshError):
     """The agent or project was erased and is closed until an authorised reopen."""
 
-    code = "scope_erased"
+    code = "scope_erased"  # a scope is an agent or a project
 
 
 class Tombstoned(MnemeshError):

@@ -46,16 +46,16 @@ class Filters:
 
     agents: frozenset[AgentId] = frozenset()
     projects: frozenset[ProjectId] = frozenset()
-    kinds: frozenset[MemoryKind] = frozenset()
-    types: frozenset[str] = frozenset()
+    kinds: frozenset[MemoryKind] = frozenset()  # such as an original memory or a summary
+    types: frozenset[str] = frozenset()  # such as "fact"
     tags: frozenset[str] = frozenset()
-    who: frozenset[str] = frozenset()
+    who: frozenset[str] = frozenset()  # speakers
     since: datetime | None = None
     until: datetime | None = None
     importance_min: float | None = None
     pinned: bool | None = None
     visibility: Visibility | None = None
-    scope_label: str | None = None
+    scope_label: str | None = None  # free text that groups memories
     source_type: str | None = None
     source_id: str | None = None
     sequence: str | None = None  # the conversation or file that a memory is a part of

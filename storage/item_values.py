@@ -1,6 +1,6 @@
 """Items: JSON objects that a program stores under a key, in a namespace.
 
-An item is a memory whose source is a store: `source_type` is ITEM, `source_id` the key,
+An item is a memory with these fields: `source_type` is ITEM, `source_id` the key,
 `scope_label` the labels of the namespace with dots between them, and the content the value as JSON
 text. The texts in the value, or in the fields that `metadata` names, are indexed and embedded.
 Pure functions.

@@ -107,9 +107,9 @@ def scope_handle(mesh_key: bytes, kind: str, raw_id: bytes) -> Handle:
 
 
 class ReadPolicy(StrEnum):
-    ISOLATED = "isolated"
-    SHARED = "shared"
-    GROUP = "group"
+    ISOLATED = "isolated"  # an agent reads only its own memories
+    SHARED = "shared"  # also the global ones of other agents
+    GROUP = "group"  # also the global ones of agents with the same `policy_group`
 
 
 class SortKey(NamedTuple):
@@ -124,8 +124,7 @@ class SortKey(NamedTuple):
 class Memory:
     """One row of `memories` without its vector.
 
-    Epochs are those of agent and project at the write. `announced_at` is the time of the first
-    diff.
+    Epochs are those of agent and project at the write.
     """
 
     id: MemoryId
@@ -157,7 +156,7 @@ class Memory:
     superseded_by: MemoryId | None = None  # the memory that replaced it
     expires_at: datetime | None = None
     deleted_at: datetime | None = None
-    announced_at: datetime | None = None  # time of the first diff
+    announced_at: datetime | None = None  # when its first diff was made for peers
     access_count: int = 0  # how often it was recalled
     updated_by: str = "api"  # actor: api, an agent, a worker or a peer
     storage_form: str | None = None  # whitespace collapsed; None when `content` is the same
@@ -312,7 +311,7 @@ class Holder(msgspec.Struct, frozen=True):
     memory_id: MemoryId
     peer_id: NodeId
     agent_id: AgentId
-    state: str  # possible, stored, none or purged
+    state: str  # possible (sent, no answer), stored, none (not kept) or purged (removed again)
 
 
 class OutboxItem(msgspec.Struct, frozen=True):
@@ -347,7 +346,7 @@ class AgentProfile:
 
 
 def make_memory_id(agent_id: AgentId, random: bytes) -> MemoryId:
-    """A memory id that no other agent can announce: a UUID of version 8.
+    """A memory id that no other agent can use in a diff: a UUID of version 8.
 
     60 bits of the 8 bytes `random`, then 62 bits of a hash of them and the agent's id.
     """

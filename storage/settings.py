@@ -1,6 +1,6 @@
 """Settings of the database.
 
-Times are seconds. `node/config/load.py` reads them from the configuration file.
+Times are seconds.
 """
 
 from __future__ import annotations

@@ -25,6 +25,7 @@ _RECEIPT_STATUS = {
     RecipientStatus.NEVER_HAD: ReceiptStatus.NEVER_HAD,
 }
 """The expected status in a recipient's receipt, by its status in the closure."""
+# What a document declares about backups; "beyond use": unused until they are deleted.
 _BACKUP_STANCES = {
     "beyond-use": "kept beyond use",
     "ciphertext": "encrypted",
@@ -82,7 +83,7 @@ class Crosscheck:
             if signed.predicate[name] != self.certificate.predicate[name]:
                 self._add_error(signed, f"{name} is not that of the certificate")
                 return
-        scope = signed.predicate.get("scope")
+        scope = signed.predicate.get("scope")  # what is erased, such as an agent or a project
         if scope is not None and scope != self.certificate.predicate["scope"]:
             self._add_error(signed, "scope is not that of the certificate")
             return
@@ -372,7 +373,7 @@ class Crosscheck:
         for one in [self.certificate, *self.receipts.values()]:
             chain = self.addenda.get(one.node_id, [])
             pending = (chain[-1] if chain else one).predicate["pending"]
-            if pending["physical"]:
+            if pending["physical"]:  # files that still contain deleted bytes
                 self.report.add_pending(
                     PendingKind.PHYSICAL, ", ".join(pending["physical"]), node_id=one.node_id
                 )

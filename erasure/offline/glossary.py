@@ -16,6 +16,7 @@ TIERS: Final[Mapping[str, str]] = MappingProxyType(
         "pg.embeddings": "vectors, for the search by meaning",
         "pg.memory_accesses": "how often memories were recalled",
         "pg.memory_history": "events of their history, with old texts",
+        # An announcement is a signed version of a memory that is gossiped to peers.
         "pg.diffs": "announcements to peers, with the text",
         "pg.diff_marks": "what was done with announcements",
         "pg.withdrawals": "withdrawals of announced memories",
@@ -51,6 +52,7 @@ TIERS: Final[Mapping[str, str]] = MappingProxyType(
         "mem.digests": "digests of what members have, in RAM",
         "mem.questions": "running questions to members",
         "mem.words": "words in the search index in RAM",
+        # A map is a plot of memories as points.
         "mem.maps": "maps of memories, in RAM",
         "file.snapshot": "saved files of the search index",
         "file.agent": "files of agents: identity, key, MEMORY.md",

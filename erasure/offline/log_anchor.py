@@ -1,9 +1,10 @@
-"""Checks that a certificate is in its node's ledger, under a tree head that a witness signed.
+"""Checks that an erasure certificate is in its node's ledger, under a witnessed tree head.
 
 Without a witness, a node could remove the newest entries and sign a new head. The inclusion proof
 must lead to a head with another node's signature, directly or through consistency proofs.
 
 The ledger is a node's append-only audit log. The closure is the signed final status of all peers.
+Addenda are signed later additions to a certificate.
 """
 
 from __future__ import annotations

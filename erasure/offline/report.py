@@ -105,7 +105,7 @@ class Report:
 
     `records` has the certificate's counts as human-readable lines. `not_covered` has the places
     that any of the documents excludes. `held` counts the records, on all nodes, that a legal hold
-    kept and no addendum released; they do not change the exit code.
+    kept and no addendum (a later signed update) released; they do not change the exit code.
     """
 
     causes: list[Cause] = field(default_factory=list)

@@ -98,6 +98,8 @@ def _removal_rules(run: dict[str, Any], subject: str) -> Iterator[str]:
     if not run["tiers"]:
         yield "tiers is empty"
     for name, entry in run["tiers"].items():
+        # Summaries are `recomputed`, or `dropped` if too few inputs remain. `after` counts the
+        # records left at the verification.
         parts = sum(entry[part] for part in ("removed", "recomputed", "dropped", "retained"))
         retained += entry["retained"]
         if entry["found"] != parts:
@@ -171,6 +173,7 @@ def deleted_rows(tiers: dict[str, Any]) -> list[str]:
 def _certificate_rules(predicate: dict[str, Any], subject: str) -> Iterator[str]:
     yield from _removal_rules(predicate, subject)
     verification, request = predicate["verification"], predicate["request"]
+    # `hits` are records that reads still return, `residue` those still found in storage.
     if verification["hits"] or verification["residue"]:
         yield "verification found hits or residue"
     if request["due_by"] < request["requested_at"]:
@@ -234,6 +237,7 @@ def _recipient_rules(recipients: list[dict[str, Any]]) -> Iterator[str]:
 
 
 def _addendum_rules(predicate: dict[str, Any], subject: str) -> Iterator[str]:
+    """Rules for a later addition to a certificate or receipt."""
     removed = hashes.top_root(removed_by_tier(predicate["removed"]))
     if removed.hex() != predicate["removal_root"]:
         yield "removal_root is not the root over removed"
@@ -261,6 +265,7 @@ def _addendum_rules(predicate: dict[str, Any], subject: str) -> Iterator[str]:
 
 
 def _notice_rules(predicate: dict[str, Any], subject: str) -> Iterator[str]:
+    """Rules for the request to a peer to erase its copies."""
     scope = predicate["scope"]
     if subject != scope["handle"]:
         yield "the subject digest is not the scope handle"
@@ -273,6 +278,7 @@ def _notice_rules(predicate: dict[str, Any], subject: str) -> Iterator[str]:
 
 
 def _absence_rules(predicate: dict[str, Any], subject: str) -> Iterator[str]:
+    """Rules for the statement that a search found nothing to erase."""
     if subject != predicate["scope"]["handle"]:
         yield "the subject digest is not the scope handle"
     if predicate["verification"]["hits"] or predicate["verification"]["residue"]:

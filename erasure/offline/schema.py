@@ -195,7 +195,9 @@ STATEMENT = record(
 # What is erased: `handle` is its pseudonym, `epoch` its generation, which the erasure ends.
 _SCOPE = {"kind": one_of({"agent", "project", "selection"}), "handle": _DIGEST}
 _SOFTWARE = record({"name": text, "version": text, "schema": integer()}, {"commit": text})
-_LEDGER = record({"log_id": _DIGEST, "entry": integer(1)})
+_LEDGER = record({"log_id": _DIGEST, "entry": integer(1)})  # an entry of the audit log
+# Summaries are `recomputed`, or `dropped` if too few inputs remain. `after` counts the records left
+# at the verification, `n` those under `root`.
 _COUNTS = ("found", "removed", "recomputed", "dropped", "retained", "after", "n")
 _TIERS = mapping(
     _TIER_NAME,
@@ -219,6 +221,7 @@ _PENDING = record(
         ),
     }
 )
+# `probes` are searches; `hits` records that reads still return, `residue` those still in storage.
 _VERIFICATION = record(
     {name: integer() for name in ("paths", "probes", "hits", "residue")}
     | {"scanned": ordered(text)}
@@ -279,7 +282,7 @@ SCHEMAS: dict[Doc, Check] = {
                 },
                 {"approver": optional(_KEY), "by": text},
             ),
-            "intent_seq": integer(1),  # the ledger (audit log) entry that began the erasure
+            "intent_seq": integer(1),  # the ledger entry that began the erasure
             "clock": record({"source": one_of({"ntp", "unsynced"})}, {"uncertainty_ms": integer()}),
             "recipients": record({"n": integer(), "set_root": _DIGEST}),
             "beyond_use": optional(
@@ -360,7 +363,7 @@ SCHEMAS: dict[Doc, Check] = {
         | {
             "erasure_id": _ERASURE_ID,
             "scope": record(_SCOPE | {"epoch": integer(1)}),
-            "hlc_floor": hexadecimal(8),
+            "hlc_floor": hexadecimal(8),  # hybrid logical clock; older records are refused
             "ids_n": integer(),
             "ids_root": _DIGEST,
             "certificate_sha256": optional(_DIGEST),

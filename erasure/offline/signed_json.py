@@ -2,7 +2,7 @@
 
 Signed and hashed JSON has no fractions and only ASCII keys. It is written with `encode` and read
 with `decode`, which accepts exactly one byte form of each value. Envelopes contain in-toto
-statements and tree heads.
+statements and tree heads (size and root hash of a Merkle log).
 """
 
 from __future__ import annotations

@@ -267,7 +267,7 @@ class _Verification:
     ) -> None:
         certificate, closure = documents.certificate, documents.closure
         stated = certificate.predicate
-        anchor = LogAnchor(
+        anchor = LogAnchor(  # checks that the certificate is in the ledger
             log_id=stated["ledger"]["log_id"],
             entry=stated["ledger"]["entry"],
             node_id=certificate.node_id,
@@ -358,7 +358,7 @@ class _Verification:
             "records found, by tier, each with the level of its deletion:",
             *tier_lines(stated["tiers"]),
         ]
-        if stated["mode"] == "clear":
+        if stated["mode"] == "clear":  # texts were stored unencrypted; L1 is a deletion level
             self.report.notes.append(
                 "unreachable now (L1), bytes gone when pending.physical and pending.backups are "
                 "empty"

@@ -103,7 +103,7 @@ def _with_norm(values: NDArray[np.int8]) -> Quantised:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Directions:
-    """The interests of a node: directions, each with a bias in ppm of at most 0.
+    """The interests of a node: directions, each with a bias (ppm, at most 0) for its weight.
 
     Raises InvalidInput when the dimensions differ.
     """

@@ -5,7 +5,7 @@ takes at least 1,000 milli-units from it, which bounds the number of copies. Cos
 Shares are rounded down with the remainder given to the first, so costs, shares and unspent energy
 add up to the energy received.
 
-A diff is one signed version of a memory.
+A diff is one signed version of a memory; a copy is one transmission of it to a peer.
 """
 
 from __future__ import annotations
@@ -74,7 +74,8 @@ def budget(kappa: int, interested_members: int, members: int) -> int:
 def explorer_weight(eps_ppm: int, normal_picks: int) -> int:
     """The weight of the recipient chosen for exploration, where each other one has 1,000,000.
 
-    That recipient then gets the fraction `eps_ppm` of the energy that is split.
+    That recipient, picked regardless of its interests, then gets the fraction `eps_ppm` of the
+    energy that is split.
     """
     if normal_picks == 0:
         return PPM

@@ -70,7 +70,7 @@ class FanoutPlanner(msgspec.Struct, frozen=True):
         """The copies that `energy` milli-units pay for, or the reason for sending none."""
         diff, seen, header, facts = self.diff, self.seen, self.header, self.facts
         room = self.settings.fanout_cap - seen.fanout
-        if seen.outcome in FINAL_STOPS:
+        if seen.outcome in FINAL_STOPS:  # the diff has expired, or its memory was deleted
             return Fanout(stop=StopReason(seen.outcome))
         if not facts.may_send:
             return Fanout(stop=StopReason.QUARANTINED)  # this node may have missed deletions

@@ -77,7 +77,7 @@ class Traffic(StrEnum):
 
     WALK = "walk"
     TOMBSTONE = "tombstone"
-    REPAIR = "repair"
+    REPAIR = "repair"  # anti-entropy
     REQUEST = "request"  # pings, pulls, fetches, signed public keys, access lists and interests
     OTHER = "other"  # acks and answers
 
@@ -170,8 +170,9 @@ class PeerLimits:
     def record(self, event: PeerEvent, mono_ms: int, explore_ppm: int = 0) -> int:
         """Add an event to the score; returns the new score in thousandths.
 
-        IRRELEVANT costs nothing while its share of the copies is at most `explore_ppm`. Below -100
-        points the peer is disconnected for 10 min from now. The score is capped at 50 points.
+        IRRELEVANT costs nothing while its share of the copies is at most `explore_ppm`, the parts
+        per million allowed for a walk's random picks. Below -100 points the peer is disconnected
+        for 10 min from now. The score is capped at 50 points.
         """
         self._decay(mono_ms)
         points = _POINTS[event]
@@ -224,7 +225,7 @@ def _peer_rates(settings: LimitSettings) -> tuple[tuple[int, int], ...]:
 
 
 def _agent_rates(settings: LimitSettings) -> tuple[tuple[int, int], tuple[int, int]]:
-    """Tokens a second and burst for the announcements and the milli-units of one agent."""
+    """Tokens a second and burst for the diffs and the energy (in 1/1000) of one agent."""
     milli = settings.agent_energy_per_min * UNIT
     per_s = settings.agent_diffs_per_s
     return (per_s, per_s), (max(1, milli // 60), milli)

@@ -110,6 +110,7 @@ class Walk:
         if facts.refusal is not None:
             return _stopped(STOP_REASONS.get(facts.refusal, StopReason.INVALID))
         skip = tuple(peer[:PREFIX_BYTES] for peer in event.holders[: self.settings.skip])
+        # `holders` have an older version. -PPM is the lowest similarity, -1 in parts per million.
         source = Hop(diff.e0_milli, 0, 0, 0, -PPM, skip)
         persist, after = self._forward(diff, source, facts, CopyStorage.NOTHING, None, now)
         return [persist, *after]
@@ -126,10 +127,11 @@ class Walk:
             energy,
             max(1, event.hop.hop),
             _age_ms(event, now),
-            event.hop.explore,
+            event.hop.explore,  # hops in a row that came no closer to a node's interests
             event.hop.best_ppm,
             event.hop.skip,
         )
+        # `own`: this node's interests; `q`: the memory's quantised embedding.
         wanted = facts.own is not None and facts.own.wants(diff.q)
         if facts.seen is not None:
             storage, status = CopyStorage.NOTHING, AckStatus.DUP
@@ -196,8 +198,8 @@ class Walk:
         """The energy that this copy adds, and any penalty for its sender.
 
         An honest sender paid at least one unit a hop, so more than `e0` less the hops is forged.
-        `e0` is also capped at twice the project's `ceiling`, without a penalty: two nodes may count
-        members differently.
+        `e0` is also capped at twice the project's maximum (`ceiling`), without a penalty: two nodes
+        may count members differently.
         """
         notes: list[OutEvent] = []
         max_e0 = 2 * ceiling(facts.members)
@@ -219,7 +221,7 @@ class Walk:
         sender: NodeId | None,
         now: Moment,
     ) -> tuple[Persist, list[OutEvent]]:
-        """The updated `seen` row, and the sends that the energy in `header` pays for."""
+        """The updated `seen` row (the walk's state here), and the sends that `header` pays for."""
         seen = facts.seen or SeenWalk(diff.diff_id, facts.stamp, self._expires_ms(diff))
         energy = header.energy_milli
         planner = FanoutPlanner(self.self_id, self.settings, self.rng, diff, seen, header, facts)

@@ -32,7 +32,7 @@ class StopReason(StrEnum):
     ENERGY = "energy"  # less energy left than a copy costs
     NO_CANDIDATE = "no_candidate"  # no peer left that may get a copy
     FANOUT_CAP = "fanout_cap"  # this node sent `fanout_cap` copies
-    TOMBSTONED = "tombstoned"  # the memory was forgotten
+    TOMBSTONED = "tombstoned"  # the memory was deleted
     FENCED = "fenced"  # the agent or project was erased
     OUTDATED = "outdated"  # a newer version of the memory is known
     PATIENCE = "patience"  # `patience` consecutive hops without a gain in affinity
@@ -56,7 +56,7 @@ class Refusal(StrEnum):
     SIGNATURE = "signature"  # not signed by the agent's key
     ACL = "acl"  # sender, origin or agent is not in the project
     FENCED = "fenced"  # the agent or project was erased
-    TOMBSTONED = "tombstoned"  # the memory was forgotten
+    TOMBSTONED = "tombstoned"  # the memory was deleted
     SERVED_TOMBSTONED = "served_tombstoned"  # the same, by a sender that has its tombstone
     OUTDATED = "outdated"  # a newer version is known, or the memory is no longer shared
     MODEL = "model"  # another embedding model or dimension
@@ -224,7 +224,7 @@ class RecordDelivery(msgspec.Struct, frozen=True):
 
 
 class SendCopy(msgspec.Struct, frozen=True):
-    """Send the signed bytes of a diff to a peer, unless it was forgotten or erased meanwhile.
+    """Send the signed bytes of a diff to a peer, unless it was deleted meanwhile.
 
     The driver adds the time in the send queue to `hop.age_ms`.
     """

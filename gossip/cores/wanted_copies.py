@@ -27,7 +27,8 @@ class ReplicaEstimator:
     def __init__(self, profiles: Sequence[Profile | None], dimension: int) -> None:
         self._profiles = profiles
         self._dimension = dimension
-        # Per interest: its member, its int8 vector, and the least cosine that matches it.
+        # Per interest: its member, its int8 vector, and the least cosine that matches it:
+        # the member's threshold (tau) less the bias, which is negative for a minor interest.
         found = [
             (place, entry.q, (profile.tau_ppm - entry.bias_ppm) / PPM)
             for place, profile in enumerate(profiles)

@@ -115,7 +115,7 @@ async def _content(
         return None
     try:
         await check_row_not_deleted(tx, mesh, row)
-    except (ScopeErased, Tombstoned):
+    except (ScopeErased, Tombstoned):  # its agent or project is erased, or it is deleted
         return None
     await deliveries.put_holder(
         tx, row.id, channel.peer_id, project, row.agent_id, state="possible"

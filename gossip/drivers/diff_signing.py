@@ -4,7 +4,8 @@ Diffs expire; memories do not. Once an hour a peer may request all memories that
 interests. Local memories that it is not known to have then get a new diff, which is not pushed (its
 energy, the forwarding budget, is 0) but pulled by anti-entropy repair.
 
-A diff is one signed version of a memory; a walk forwards it from peer to peer.
+A diff is one signed version of a memory, which announces it to peers; a walk forwards the diff from
+peer to peer.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ PAGE = 250
 """Memories that are read per batch."""
 HOUR_MS = 3_600_000
 WIRE_DTYPE = "<f2"
-REVIVED = "revived"
+REVIVED = "revived"  # outcome of a diff that was signed again for repair
 
 
 def sign_diff(
@@ -131,15 +132,15 @@ def encode_diff(
             meta=records.DiffMeta(
                 type=memory.type,
                 tags=memory.tags,
-                who=memory.who,
+                who=memory.who,  # the speaker
                 importance_ppm=round(memory.importance * 1_000_000),
                 pinned=memory.pinned,
                 created_ms=int(memory.created_at.timestamp() * 1000),
                 expires_ms=expires_ms,
-                scope_label=memory.scope_label,
+                scope_label=memory.scope_label,  # duplicates are detected within one label
                 source_type=records.or_unset(memory.source_type),
                 source_id=records.or_unset(memory.source_id),
-                sequence=records.or_unset(memory.sequence),
+                sequence=records.or_unset(memory.sequence),  # its conversation or file
                 position=records.or_unset(memory.position),
                 metadata=records.or_unset(memory.metadata),
             ),
@@ -201,7 +202,7 @@ async def _announce(tx: Tx, mesh: GossipContext, wanted: Sequence[StoredMemory])
             continue
         try:
             await check_row_not_deleted(tx, mesh, row)
-        except (ScopeErased, Tombstoned):
+        except (ScopeErased, Tombstoned):  # its agent or project is erased, or it is deleted
             continue
         diff = sign_diff(
             mesh.node,

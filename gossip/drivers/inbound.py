@@ -89,7 +89,7 @@ class Inbound(msgspec.Struct, frozen=True, eq=False):
             q=self.q,
             body_bytes=len(self.body),
             hlc=self.hlc,
-            e0_milli=self.record.e0_milli,
+            e0_milli=self.record.e0_milli,  # initial energy (forwarding budget), in thousandths
             ttl_ms=self.record.ttl_ms,
             hop_max=self.record.hop_max,
         )
@@ -207,7 +207,7 @@ async def check_not_deleted(tx: Tx, mesh: GossipContext, inbound: Inbound) -> No
         tx,
         agent_id=record.agent,
         project_id=record.project,
-        epochs=Epochs(record.agent_epoch, record.project_epoch),
+        epochs=Epochs(record.agent_epoch, record.project_epoch),  # generations; erasures end them
         hlc=inbound.hlc,
         memory_id=record.memory,
     )
@@ -312,7 +312,7 @@ def as_memory(
     """The row of a peer's memory; `is_home` if its agent belongs to this node."""
     record = inbound.record
     meta = record.meta
-    is_item = meta.source_type == ITEM
+    is_item = meta.source_type == ITEM  # a JSON value stored under a key
     normal = (
         item_content(content, records.or_none(meta.metadata)) if is_item else normalize(content)
     )
@@ -324,9 +324,9 @@ def as_memory(
         kind=MemoryKind(record.mkind),
         agent_id=record.agent,
         project_id=record.project,
-        scope_label=record.meta.scope_label,
+        scope_label=record.meta.scope_label,  # a free-text namespace
         content=content,
-        storage_form=normal.storage_form,
+        storage_form=normal.storage_form,  # whitespace collapsed
         normalized_content=normal.normalized,
         content_hash=None,
         type=record.meta.type,
@@ -335,7 +335,7 @@ def as_memory(
         importance=record.meta.importance_ppm / 1_000_000,
         pinned=record.meta.pinned,
         expires_at=datetime.fromtimestamp(expires / 1000, UTC) if expires is not None else None,
-        announced_at=now,
+        announced_at=now,  # marks it as published to peers
         created_at=created,
         updated_at=now,
         updated_by="peer",
@@ -346,7 +346,7 @@ def as_memory(
         first_hlc=inbound.hlc,
         source_type=records.or_none(record.meta.source_type),
         source_id=records.or_none(record.meta.source_id),
-        sequence=records.or_none(record.meta.sequence),
+        sequence=records.or_none(record.meta.sequence),  # its conversation or file
         position=records.or_none(record.meta.position),
         metadata=records.or_none(record.meta.metadata),
     )
@@ -460,7 +460,7 @@ def _check_storable(record: DiffBody) -> None:
     if metadata is not None and parse_metadata(metadata) != metadata:
         raise InvalidInput("metadata has another form")
     if record.agent_epoch < 1 or record.project_epoch < 1:
-        raise InvalidInput("epochs start at 1")  # generations, each ended by an erasure
+        raise InvalidInput("epochs start at 1")
     if meta.created_ms > clock.millis(clock.from_bytes(record.hlc)) + CREATED_AHEAD_MS:
         raise InvalidInput("created_ms is later than the diff")
 
@@ -473,7 +473,7 @@ def seen_from_row(seen: diffs.SeenRow | None, expires_ms: int) -> SeenWalk | Non
         diff_id=seen.diff_id,
         first_hlc=seen.first_hlc,
         expires_ms=expires_ms,
-        energy_in=seen.energy_in,  # energy is the forwarding budget
+        energy_in=seen.energy_in,
         energy_out=seen.energy_out,
         sent=seen.sent,
         senders=seen.senders,

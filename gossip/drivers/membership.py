@@ -69,7 +69,7 @@ async def send_state(mesh: GossipContext, channel: PeerChannel) -> None:
         await channel.send(message)
     for project_id in sorted(channel.shared_projects):
         profile_here = profile_message(mesh, project_id)
-        if profile_here is not None and not channel.tombstones_only:
+        if profile_here is not None and not channel.tombstones_only:  # else it gets no content
             await channel.send(profile_here)
 
 
@@ -116,7 +116,7 @@ def announce_acls(mesh: GossipContext) -> None:
 async def issue_missing_cards(
     mesh: GossipContext, writers: Iterable[tuple[AgentId, ProjectId]]
 ) -> None:
-    """Issue and send the cards that agents of this node lack before they announce in a project.
+    """Issue and send the cards that agents of this node lack before they share in a project.
 
     This includes the node's own agent, which owns the summaries of every project.
     """
@@ -191,7 +191,7 @@ async def _keep_profile(tx: Tx, mesh: GossipContext, received: Profile, body: by
     if row is not None and row.open_epoch is None:  # erased, and not reopened
         return False
     about = received.project, received.node_id, received.version
-    if await tombstones.fenced_after(tx, *about):
+    if await tombstones.fenced_after(tx, *about):  # an agent of the peer was erased since
         return False
     await peers.set_profile(tx, *about, body)
     return True
@@ -226,7 +226,7 @@ async def handle_cards(mesh: GossipContext, channel: PeerChannel, message: Cards
         await _purge_agents_without_home(mesh)
         mesh.retry_unverified()
     if taken:
-        await mesh.hooks.agents_taken()
+        await mesh.hooks.agents_taken()  # agents of this node may have moved to another
 
 
 async def _keep_card(tx: Tx, mesh: GossipContext, card: Card) -> bool:
@@ -258,18 +258,18 @@ async def admit_members(mesh: GossipContext) -> None:
         mesh.liveness.remove(node_id)
         mesh.profiles.forget(node_id)
         mesh.scores.forget(node_id)
-        mesh.walk.round_trips.forget(node_id)
+        mesh.walk.round_trips.forget(node_id)  # walk: the forwarding of new memories
         mesh.last_contact.pop(node_id, None)
         mesh.clock_ahead_s.pop(node_id, None)
         mesh.quarantined_peers.discard(node_id)
         mesh.skipped.pop(node_id, None)
         mesh.refused.pop(node_id, None)
-        mesh.ask_trips.forget(node_id)
+        mesh.ask_trips.forget(node_id)  # round trips of questions, the searches sent to peers
         mesh.question_rates.forget(node_id)
         for project_id in access.projects:
             mesh.reannounced_ms.pop((node_id, project_id), None)
             mesh.full_pull_ms.pop((node_id, project_id), None)
-            mesh.settled_ms.pop((node_id, project_id), None)
+            mesh.settled_ms.pop((node_id, project_id), None)  # time of the tombstone sync
     mesh.digests.drop_non_members(mesh)
     await _purge_agents_without_home(mesh)
     await _decommission(mesh)
@@ -318,7 +318,7 @@ async def _purge_agents_without_home(mesh: GossipContext) -> None:
     await mesh.db.transact(tombstones.lock)
     for project_id in {project for project, _ in without_home}:
         while gone := await mesh.db.transact(_purge_page, mesh, project_id):
-            await mesh.hooks.forgotten(gone)
+            await mesh.hooks.forgotten(gone)  # drops them from the in-memory index
 
 
 def _agents_without_home(project: ProjectAccess) -> list[AgentId]:

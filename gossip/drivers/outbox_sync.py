@@ -143,7 +143,7 @@ async def handle_tombs_ack(
         await mesh.db.transact(_mark_acked, channel.peer_id, acked, mesh.node.wall())
     refused = mesh.refused.setdefault(channel.peer_id, SkippedRecords())
     for record_id in message.ids:
-        refused.settle(record_id)
+        refused.settle(record_id)  # no longer counts as refused
     for record_id, reason in answered:
         refused.add(record_id, reason)
     if answered:
@@ -225,7 +225,7 @@ async def _apply_tombstones(
     if not valid:
         return refused
     done = await mesh.db.transact(tombstone.apply_tombstones, mesh.node, valid, peer=peer)
-    refused |= dict.fromkeys(done.void, WrongOwner.code)
+    refused |= dict.fromkeys(done.void, WrongOwner.code)  # they name the wrong agent or project
     mesh.relay.drop_memories([(each.body.target, each.body.agent) for each in valid])
     for each in valid:  # `home` is the node that hosts the agent
         mesh.digests.forget_older(mesh, each.body.home, clock.from_bytes(each.body.hlc))

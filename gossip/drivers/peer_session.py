@@ -106,6 +106,7 @@ class PeerSession:
     fetched: PendingReplies[FetchDone] = field(default_factory=PendingReplies)  # replies to `Fetch`
     fetching: FetchTracker = field(default_factory=FetchTracker)
     synced: set[ProjectId] = field(default_factory=set)  # projects whose tombstones were pulled
+    # chunked messages from the peer's outbox, until they are complete
     documents: outbox_sync.PartialDocuments = field(default_factory=outbox_sync.PartialDocuments)
     sent_tombstones: outbox_sync.SentTombstones = field(default_factory=outbox_sync.SentTombstones)
     profiles: TokenBucket = field(init=False)  # rate limit on received profiles
@@ -206,6 +207,7 @@ class PeerSession:
         """Pull tombstones, then diffs; returns the wait in ms that a busy peer asked for."""
         mesh, count = self.mesh, self.mesh.hooks.count
         given_up = mesh.mono_ms() + repair.GIVE_UP_MS
+        # The time after which this node may count as in sync without this peer's tombstones.
         mesh.settled_ms.setdefault((self.channel.peer_id, project), given_up)
         try:
             with self.tombs.expecting():

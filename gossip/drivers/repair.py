@@ -123,6 +123,7 @@ async def _is_in_sync(mesh: GossipContext, project: ProjectId, asker: NodeId) ->
         return False
     known = await mesh.db.read(peers.synced_before, project)
     live = known & mesh.peers_of(project) & mesh.liveness.live()
+    # settled: when the tombstone pull from a peer finished, or will be given up
     settled, now = mesh.settled_ms, mesh.mono_ms()
     return all(settled.get((peer, project), now + 1) <= now for peer in live - {asker})
 
@@ -197,7 +198,7 @@ async def serve_page(mesh: GossipContext, channel: PeerChannel, request: Pull) -
 async def serve_fetch(mesh: GossipContext, channel: PeerChannel, request: Fetch) -> None:
     """Send diffs by id. Delivery rows are committed before the first frame.
 
-    Each memory is checked again before it is sent; a forgotten one is reported as missing.
+    Each memory is checked again before it is sent; a deleted one is reported as missing.
     """
     ready = await mesh.db.transact(_record_served, mesh, channel, request.ids)
     sent: set[bytes] = set()
@@ -286,7 +287,7 @@ async def store_copy(
     `content` is None if this node does not want the memory.
     """
     if content is None or not await wants(mesh, inbound):
-        return AckStatus.RELAYED, ""
+        return AckStatus.RELAYED, ""  # received, but not stored
     age_ms = clock.wall_ms(mesh.node.wall) - clock.millis(inbound.hlc)
     is_old = age_ms > mesh.tombstones_kept_d * DAY_MS
     if is_old and peer != inbound.record.origin:  # its tombstone may have been garbage-collected
@@ -300,7 +301,7 @@ async def store_copy(
         if not await mesh.db.read(memories.by_ids, [inbound.record.memory]):
             mesh.hooks.count("resurrection_blocked_total", "G4")  # withdrawn, not just revised
         return AckStatus.DUP, ""
-    except (ScopeErased, Tombstoned) as error:
+    except (ScopeErased, Tombstoned) as error:  # its agent or project is erased, or it is deleted
         mesh.hooks.count("resurrection_blocked_total", "G4")
         return AckStatus.REFUSED, (await classify_refusal(mesh, peer, inbound, error)).value
     except MnemeshError as error:
@@ -341,7 +342,7 @@ async def _record_served(
 ) -> list[SignedDiff]:
     """Insert delivery and holder rows for the diffs that may be sent; returns them, oldest first.
 
-    The memories' rows are locked, so a concurrent forget finds the new holders.
+    The memories' rows are locked, so a concurrent deletion finds the new holders.
     """
     found = [
         row

@@ -69,7 +69,7 @@ async def send_to_holders(
 ) -> None:
     """Add an outbox row for each peer with a copy, except those in `exclude`."""
     holders = await deliveries.holders_of(tx, [memory_id])
-    peers = {holder.peer_id for holder in holders if holder.state != "none"}
+    peers = {holder.peer_id for holder in holders if holder.state != "none"}  # none: no copy
     await outbox.enqueue(
         tx,
         OutboxTopic.REVISION,

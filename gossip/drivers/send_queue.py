@@ -2,7 +2,7 @@
 
 Posting never waits, so a slow peer delays neither other peers nor the reader of its own link.
 Messages beyond 512 are dropped and counted; retries and anti-entropy repair make up for them. A
-memory that was forgotten while it waited is not sent.
+memory that was deleted while it waited is not sent.
 
 Copies have the lowest priority, and at most 16 are unacknowledged: a peer that stores them slowly
 would otherwise read a tombstone after thousands of them.

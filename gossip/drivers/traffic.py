@@ -43,7 +43,8 @@ def cost_of(message: Message) -> tuple[Traffic, int, int]:
         case Tombs():
             traffic, n = Traffic.TOMBSTONE, len(message.records)
             size = sum(map(len, message.records))
-        case Deliver() | Content() | OfficerTell():  # the last answers a data protection request
+        # Chunks of a queued document, of a memory's text, of an answer to a data protection request
+        case Deliver() | Content() | OfficerTell():
             size = len(message.chunk)
         case ProfileMsg():  # the sender's interests
             traffic, size = Traffic.REQUEST, len(message.body)

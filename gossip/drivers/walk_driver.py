@@ -61,7 +61,8 @@ BATCH = 200
 """Maximum number of walks that one call of `start_walks` starts."""
 UNANSWERED = frozenset({"intent", "served", "timeout"})
 """Delivery statuses that any ack replaces, however late it arrives. `intent` is recorded before a
-walk sends a copy, `served` when the peer pulls one."""
+walk sends a copy, `served` when the peer pulls one. The ack `relayed` means that the peer keeps
+it only for forwarding."""
 KEPT = frozenset({"stored", "dup"})
 """Statuses that mean the peer has the memory. They replace any other status, such as the refusal of
 a second copy while the content of the first was being fetched."""
@@ -91,7 +92,7 @@ class WalkDriver:
         mesh = self.mesh
         diff = inbound.for_walk()
         async with self._locked(diff.diff_id):
-            seen = await mesh.db.read(diffs.load_seen, diff.diff_id)
+            seen = await mesh.db.read(diffs.load_seen, diff.diff_id)  # its walk state here
             facts = self._facts(
                 inbound.record.project, seen_from_row(seen, _expires_ms(diff.hlc, diff.ttl_ms))
             )
@@ -263,16 +264,16 @@ def _inbound_of(signed: diffs.SignedDiff) -> Inbound:
         body=signed.body,
         sig=signed.sig,
         record=record,
-        q=from_q8(signed.q8),
+        q=from_q8(signed.q8),  # the vector quantised to int8
         vector=records.vector(record),
     )
 
 
 async def _persist_own(tx: Tx, mesh: GossipContext, inbound: Inbound, persist: Persist) -> None:
-    """Run a walk's `Persist` for a diff of this node, unless it was forgotten or erased.
+    """Run a walk's `Persist` for a diff of this node, unless its memory is deleted for good.
 
-    The memory's row is locked first, so a concurrent forget either sees the new holders or has
-    already deleted the row.
+    The memory's row is locked first, so a concurrent deletion either sees the new holders or has
+    already removed the row.
     """
     rows = await memories.by_ids(tx, [persist.memory_id], lock=True)
     if not rows:
@@ -324,7 +325,7 @@ def _relayed(mesh: GossipContext, inbound: Inbound) -> RelayedDiff:
         diff_id=inbound.diff_id,
         memory_id=inbound.record.memory,
         agent_id=inbound.record.agent,
-        agent_handle=mesh.node.handle(Scope(ScopeKind.AGENT, inbound.record.agent)),
+        agent_handle=mesh.node.handle(Scope(ScopeKind.AGENT, inbound.record.agent)),  # keyed hash
         project_id=inbound.record.project,
         body=inbound.body,
         sig=inbound.sig,

@@ -168,13 +168,14 @@ class OwnDigests:
                 shared_rows.described, project, mesh.node.node_id, mesh.model, now
             )
             head = DigestHead(mesh.node.node_id, project, mesh.model, version)
+            # The key for hashing words, derived from a secret that all nodes of the mesh share.
             key = digest.digest_key(mesh.node.scopes.handle_key, project)
             body = await trio.to_thread.run_sync(
                 digest.build,
                 [DigestRow(row.vector, row.text) for row in rows],
                 head,
                 key,
-                mesh.ask.digest_kib << 10,
+                mesh.ask.digest_kib << 10,  # `ask`: the settings of queries to peers
             )
             versions = {row.memory_id: row.version for row in rows}
             is_stale = drops != self._drops or any(

@@ -1,6 +1,6 @@
 """Dispatches the messages of distributed search on one link: questions, answers and digests.
 
-A digest is a compact summary of a member's memories.
+`Ask` is a search query and `Tell` its answer. A digest is a compact summary of a member's memories.
 """
 
 from __future__ import annotations

@@ -72,6 +72,7 @@ def access_of(mesh: GossipContext, channel: PeerChannel, project: ProjectId) -> 
     memories are of no interest to this node.
     """
     peer = channel.peer_id
+    # `tombstones_only`: the peer runs an outdated version, and is sent nothing but deletions.
     if not mesh.ask.serve or channel.tombstones_only or project not in channel.shared_projects:
         return TellStatus.REFUSED
     if peer in mesh.quarantined_peers or not mesh.quarantines.may_send_to(project, peer):

@@ -74,7 +74,7 @@ class RemoteRecord(msgspec.Struct, frozen=True, eq=False):
 
     resident: Resident  # the memory in the in-memory index's compact form
     home: NodeId
-    inbound: Inbound
+    inbound: Inbound  # the record as received, with its signature and vector
 
 
 def decode_hits(
@@ -90,7 +90,7 @@ def decode_hits(
         try:
             found.append(_open(mesh, question, member, hit, is_own))
         except CopyRefused as error:
-            mesh.hooks.count("told_refused_total", error.refusal.value)
+            mesh.hooks.count("told_refused_total", error.refusal.value)  # metric of refused hits
     return tuple(each for each in found if each is not None)
 
 
@@ -144,7 +144,7 @@ def without(replies: Iterable[MemberReply], wrong: Collection[RemoteRecord]) -> 
 async def outdated(
     mesh: GossipContext, project: ProjectId, records: Collection[RemoteRecord]
 ) -> set[RemoteRecord]:
-    """Those hits that were deleted, erased, withdrawn or changed, as far as this node knows now.
+    """Those hits that were deleted, erased, unshared or changed, as far as this node knows now.
 
     Database errors are propagated.
     """

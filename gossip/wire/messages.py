@@ -94,7 +94,7 @@ class Hello(_Fields, frozen=True, tag=1):
     """The sender's identity and state; the first message of each side."""
 
     proto: Count  # protocol version, 2
-    # optional abilities; `tomb-gate` is needed for content
+    # optional abilities; only a node with `tomb-gate` (it honours tombstones) is sent content
     features: Annotated[tuple[Name, ...], Meta(max_length=32)]
     node_id: Id16  # must match the certificate
     mesh_id: MeshId  # must be equal on both sides
@@ -103,7 +103,7 @@ class Hello(_Fields, frozen=True, tag=1):
     projects: Annotated[tuple[tuple[Id16, Version, Digest], ...], Meta(max_length=MAX_PROJECTS)]
     # embedding models, first 64 characters of the id
     models: Annotated[tuple[Name, ...], Meta(max_length=16)]
-    quarantined: bool  # the node sends no content for now
+    quarantined: bool  # the node may have missed deletions, so it sends no content for now
 
 
 class Accepted(_Fields, frozen=True, tag=2):
@@ -162,7 +162,7 @@ class Copy(_Fields, frozen=True, tag=10):
 class Ack(_Fields, frozen=True, tag=11):
     """Answers a `Copy`."""
 
-    diff_id: Digest  # BLAKE2b-256 of domain and body
+    diff_id: Digest  # BLAKE2b-256 of a domain separation tag and the body
     status: AckStatus
     reason: ShortReason  # a refusal, else empty
     nonce: Id16  # of the receiver's hello on this link
@@ -271,7 +271,7 @@ class Acl(_Fields, frozen=True, tag=42):
 
     project: Id16
     version: Version
-    digest: Digest  # BLAKE2b-256 of domain and body
+    digest: Digest  # BLAKE2b-256 of a domain separation tag and the body
 
 
 class AclPull(_Fields, frozen=True, tag=43):
@@ -287,7 +287,7 @@ class AclMember(_Fields, frozen=True):
 
     certificate: Annotated[bytes, Meta(min_length=1, max_length=MAX_CERTIFICATE)]  # DER
     addr: Address  # host:port, or empty
-    domain: Address  # its operator
+    domain: Address  # names the organisation that operates it
 
 
 class AclPage(_Fields, frozen=True, tag=44):
@@ -400,7 +400,7 @@ class SubjectAsk(_Fields, frozen=True, tag=70):
     number: Id16  # random, repeated by the answer
     requester: Digest  # pseudonym of the officer, as in certificates
     project: Annotated[bytes, Meta(max_length=16)]  # empty: all shared, and unassigned data
-    who: Texts  # speakers
+    who: Texts  # speakers or authors of memories
     words: Texts  # names
     near: Annotated[
         tuple[Annotated[str, Meta(min_length=1, max_length=16 * KIB)], ...], Meta(max_length=8)

@@ -1,7 +1,8 @@
 """The request handler for the Agent2Agent (A2A) SDK; tasks are stored in the node's database.
 
 Runs on the asyncio loop. The SDK parses requests and encodes responses. Its task store is not used,
-because it keeps messages in memory and loses them on restart.
+because it keeps messages in memory and loses them on restart. An erasure is a certified deletion
+on all nodes; a subscription streams the memories that gossip delivers to an agent.
 """
 
 from __future__ import annotations
@@ -206,7 +207,7 @@ class NodeTasks(RequestHandler):
         self, task: ShownTask, context: ServerCallContext
     ) -> AsyncIterator[Event]:
         """Yield an artifact part for each delivered memory, then the final status."""
-        noted = task.note or {}  # the progress of the task
+        noted = task.note or {}  # the progress; `after` numbers the last delivery read
         followed = await self._run(context, self._subscribe, task.id, noted["after"])
         is_first = True
         while (found := await self._run(context, _read, followed)) is not None:

@@ -154,7 +154,7 @@ async def read_again(sender: Sender, task: StoredTask) -> ShownTask:
 def task_view(task: StoredTask, answer: Mapping[str, Any] | None = None) -> ShownTask:
     """A stored task with the given answer, if any; nothing is read."""
     kept = task.payload
-    note = {"after": kept["after"]} if "after" in kept else None
+    note = {"after": kept["after"]} if "after" in kept else None  # cursor of a watch task
     return ShownTask(
         task.task_id,
         kept["context"],
@@ -179,6 +179,7 @@ def _answering(
     async def run(sender: Sender, given: Mapping[str, Any], context: str) -> ShownTask:
         call = sender.call(operation)
         parsed = parse(operation.input_type, given)
+        # A session key may name the agent: `agent:NAME:...`.
         named = parsed.agent_id or session_agent(getattr(parsed, "session_key", None))
         agent = call.agent(named)  # a read for an erased agent would only find nothing
         written = write(Exchange(sender.services, parsed, {}), await call.run(parsed))

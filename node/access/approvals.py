@@ -43,7 +43,7 @@ class Approvals:
         return key
 
     def drop(self, scope: Scope) -> None:
-        """Discard the pending requests for a reopened project; they refer to its erased data."""
+        """Discard the pending requests for a project that is in use again after its erasure."""
         self._waiting = {
             key: each for key, each in self._waiting.items() if each.request.scope != scope
         }
@@ -77,4 +77,5 @@ class Approvals:
 
 
 def _fields_to_match(request: EraseRequest) -> tuple[object, ...]:
+    """The legal basis, who asked for the erasure, and when."""
     return request.basis, request.by, request.requested_at

@@ -187,7 +187,7 @@ class Authority:
 
     @property
     def mode(self) -> str:
-        """`local`, `team` or `hybrid`."""
+        """`local` (loopback only), `hybrid` (any address) or `team` (tokens only)."""
         return self._settings().mode
 
     @property

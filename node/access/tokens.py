@@ -47,12 +47,12 @@ class Permission(StrEnum):
     REMEMBER = "remember"
     RECALL = "recall"
     MODIFY = "modify"
-    FORGET = "forget"
-    RECOVER = "recover"
+    FORGET = "forget"  # delete memories
+    RECOVER = "recover"  # undo a deletion
     ADMIN = "admin"
     DIAGNOSTICS = "diagnostics"
     ANALYTICS = "analytics"
-    ERASE = "erase"
+    ERASE = "erase"  # remove data for good, with a certificate
     AUDIT = "audit"
 
 
@@ -201,7 +201,7 @@ def _parse_scope(raw: object) -> TokenScope:
         return ALL
     if isinstance(raw, dict) and len(raw) == 1:
         ((kind, text),) = raw.items()
-        if kind in OWNERS and isinstance(text, str):
+        if kind in OWNERS and isinstance(text, str):  # kind is "agent" or "project"
             try:
                 return Scope(ScopeKind(kind), parse_id(text, "scope"))
             except InvalidInput as error:

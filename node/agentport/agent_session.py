@@ -5,7 +5,8 @@ in one read of the socket, fast recalls share a search and a write, and remember
 The node stops reading while more than `backlog_bytes` of replies are unsent. It closes the
 connection when a write takes longer than `send_s` or a message violates the protocol.
 
-A fast recall is a vector-only search of the hot graph, the in-memory vector index.
+A fast recall is a vector-only search of the hot graph, the in-memory vector index. A remember
+stores a memory; a watch is a subscription to the memories delivered to the agent.
 """
 
 from __future__ import annotations
@@ -232,7 +233,7 @@ class AgentSession:
                 isinstance(request, messages.Recall)
                 and request.fast
                 and not (request.filters or request.reach or request.around)
-            ):
+            ):  # `reach`: whether to query peers; `around`: add the memories next to each hit
                 (by_text if request.vector is None else by_vector).append(request)
             elif isinstance(request, messages.Recall) and self._is_in_memory(agent, request):
                 hybrid.append(request)
@@ -387,7 +388,7 @@ class AgentSession:
     # --- in-memory recalls -------------------------------------------------------------------
 
     def _is_in_memory(self, agent: AgentProfile, request: messages.Recall) -> bool:
-        """Whether a hybrid recall can be answered without the database."""
+        """Whether a hybrid recall needs no database: all memories in RAM, no knowledge graph."""
         context = self._services.memory
         is_local = (request.reach or context.settings.reach) == "local"
         is_plain = is_local and not (
@@ -409,7 +410,7 @@ class AgentSession:
         The requests are either all fast (vector-only) or all hybrid.
         """
         started = time.perf_counter()
-        self._services.local.foreground.until = started + RECALL_S
+        self._services.local.foreground.until = started + RECALL_S  # pauses background work
         context = self._services.memory
         searches: Sequence[PreparedQuery | MnemeshError]
         try:
@@ -421,7 +422,7 @@ class AgentSession:
             )
         except MnemeshError as error:
             searches = [error] * len(requests)
-        degraded = degraded_searches(context)
+        degraded = degraded_searches(context)  # notes on why answers may be incomplete
         prepared: list[tuple[int, PreparedQuery]] = []
         errors: list[MnemeshError | None] = []
         frames: list[bytes] = []

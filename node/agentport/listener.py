@@ -154,7 +154,7 @@ class _Connections:
 
     def _may_connect(self, credential: Credential) -> bool:
         """Whether a token has at most half of all connections, including its new one."""
-        if credential.claims is None:
+        if credential.claims is None:  # a local caller, without a token
             return True
         open_now = [each for each in self._open.values() if each and each.credential == credential]
         return len(open_now) <= max(1, self._settings.connections // 2)

@@ -113,7 +113,7 @@ def memory_input(given: values.MemoryDraft) -> RememberInput:
         project=given.project,
         type=given.type,
         tags=given.tags,
-        who=given.who,
+        who=given.who,  # the speaker
         importance=given.importance,
         pinned=given.pinned,
         visibility=_visibility(given.visibility),
@@ -125,8 +125,8 @@ def memory_input(given: values.MemoryDraft) -> RememberInput:
         created_at=_time(given.created_ms),
         vector=read_vector(given.vector),
         metadata=None if given.metadata is None else parse_metadata(given.metadata),
-        sequence=given.sequence,
-        position=given.position,
+        sequence=given.sequence,  # the conversation or file that the memory is a part of
+        position=given.position,  # its index there
     )
 
 
@@ -166,7 +166,7 @@ def _recall(services: Services, request: messages.Recall) -> RecallInput:
         query=request.query,
         limit=request.limit,
         include_superseded=request.superseded,
-        fast=request.fast,
+        fast=request.fast,  # search only the in-memory index
         deadline_ms=request.deadline_ms,
         filters=_filters(request.filters),
         vector=read_vector(request.vector),
@@ -181,7 +181,7 @@ def _filters(given: values.RecallFilters | None) -> HitFilters:
     return HitFilters(
         agent=given.agent,
         project=given.project,
-        kind=given.kind,
+        kind=given.kind,  # stored by an agent, or a level of summary
         type=given.type,
         tags=given.tags,
         who=given.who,
@@ -282,7 +282,7 @@ MESSAGES: Final[Mapping[type[messages.Message], MessageRow[Any, Any, Any]]] = {
         DELETE, lambda _, m: DeletionInput(ids=[*m.memories], reason=m.reason), views.deleted
     ),
     messages.Recover: MessageRow(RECOVER, lambda _, m: GetInput(id=m.memory), views.found),
-    messages.Forget: MessageRow(
+    messages.Forget: MessageRow(  # permanent, unlike Delete
         FORGET, lambda _, m: DeletionInput(ids=[*m.memories], reason=m.reason), views.forgotten
     ),
     messages.History: MessageRow(

@@ -58,7 +58,7 @@ class RememberGroup:
         An invalid request gets an error as its reply. Raises errors of the whole group.
         """
         self._started = True
-        self._call.admit(len(self.requests), self._bytes)
+        self._call.admit(len(self.requests), self._bytes)  # checks access and rate limit
         services = self._call.services
         replies: list[GroupReply] = []
         inputs: list[RememberInput] = []

@@ -52,7 +52,7 @@ def memory(services: Services, row: Memory) -> values.MemoryRecord:
         created_ms=to_ms(row.created_at),
         updated_ms=to_ms(row.updated_at),
         project=project_label(services, row.project_id),
-        scope=row.scope_label,
+        scope=row.scope_label,  # a label within which duplicates are detected
         who=row.who,
         source_type=row.source_type,
         source_id=row.source_id,
@@ -63,7 +63,7 @@ def memory(services: Services, row: Memory) -> values.MemoryRecord:
         foreign=row.origin_node != services.local.node_id,
         version=version_text(row.hlc),
         metadata_json=row.metadata,
-        sequence=row.sequence,
+        sequence=row.sequence,  # the conversation or file that it is a part of
         position=row.position,
         agent_name=services.agents.display_name(row.agent_id),
     )
@@ -71,6 +71,7 @@ def memory(services: Services, row: Memory) -> values.MemoryRecord:
 
 def hit(services: Services, found: RecallHit) -> values.Hit:
     """One hit of a recall. Enumerations need no conversion: the codec encodes their text."""
+    # `tier` is where it was found: in RAM or in PostgreSQL.
     scores = found.score, found.source, found.tier, found.cosine, found.words
     return values.Hit(*scores, *fields_of_hit(services, found.memory))
 
@@ -108,7 +109,7 @@ def fields_of_hit(services: Services, resident: Resident) -> tuple[Any, ...]:
 def answer(services: Services, request: messages.Recall, result: RecallResult) -> messages.Answer:
     """The hits of a recall, with claims (knowledge graph facts) and neighbours (`around`)."""
     hits = tuple([hit(services, each) for each in result.hits])
-    found = request.id, hits, result.degraded, result.weak
+    found = request.id, hits, result.degraded, result.weak  # weak: all matches score too low
     mesh = None if request.reach in (None, "local") else mesh_report(result)
     claims = tuple(each.claim for each in result.hits)
     rules = tuple(values.Constraint(each.entity, each.content or "") for each in result.constraints)
@@ -143,7 +144,7 @@ def mesh_report(result: RecallResult) -> values.MeshReport:
         mesh.members,
         tuple(
             values.AskedNode(member.hex(), status, bound, ms, hit_counts[member])
-            for member, bound, status, ms in asked
+            for member, bound, status, ms in asked  # bound: its best possible score
         ),
         mesh.partial,
         mesh.reason,
@@ -168,6 +169,7 @@ def remembered(
         )
         result = result.stored
     assert isinstance(result, RememberResult)  # a draft has a content
+    # `merged` names the fields that the call changed in a stored duplicate.
     return messages.Remembered(
         request.id, memory(services, result.memory), result.deduped, result.merged, operations
     )
@@ -226,13 +228,13 @@ def listed(services: Services, request: messages.List, page: MemoryPage) -> mess
 
 
 def deleted(services: Services, request: messages.Delete, result: Deletion) -> messages.Deleted:
-    """Ids deleted by this request, and those deleted before."""
+    """Ids soft-deleted by this request, and those deleted before."""
     assert isinstance(result, DeletionResult)  # messages have only ids
     return messages.Deleted(request.id, result.done, result.already)
 
 
 def forgotten(services: Services, request: messages.Forget, result: Deletion) -> messages.Forgotten:
-    """Ids forgotten by this request, and those forgotten before."""
+    """Ids forgotten (deleted for good) by this request, and those forgotten before."""
     assert isinstance(result, DeletionResult)  # messages have only ids
     return messages.Forgotten(request.id, result.done, result.already)
 

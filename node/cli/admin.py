@@ -242,7 +242,7 @@ def audit_graph(node: Node, repair: bool, as_json: bool) -> None:
             )
         else:
             click.echo("no drift")
-    if answer["left"]:
+    if answer["left"]:  # differences that remain
         click.get_current_context().exit(ERROR)
 
 

@@ -1,7 +1,7 @@
 """`mnemesh agent`: list, add, info, report, move, adopt, remove, purge.
 
 An agent's home is the node that owns it and accepts its writes. A workspace is a node's folder.
-The role `officer` is for data protection officers.
+The role `officer` is for data protection officers. To forget a memory is to delete it for good.
 """
 
 from __future__ import annotations

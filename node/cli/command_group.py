@@ -115,6 +115,7 @@ def is_erasure_command(context: click.Context | None) -> bool:
     while context is not None and context.parent is not None:
         if context.info_name in ERASURE_COMMANDS:
             return True
+        # `forget` deletes memories; with `--evidence` it is an erasure with a signed certificate.
         if context.info_name == "forget" and context.params.get("evidence") is True:
             return True
         context = context.parent

@@ -35,6 +35,7 @@ CERTIFIED: Final = frozenset({"certified", "closed"})
 NO_ERASURE: Final = frozenset({"absent", "planned"})
 """States without an erasure to wait for: no data here, and a dry run."""
 EXTRAS: Final = ("receipts", "closure", "addenda", "proof", "head", "log", "trust")
+"""`proof`, `head`, `log`: audit ledger inclusion proof, tree head and entries; `trust`: keys."""
 # A tier is a table, cache or file with copies; the level says how thorough its deletion was.
 RECORDS: Final = "records found, by tier, each with the level of its deletion:"
 _EXITS: Final = {
@@ -160,6 +161,7 @@ def stated_tiers(envelope: dict[str, Any]) -> dict[str, Any]:
 
 
 def _counts(tiers: dict[str, Any], removed_now: int) -> list[tuple[str, object]]:
+    # Of the records `found`, `n` were deleted and `retained` are under a legal hold.
     gone, held = (sum(one[key] for one in tiers.values()) for key in ("n", "retained"))
     again = [("removed again", removed_now)] if removed_now else []
     return [("unreachable now", f"{gone} records"), ("under a legal hold", held), *again]
@@ -224,6 +226,7 @@ def erasure_list(
     next_page(answer)
 
 
+# An opening is the Merkle inclusion proof of one erased record.
 @erasure.command("opening")
 @click.argument("erasure_id", metavar="ID_OR_NAME")
 @click.argument("memory_id", metavar="MEMORY")

@@ -89,6 +89,7 @@ _OPTIONS = (
         type=click.Choice(["global", "private"]),
         help="Only memories that other agents can read, or only private ones.",
     ),
+    # A scope label is free text by which users group their memories.
     click.option("--scope", metavar="LABEL", help="With this scope label."),
     click.option("--source-id", metavar="ID", help="From this source, such as a file."),
     click.option(

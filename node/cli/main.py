@@ -37,7 +37,7 @@ GROUPS: Final[dict[str, dict[str, tuple[str, ...]]]] = {
         "graph.ontology_commands": ("ontology",),
     },
     "Agents and projects": {"agents": ("agent",), "projects": ("project",)},
-    "Erasures": {
+    "Erasures": {  # subject: a data subject; hold: a legal hold; ledger: the audit log
         "privacy.request_commands": ("request",),
         "privacy.subject_commands": ("subject",),
         "privacy.restriction_commands": ("restriction",),

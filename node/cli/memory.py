@@ -1,4 +1,7 @@
-"""`mnemesh remember`, `get`, `list`, `history` and `modify`."""
+"""`mnemesh remember`, `get`, `list`, `history` and `modify`.
+
+A deleted memory can be recovered; a forgotten one is removed permanently.
+"""
 
 from __future__ import annotations
 

@@ -236,7 +236,7 @@ def read_json(response: httpx.Response) -> Any:
 def open_node(
     path: str | None, url: str | None, token: str | None, *, timeout_s: float = START_S
 ) -> Node:
-    """A client for the node at `--url`, else for that of the workspace.
+    """A client for the node at `--url`, else for that of the workspace (a node's folder).
 
     Waits up to `timeout_s` seconds for a starting node to publish its address in the workspace. The
     default port is used only if no option or environment variable names a workspace. Without a

@@ -55,6 +55,7 @@ ADVICE: Final = {
 )
 @click.option("--explain", is_flag=True, help="Show the parts of each score, and the stages.")
 @click.option("--full", is_flag=True, help="Show long texts completely instead of an excerpt.")
+# l1, l2: the level of a cluster of similar memories; beacon: an l2 that was unchanged for a day
 @click.option(
     "--kind",
     "kinds",
@@ -206,7 +207,7 @@ def _hit(hit: dict[str, Any]) -> tuple[object, ...]:
 
 def _explained(hit: dict[str, Any]) -> tuple[object, ...]:
     score, *rest = _hit(hit)
-    lift = hit["explain"]["neighbours"]["part"]
+    lift = hit["explain"]["neighbours"]["part"]  # score from adjacent turns or pieces
     source = f"{hit['source']}, neighbours +{lift:.3f}" if lift else hit["source"]
     parts = (f"{hit['cosine']:.3f}", f"{hit['words']:.3f}", source)
     return (score, *parts, *rest[:-1], Text(f"{safe(hit['id'])}\n") + hit["content"])

@@ -1,4 +1,7 @@
-"""`mnemesh status`, `doctor`, `node`, `members` and `ui`: the node and its view of the mesh."""
+"""`mnemesh status`, `doctor`, `node`, `members` and `ui`: the node and its view of the mesh.
+
+A workspace is a node's folder.
+"""
 
 from __future__ import annotations
 
@@ -100,7 +103,7 @@ def _print_problems(problems: list[dict[str, Any]]) -> None:
 
 
 def _print_state(answer: dict[str, Any]) -> None:
-    mesh, hot = answer["mesh"], answer["hot"]
+    mesh, hot = answer["mesh"], answer["hot"]  # hot: state of the in-memory vector index
     cold = "yes, older memories only in the database" if answer["cold"] else "no"
     nested = ("mesh", "hot", "cold", "problems", "disk")
     print_pairs(

@@ -39,7 +39,7 @@ def _keep_input(pipe: Path) -> Path:
 
 
 def _origin_of(piped: Path) -> str:
-    """An origin derived from the content, so that different input replaces no earlier import."""
+    """A source name from the content's hash, so that other input replaces no earlier import."""
     with piped.open("rb") as stream:
         return f"standard input {hashlib.file_digest(stream, 'sha256').hexdigest()[:16]}"
 
@@ -167,6 +167,7 @@ def import_files(
             else:
                 yield from read_items(source, extras, format_, encoding)
 
+    # `adopt`: store the exported memories of other agents as this agent's own
     target = {"to_agent": adopter, "adopt": True} if adopter else {"to_agent": agent}
     node = _find_node(path, url, token) if dry_run else open_node(path, url, token)
     if node and (adopter or agent):  # an unknown agent fails the command, not each line

@@ -129,7 +129,7 @@ class BlockingClient:
         return self._call(lambda client: client.recover(memory_id))
 
     def forget(self, *memory_ids: str | bytes, reason: str | None = None) -> Forgotten:
-        """See `Client.forget`."""
+        """See `Client.forget`; unlike `delete`, it cannot be undone."""
         return self._call(lambda client: client.forget(*memory_ids, reason=reason))
 
     def history(self, memory_id: str | bytes) -> Sequence[HistoryEntry]:
@@ -182,7 +182,8 @@ class BlockingClient:
     ) -> Deliveries:
         """See `Client.watch`. Returns an iterator; close it to unsubscribe.
 
-        A delivery is another agent's memory that matches the interests of this one.
+        A delivery is another agent's memory that matches the interests of this one. `credit` is
+        the number of deliveries that the node may send ahead.
 
         The iteration stops after `idle_s` seconds without a delivery; iterating again continues it.
         None: it never stops.

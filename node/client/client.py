@@ -142,7 +142,8 @@ class Client(ItemCalls):
 
         If an equal one exists, its `seen_count` is increased, `deduped` is true, and `merged` are
         the fields that changed in it. See MemoryDraft for the fields; `ttl_s` is in seconds,
-        `metadata` an object of JSON values, `scope` a label within which duplicates are detected.
+        `metadata` an object of JSON values, `scope` a label within which duplicates are detected,
+        `who` the speaker, `sequence` the name of an ordered series such as a conversation.
 
         `facts`: what the text says, for the knowledge graph: lists `"entities"`, `"claims"`
         (statements about them) and `"links"` with payloads of `create_entity`, `add_claim_value`

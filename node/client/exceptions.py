@@ -1,4 +1,4 @@
-"""Errors of the client.
+"""Errors of the client for the agent port, a node's binary API for agents.
 
 `code` is stable, for programs. `retryable`: the same call may succeed later.
 """

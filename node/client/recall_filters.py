@@ -1,4 +1,4 @@
-"""`filters`: conditions for the hits of a recall."""
+"""`filters`: conditions for the hits of a recall (a search of memories)."""
 
 from __future__ import annotations
 
@@ -31,6 +31,7 @@ def filters(
     object such as `{"status": "open", "year": {"$gte": 2024}}`. Raises InvalidArgument for an
     unknown filter and a time without a time zone.
     """
+    # kind: stored memory or level of summary; type: a label such as "fact"; who: the speaker
     known = ("agent", "project", "kind", "type", "tags", "who")
     for name in lists:
         if name not in known:

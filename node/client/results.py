@@ -13,7 +13,7 @@ class Remembered(msgspec.Struct, frozen=True):
     memory: MemoryRecord
     deduped: bool  # an equal memory existed; its `seen_count` was increased
     merged: tuple[str, ...] = ()  # fields of the existing memory that this call changed
-    operations: tuple[GraphOperation, ...] = ()  # one for each of the facts, in their order
+    operations: tuple[GraphOperation, ...] = ()  # one per knowledge graph fact given, in order
 
     @property
     def id(self) -> str:
@@ -24,7 +24,7 @@ class Remembered(msgspec.Struct, frozen=True):
 class StoredConversation(msgspec.Struct, frozen=True):
     """The result of `remember_messages`; a turn is one message."""
 
-    sequence: str  # its name
+    sequence: str  # the conversation's name
     next_position: int  # position of its next turn
     memories: tuple[bytes, ...]  # ids of the turns with a text, 16 bytes each, in order
     deduped: bool  # all existed already
@@ -40,7 +40,7 @@ class Answer(msgspec.Struct, frozen=True):
     constraints: tuple[Constraint, ...] = ()  # knowledge graph rules, independent of the hits
     # per hit: its entity, aspect (topic) and claim (statement) in the graph, or empty
     claims: tuple[str, ...] = ()
-    around: tuple[tuple[MemoryRecord, ...], ...] = ()  # per hit: its neighbours by position
+    around: tuple[tuple[MemoryRecord, ...], ...] = ()  # per hit: adjacent turns or file parts
 
     @property
     def partial(self) -> bool:
@@ -56,14 +56,14 @@ class ListedPage(msgspec.Struct, frozen=True):
 
 
 class Forgotten(msgspec.Struct, frozen=True):
-    """The ids of a forget, 16 bytes each, in one of the two lists."""
+    """The ids of a forget (permanent deletion), 16 bytes each, in one of the two lists."""
 
     forgotten: tuple[bytes, ...]  # by this call
     already: tuple[bytes, ...]  # forgotten earlier
 
 
 class Deleted(msgspec.Struct, frozen=True):
-    """The ids of a delete, 16 bytes each, in one of the two lists."""
+    """The ids of a soft delete, 16 bytes each, in one of the two lists."""
 
     deleted: tuple[bytes, ...]  # by this call
     already: tuple[bytes, ...]  # deleted earlier

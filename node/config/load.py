@@ -137,7 +137,7 @@ class Config(Section):
     retention: RetentionSection = RetentionSection()
     log: LogSection = LogSection()
     telemetry: TelemetrySection = TelemetrySection()
-    a2a: A2aSection = A2aSection()
+    a2a: A2aSection = A2aSection()  # the Agent2Agent protocol
 
     @model_validator(mode="before")
     @classmethod
@@ -151,7 +151,7 @@ class Config(Section):
     def _authenticated_if_reachable(self) -> Config:
         address = self.network.address
         is_open = not is_loopback(address)
-        if is_open and self.auth.mode == "local":
+        if is_open and self.auth.mode == "local":  # the mode for loopback addresses only
             raise _refused(f"refusing to bind {address} with auth.mode local; set team or hybrid")
         if is_open and not (self.network.tls.certificate or self.network.behind_proxy):
             raise _refused(

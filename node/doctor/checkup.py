@@ -34,7 +34,7 @@ async def examine(
     if config is None:
         return results
     results += local_checks.check_ports(config, pid)
-    results.append(local_checks.check_snapshot(workspace))
+    results.append(local_checks.check_snapshot(workspace))  # of the vector index
     model, loaded = await local_checks.check_model(workspace, config)
     results.append(loaded)
     return results + await database_checks.check_database(
@@ -47,5 +47,5 @@ def reported(problem: dict[str, Any]) -> CheckResult:
     about = problem["peer"] or problem["project"] or problem["erasure"]
     text = f"{about}: {problem['text']}" if about else problem["text"]
     verdict: local_checks.Verdict = "fault" if problem["code"] in FAULTS else "warning"
-    todo = problem["todo"].removeprefix(ASK_DOCTOR)
+    todo = problem["todo"].removeprefix(ASK_DOCTOR)  # the remedy, without "run mnemesh doctor"
     return CheckResult(problem["code"], verdict, text, todo)

@@ -130,7 +130,7 @@ async def check_model(workspace: Workspace, config: Config) -> tuple[str | None,
     try:
         environ = with_secret(os.environ, settings.api_key_env, workspace.secrets)
         async with open_embedder(settings, environ) as embedder:
-            if settings.provider != "precomputed":
+            if settings.provider != "precomputed":  # where clients supply the vectors
                 await embedder.embed(["memory"])
             return embedder.model_id, CheckResult("model", "ok", f"{embedder.model_id} works")
     except (MnemeshError, OSError) as error:

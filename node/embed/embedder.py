@@ -270,7 +270,7 @@ def load_bundled(*, batch_size: int = 64, folder: Path | None = None) -> Bundled
 def read_tokenizer(path: Path) -> Tokenizer:
     """The tokenizer of a local `tokenizer.json`. Raises StartRefused when it does not parse.
 
-    Its cache is off: it would keep the first 10,000 texts, also forgotten ones.
+    Its cache is off: it would keep the first 10,000 texts, also those of deleted memories.
     """
     try:
         tokenizer = Tokenizer.from_file(str(path))

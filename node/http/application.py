@@ -400,6 +400,7 @@ class Application:
             return True  # the host of a page that a reverse proxy serves beside the API
         if network.effective_mode == "localhost":
             return False
+        # Names in .ts.net are those of Tailscale.
         return _is_address(host) or host.endswith(".ts.net") or host == socket.gethostname().lower()
 
     def _allowed_origin(self, headers: Headers) -> str | None:

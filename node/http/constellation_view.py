@@ -1,4 +1,4 @@
-"""JSON for visualising a knowledge graph.
+"""JSON for visualising a knowledge graph: in detail (constellation) or in outline (network).
 
 An entity has aspects (topics), which hold claims (facts); a proposal is a suggested change. An
 assertion is a statement attributed to a speaker.
@@ -125,8 +125,8 @@ def _claim(claim: DrawnClaim) -> dict[str, Any]:
         "version": claim.version,
         "versionRootId": id_text(claim.version_root_id),
         "previousAttributeId": claim.previous_attribute_id and id_text(claim.previous_attribute_id),
-        "groupKey": claim.group_key,
-        "claimKey": claim.claim_key,
+        "groupKey": claim.group_key,  # a subtopic within the aspect
+        "claimKey": claim.claim_key,  # the claim's name, shared by its versions
         "sourceKind": claim.source_kind,
         "sourcePath": claim.source_path,
         "proposalId": id_text(claim.proposal_id),

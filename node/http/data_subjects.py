@@ -25,7 +25,7 @@ from storage.model import AgentId, id_text, iso_time
 def subject_page_view(
     exchange: Exchange[SubjectSearchInput], answer: SubjectAnswer[SubjectPage]
 ) -> dict[str, Any]:
-    """Memories and logged questions with the start of their text, and why each was found."""
+    """Memories and logged questions (queries): the start of the text, and why each was found."""
     services, found = exchange.services, answer.found
     is_elsewhere = answer.node_id != services.local.node_id
     memories = [
@@ -51,7 +51,7 @@ def subject_view(
     exchange: Exchange[SubjectInput], answer: SubjectAnswer[SubjectHoldings]
 ) -> dict[str, Any]:
     """The report on a data subject: counts, names and dates; no contents."""
-    held = answer.found
+    held = answer.found  # holdings: what the node stores about the person
 
     def name_of(agent_id: AgentId) -> str:
         return held.names.get(agent_id) or id_text(agent_id)
@@ -81,5 +81,6 @@ def _members(members: Iterable[MemberView]) -> list[dict[str, Any]]:
 SUBJECT_ROUTES: Final[tuple[Route[Any, Any], ...]] = (
     Route("POST", "/api/subjects/search", SEARCH_SUBJECT, subject_page_view),
     Route("POST", "/api/subjects/report", REPORT_SUBJECT, subject_view),
+    # A selection is a list of memories that were chosen for erasure.
     Route("POST", "/api/erasures/selection", ERASE_SELECTION, begun_erasure, statuses=(200, 202)),
 )

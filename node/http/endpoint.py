@@ -198,7 +198,7 @@ def endpoint(
             )
             if route.operation.need != OPEN and route.operation is not METRICS:
                 in_flight.enter(request, call.credential)
-            call.admit()
+            call.admit()  # checks access and rate limit
             size = announced_size(request, route.max_body) if route.has_body else 0
             async with in_flight.room(call.credential, size):
                 return await _answer(route, call, request, immediate)
@@ -239,7 +239,7 @@ async def _answer(
         sent = route, request, raw
         given = await asyncio.to_thread(_input, *sent) if len(raw) > MAX_BODY else _input(*sent)
         exchange = Exchange(services, given, request.headers)
-        if operation.immediate:
+        if operation.immediate:  # it never awaits, so it needs no trio call
             reply = await _run(route, call, exchange)
         else:
             work = services.asyncio_thread.to_trio(_run, route, call, exchange)
@@ -264,7 +264,7 @@ def _credential(route: Route[Any, Any], authority: Authority, request: Request) 
         return identify(authority, request)
     except Unauthenticated:
         if route.operation is METRICS and authority.open_metrics:
-            return SCRAPER
+            return SCRAPER  # a reader of metrics without a token
         if route.operation.need != OPEN:
             raise
         return NO_CREDENTIAL

@@ -56,7 +56,7 @@ def status_json(erasure: ErasureStatus) -> dict[str, Any]:
             {"node_id": node_id.hex(), "status": status} for node_id, status in erasure.recipients
         ],
         "due_by": iso_time(erasure.due_by),
-        "waits_for": erasure.waits_for,
+        "waits_for": erasure.waits_for,  # the error of a step that will be retried
         "absence": _envelope(erasure.absence),  # signed statement that nothing was found
         "held": [  # kept under a legal hold
             {"id": id_text(one.id), "hold": one.hold_id, "ground": one.ground}
@@ -154,6 +154,7 @@ ERASURE_ROUTES: Final[tuple[Route[Any, Any], ...]] = (
     Route("POST", "/api/erasures/self", ERASE_SELF, begun_erasure, statuses=(200, 202)),
     Route("GET", "/api/erasures", LIST_ERASURES, erasures_view),
     Route("GET", "/api/erasures/{id}", GET_ERASURE, erasure_view),
+    # Physical erasure rewrites the database files, to remove the bytes of deleted rows.
     Route("POST", "/api/erasures/{id}/physical", CLEAN_FILES, erasure_view),
     Route(
         "GET",

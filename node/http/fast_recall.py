@@ -137,7 +137,7 @@ class FastRecalls:
     def encode(self, found: EncodedAnswer, limit: int, seconds: float) -> bytes:
         """The JSON of `answer_view` for these hits, found in `seconds`."""
         context = self._services.memory
-        alpha = context.settings.alpha
+        alpha = context.settings.alpha  # weight of the cosine in a score
         rows = [
             b'%b,"score":%a,"source":"%b","tier":"hot","cosine":%a,"words":0.0}'
             % (record, round(alpha * near, 6), _SOURCE, round(near, 6))
@@ -146,6 +146,7 @@ class FastRecalls:
             )
         ]
         stages = (Stage("hot", seconds, len(found.records)),)
+        # weak: there are matches, but all score below the minimum
         meta = _json.encode(meta_view(degraded_searches(context), stages, weak=found.weak))
         return b'{"results":[%b],"limit":%d,"meta":%b}' % (b",".join(rows), limit, meta)
 

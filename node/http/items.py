@@ -1,4 +1,7 @@
-"""Routes for items: JSON objects stored under a namespace and key."""
+"""Routes for items: JSON objects stored under a namespace and key.
+
+An item is stored as a memory, with the namespace in `scope_label` and the key in `source_id`.
+"""
 
 from __future__ import annotations
 

@@ -278,15 +278,16 @@ KNOWLEDGE_ROUTES: Final[tuple[Route[Any, Any], ...]] = (
     _read("entities/{entity}/dependencies", LIST_LINKS, links_view),
     *CHANGE_ROUTES,
     _read("stats", GRAPH_TOTALS, totals_view),
-    _read("traversal/status", LAST_WALK, last_walk_view),
+    _read("traversal/status", LAST_WALK, last_walk_view),  # graph traversal of the last search
     _read("constellation", DRAW_GRAPH, constellation_view),  # the graph, for drawing
     _read("network", DRAW_NETWORK, network_view),
     _read("communities", LIST_COMMUNITIES, communities_view),
     _read("hygiene", CHECK_GRAPH, hygiene_view),  # suspicious entities and duplicate names
-    Route("POST", "/api/knowledge/expand", EXPAND_ENTITY, expansion_view),
+    Route("POST", "/api/knowledge/expand", EXPAND_ENTITY, expansion_view),  # facts of an entity
     Route("POST", "/api/ontology/operations/apply", CHANGE_ONTOLOGY, change_view),
     Route("POST", "/api/ontology/operations/batch", CHANGE_ONTOLOGY_BATCH, changes_view),
     Route("POST", "/api/ontology/extract", EXTRACT_FACTS, extracted_view),
+    # Finds entities to merge, and proposals that exclude each other.
     Route("POST", "/api/ontology/consolidate", CONSOLIDATE, review_view),
     Route("GET", "/api/ontology/proposals", LIST_PROPOSALS, proposals_view),
     Route(

@@ -78,6 +78,7 @@ def entity_view(entity: Entity) -> dict[str, Any]:
 
 def summary_view(found: EntitySummary) -> dict[str, Any]:
     """An entity with its counts of aspects, claims and links."""
+    # `task` is set for an entity that is a work item.
     task = {} if found.task is None else {"task": row_view(found.task)}
     return {
         "entity": entity_view(found.entity) | {"mentions": found.mentions} | task,
@@ -223,7 +224,7 @@ def evidenced_view(exchange: Exchange[ClaimListInput], found: ClaimPage) -> dict
 
 
 def claim_record_view(exchange: Exchange[ClaimInput], found: ClaimRecord) -> dict[str, Any]:
-    """The values of a claim, newest first, with related contradictions and assertions."""
+    """The values of a claim, newest first, with contradictions and assertions (who said what)."""
     page = found.page
     return {
         "entity": entity_view(page.entity),
@@ -394,7 +395,10 @@ def hygiene_view(exchange: Exchange[HygieneInput], found: HygieneReport) -> dict
 
 
 def totals_view(exchange: Exchange[GraphInput], found: GraphTotals) -> dict[str, float]:
-    """The size of a graph."""
+    """The size of a graph.
+
+    `texts` counts memories that mention an entity; `used`, those that are a claim or its source.
+    """
     return {
         "entityCount": found.entities,
         "aspectCount": found.aspects,

@@ -26,7 +26,7 @@ ERRORS: Final = {
     404: "Not found, or not accessible",
     408: "The body did not arrive in time",
     409: "The request conflicts with the present state",
-    410: "Erased or forgotten",
+    410: "Erased or forgotten",  # deleted permanently, with or without a certificate
     412: "The memory has another version by now",
     413: "The content or the body is too large",
     415: "The body has another media type",
@@ -78,6 +78,7 @@ def _operation(route: Route[Any, Any], definitions: dict[str, Any]) -> dict[str,
     fields = adapter(route.fields).json_schema(ref_template=f"{_SCHEMAS}{{model}}")
     definitions |= fields.pop("$defs", {})
     properties = fields.get("properties", {})
+    # Whether the request names a target; `scope` is what an erasure covers.
     is_about = any(name in properties for name in ("agent_id", "project", "id", "name", "scope"))
     in_path = _PARAMETER.findall(route.path)
     parameters = [

@@ -22,7 +22,7 @@ def state_view(exchange: Exchange[Any], state: PipelineState) -> dict[str, Any]:
     """The pipeline's settings, its job counts by state, and the failed jobs."""
     return {
         "enabled": state.enabled,
-        "destructive": state.destructive,
+        "destructive": state.destructive,  # supersedes without a review
         "jobs": {
             each: state.jobs.get(each, 0) for each in ("pending", "leased", "completed", "dead")
         },
@@ -45,7 +45,7 @@ def decision_view(exchange: Exchange[Any], decided: DecisionWithMemories) -> dic
         "id": id_text(decided.memory.id),
         "action": note["action"],
         "reason": note["reason"],
-        "review": note["review"],
+        "review": note["review"],  # whether it was left for a person to review
         "settled": note.get("settled"),  # the outcome of a review: "replaced" or "kept"
         "decidedAt": iso_time(decided.row.decided_at),
         "memory": memory_view(exchange.services, decided.memory),

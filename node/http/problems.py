@@ -84,14 +84,14 @@ class Problem:
 
 _STATUS: Final[tuple[tuple[type[MnemeshError], int], ...]] = (
     (ContentTooLarge, 413),
-    (ContentSuppressed, 410),
+    (ContentSuppressed, 410),  # the text was erased and may not be stored again yet
     (InvalidInput, 400),
     (Unauthenticated, 401),
     (Forbidden, 403),
     (NotFound, 404),
     (VersionConflict, 412),
     (Conflict, 409),
-    (ScopeErased, 410),
+    (ScopeErased, 410),  # the agent or project was erased
     (Tombstoned, 410),
     (TooManyRequests, 429),
     (TooManyWatches, 429),

@@ -34,7 +34,7 @@ def map_reply(exchange: Exchange[MapInput], page: MapPage | None) -> Reply:
                 "content": label.content,
                 "agent": exchange.services.agents.display_name(label.agent_id),
                 "project": project_label(exchange.services, label.project_id),
-                "who": label.who,
+                "who": label.who,  # the speaker
                 "importance": round(label.importance, 6),
                 "type": label.type,
                 "tags": list(label.tags),

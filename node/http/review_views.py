@@ -1,4 +1,4 @@
-"""JSON responses for knowledge graph proposals that the node generates."""
+"""JSON responses for knowledge graph proposals (changes to approve) that the node generates."""
 
 from __future__ import annotations
 
@@ -77,8 +77,8 @@ def _conflict(found: ClaimConflict) -> dict[str, Any]:
     return {
         "entity": found.entity,
         "aspect": found.aspect,  # the topic that the claim belongs to
-        "groupKey": found.group_key,
-        "claimKey": found.claim_key,
+        "groupKey": found.group_key,  # a subtopic of the aspect
+        "claimKey": found.claim_key,  # the claim's name
         "values": [
             {
                 "proposalId": id_text(one.id),

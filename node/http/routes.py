@@ -116,14 +116,14 @@ class SearchQuery(HitFilters):
     q: Annotated[NonBlank, described(maxLength=MAX_QUERY_CHARACTERS)]
     agent_id: Name | None = None
     session_key: Name | None = None
-    about: Name | None = None
+    about: Name | None = None  # only memories of this agent
     limit: Annotated[int, clamped(10, 1, 50)] = 10
     include_superseded: Flag = False
-    fast: Flag = False
+    fast: Flag = False  # search only the in-memory index
     explain: Flag = False
     deadline_ms: DeadlineMs = None
-    reach: RecallReach | None = None
-    around: Around = 0
+    reach: RecallReach | None = None  # whether other nodes are queried, too
+    around: Around = 0  # neighbours before and after each hit in its conversation or file
 
 
 @dataclass(slots=True, kw_only=True)
@@ -328,7 +328,7 @@ def reload_reply(exchange: Exchange[Nothing], result: ReloadResult) -> Reply:
 def removed_view(
     exchange: Exchange[Any], removed: tuple[AgentProfile, RemovedAgent]
 ) -> dict[str, Any]:
-    """The removed agent, and the numbers of its archived and forgotten memories."""
+    """The removed agent, and the numbers of its archived and forgotten (purged) memories."""
     agent, counts = removed
     return {
         "removed": agent.name,
@@ -404,7 +404,7 @@ ROUTES: Final[tuple[Route[Any, Any], ...]] = (
     Route("GET", "/api/memory/{id}/history", HISTORY, views.history_view),
     Route("GET", "/api/memory/{id}/copies", COPIES, memory_copies_view),
     Route("GET", "/api/memories", LIST, views.list_view),
-    *ITEM_ROUTES,
+    *ITEM_ROUTES,  # JSON objects stored under a key
     # agents and projects
     Route(
         "GET",
@@ -424,8 +424,11 @@ ROUTES: Final[tuple[Route[Any, Any], ...]] = (
     Route("GET", "/api/agents/{name}", GET_AGENT, lambda x, agent: agent_view(x.services, agent)),
     Route("DELETE", "/api/agents/{name}", REMOVE_AGENT, removed_view),
     Route("POST", "/api/agents/{name}/move", MOVE_AGENT, move_reply, answers=(NDJSON,)),
+    # The receiving side of a move.
     Route("POST", "/api/agents/adopt", ADOPT_AGENT, adopted_view, max_body=MAX_IMPORT),
+    # The text files that describe an agent and its user.
     Route("GET", "/api/identity", AGENT_IDENTITY, lambda _, files: {"files": dict(files)}),
+    # Holdings: what is stored about the agent, and where.
     Route("GET", "/api/agents/{name}/report", REPORT_AGENT, holdings_view),
     Route(
         "GET",
@@ -460,8 +463,8 @@ ROUTES: Final[tuple[Route[Any, Any], ...]] = (
         lambda _, address: {"address": address},
     ),
     *KNOWLEDGE_ROUTES,
-    *PIPELINE_ROUTES,
-    *PROJECTION_ROUTES,
+    *PIPELINE_ROUTES,  # detection of superseded memories
+    *PROJECTION_ROUTES,  # 2D and 3D plots of vectors
     *TELEMETRY_ROUTES,
     # the node
     Route("GET", "/api/node", IDENTITY, identity_view),
@@ -482,12 +485,13 @@ ROUTES: Final[tuple[Route[Any, Any], ...]] = (
     ),
     Route("GET", "/api/retention", SHOW_RETENTION, retention_view),
     Route("POST", "/api/repair/retention-sweep", SWEEP, lambda _, report: report),
+    # Compares the in-memory index with the database.
     Route("POST", "/api/audit/graph", AUDIT, lambda _, report: report.as_dict()),
     *ERASURE_ROUTES,
     *SUBJECT_ROUTES,
     *HOLD_ROUTES,
     *REQUEST_ROUTES,
     *RESTRICTION_ROUTES,
-    *LEDGER_ROUTES,
+    *LEDGER_ROUTES,  # the append-only audit log
 )
 """The first matching route is used. `openapi.py` adds the route of the API description."""

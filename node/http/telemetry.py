@@ -18,7 +18,7 @@ from storage.model import id_text, iso_time
 
 
 def recalls_view(exchange: Exchange[RecallLogInput], page: RecallPage) -> dict[str, Any]:
-    """A page of the recall log; a hit that is deleted, or hidden from the agent, has no text."""
+    """A page of logged searches; a hit that is deleted, or hidden from the agent, has no text."""
     items = []
     for each in page.recalls:
         results = [
@@ -26,6 +26,7 @@ def recalls_view(exchange: Exchange[RecallLogInput], page: RecallPage) -> dict[s
                 "rank": rank,
                 "id": id_text(memory_id),
                 "score": round(score, 6),
+                # a label is the start of a memory's text
                 "content": label.content if (label := page.labels.get(memory_id)) else None,
             }
             for rank, (memory_id, score) in enumerate(

@@ -1,4 +1,7 @@
-"""Export, import and watch over HTTP: one JSON object a line, or server-sent events."""
+"""Export, import and watch over HTTP: one JSON object a line, or server-sent events.
+
+A watch streams deliveries: memories of other agents that match an agent's interests.
+"""
 
 from __future__ import annotations
 
@@ -84,7 +87,7 @@ def move_reply(
         "policy_group": profile.policy_group,
         "project": id_text(profile.project_id or b""),
         "home": agent.home.hex(),  # the node that the agent moves to
-        "after": version_text(agent.hlc),
+        "after": version_text(agent.hlc),  # a timestamp later than its last write
     }
 
     async def lines() -> AsyncIterator[bytes]:
@@ -105,7 +108,7 @@ def adopted_view(exchange: Exchange[AdoptInput], taken: TakenAgent) -> dict[str,
 
 
 def import_view(exchange: Exchange[ImportInput], outcomes: Mapping[int, Outcome]) -> dict[str, Any]:
-    """One result per line, and counts; `refused` counts lines erased or forgotten here."""
+    """One result per line, and counts; `refused` counts lines deleted for good here."""
     counts = {"stored": 0, "deduped": 0, "refused": 0, "failed": 0}
     results: list[dict[str, Any]] = []
     for number, outcome in sorted(outcomes.items()):
@@ -118,6 +121,7 @@ def import_view(exchange: Exchange[ImportInput], outcomes: Mapping[int, Outcome]
                 "version": version_text(outcome.memory.hlc),
                 "deduped": outcome.deduped,
             }
+            # `merged` names the fields that the line changed in a stored duplicate.
             results.append(result | ({"merged": [*outcome.merged]} if outcome.merged else {}))
         else:
             counts["refused" if is_refused(outcome) else "failed"] += 1

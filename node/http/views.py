@@ -77,17 +77,17 @@ def memory_view(services: Services, memory: Memory) -> dict[str, Any]:
         "content": memory.content,
         "type": memory.type,
         "tags": list(memory.tags),
-        "who": memory.who,
+        "who": memory.who,  # the speaker
         "importance": round(memory.importance, 6),
         "pinned": memory.pinned,
         "visibility": memory.visibility.value,
         "source_type": memory.source_type,
         "source_id": memory.source_id,
         "metadata": json.loads(memory.metadata or "{}"),
-        "sequence": memory.sequence,
+        "sequence": memory.sequence,  # the conversation or file that it is a part of
         "position": memory.position,
         "idempotency_key": memory.idempotency_key,
-        "seen_count": memory.seen_count,
+        "seen_count": memory.seen_count,  # how often it was stored
         "access_count": memory.access_count,
         "superseded_by": id_text(memory.superseded_by) if memory.superseded_by else None,
         "expires_at": iso_time(memory.expires_at),
@@ -161,6 +161,7 @@ def stored_view(services: Services, result: RememberResult) -> dict[str, Any]:
         "embedded": True,
         "deduped": True,
     }
+    # `merged`: the fields that the call changed in the existing memory
     return shown | ({"merged": list(result.merged)} if result.merged else {})
 
 
@@ -238,11 +239,11 @@ def hit_view(services: Services, hit: RecallHit) -> dict[str, Any]:
         "source": hit.source.value,
         "tier": hit.tier,  # where it was read: RAM, PostgreSQL or a peer
         "cosine": round(hit.cosine, 6),
-        "words": round(hit.words, 6),
+        "words": round(hit.words, 6),  # full-text score
     }
     if hit.claim:  # the path of a fact in the knowledge graph
         scores["claim"] = hit.claim
-    if hit.around:
+    if hit.around:  # its neighbours in its sequence
         scores["around"] = [memory_view(services, row) for row in hit.around]
     if origin is not None:
         scores["home"] = origin.home.hex()  # the node of its agent
@@ -322,7 +323,7 @@ def answer_view(
             "memoryCount": len(answer.walk),
             "constraintCount": len(answer.constraints),
         }
-    if answer.constraints:
+    if answer.constraints:  # rules that the knowledge graph has for the entities
         view["constraints"] = [
             {"entity": one.entity, "content": one.content, "importance": round(one.importance, 6)}
             for one in answer.constraints

@@ -67,6 +67,7 @@ async def put(
     _check_count(given)
     if any(len(draft.value.encode()) > context.settings.max_bytes for draft in drafts):
         raise ContentTooLarge(f"value exceeds {context.settings.max_bytes} bytes")
+    # `scope_label` is a memory's label for filters; for an item it holds the namespace.
     made = [
         Draft(
             content=draft.value,
@@ -166,7 +167,7 @@ async def delete(
 
 
 async def _refresh(context: MemoryContext, found: Sequence[FoundItem]) -> None:
-    """Restart the TTLs of items locally; replicas at peers keep the announced expiry."""
+    """Restart the TTLs of items locally; replicas at peers keep the expiry they were sent."""
     now = context.now()
     ends: dict[MemoryId, datetime] = {}
     for item in found:

@@ -24,7 +24,7 @@ from storage.rows.scopes import OpenEpochs
 async def replace_items(
     context: MemoryContext, found: Sequence[tuple[Memory, PreparedDraft]]
 ) -> None:
-    """Replace each stored item of one agent by the draft that has its key.
+    """Replace each stored item of one agent by the draft (validated new value) that has its key.
 
     Items deleted meanwhile stay deleted. Raises as `modify`, possibly after replacing some.
     """
@@ -46,6 +46,7 @@ async def _replace_private(
     values: dict[MemoryId, tuple[NewValue, PreparedDraft]] = {}
     unchanged = set[MemoryId]()
     for old, draft in found:
+        # GLOBAL: readable by other agents. `announced_at`: when it was first sent to peers.
         if Visibility.GLOBAL in (old.visibility, draft.draft.visibility) or old.announced_at:
             continue
         new = _new_version(context, old, draft, epochs)

@@ -1,4 +1,7 @@
-"""Ontology operations on aspects, the topics that group an entity's claims (statements)."""
+"""Ontology operations on aspects, the topics that group an entity's claims (statements).
+
+A constraint is a claim that states a rule.
+"""
 
 from __future__ import annotations
 

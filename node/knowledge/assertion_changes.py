@@ -10,7 +10,7 @@ from typing import Any, Literal, TypeAlias
 from node.knowledge.claim_changes import find_claim
 from node.knowledge.entity_names import stored_name
 from node.knowledge.ontology_change import OntologyChange
-from node.knowledge.payload import Moment, Payload, Share
+from node.knowledge.payload import Moment, Payload, Share  # Share: a number from 0 to 1
 from storage.errors import Conflict, InvalidInput, NotFound
 from storage.model import MAX_AHEAD, MemoryId, find_id, id_text
 from storage.rows.knowledge import assertions
@@ -129,7 +129,7 @@ async def _store(
         claim_id=claim_id,
         predicate=predicate,
         confidence=given.confidence,
-        proposal_id=change.proposal_id,
+        proposal_id=change.proposal_id,  # this operation's entry in the log of changes
     )
     return memory_id
 

@@ -1,6 +1,7 @@
 """Ontology operations on entities and their aliases.
 
-A claim is a stored statement about an entity; an aspect groups claims by topic.
+A claim is a stored statement about an entity; an aspect groups claims by topic. A proposal is the
+log entry of an operation.
 """
 
 from __future__ import annotations

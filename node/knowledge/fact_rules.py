@@ -31,12 +31,12 @@ _LINK: Final = re.compile(
 
 
 class FoundFact(msgspec.Struct, frozen=True):
-    """An ontology operation, and the quote that it was extracted from."""
+    """A proposed change of the knowledge graph, and the quote that it was extracted from."""
 
     operation: str
     payload: Mapping[str, Any]
     confidence: float
-    risk: str
+    risk: str  # of applying the change
     quote: str
 
 

@@ -1,4 +1,7 @@
-"""A transaction on one agent's knowledge graph: applies prepared operations and logs them."""
+"""A transaction on one agent's knowledge graph: applies prepared operations and logs them.
+
+A proposal is the log row of an operation: pending until it is settled (applied or refused).
+"""
 
 from __future__ import annotations
 
@@ -54,7 +57,10 @@ class GraphTransaction:
 
     @classmethod
     async def begin(cls, tx: Tx, context: MemoryContext, agent: AgentProfile) -> Self:
-        """Lock the graphs. Raises ScopeErased, or NotHome if another node hosts the agent."""
+        """Lock the graphs.
+
+        Raises ScopeErased for an erased agent or project, NotHome if another node hosts the agent.
+        """
         epochs = await context.node.scopes.epochs_for_write(tx, agent.id, agent.project_id)
         context.graph_owners.add(agent.id)
         locked = await graphs.lock(tx, context.agents.reader(agent), epochs)
@@ -117,7 +123,7 @@ class GraphTransaction:
         return rows
 
     async def finish(self) -> None:
-        """Link new entity names to memories, and deliver new ones to subscribers. Call it last."""
+        """Link new entity names to memories; deliver new memories to subscribers. Call it last."""
         if self.changes.names:
             await mentions.link_texts(self.tx, self.graphs.current, self.changes.names)
         await self.changes.deliver(self.tx, self.context)

@@ -8,7 +8,7 @@ from typing import Any, Literal, TypeAlias
 from node.knowledge.entity_changes import EntityType
 from node.knowledge.entity_names import LINK_TYPES, UNKNOWN
 from node.knowledge.ontology_change import OntologyChange
-from node.knowledge.payload import Payload, Share
+from node.knowledge.payload import Payload, Share  # Share: a number from 0 to 1
 from storage.errors import Conflict, InvalidInput, NotFound
 from storage.model import find_id, id_text
 from storage.rows.knowledge import entity_links
@@ -79,7 +79,7 @@ async def create_link(change: OntologyChange, given: CreateLink) -> dict[str, An
         confidence=given.confidence,
         reason=_reason(given.link_type, given.reason or change.rationale),
         memory_id=None if change.source is None else change.source.id,
-        proposal_id=change.proposal_id,
+        proposal_id=change.proposal_id,  # this operation's entry in the log of changes
         created_at=former.created_at if former else change.now,
         updated_at=change.now,
     )

@@ -1,4 +1,4 @@
-"""Runs ontology operations: applies them, dry-runs them, or stores them as proposals.
+"""Applies ontology operations (knowledge graph edits), dry-runs them, or stores them as proposals.
 
 Each applied operation leaves a row in the log, in the same transaction. A batch is applied whole or
 not at all; in a dry run each operation sees the effects of those before it, and all errors are
@@ -73,7 +73,8 @@ async def apply_all(
     """Apply 1 to 500 operations in one transaction; returns their log rows.
 
     Raises InvalidInput, NotFound and Conflict, with nothing changed; the message gives the position
-    in the batch. Raises ScopeErased, NotHome and QuotaExceeded as `remember`.
+    in the batch. Raises ScopeErased (the agent or project was erased), NotHome (the agent is hosted
+    by another node) and QuotaExceeded.
     """
     found = await prepare_changes(context, agent, new_proposals(context, given))
     return await _apply(context, agent, found)
@@ -116,7 +117,7 @@ async def apply_proposal(
     After NotFound and Conflict it is still pending.
     """
     proposal = await _pending(context, agent, proposal_id)
-    proposal = replace(proposal, settled_by=actor)
+    proposal = replace(proposal, settled_by=actor)  # who applied or rejected it
     try:
         found = await prepare_changes(context, agent, [proposal], is_new=False)
         (done,) = await _apply(context, agent, found)

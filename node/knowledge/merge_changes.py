@@ -1,7 +1,8 @@
 """Merging entities, and undoing a merge.
 
 A merged entity is archived and its name becomes an alias of the target. The operation's result
-lists the moved rows, so that `undo_merge` can move them back.
+lists the moved rows, so that `undo_merge` can move them back. A proposal is an operation's entry in
+the log of knowledge graph changes.
 """
 
 from __future__ import annotations
@@ -66,7 +67,7 @@ async def merge_entities(change: OntologyChange, given: MergeEntities) -> dict[s
 async def _sources(
     change: OntologyChange, target: Entity, selectors: Sequence[str]
 ) -> tuple[list[Entity], list[str]]:
-    """The entities to merge, and the selectors of those already merged into `target`."""
+    """The entities to merge, and the selectors (ids, names) of those already in `target`."""
     found: dict[bytes, Entity] = {}
     already = []
     for selector in selectors:
@@ -105,6 +106,7 @@ async def _merge(change: OntologyChange, target: Entity, source: Entity) -> dict
             links.append(id_text(link.id))
             await _move_link(change, link, source.id, target.id)
     aliases = await entities.move_aliases(tx, source.id, target.id)
+    # Assertions are statements with a speaker; mentions link memories to the entities they name.
     said = await assertions.move(tx, source.id, target.id)
     await mentions.copy(tx, source.id, target.id)
     await change.save(

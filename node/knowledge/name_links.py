@@ -29,10 +29,12 @@ async def link_names(tx: Tx, context: MemoryContext, stored: Sequence[Memory]) -
             scope = each.agent_id, each.project_id, each.agent_epoch, each.project_epoch
             scopes.setdefault(scope, []).append(each)
     for batch in scopes.values():
+        # Only the first SEARCHED characters of a text are scanned.
         size = sum(min(len(each.searched_text), SEARCHED) for each in batch)
         found = _names(batch) if size <= SHORT_TEXTS else await asyncio.to_thread(_names, batch)
         await mentions.link_names(tx, batch[0], found)
 
 
 def _names(batch: Sequence[Memory]) -> dict[MemoryId, list[str]]:
+    # `is_statement` skips lowercase words of up to 3 letters.
     return {each.id: names_in(each.searched_text, is_statement=True) for each in batch}

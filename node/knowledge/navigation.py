@@ -70,7 +70,7 @@ class Expansion(msgspec.Struct, frozen=True):
 
     entity: Entity
     claims: Sequence[tuple[Aspect, Claim]]
-    """Constraints first, then by descending importance."""
+    """Constraints (rules, as opposed to attributes) first, then by descending importance."""
     links: Sequence[NamedLink]
     left_out: int
     """Number of claims omitted to stay within the budget."""
@@ -249,8 +249,8 @@ async def hygiene(tx: Tx, readable: Sequence[int], limit: int) -> HygieneReport:
             or each.constraints
             or each.incoming
             or each.outgoing
-            or each.mentions
-            or each.task
+            or each.mentions  # by texts
+            or each.task  # set if the entity is a task
         ):
             reason = "nothing_known"
         if reason is not None:

@@ -50,6 +50,7 @@ class TouchedMemories:
 
     written: CommittedBatch = field(default_factory=lambda: CommittedBatch([]))
     announced: dict[MemoryId, Announced] = field(default_factory=dict)
+    """New memories that are offered to peers and to other local agents."""
     replaced: set[MemoryId] = field(default_factory=set)
     deleted: set[MemoryId] = field(default_factory=set)
     restored: set[MemoryId] = field(default_factory=set)
@@ -64,7 +65,7 @@ class TouchedMemories:
         return new | self.replaced | self.deleted | self.restored
 
     async def deliver(self, tx: Tx, context: MemoryContext) -> None:
-        """Write the delivery rows of new current memories. Call it last in the transaction."""
+        """Deliver new current memories to interested agents. Call it last in the transaction."""
         gone = self.replaced | self.deleted
         new = [each for key, each in self.announced.items() if key not in gone]
         self.recipients |= await context.deliveries.deliver(tx, new)
@@ -77,7 +78,7 @@ class TouchedMemories:
         written.recipients |= self.recipients
         await publish(context, written)
         if self.deleted:
-            await context.residency.hide(sorted(self.deleted))
+            await context.residency.hide(sorted(self.deleted))  # `residency` manages the hot graph
         restored = sorted(self.restored - gone)
         for memory_id in restored:
             await context.residency.readmit(
@@ -103,6 +104,7 @@ class OntologyChange:
     epochs: Epochs
     """The current generations of the agent and its project; an erasure ends one."""
     proposal_id: bytes
+    """The id of this operation."""
     actor: str
     now: datetime
     rationale: str
@@ -112,7 +114,7 @@ class OntologyChange:
     statement: PreparedDraft | None
     """The text of the claim that the payload contains, with its vector."""
     source: Memory | None
-    """The memory that the operation derives from; forgetting it also forgets derived data."""
+    """The memory that the operation derives from; deleting it also deletes derived data."""
     changes: TouchedMemories
     texts: set[MemoryId] = field(default_factory=set)
 
@@ -237,7 +239,7 @@ class OntologyChange:
     def archived(self, row: R, reason: str | None = None) -> R:
         """A copy of the row, marked as archived.
 
-        User-supplied reasons are kept only in the log, since they may quote forgotten texts.
+        User-supplied reasons are kept only in the log, since they may quote deleted texts.
         """
         return replace(row, archived_at=self.now, archived_by=self.actor, archive_reason=reason)
 
@@ -255,10 +257,10 @@ class OntologyChange:
         memory = made.memory
         self.texts.add(memory.id)
         await self.rows.add_memory(made, None if self.source is None else self.source.id)
-        assert made.vector is not None  # only items can be without one
+        assert made.vector is not None  # only key-value items can be without one
         self.changes.written.inserted.append((memory, made.vector))
         if made.diff is not None:
-            diff = made.diff  # the signed version for peers
+            diff = made.diff  # the signed version for peers; `q8` is its int8 vector
             self.changes.announced[memory.id] = Announced(memory, diff.diff_id, diff.q8)
         return memory.id
 

@@ -57,7 +57,7 @@ class ClaimConflict(msgspec.Struct, frozen=True):
 
     entity: str
     aspect: str  # the topic that the claim belongs to
-    group_key: str
+    group_key: str  # a subtopic of the aspect
     claim_key: str
     values: Sequence[tuple[Proposal, str]]
 
@@ -116,6 +116,7 @@ async def _memories_of_source(
         found = [await reads.get(context, agent, memory_id)]
     else:
         agents, found = frozenset([agent.id]), []
+        # A sequence is the conversation or file that a memory is a part of.
         for filters in (Filters(agents, source_id=source), Filters(agents, sequence=source)):
             if not found:
                 found, _ = await reads.page(context, agent, limit=MAX_TEXTS, filters=filters)
@@ -168,6 +169,7 @@ async def consolidate(
     Only untyped entities are merged into a typed one; entities of different types are distinct.
     """
 
+    # `readable`: ids of the knowledge graphs that the agent may read
     async def look(tx: Tx, readable: tuple[int, ...]) -> tuple[list[Proposal], list[ChangeRequest]]:
         pending = await proposals.page(
             tx, readable, status=PENDING, operation=None, limit=limit, offset=0

@@ -83,7 +83,10 @@ class GraphWalk:
 def walk_from(
     agent: AgentProfile, text: str, entities: Sequence[bytes] = (), folder: str = ""
 ) -> GraphWalk:
-    """A walk from `entities`, else from the project of `folder`, else from entities in `text`."""
+    """A walk from `entities`, else from the project of `folder`, else from entities in `text`.
+
+    `folder` is the caller's working directory, matched against the names of project entities.
+    """
     return GraphWalk(agent, WalkStart(entities, folder_names(folder), names_in(text)))
 
 
@@ -117,6 +120,7 @@ def with_claims(
     hits = {hit.memory.id: hit for hit in ranked}
     labels = np.array(lookup.labels([claim.id for claim in claims]), np.int64)
     near = lookup.near_cosines(labels, search.vector).tolist()
+    # A claim's path is its entity, topic, subtopic and name.
     match = path_matcher(query_words(search.text, context.residency.words.languages), weights)
     for claim, memory, estimated in zip(claims, lookup.records(labels), near, strict=True):
         if memory is None or not accept(memory):

@@ -47,7 +47,7 @@ def mcp_endpoint(
 ) -> Callable[[Request], Awaitable[Response]]:
     """The request handler of `/mcp`."""
 
-    node_source: Any = None
+    node_source: Any = None  # the module that serves tools and resources through the SDK
 
     async def serve(request: Request) -> Response:
         nonlocal node_source
@@ -55,6 +55,7 @@ def mcp_endpoint(
             credential = identify(authority, request)
             in_flight.enter(request, credential)
             agent = _agent(request)
+            # Wait until the budget for request bodies has room for this Content-Length.
             async with in_flight.room(credential, announced_size(request, MAX_BODY)):
                 raw = await read_body(request, JSON, MAX_BODY)
                 plain = all(request.headers.get(name) == each for name, each in HEADERS.items())

@@ -104,7 +104,7 @@ def build_server(source: AnswerSource, *, read_only: bool = False) -> Server[Any
     ) -> types.GetPromptResult:
         found, text = _prompt(params)
         if found.has_identity:
-            with suppress(MCPError):  # the prompt is useful without the identity files
+            with suppress(MCPError):  # the prompt is useful without the agent's description
                 read = await source.read_resource(context, IDENTITY_URI)
                 known = [getattr(each, "text", "") for each in read.contents]
                 text = "\n\n".join([*filter(None, known), text])

@@ -312,6 +312,7 @@ class ColdTier:
         routes = self.routes
         clusters = self._clusters(routes, vector, reader, agents)
         reader_args = memories.reader_arguments(reader, now, superseded)
+        # confined: even the reader's own memories are readable only in its `project`
         asked = {
             "vector": vector,
             "model": model,
@@ -320,7 +321,7 @@ class ColdTier:
         }
         if clusters is None:
             return await _among_all(tx, asked, reader_args, limit, known)
-        await tx.fetch(cluster_rows.SQL.plan_once)
+        await tx.fetch(cluster_rows.SQL.plan_once)  # forces generic query plans
         rows = await tx.fetch(
             cluster_rows.SQL.near,
             clusters=clusters,
@@ -363,7 +364,7 @@ class ColdTier:
             log.info("cold rows: recall %.3f, budget %d -> %d", recall, before, self.budget)
 
     async def _self_tests(self, tx: Tx, model: str, after: bytes, count: int) -> list[float]:
-        await tx.execute(memories.SQL.plan_for_values)
+        await tx.execute(memories.SQL.plan_for_values)  # forces custom query plans
         recalls = []
         for row in await tx.fetch(
             cluster_rows.SQL.probe_vectors, model=model, after=after, limit=count

@@ -1,7 +1,8 @@
 """Feeds of the memories delivered to an agent, ordered by sequence number.
 
-A feed's only state is the number of its last delivery, so after a restart a reader can resume from
-any number and gets each memory once.
+An agent is delivered the memories that others share and that match its interests. A feed's only
+state is the number of its last delivery, so after a restart a reader can resume from any number and
+gets each memory once.
 """
 
 from __future__ import annotations
@@ -118,6 +119,7 @@ class Feed:
             if len(found) == limit:
                 break
             self.after = seq
+            # `residency`, which manages the memories in RAM, also knows those just deleted.
             if memory is not None and not self._context.residency.was_removed(memory.id):
                 found.append(DeliveredMemory(seq, memory))
         return found, bool(rows)

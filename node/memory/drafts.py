@@ -73,17 +73,17 @@ class Draft:
     project_id: ProjectId | None = None
     type: str = "fact"
     tags: tuple[str, ...] = ()
-    who: str | None = None
+    who: str | None = None  # the speaker
     importance: float = 0.5
     """0 to 1."""
     pinned: bool = False
     visibility: Visibility = Visibility.GLOBAL
-    scope_label: str | None = None
+    scope_label: str | None = None  # free text; duplicates are detected within one label
     source_type: str | None = None
     source_id: str | None = None
     metadata: str | None = None
-    sequence: str | None = None
-    position: int | None = None
+    sequence: str | None = None  # the conversation or file that it is a part of
+    position: int | None = None  # index in `sequence`
     idempotency_key: str | None = None
     expires_at: datetime | None = None
     ttl: timedelta | None = None
@@ -274,14 +274,14 @@ def new_memory(
         position=draft.position,
         idempotency_key=draft.idempotency_key,
         expires_at=draft.expires_at if draft.ttl is None else now + draft.ttl,
-        announced_at=now if is_announced else None,
+        announced_at=now if is_announced else None,  # when it was first offered to peers
         created_at=draft.created_at or now,
         updated_at=now,
         updated_by=draft.actor,
         origin_node=context.node.node_id,
         agent_epoch=epochs.agent,
         project_epoch=epochs.project,
-        hlc=stamp,
+        hlc=stamp,  # hybrid logical clock
         first_hlc=stamp,
     )
 

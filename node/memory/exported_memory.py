@@ -34,7 +34,7 @@ _PERSON: Final = b"mnemesh/copy/v1"
 
 
 class ExportedMemory(msgspec.Struct, frozen=True):
-    """The memory that a draft is an imported copy of, as its export describes it.
+    """The original of a memory that is being imported, as its export describes it.
 
     `epochs` are its agent and its project, each with the epoch that it was written under: a
     generation, which an erasure ends.
@@ -42,7 +42,7 @@ class ExportedMemory(msgspec.Struct, frozen=True):
 
     id: MemoryId
     epochs: tuple[tuple[Scope, int], ...] = ()
-    source: SourceState | None = None
+    source: SourceState | None = None  # its fields' hash and visibility when last imported
 
     def copy_id(self, agent_id: AgentId, project_id: ProjectId | None) -> MemoryId:
         """The id of an agent's copy in a project."""
@@ -70,7 +70,7 @@ async def find_copies(
     every = [memory_id for pair in ids.values() for memory_id in pair]
     ended = await tombstones.of_memories(tx, every)
     rows = {row.id: row for row in await memories.by_ids(tx, every)}
-    # A peer's memory that was withdrawn and announced again is live, despite its history.
+    # A peer's memory that was unshared and then shared again is live, despite its history.
     live = {row.id for row in rows.values() if row.deleted_at is None}
     deleted = {
         one: whose for one, whose in (await history.deleted(tx, every)).items() if one not in live

@@ -81,6 +81,7 @@ async def recover(
     Raises NotFound, StateConflict.
     """
     memory, recipients = await context.db.transact(_recover, context, agent, memory_id, actor)
+    # `residency` is the in-memory index; `recipients` are local agents interested in the memory.
     await context.residency.readmit(context.db, memory.id, context.settings.recall_deadline_s)
     context.deliveries.notify(recipients)
     context.notify_mesh()
@@ -198,17 +199,18 @@ async def _forget_ids(
     *,
     skip_missing: bool = False,
 ) -> ForgetResult:
-    """Forget in one transaction, then update the in-memory index (`residency`) and the mesh."""
+    """Forget in one transaction, then update the in-memory index and the mesh."""
 
     touched = [*ids]
 
     async def work(tx: Tx) -> ForgetResult:
         is_known = agent.id in context.graph_owners
-        if is_known:  # lock order: knowledge graph first, then memory rows
+        if is_known:  # it has a graph; lock order: knowledge graph first, then memory rows
             await graphs.lock_all(tx, agent.id)
         rows = await _own_rows(tx, agent, ids)
         missing = [] if skip_missing else sorted(set(ids) - {row.id for row in rows})
         if is_known:
+            # Memories derived from these, and graph rows that may be orphaned.
             made, left = await derived_memories.prepare_deletion(tx, [row.id for row in rows])
             rows += await _own_rows(tx, agent, made)
             touched.extend(made)
@@ -315,7 +317,7 @@ async def _under_new_id(
     tombstone, which blocks the old id permanently.
     """
     new_id = make_memory_id(old.agent_id, context.node.random_bytes(8))
-    new = replace(old, id=new_id, announced_at=None)
+    new = replace(old, id=new_id, announced_at=None)  # not yet sent to peers
     await memories.insert(tx, new)
     await memories.insert_vector(tx, new, context.embedder.model_id, vector)
     await tombstones.purge(tx, [old.id], context.now())

@@ -27,7 +27,7 @@ class CommitItem(Generic[I, R]):
 
     item: I
     is_dropped: Callable[[], bool]
-    """Called once, when the item's commit begins."""
+    """Whether the caller no longer wants the item; called when its commit begins."""
     result: R | None = None
     error: Exception | None = None
 

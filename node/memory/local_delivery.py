@@ -25,13 +25,13 @@ from storage.rows.memories import StoredMemory
 
 
 class Announced(msgspec.Struct, frozen=True, eq=False):
-    """A stored memory, the id of its announcement, and its int8 vector.
+    """A stored memory, the id of its announcement to peers, and its int8 vector.
 
     A new text of a known memory is delivered again.
     """
 
     memory: Memory
-    diff_id: bytes  # of the announcement (diff), which offers the memory to peers
+    diff_id: bytes  # of the announcement (diff), a signed version of the memory
     q8: bytes
     has_new_text: bool = False
 
@@ -63,7 +63,7 @@ class LocalDelivery:
 
     def recipients(self, memory: Memory, vector: Quantised) -> list[AgentId]:
         """The agents to deliver a memory to, in ascending id order."""
-        if memory.kind is MemoryKind.AGENT:
+        if memory.kind is MemoryKind.AGENT:  # the description of an agent and its interests
             return []
         resident = Resident.of(memory, self._node.node_id)  # its form in the in-memory index
         now_ms = wall_ms(self._node.wall)
@@ -86,8 +86,9 @@ class LocalDelivery:
         recipients = {agent_id for _, agents in by_memory for agent_id in agents}
         for agent_id in sorted(recipients):
             try:
+                # Locks the agent; its epoch (a generation, ended by an erasure) is not used.
                 await self._node.scopes.epochs_for_write(tx, agent_id, None)
-            except (NotHome, ScopeErased):
+            except (NotHome, ScopeErased):  # moved to another node, or erased
                 recipients.discard(agent_id)
         for agent_id in sorted(recipients):
             await deliveries.lock_agent(tx, agent_id)

@@ -52,6 +52,7 @@ class MemoryContext:
     registry: AgentRegistry
     access: LiveAccess
     deliveries: LocalDelivery
+    """Passes shared memories to the interested agents of this node."""
     settings: MemorySettings
     """A reload replaces the object."""
     walk_energy: Callable[[ProjectId, bytes], int]
@@ -60,10 +61,10 @@ class MemoryContext:
     Thread-safe.
     """
     notify_mesh: Callable[[], None]
-    """Called after the commit of announcements or tombstones; never blocks."""
+    """Called after the commit of memory versions or tombstones to gossip; never blocks."""
     commits: GroupCommit[Any, Any] = field(default_factory=GroupCommit)
     epochs: dict[ScopeKey, OpenEpochs] = field(default_factory=dict)
-    """Cached erasure generations (epochs) of recently written scopes; see `drop_epochs`."""
+    """Cached erasure generations (epochs) of recently written agent and project pairs."""
     graph_owners: set[AgentId] = field(default_factory=set)
     """Agents that have, or had, a knowledge graph."""
     last_walks: dict[AgentId, WalkReport] = field(default_factory=dict)
@@ -73,9 +74,10 @@ class MemoryContext:
     long_texts: FairQueue = field(default_factory=partial(FairQueue, PAUSE_FACTOR))
     """Held while a long text is stored."""
     detections: trio.Lock = field(default_factory=trio.Lock)
-    """Held while communities are detected."""
+    """Held while communities (clusters of a knowledge graph) are detected."""
     metadata_searches: CallerLocks = field(default_factory=CallerLocks)
     """Held while metadata is searched."""
     usages: Usages = field(default_factory=Usages)
+    """Cached quota usage of agents and projects."""
     masks: AccessMasks = field(default_factory=AccessMasks)
     """Cached masks of what each reader may see in the hot graph."""

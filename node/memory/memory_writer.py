@@ -4,6 +4,9 @@ There are two paths. Independent drafts (unsaved memories) are inserted by one a
 and conflicts fall back to a multi-statement transaction. A batch always uses that transaction.
 `publish` then updates the in-memory index (`residency`), the mesh and subscribers; a crash before
 it loses nothing, since all three recover from the rows.
+
+An announcement (diff) is the signed version of a shared memory for peers, with its int8 vector
+`q8`. A delivery offers the memory to an interested local agent.
 """
 
 from __future__ import annotations
@@ -156,7 +159,7 @@ async def _insert_without_conflicts(
     for position, draft in enumerate(batch):
         if draft.draft.agent_id in context.graph_owners:
             continue
-        epochs = context.epochs.get(draft.scope)
+        epochs = context.epochs.get(draft.scope)  # scope: its agent and project
         if epochs is None:
             return {}
         admitted[position] = new_memory(context, draft, epochs.written, now)
@@ -192,6 +195,7 @@ async def store_batch(
     added = await new_memories.insert(
         tx, context.embedder.model_id, [new[position] for position in ordered]
     )
+    # Source state: a hash and the visibility from the last import, by which edits are detected.
     await new_memories.set_source_states(
         tx,
         {
@@ -343,7 +347,7 @@ async def _find_imported(
 async def _check_writable(tx: Tx, context: MemoryContext, scope: ScopeKey) -> Epochs | MnemeshError:
     try:
         epochs = await context.node.scopes.epochs_for_write(tx, *scope)
-    except (NotHome, ScopeErased) as error:
+    except (NotHome, ScopeErased) as error:  # NotHome: another node hosts the agent
         context.epochs.pop(scope, None)
         return error
     context.epochs[scope] = OpenEpochs(epochs, context.node.scopes.expected(*scope, epochs))

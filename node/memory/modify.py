@@ -85,7 +85,7 @@ class Changes:
     """NEVER removes the expiry."""
     metadata: str | None = None
     """An empty text removes it."""
-    sequence: str | None = None
+    sequence: str | None = None  # name of an ordered series, such as a conversation
     position: int | None = None
 
 
@@ -152,7 +152,7 @@ async def _commit(
     actor: str,
     work: Callable[[Tx], Awaitable[list[Changed]]],
 ) -> list[Changed]:
-    """Commit and publish `work`; claims of texts that it makes private or archived get private."""
+    """Commit and publish `work`; claims (derived facts) of texts that it hides become private."""
     touched, private = [*ids], Changes(visibility=Visibility.PRIVATE)
 
     async def with_claims(tx: Tx) -> tuple[list[Changed], list[Changed]]:
@@ -372,7 +372,7 @@ async def _embed(context: MemoryContext, text: str) -> _Text:
 async def publish_changes(context: MemoryContext, batch: Sequence[Changed]) -> None:
     """Update the hot graph, the mesh and subscribers after a commit."""
     written = CommittedBatch([])
-    graph = context.residency.graph
+    graph = context.residency.graph  # residency: the manager of the hot graph
     if gone := [
         done.memory.id for done in batch if done.vector is None and done.memory.id in graph
     ]:

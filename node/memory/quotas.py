@@ -43,8 +43,9 @@ class QuotaExceeded(Forbidden):
 def size_of(memory: Memory) -> int:
     """The bytes of a memory that count for a quota, as in the SQL query `usage_of_agent`."""
     labels = (
+        # `who` is the speaker, `scope_label` a free-text namespace.
         *(memory.metadata, memory.who, memory.scope_label, memory.source_type, memory.source_id),
-        *(memory.sequence, memory.idempotency_key),
+        *(memory.sequence, memory.idempotency_key),  # sequence: its conversation or file
     )
     return sum(len(text.encode()) for text in (memory.content, *memory.tags, *labels) if text)
 
@@ -88,6 +89,7 @@ class Usages:
 
     async def change(self, tx: Tx, quotas: Quotas, old: Memory, new: Memory) -> None:
         """Count a new version; the old text stays in the history. Raises QuotaExceeded."""
+        # A key-value item keeps no earlier texts.
         keeps_old = new.content != old.content and new.source_type != ITEM
         kept = len(old.content.encode()) if keeps_old else 0
         await self.add(tx, quotas, new, 0, size_of(new) - size_of(old) + kept)

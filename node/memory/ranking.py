@@ -26,7 +26,7 @@ LIFTS: Final = {1: 1.0, 2: 0.5}
 BELOW_NEIGHBOUR: Final = 0.999
 """Cap on a lifted score, relative to the best neighbour's, so that an exact match ranks first."""
 BETWEEN_PARTS: Final = " / "
-"""Separator of entity, aspect (topic), group and key in the path of a claim."""
+"""Separator of entity, aspect (topic), group (subtopic) and key (name) in the path of a claim."""
 LEAST_MATCH: Final = 0.2
 """Minimum match between a query and a claim's path, 0 to 1; lower matches are ignored."""
 POOL_ROWS: Final = 125_000

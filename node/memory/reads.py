@@ -73,7 +73,7 @@ async def page(
 
 
 async def events(context: MemoryContext, agent: AgentProfile, memory_id: MemoryId) -> list[Event]:
-    """The history of a memory of the agent, also of a forgotten one.
+    """The history of a memory of the agent, also of a deleted one.
 
     Raises NotFound, also for a memory of another agent.
     """

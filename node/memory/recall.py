@@ -1,7 +1,8 @@
 """Recall: hybrid vector and full-text search, in memory and in PostgreSQL, ranked as one list.
 
 A resident is a memory in the hot graph (in-memory vector index); a cold one is only in PostgreSQL.
-A walk is a traversal of the agent's knowledge graph; it finds claims, statements about entities."""
+A walk is a traversal of the agent's knowledge graph; it finds claims, statements about entities.
+A sequence is the conversation or file that a memory is a part of."""
 
 from __future__ import annotations
 
@@ -141,7 +142,7 @@ async def recall(context: MemoryContext, query: RecallQuery) -> RecallResult:
         weights = found.words.weights
         hits = with_claims(context, search, query.limit, hits, found.graph, weights)
     fused = Stage("fuse", trio.current_time() - ranking, len(hits))
-    context.residency.want(hit.memory.id for hit in hits if hit.tier == "cold")
+    context.residency.want(hit.memory.id for hit in hits if hit.tier == "cold")  # to load
     context.residency.graph.touch([hit.memory.id for hit in hits], now_ms(context))
     stages = (*([embedded] if query.vector is None else []), *found.stages, fused)
     weak = not hits and any(map(found.count, ("hot", "words", "cold", "text")))

@@ -246,7 +246,7 @@ class ResidentFilter:
     def __call__(self, memory: Resident) -> bool:
         if not self.is_needed:
             raise SearchAbandoned
-        if memory.kind is MemoryKind.AGENT:
+        if memory.kind is MemoryKind.AGENT:  # an agent's own description
             return False
         if not visible(memory, self._reader, self._now_ms, superseded=self._superseded):
             return False

@@ -64,7 +64,8 @@ async def remember(context: MemoryContext, draft: Draft) -> RememberResult:
     """Store one memory, or add to the equal one that exists; see `merge`.
 
     Calls that arrive during a commit share the next one. Raises InvalidInput,
-    ContentTooLarge, ScopeErased, and what the embedder and the database raise.
+    ContentTooLarge, ScopeErased (its agent or project was erased), and what the embedder and the
+    database raise.
     """
     (result,) = await remember_each(context, [draft])
     if isinstance(result, Exception):
@@ -216,7 +217,7 @@ async def remember_chunks(context: MemoryContext, draft: Draft, texts: Sequence[
 
     `draft` has the common fields; its content is not used. Equal texts in equal order are the
     same group, which is stored once. Raises InvalidInput and ContentTooLarge as `remember` does,
-    and KeyReused.
+    and KeyReused (for the idempotency key).
     """
     if not 1 <= len(texts) <= MAX_BATCH:
         raise InvalidInput(f"chunks must have 1 to {MAX_BATCH} items")
@@ -279,7 +280,7 @@ class Turn(msgspec.Struct, frozen=True):
 class Conversation(msgspec.Struct, frozen=True):
     """The stored turns in their order; `deduped` when all existed already.
 
-    The next turn of the `sequence` gets `next_position`.
+    The next turn of the `sequence` (the name of the conversation) gets `next_position`.
     """
 
     sequence: str

@@ -50,14 +50,14 @@ MAX_WANTED = 1_000
 LOADED_AT_ONCE = 32
 """Cold memories that one call of `load_wanted` loads; each takes up to 3 ms."""
 MAX_REMOVED = 20_000
-"""Maximum removed ids, and erased scopes, kept so that a late insert cannot restore a memory."""
+"""Maximum removed ids, and erased agents and projects, kept so that no late insert restores one."""
 
 
 class Residency:
     """The hot graph of one embedding model.
 
-    A hidden (soft-deleted) or forgotten memory is not inserted again, even by an insert that was
-    already running.
+    A hidden (soft-deleted) or forgotten (permanently deleted) memory is not inserted again, even by
+    an insert that was already running.
     """
 
     def __init__(

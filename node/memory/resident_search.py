@@ -155,7 +155,7 @@ def _kept(
     is_ordered = best is not None and best.details is not None and best.details.position is not None
     count = search.wanted * (IN_SEQUENCES if is_ordered else 1)
     cosines = lookup.near_cosines(labels, search.vector)
-    return best_matches(cosines, ranks, context.settings.alpha, count)
+    return best_matches(cosines, ranks, context.settings.alpha, count)  # alpha: weight of cosines
 
 
 def with_row_counts(

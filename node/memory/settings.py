@@ -45,7 +45,7 @@ class MemorySettings:
     max_bytes: int = 1 << 20
     """Maximum UTF-8 bytes of a memory's content."""
     ttl_ms: int = 3_600_000
-    """Time to live of a gossip announcement, in milliseconds."""
+    """Time to live of an announcement (a memory version gossiped to peers), in milliseconds."""
     hop_max: int = 12
     """Maximum hops of an announcement."""
     diff_grace_ms: int = 86_400_000
@@ -55,6 +55,6 @@ class MemorySettings:
     word_candidates: int = 1_000
     """Maximum rows per term that the full-text search in PostgreSQL ranks."""
     suppresses: bool = False
-    """Whether texts on the suppression list of erasures are refused."""
+    """Whether a text is refused that an erasure deleted earlier."""
     quotas: Quotas = Quotas()
     recall_deadline_s: float = 2.0

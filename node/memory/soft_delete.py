@@ -40,7 +40,7 @@ async def expire_rows(
     """`soft_delete_rows` for expired rows.
 
     Replicas of other nodes' memories are hidden without a withdrawal: each node expires them
-    itself, at the time given in their announcement.
+    itself, at the expiry time that came with the copy.
     """
     own: list[Memory] = []
     others: list[Memory] = []

@@ -109,7 +109,8 @@ def _is_readable(call: Call, task: StoredTask) -> bool:
 def check_control(call: Call, task: StoredTask) -> None:
     """Raise AccessDenied unless the caller made the task, or may modify its agent's data.
 
-    Reading a subscription advances its cursor, also for its creator.
+    Reading a subscription, a task that streams delivered memories, advances its cursor, also for
+    its creator.
     """
     is_maker = task.payload.get("made_by") == call.credential.actor
     if not is_maker and Permission.MODIFY not in call.credential.permissions:
@@ -164,6 +165,7 @@ async def keep_task(
 
 
 async def _insert(tx: Tx, node: LocalNode, task: StoredTask) -> None:
+    # Raises if the agent or project is erased, or the agent has moved to another node.
     await node.scopes.epochs_for_write(tx, task.agent_id, task.project_id)
     if not await a2a_tasks.insert(tx, task):
         raise Conflict(

@@ -1,6 +1,7 @@
 """The agents of this node, and their identity files, in which a person describes them.
 
-An agent's home is the node that owns it and accepts its writes.
+An agent's home is the node that owns it and accepts its writes. Archived memories are hidden
+but kept; forgotten ones are deleted.
 """
 
 from __future__ import annotations
@@ -112,7 +113,7 @@ class AdoptInput(Input):
     policy_group: Name | None = None
     project: Annotated[str, Field(max_length=MAX_NAME)] | None = None
     home: Annotated[str, Field(pattern=r"^[0-9a-f]{32}$")] | None = None
-    after: Version | None = None
+    after: Version | None = None  # hybrid logical clock time at which the old home let it go
     memories: Annotated[list[dict[str, Any]], Field(max_length=MAX_MOVED)] | None = None
 
 
@@ -166,7 +167,7 @@ async def delete_agent(call: Call, given: RemovalInput) -> tuple[AgentProfile, R
     if agent is call.services.agents.own:
         raise Conflict("the node's own agent cannot be removed")
     if given.purge:
-        call.spend("forceDelete")
+        call.spend("forceDelete")  # counts against this rate limit
     actor = call.credential.actor
     return agent, await remove_agent(call.services.memory, agent, purge=given.purge, actor=actor)
 
@@ -226,7 +227,7 @@ class IdentityInput(Input):
 async def agent_identity(call: Call, given: IdentityInput) -> Mapping[str, str]:
     """The identity files of an agent and its user; not available to project credentials."""
     agent = call.agent(given.agent_id)
-    if agent.confined:
+    if agent.confined:  # the credential is limited to one project
         return {}
     own = call.services.agents.own
     is_own = own is not None and own.id == agent.id

@@ -178,7 +178,8 @@ async def erase_selection(call: Call, given: EraseSelectionInput) -> ErasureStat
 async def _without_needless_homes(call: Call, given: EraseSelectionInput) -> EraseSelectionInput:
     """The input, with one of `memories` in `elsewhere` only if a member has it and this node not.
 
-    The home keeps a memory that was restricted, forgotten or made private after the search.
+    The home keeps a memory that, after the search, was restricted (blocked from use), forgotten
+    (deleted, but not yet erased) or made private.
     """
     listed, members = {*given.memories}, {each.node_id for each in _other_members(call)}
     here = await call.services.db.read(data_subjects.homes, given.memories)

@@ -1,4 +1,4 @@
-"""Delete, forget and recover memories: by id, or all of an agent's that match filters."""
+"""Delete, forget (delete permanently) and recover an agent's memories, by id or by filters."""
 
 from __future__ import annotations
 
@@ -131,7 +131,7 @@ async def _delete_matching(
     wanted = resolve_filters(call, agent, given.filters or OwnFilters())
     context = call.services.memory
     if given.dry_run:
-        call.spend("recall")
+        call.spend("recall")  # counts against this rate limit
         count = await count_matching(context, agent, wanted, MAX_COUNT, deleted=with_deleted)
         return MatchCount(count, dry_run=True)
     call.spend("batchForget")
@@ -175,6 +175,7 @@ def _ids(call: Call, given: DeletionInput) -> list[MemoryId]:
 
 
 # reach="within": a credential bound to one agent or project may call it for that one's data.
+# counted=True: its calls are counted in the metrics.
 DELETE: Final = Operation(
     "delete", Permission.FORGET, DeletionInput, delete_memories, counted=True, reach="within"
 )

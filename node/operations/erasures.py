@@ -1,6 +1,7 @@
 """Certified erasure of an agent or project: start it, read its status and documents.
 
 A scope is an agent or a project. A credential bound to a scope lists and reads only its erasures.
+An epoch is one generation of a scope; each erasure closes one.
 """
 
 from __future__ import annotations
@@ -151,7 +152,7 @@ class Reopened(msgspec.Struct, frozen=True):
     """A reopened scope and its new epoch."""
 
     scope: Scope
-    epoch: int  # generation of the scope; each erasure ends one
+    epoch: int
 
 
 async def erase(call: Call, given: EraseInput) -> ErasureStatus:
@@ -187,6 +188,7 @@ async def erase_self(call: Call, given: EraseSelfInput) -> ErasureStatus:
         known = await context.db.read(_newest_erasure, call.services.local.handle(own))
         found = await requests.status(context, known)
     elif await context.db.read(restrictions.page, after=b"", limit=1, agent=own.id):
+        # Some of its memories are restricted from processing (article 18 GDPR).
         raise Conflict("only an admin or officer can erase this agent now")
     else:
         stated = RequestInput()
@@ -250,7 +252,7 @@ async def find_request(tx: Tx, number: int, *, lock: bool = False) -> SubjectReq
 async def start_erasure(call: Call, request: EraseRequest, given: RequestInput) -> ErasureStatus:
     """Begin an erasure, or return that of the same scope. Raises as `requests.intend`."""
     context = call.services.erasure
-    started = await requests.intend(context, request)
+    started = await requests.intend(context, request)  # commits the intent to erase
     if isinstance(started, ErasureStatus):
         return started
     if given.subject_request is not None:
@@ -299,6 +301,7 @@ async def erasure_page(call: Call, given: ErasureId) -> bytes:
 async def open_memory(call: Call, given: OpeningInput) -> Opening:
     """Prove that the certificate counts a memory; the ledger records it."""
     requester = requests.requester_of(call.services.local, call.credential.actor)
+    # The ledger is the node's append-only audit log.
     return await bundle.prove_inclusion(call.services.erasure, given.id, given.memory_id, requester)
 
 
@@ -365,7 +368,7 @@ async def _find_former(tx: Tx, name: Handle) -> Scope | str | None:
     row = await scopes.by_name(tx, name)
     if row is None:
         return None
-    if row.ext_id is not None:
+    if row.ext_id is not None:  # the agent's id, which an erasure removes
         return Scope(ScopeKind.AGENT, row.ext_id)
     newest = await erasures.newest_of_scope(tx, row.scope_id, row.closed_epoch)
     return newest.erasure_id if newest else None

@@ -38,7 +38,7 @@ class AgentErasure:
 
     @property
     def is_pending(self) -> bool:
-        """Whether it still runs or waits for receipts."""
+        """Whether it still runs or waits for the peers' signed confirmations."""
         return self.state != State.CLOSED
 
 
@@ -69,7 +69,7 @@ async def report_agent(call: Call, given: AgentName) -> AgentHoldings:
     scope = await find_scope(call, ScopeInput(kind=ScopeKind.AGENT, id=given.name))
     now = call.services.local.wall()
     kept = retention_periods(call.services.reloader.current)
-    if isinstance(scope, str):
+    if isinstance(scope, str):  # the id of the agent's erasure, instead of its own (a Scope)
         row = await call.services.db.read(erasures.get, scope)
         found = HeldRecords()
         if row is not None:

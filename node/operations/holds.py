@@ -49,7 +49,7 @@ class HoldInput(Input):
 
     scope: ScopeInput | None = None
     memories: Annotated[list[Id], Field(min_length=1, max_length=MAX_HELD)] | None = None
-    ground: Annotated[str, described(enum=sorted(legal_holds.GROUNDS))]
+    ground: Annotated[str, described(enum=sorted(legal_holds.GROUNDS))]  # its legal basis
     by: Label | None = None
     review_date: Day = None
 
@@ -114,6 +114,7 @@ async def release_hold(call: Call, given: HoldId) -> Hold:
 
 
 PLACE_HOLD: Final = Operation("place_hold", Permission.ERASE, HoldInput, place_hold, rate="admin")
+# READERS: the permissions ERASE and AUDIT; either is enough.
 LIST_HOLDS: Final = Operation("list_holds", READERS, HoldListInput, list_holds)
 RELEASE_HOLD: Final = Operation(
     "release_hold", Permission.ERASE, HoldId, release_hold, rate="admin"

@@ -1,7 +1,8 @@
 """Inputs of operations: their base class, field types, parser and error texts.
 
-HTTP calls `parse`, which validates. The agent port validates its messages itself and creates the
-inputs directly. Error texts name the field and never contain its value.
+HTTP calls `parse`, which validates. The agent port (the socket API of client libraries) validates
+its messages itself and creates the inputs directly. Error texts name the field and never contain
+its value.
 """
 
 from __future__ import annotations

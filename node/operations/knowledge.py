@@ -192,7 +192,7 @@ class ConstellationInput(GraphInput):
     limit: Annotated[int, clamped(150, 1, 1_000)] = 150
     max_aspects_per_entity: Annotated[int, clamped(6, 1, 25)] = 6
     max_attributes_per_aspect: Annotated[int, clamped(4, 1, 250)] = 4
-    dependency_limit: Annotated[int, clamped(500, 1, 2_000)] = 500
+    dependency_limit: Annotated[int, clamped(500, 1, 2_000)] = 500  # most links
     types: Annotated[Names, described(items={"type": "string", "enum": [*ENTITY_TYPES]})] = ()
     min_mentions: Annotated[int, clamped(0, 0, MAX_OFFSET)] = 0
     entity: Id | None = None
@@ -381,7 +381,7 @@ async def draw_graph(call: Call, given: ConstellationInput) -> Constellation:
         min_mentions=given.min_mentions,
         entity=given.entity,
     )
-    is_operator = call.credential.bound is None
+    is_operator = call.credential.bound is None  # not restricted to one agent or project
     return await draw(
         call.services.memory, call.reader(given.agent_id), frame, is_operator=is_operator
     )
@@ -402,6 +402,7 @@ def read_operation(
     name: str, shape: type[I], handler: Callable[[Call, I], Awaitable[R]]
 ) -> Operation[I, R]:
     """An operation that reads the knowledge graph."""
+    # reach "within": a token restricted to one agent or project may call it for that one's data
     return Operation(name, Permission.RECALL, shape, handler, rate="recall", reach="within")
 
 

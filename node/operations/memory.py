@@ -73,9 +73,10 @@ class MemoryInput(Input):
     project: Name | None = None
     type: TypeLabel = "fact"
     tags: Tags = ()
-    who: Label | None = None
+    who: Label | None = None  # the speaker
     importance: Importance = 0.5
     pinned: bool = False
+    # `global`: other agents and peers may read it.
     visibility: Annotated[VisibilityField, described(enum=["global", "private"])] = (
         Visibility.GLOBAL
     )
@@ -119,6 +120,7 @@ _WITH_TEXT: Final = {"required": ["content"], "properties": {"content": NON_BLAN
 Payloads: TypeAlias = Annotated[list[dict[str, Any]], Field(max_length=MAX_FACTS)]
 
 
+# An ontology operation is one change of the knowledge graph; a proposed one waits for review.
 @dataclass(slots=True, kw_only=True)
 class FactsInput(Input):
     """The facts of a text, for the knowledge graph: payloads of ontology operations.

@@ -1,6 +1,7 @@
 """Read memories: by id, by page, their histories and their copies.
 
-A sequence is the conversation or file that a memory is a part of.
+A sequence is the conversation or file that a memory is a part of. A forgotten memory is
+one that was deleted permanently.
 """
 
 from __future__ import annotations

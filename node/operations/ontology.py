@@ -1,6 +1,6 @@
 """Change the knowledge graph of an agent by ontology operations, and decide on proposed ones.
 
-A claim is a stored statement about an entity.
+A claim is a stored statement about an entity. A sequence is the memories of a file or conversation.
 """
 
 from __future__ import annotations

@@ -82,6 +82,7 @@ class Call(msgspec.Struct, frozen=True):
         `size` is the size of the requests in bytes, if known. Raises Unavailable while the node is
         not ready, AccessDenied, TooManyRequests.
         """
+        # An OPEN operation needs no credential.
         if self.operation.need != OPEN and self.services.not_ready is not None:
             raise Unavailable(self.services.not_ready)
         authorize(self.credential, self.operation)
@@ -99,7 +100,7 @@ class Call(msgspec.Struct, frozen=True):
     def agent(self, name: str | None) -> AgentProfile:
         """The agent of the request: `name`, else the agent of the connection or of the credential.
 
-        For admins without any of these it is the node's own agent.
+        For admins without any of these it is the node's own agent, named in the configuration.
 
         Raises AccessDenied, InvalidInput when there is none, NotFound, ScopeErased.
         """
@@ -109,7 +110,7 @@ class Call(msgspec.Struct, frozen=True):
         return found
 
     def reader(self, name: str | None) -> AgentProfile:
-        """As `agent`, for reads: also accepts the UUID of an unknown agent, which is isolated."""
+        """As `agent`, for reads: also takes an unknown UUID, which sees only its own memories."""
         if name is None:
             if self.connection_agent is not None:
                 return self.connection_agent
@@ -223,7 +224,7 @@ def count_call(services: Services, operation: str) -> Iterator[None]:
     """Record the duration and result of the call that runs in the `with` block."""
     started = time.perf_counter()
     if operation == PRIORITY:
-        services.local.foreground.until = started + RECALL_S
+        services.local.foreground.until = started + RECALL_S  # background work pauses until then
     error: BaseException | None = None
     try:
         yield

@@ -1,4 +1,4 @@
-"""Recall, and its filters."""
+"""Recall (the search of memories), and its filters."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ from storage.filters import NO_FILTERS, Filters
 from storage.model import AgentProfile, MemoryKind, Visibility
 from storage.rows.knowledge.graph_walk import MAX_FOCAL
 
-KINDS: Final = frozenset(MemoryKind) - {MemoryKind.AGENT}
+KINDS: Final = frozenset(MemoryKind) - {MemoryKind.AGENT}  # AGENT: an agent's description
 
 Around = Annotated[int, clamped(0, 0, 3)]
 
@@ -51,7 +51,7 @@ class OwnFilters(Input):
     project: Names = ()
     type: Names = ()
     tags: Names = ()
-    who: Names = ()
+    who: Names = ()  # speakers
     since: Timestamp = None
     until: Timestamp = None
     importance_min: Fraction = None
@@ -224,6 +224,6 @@ RECALL: Final = Operation(
     RecallInput,
     recall_memories,
     rate="recall",
-    counted=True,
+    counted=True,  # in the metric of memory operations
     reach="within",  # open to a credential bound to one agent or project, for that one's data
 )

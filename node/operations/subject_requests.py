@@ -116,7 +116,7 @@ class RequestFile(msgspec.Struct, frozen=True):
 
     @property
     def is_erased(self) -> bool:
-        """Whether all erasures are closed, and every peer has confirmed that it has no copies."""
+        """Whether all erasures have ended, and every peer has confirmed that it has no copies."""
         confirmed = (RecipientStatus.ACKED, RecipientStatus.NEVER_HAD)
         return all(
             each.state == State.CLOSED and all(status in confirmed for _, status in each.recipients)
@@ -223,6 +223,7 @@ def _check_grant(found: SubjectRequest, *, is_checked: bool) -> None:
 ADD_REQUEST: Final = Operation(
     "add_request", Permission.ERASE, NewRequestInput, add_request, rate="erase"
 )
+# READERS: the permissions to erase or to audit
 LIST_REQUESTS: Final = Operation("list_requests", READERS, RequestListInput, list_requests)
 GET_REQUEST: Final = Operation("get_request", READERS, RequestNumber, get_request)
 CHANGE_REQUEST: Final = Operation(

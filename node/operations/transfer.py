@@ -1,4 +1,4 @@
-"""Operations over many memories: export, import, and watch."""
+"""Operations over many memories: export, import, and watch (follow those gossiped to an agent)."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ Epoch: TypeAlias = Annotated[int, Field(ge=0, lt=1 << 31), WHOLE]
 SourceDigest: TypeAlias = Annotated[
     bytes, converted(Annotated[str, Field(pattern="^([0-9a-f]{16}){1,32}$")], bytes.fromhex)
 ]
-"""Digest of the content last imported from the memory's source, as `export` writes it."""
+"""Hash of the content last imported from the memory's external source, as `export` writes it."""
 Amount: TypeAlias = Annotated[int, Field(ge=0, lt=1 << 63), WHOLE]
 
 FORMAT: Final = 1
@@ -184,7 +184,8 @@ async def import_lines(call: Call, given: ImportInput) -> Mapping[int, Outcome]:
     count_deduped(call, list(outcomes.values()))
     refused = sum(map(is_refused, outcomes.values()))
     metrics = call.services.metrics.gossip
-    metrics.resurrection_blocked_total.labels(guard="G9").inc(refused)  # metric label of imports
+    # Counts deleted data that was kept from coming back; G9 is the label for imports.
+    metrics.resurrection_blocked_total.labels(guard="G9").inc(refused)
     return outcomes
 
 

@@ -68,6 +68,7 @@ async def resolve(
         targets[:] = [old.id]
         if old.superseded_by not in (None, memory_id):
             raise Conflict("another memory has replaced the earlier one")
+        # Reads the generations (epochs) of the agent and project; raises if one was erased.
         await context.node.scopes.epochs_for_write(tx, old.agent_id, old.project_id)
         if replaces and old.superseded_by is None:
             await supersede_rows(tx, context.node, [old], {old.id: memory_id}, actor=actor)
@@ -85,7 +86,7 @@ async def resolve(
                 deadline_s = context.settings.recall_deadline_s
                 await context.residency.readmit(context.db, targets[0], deadline_s)
             await context.residency.refresh(context.db, targets)
-    context.deliveries.notify(recipients)
+    context.deliveries.notify(recipients)  # the agents whose feeds got the restored memory
     context.notify_mesh()
     return decided
 

@@ -44,7 +44,7 @@ ENQUEUED: Final = 2_000
 """Maximum jobs created per statement."""
 ATTEMPTS: Final = 3
 NEAR: Final = 20
-"""Nearest neighbours that are checked for earlier memories with the same scope label."""
+"""Nearest neighbours that are checked for earlier memories with the same scope label (a tag)."""
 FULL_LOOKBACK: Final = timedelta(seconds=90)
 """Lookback of a tick every FULL_SCAN_INTERVAL, to catch transactions of up to a minute."""
 FULL_SCAN_INTERVAL: Final = timedelta(seconds=30)
@@ -168,6 +168,7 @@ class Pipeline:
     async def _decide(self, job: LeasedJob, new: Memory, old: Memory, judgement: Judgement) -> None:
         context = self._context
         is_allowed = self._settings().destructive and judgement.is_certain and not old.pinned
+        # `update`: the new memory corrects the old one; `none`: it repeats it.
         replaces = judgement.action == "update" and is_allowed
         review = judgement.action != "none" and not replaces
 
@@ -175,7 +176,7 @@ class Pipeline:
             rows = {row.id: row for row in await memories.by_ids(tx, [new.id, old.id], lock=True)}
             if {one: row.hlc for one, row in rows.items()} != {new.id: new.hlc, old.id: old.hlc}:
                 raise Conflict("a memory changed while it was judged")
-            # Raises if the agent or project was erased.
+            # Reads the generations (epochs) of the agent and project; raises if one was erased.
             await context.node.scopes.epochs_for_write(tx, new.agent_id, new.project_id)
             now = context.now()
             if replaces:
@@ -193,6 +194,7 @@ class Pipeline:
             await memory_jobs.complete(tx, [job.id], now, note, old.id)
 
         async with context.modifications.take(new.agent_id):
+            # `residency` keeps the in-memory vector index in step with the rows.
             await context.residency.change(context.db, [old.id], work)
             if replaces:
                 with trio.CancelScope(shield=True):

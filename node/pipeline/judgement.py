@@ -20,7 +20,8 @@ COMPARED: Final = 5
 SHARED_WORDS: Final = 3
 """Minimum shared words for two texts to have the same topic."""
 NOT_JUDGED: Final = frozenset({ITEM, "ontology", "consolidation"})
-"""Source types that are skipped: other rules replace these texts, or the node generated them."""
+"""Source types that are skipped: key-value items and knowledge graph texts, which other rules
+replace, and the node's summaries."""
 FILLER_WORDS: Final = NEGATIONS | {"now", "currently"}
 """Filler words that a correction may add to the text that it corrects."""
 _NUMBER: Final = re.compile(r"\d+(?:[.,:]\d+)*")
@@ -48,16 +49,16 @@ def is_judged(memory: Memory) -> bool:
         and memory.deleted_at is None
         and memory.superseded_by is None
         and memory.visibility is not Visibility.ARCHIVED
-        and memory.sequence is None
+        and memory.sequence is None  # the conversation or file that it is a part of
         and memory.source_type not in NOT_JUDGED
     )
 
 
 def is_earlier(old: Memory, new: Memory) -> bool:
-    """Whether `old` has the same agent, project, scope label and visibility, and came earlier."""
+    """Whether `old` is earlier, with equal agent, project, visibility and free-text label."""
     return (
         is_judged(old)
-        and old.first_hlc < new.first_hlc
+        and old.first_hlc < new.first_hlc  # hybrid logical clock at the first write
         and (old.agent_id, old.project_id, old.scope_label, old.visibility)
         == (new.agent_id, new.project_id, new.scope_label, new.visibility)
     )

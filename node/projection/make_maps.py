@@ -59,8 +59,8 @@ class MapMaker:
     ) -> MemoryMap | None:
         """The map of an agent's memories; None while it is being computed. Never blocks.
 
-        Later pages use the same map as the first, even if it is stale. Raises MapFailed, or
-        Unavailable when the queue is full.
+        `others` adds other agents' memories that it may read. Later pages use the same map as the
+        first, even if it is stale. Raises MapFailed, or Unavailable when the queue is full.
         """
         key = MapKey(self._context.agents.reader(agent), dimensions, others)
         found = self._cache.get(key)

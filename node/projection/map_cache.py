@@ -1,6 +1,6 @@
 """An in-memory cache of recent maps (projections of memories): ids and coordinates, no texts.
 
-A map is dropped at once when one of its memories is deleted, forgotten or no longer shared.
+A map is dropped at once when one of its memories is deleted (even softly) or no longer shared.
 """
 
 from __future__ import annotations

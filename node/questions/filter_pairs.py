@@ -16,6 +16,7 @@ from storage.model import EPOCH, MemoryKind, parse_id
 Pair: TypeAlias = tuple[str, str]
 
 TEXTS: Final = ("scope_label", "source_type", "source_id", "sequence")
+"""`scope_label` is a user's free-text label; `sequence` names a memory's conversation or file."""
 MICROSECOND: Final = timedelta(microseconds=1)
 
 
@@ -29,6 +30,7 @@ def write_filters(filters: Filters) -> tuple[Pair, ...]:
 
 def _pairs(filters: Filters) -> Iterator[Pair]:
     yield from (("agent", each.hex()) for each in sorted(filters.agents))
+    # `kind`: an original memory, a summary etc.; `type`: a label such as fact; `who`: the speaker.
     yield from (("kind", each.value) for each in sorted(filters.kinds))
     for name, texts in (("type", filters.types), ("tag", filters.tags), ("who", filters.who)):
         yield from ((name, text) for text in sorted(texts))

@@ -66,6 +66,7 @@ class MeshRanking(msgspec.Struct, frozen=True, eq=False):
         place, score, lift = scored  # lift: the boost from neighbours in a conversation or document
         found, memory = self.merged.hits[place], self.memories[place]
         cosine, words = float(self.merged.cosines[place]), float(self.merged.words[place])
+        # via: the members that sent the hit; verified: it is local, or signed by its author.
         origin = HitOrigin(home, self.merged.via[place], found.verified)
         if isinstance(found.record, RemoteRecord):
             origin = replace(origin, home=found.record.home)
@@ -134,7 +135,7 @@ def rank(
             for hit in here.values()
         ],
         replies,
-        partial(context.residency.words.score, weights=weights),
+        partial(context.residency.words.score, weights=weights),  # BM25, by the in-memory index
     )
     memories = [
         each.record.resident
@@ -159,6 +160,7 @@ def rank(
         scored.sort(key=lambda each: -each.score)
     versions = {memory_id: hit.memory.version for memory_id, hit in here.items()}
     records = records_of(replies)
+    # `diff_id` identifies the signed version that a member sent.
     forms = {(each.resident.id, each.inbound.diff_id) for each in records}
     counts = Counter(memory_id for memory_id, _ in forms)
     contested = {

@@ -83,7 +83,7 @@ async def recall_mesh(
     else:
         own, answer = await _search_both(context, mesh, query, question, ends)
     ranking = None
-    if (finish := answer.finish) is not None:
+    if (finish := answer.finish) is not None:  # the replies; None if no member was queried
         ends = max(ends, trio.current_time()) + LEEWAY_S
         weights = {} if answer.choice is None else answer.choice.weights
         found = await _within(
@@ -196,7 +196,7 @@ def _result(
     """The best ranked hits; the local hits unchanged if no member returned any."""
     if answer.partial:
         own = replace(own, degraded=(*own.degraded, "mesh: partial"))
-    if ranking is None or not any(ranking.merged.via):
+    if ranking is None or not any(ranking.merged.via):  # via: the members that returned a hit
         hits = [replace(hit, origin=HitOrigin(_home_of(context, hit.memory))) for hit in own.hits]
         return replace(own, hits=tuple(hits), mesh=answer)
     good = [each for each in ranking.scored if each.score >= context.settings.min_score]
@@ -209,6 +209,7 @@ def _result(
 
 def _home_of(context: MemoryContext, memory: Resident) -> NodeId:
     """The node that owns the agent of a local hit, as its card (signed key record) states."""
+    # A `Resident` is a memory in the compact form of the in-memory index.
     project = context.access.current.projects.get(memory.project_id or b"")
     if memory.foreign and project is not None and memory.agent_id in project.cards:
         return project.cards[memory.agent_id].home_node

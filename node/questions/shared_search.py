@@ -18,7 +18,7 @@ NO_AGENT = bytes(16)
 
 def member_of(project: ProjectId) -> Reader:
     """A reader that sees all global (not private) memories of a project and nothing else."""
-    return Reader(
+    return Reader(  # confined: it reads only within `project`
         NO_AGENT, ReadPolicy.SHARED, projects=frozenset([project]), project=project, confined=True
     )
 
@@ -42,7 +42,7 @@ async def search_shared(context: MemoryContext, asked: Ask) -> list[MemoryId]:
         member_of(asked.project),
         read_filters(asked.filters),
         superseded=False,
-        words=asked.words,
+        words=asked.words,  # for the full-text search
     )
     deadline_s = min(asked.budget_ms / 1_000, context.settings.recall_deadline_s)
     return [hit.memory.id for hit in await search_only(context, search, deadline_s)]

@@ -67,12 +67,12 @@ def certificate_page(
 ) -> str:
     """The page for a certificate; `report` is the verifier's result for all documents.
 
-    `closure` is the signed final status of all peers.
+    A receipt is a peer's signed confirmation, `closure` the signed final status of all peers.
     """
     stated = _predicate(certificate)
     closed = _predicate(closure)["recipients"] if closure else ()
     answers = {one["node_id"]: ANSWERS[one["status"]] for one in closed}
-    for one in map(_statement, receipts):  # also notices, and receipts after the closure
+    for one in map(_statement, receipts):  # also the erasure requests, and late receipts
         if one["predicateType"] == Doc.RECEIPT.predicate_type:
             answers[one["predicate"]["node_id"]] = _receipt_text(one["predicate"])
     kinds = dict.fromkeys(item.kind.value for item in report.pending)
@@ -159,7 +159,7 @@ def _tiers(tiers: Mapping[str, Mapping[str, Any]]) -> str:
             f"<td class=n>{n}</td>"
             for n in (
                 tier["found"],
-                tier["removed"] + tier["dropped"],
+                tier["removed"] + tier["dropped"],  # dropped: summaries left with too few inputs
                 tier["recomputed"],
                 tier["retained"],
             )

@@ -140,7 +140,7 @@ class SubjectFinder(msgspec.Struct, frozen=True):
         part = SearchedPart(home=self.memory.node.node_id, within=within)
         others = 0 if asked.project else len(self.memory.access.current.project_ids - {*within})
         found: SubjectPage | SubjectHoldings
-        if asked.counted:
+        if asked.counted:  # counts instead of a list
             found = await self.report(given, part)
         else:
             found = await self.search(

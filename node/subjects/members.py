@@ -48,7 +48,7 @@ class Officer(msgspec.Struct, frozen=True):
     ) -> SubjectPage:
         """A member's memories and logged queries about the person, as `SubjectFinder.search`.
 
-        Raises NotAnswered, InvalidInput.
+        `whole`: full texts instead of their beginning. Raises NotAnswered, InvalidInput.
         """
         asked = self._question(given, after=after or b"", limit=limit, whole=whole)
         page = _read(await ask_member(self.mesh, member, asked), SubjectPage)
@@ -70,7 +70,10 @@ class Officer(msgspec.Struct, frozen=True):
     async def ask_consent(
         self, scope: Scope, homes: Mapping[NodeId, Sequence[MemoryId]], *, only_count: bool
     ) -> dict[NodeId, Consent | NotAnswered]:
-        """Ask the selected memories' owner nodes (`homes`) for consent to erase, concurrently."""
+        """Ask the selected memories' owner nodes (`homes`) for consent to erase, concurrently.
+
+        `scope` identifies the selection as a whole.
+        """
         answers: dict[NodeId, Consent | NotAnswered] = {}
 
         async def ask(member: NodeId, ids: Sequence[MemoryId]) -> None:
@@ -109,9 +112,9 @@ class Officer(msgspec.Struct, frozen=True):
             number=self.mesh.node.random_bytes(16),
             requester=self.requester,
             project=self.project or b"",
-            who=tuple(given.who),
+            who=tuple(given.who),  # speakers
             words=tuple(given.words),
-            near=tuple(given.near),
+            near=tuple(given.near),  # texts for a similarity search
             entity=tuple(given.entity),
             metadata=conditions_object(given.metadata) if given.metadata else "",
             counted=counted,
@@ -138,7 +141,7 @@ def _times(found: SubjectPage | SubjectHoldings) -> list[datetime]:
     if isinstance(found, SubjectPage):
         return [row.created_at for row in found.rows]
     groups = [one for each in found.found.groups for one in (each.oldest, each.newest)]
-    return [found.at, *groups, *(each.placed_at for each in found.found.holds)]
+    return [found.at, *groups, *(each.placed_at for each in found.found.holds)]  # legal holds
 
 
 def _ids(found: SubjectPage | SubjectHoldings) -> list[bytes | None]:

@@ -149,7 +149,7 @@ def address_command(
     services: Services, project: ProjectAccess, node_id: NodeId, address: str
 ) -> str:
     """The command that changes a member's address for all others, and the node to run it on."""
-    founder = next(iter(project.nodes))
+    founder = next(iter(project.nodes))  # created the project, and has its signing key
     has_key = services.local.keys.project(project.project_id) is not None
     place = "here" if has_key else f"on node {founder.hex()}"
     named = f"{id_text(project.project_id)} {node_id.hex()}"

@@ -77,9 +77,11 @@ class GossipMetrics:
     e0_clamped_total: Annotated[Counter, "Copies whose signed budget was reduced"]
     fanout: Annotated[Histogram, "Copies of a diff sent at once", SMALL_COUNTS]
     hops: Annotated[Histogram, "Hops of a new diff from its origin", SMALL_COUNTS]
+    # A delivery is the recorded outcome of a copy that was sent to a peer.
     deliveries_total: Annotated[Counter, "Deliveries", "status"]
     holders_rows: Annotated[Gauge, "Known copies at peers"]
     tomb_pending: Annotated[Gauge, "Tombstones without the acknowledgement of a peer"]
+    # Forgotten: permanently deleted. G1, G4 and G9 are label values; repair is anti-entropy sync.
     resurrection_blocked_total: Annotated[
         Counter, "Forgotten memories kept out: G1 walk, G4 repair, G9 import", "guard"
     ]
@@ -92,11 +94,13 @@ class GossipMetrics:
     send_failed_total: Annotated[Counter, "Messages that could not be sent", "reason"]
     content_fetch_failed_total: Annotated[Counter, "Long contents that could not be fetched"]
     tombstones_refused_total: Annotated[Counter, "Tombstones that a peer refused"]
+    # Documents are signed messages about erasures; `topic` is their kind.
     documents_refused_total: Annotated[Counter, "Documents that a peer refused", "topic"]
     old_peer_refused_total: Annotated[Counter, "Links to peers that get no content"]
     outbox_rows: Annotated[Gauge, "Frames waiting for peers", "topic", "state"]
     outbox_oldest_seconds: Annotated[Gauge, "Age of the oldest waiting frame", "topic"]
     relay_cache_bytes: Annotated[Gauge, "Contents in transit, in bytes"]
+    # A question is a search query sent to another node.
     questions_total: Annotated[Counter, "Members that were asked, by their answer", "status"]
     questions_served_total: Annotated[Counter, "Questions of members, by the answer", "status"]
     told_refused_total: Annotated[Counter, "Hits of members that did not verify", "reason"]
@@ -112,6 +116,7 @@ class ErasureMetrics:
     # `tier` is the table.
     rows_removed_total: Annotated[Counter, "Rows removed", "tier"]
     residues_total: Annotated[Counter, "Records found by the verification after a removal", "place"]
+    # A receipt is a peer's signed report of what it erased.
     receipts_total: Annotated[Counter, "Receipts of peers", "status"]
     requests: Annotated[Gauge, "Unanswered requests of persons", "state"]
     ledger_size: Annotated[Gauge, "Entries in the ledger"]  # the append-only log of erasures

@@ -64,10 +64,11 @@ async def _find(services: Services) -> list[NodeProblem]:
         *mesh_problems.address_problems(services),
         *mesh_problems.stamp_problems(services),  # timestamps in the future
         *mesh_problems.link_problems(services),
-        *mesh_problems.refusal_problems(services),
+        *mesh_problems.refusal_problems(services),  # deletions refused by or from peers
     ]
     try:
         found += [each async for each in node_problems.database_problems(services)]
+        # the append-only log of erasures
         found += [each async for each in node_problems.ledger_problems(services)]
         # the register of data subject requests and legal holds
         found += [each async for each in node_problems.register_problems(services)]

@@ -2,8 +2,8 @@
 
 Each run does a bounded part of every step, in small transactions, with the arithmetic in a thread.
 A trigger marks a cluster dirty when a member leaves it, so that its centroid and text are
-recomputed. Summaries are never sent to peers: they route searches and describe the node's
-interests. A beacon is the summary of a parent cluster that was unchanged for 24 h.
+recomputed. Summaries are never sent to peers: they route searches and describe the topics that
+the node wants from peers. A beacon is the summary of a parent cluster that was unchanged for 24 h.
 """
 
 from __future__ import annotations
@@ -150,7 +150,7 @@ class Consolidation:
                 recall = await self._cold.measure(self._db, self._model, self._rng, most=most)
             if self._metrics is not None:
                 self._metrics.measured_recall.set(math.nan if recall is None else recall)
-                self._metrics.row_budget.set(self._cold.row_budget)
+                self._metrics.row_budget.set(self._cold.row_budget)  # rows read per search
         done = ConsolidationCounts(recomputed, placed, split, moved, texts, parents, beacons)
         if done != ConsolidationCounts():
             log.info("consolidation", extra={"data": asdict(done)})
@@ -319,7 +319,7 @@ class Consolidation:
         text = await cluster_rows.medoid(tx, inputs, cluster.project_id, cluster.centroid)
         if text is None:
             return False
-        # The value of an item can exceed the size limit in its normal form.
+        # The JSON value of a key-value item can exceed the size limit once normalized.
         now, form = self._node.wall(), normalize(text, max_bytes=1 << 30)
         memory = Memory(
             id=make_memory_id(self._owner(), self._node.random_bytes(8)),
@@ -327,7 +327,7 @@ class Consolidation:
             agent_id=self._owner(),
             project_id=cluster.project_id,
             content=text,
-            storage_form=form.storage_form,
+            storage_form=form.storage_form,  # whitespace collapsed
             normalized_content=form.normalized,
             content_hash=None,
             created_at=now,
@@ -337,7 +337,7 @@ class Consolidation:
             project_epoch=epochs.project,
             hlc=self._node.clock.now(),
             type="summary",
-            visibility=Visibility.GLOBAL,
+            visibility=Visibility.GLOBAL,  # not private
             source_type=SOURCE,
             updated_by=SOURCE,
         )

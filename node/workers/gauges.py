@@ -26,17 +26,18 @@ async def measure(services: Services) -> None:
     metrics.hot.ceiling.set(stats.ceiling)  # maximum entries
     _raise(metrics.hot.searches_total, stats.searches_total)
     _raise(metrics.hot.rebuilds_total, stats.rebuilds_total)
-    _raise(metrics.eviction.reloaded_total, residency.reloaded_total)
+    _raise(metrics.eviction.reloaded_total, residency.reloaded_total)  # back into the index
     size, idle = services.db.connections
     metrics.database.connections.labels("open").set(size)
     metrics.database.connections.labels("idle").set(idle)
     metrics.gossip.quarantined.set(mesh.quarantined())  # may have missed deletions
-    metrics.gossip.relay_cache_bytes.set(mesh.relay.size_bytes)
+    metrics.gossip.relay_cache_bytes.set(mesh.relay.size_bytes)  # texts in transit between peers
     metrics.gossip.members.clear()
     for status, n in Counter(member.status for member in mesh.members()).items():
         metrics.gossip.members.labels(status).set(n)
     # Holders are peers with a copy of a memory.
     metrics.gossip.holders_rows.set(await services.db.read_committed(deliveries.count_holders))
+    # Pending tombstones are those that some peer has not acknowledged.
     metrics.gossip.tomb_pending.set(await services.db.read_committed(tombstones.count_pending))
     await _measure_outbox(services)
     await _measure_erasures(services)

@@ -122,13 +122,13 @@ class MemorySummary:
         """Write the file from the current memories."""
         context, self._file.due = self._context, trio.Event()
         agent = context.agents.own
-        found: Sequence[MapLabel] = ()
+        found: Sequence[MapLabel] = ()  # memories with shortened texts
         if agent is not None:
             reader = context.agents.reader(agent)
             found = await context.db.read(
                 memory_lists.for_summary, agent.id, reader, context.now(), MAX_LINES
             )
-        removed = context.residency.was_removed
+        removed = context.residency.was_removed  # the in-memory index knows recent deletions
         file, named = self._file, [each for each in found if not removed(each.id)]
         file.named = frozenset(each.id for each in named)
         await trio.to_thread.run_sync(file.write, named)

@@ -47,23 +47,23 @@ LIFECYCLE: Final = (
     GRAPH_LINKS,
     EMBEDDINGS,
     SOFT_DELETED,
-    "unknown_entities",
+    "unknown_entities",  # of the knowledge graph, which no memory mentions any more
     "history",
     "graph_history",
     "jobs_completed",
     "jobs_dead",
-    "erasure_names",
-    "erasure_leaves",
+    "erasure_names",  # names of erased agents
+    "erasure_leaves",  # hashes of erased ids, the leaves of a Merkle tree
     "registers",  # answered data subject requests and released legal holds
 )
 MESH: Final = (
     "diffs",  # signed versions of memories, as sent to peers
-    "deliveries",
+    "deliveries",  # records of the memories sent to peers and agents
     "a2a_tasks",
     "recall_log",
     "tombstone_records",
     "outbox",
-    "suppressed_texts",
+    "suppressed_texts",  # hashes of erased texts, which block storing them again
 )
 ALL: Final = (*LIFECYCLE, *MESH)
 RESULT_NAMES: Final = {
@@ -452,7 +452,7 @@ class Retention:
         return len(gone.get("pg.entities", ()))
 
     async def _drop_vectors(self, at: Cutoffs) -> int:
-        await self._residency.forget(self._due_ids)
+        await self._residency.forget(self._due_ids)  # overwrites their vectors in RAM
         removed: int = await self._db.transact(
             retention.drop_vectors, self._due_ids, at.soft_deleted
         )

@@ -25,9 +25,9 @@ class RetentionSettings:
     dead_job_ttl_ms: int = 30 * DAY_MS
     register_ttl_ms: int = 1095 * DAY_MS  # answered data subject requests and released legal holds
     leaves_ttl_ms: int = 6 * 365 * DAY_MS  # Merkle leaves: the HMACs of erased ids
-    delivery_ttl_ms: int = 30 * DAY_MS
-    a2a_task_ttl_ms: int = 30 * DAY_MS
-    recall_log_ttl_ms: int = 90 * DAY_MS
+    delivery_ttl_ms: int = 30 * DAY_MS  # records of the peers and agents a memory was sent to
+    a2a_task_ttl_ms: int = 30 * DAY_MS  # tasks of the Agent2Agent protocol
+    recall_log_ttl_ms: int = 90 * DAY_MS  # logged searches
     tombstone_ttl_ms: int = 90 * DAY_MS
     outbox_ttl_ms: int = 7 * DAY_MS
     batch_limit: int = 500
@@ -55,7 +55,7 @@ def retention_periods(config: Config) -> list[dict[str, str]]:
             "history of memories",
             "who changed what",
             history,
-            "forget removes the texts",
+            "forget removes the texts",  # forget: the command that deletes a memory
             "retention.history_ttl",
         ),
         (
@@ -90,7 +90,7 @@ def retention_periods(config: Config) -> list[dict[str, str]]:
         (
             "announcements",
             "copies at other nodes",
-            f"{kept.diff_grace_h}h",  # diff: a signed version of a memory
+            f"{kept.diff_grace_h}h",  # diff or announcement: a signed version of a memory
             "after their walk ended",  # their forwarding from peer to peer
             "retention.diff_grace_h",
         ),

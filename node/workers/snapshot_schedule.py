@@ -80,7 +80,7 @@ class _Mark:
     """Counters of the graph at the last snapshot."""
 
     changes: int
-    forgotten: int
+    forgotten: int  # permanent deletions
     at: float
 
 
@@ -346,6 +346,7 @@ def check_stamp(stamp: SnapshotStamp, present: SnapshotStamp) -> None:
     """Raises SnapshotRefused when the database is another cluster or older than the stamp."""
     if stamp.system != present.system:
         raise SnapshotRefused("foreign: of another database cluster")
+    # Transaction id, number of the last deletion and audit log entry, hybrid logical clock.
     for name in ("xid", "recv_seq", "ledger_seq", "hlc"):
         if getattr(stamp, name) > getattr(present, name):
             raise SnapshotRefused(f"the database is older than the file: {name}")

@@ -61,14 +61,14 @@ class HotGraph:
         self.insert = writer.insert
         self.plan_eviction = writer.plan_eviction
         self.evict = writer.evict
-        self.hide = writer.hide
+        self.hide = writer.hide  # removes residents; their vectors stay in deleted slots
         self.hide_expired = writer.hide_expired
-        self.forget = writer.forget
+        self.forget = writer.forget  # hides, and overwrites the vectors
         self.reuses_slots = writer.reuses_slots
         self.set_limits = writer.set_limits
         self.evict_excess = writer.evict_excess
         purger = Purger(self._state, writer, rebuilder)
-        self.purge = purger.purge
+        self.purge = purger.purge  # removes every byte of memories, and reports what it found
         self.occupants = purger.occupants
 
     def __len__(self) -> int:
@@ -238,11 +238,12 @@ class HotGraph:
             rows.codes.put(labels & ROW_MASK, units)
         residents = Residents(rows)
         residents.restore(image.residents, image.labels)
+        # Heat is the decaying access count by which eviction ranks residents.
         rows.heat[used], rows.last_ms[used] = image.heat, image.last_ms
         index = LabelIndex.restored(index_state, len(image.residents), state.settings)
         with state.lock:
             state.rows, state.residents, state.index = rows, residents, index
-            state.next_serial = image.next_serial
+            state.next_serial = image.next_serial  # serial number of the next index label
             state.has_erased_slots = True
 
     def _image(self) -> Image:

@@ -39,6 +39,7 @@ _DERIVED: Final = "mult"
 """A scalar of hnswlib's state that follows from `M`; it is not saved."""
 _SHARED: Final = ("agent_id", "project_id", "type", "tags")
 _SHARED_DETAILS: Final = ("source_type", "sequence", "scope_label", "who")
+"""`sequence` names a conversation or file, `scope_label` is free text, `who` the speaker."""
 _DELETED: Final = 1
 _FLAG_BYTE: Final = 2
 
@@ -101,7 +102,7 @@ class Image:
             raise BadImage("the parameters of the index have changed")
         if max(count, state["max_elements"]) > settings.ceiling:  # the most residents allowed
             raise BadImage("the image is larger than the ceiling")
-        # Exempt kinds are never evicted.
+        # Exempt kinds (long-lived summaries, descriptions of agents) are never evicted.
         if sum(each.kind in EXEMPT_KINDS for each in self.residents) > settings.ceiling // 2:
             raise BadImage("more exempt memories than half of the ceiling")
         if dead_in(state) + count != state["cur_element_count"]:

@@ -55,6 +55,7 @@ class Purger:
                 for memory_id in part:
                     vectors[memory_id] = int(state.remove(memory_id))
                     slots[memory_id] = len(state.index.dead_slots(memory_id))
+        # `shadow` is the new index of a running rebuild.
         while (shadow := state.shadow) is not None and any(map(shadow.may_hold, chosen)):
             time.sleep(REPLAY_S)
         found = sum(slots.values())

@@ -34,14 +34,14 @@ class InsertReport:
 
 
 class PurgeReport(msgspec.Struct, frozen=True):
-    """Where a purge found the vectors of each id."""
+    """Where a purge (physical removal from the index) found the vectors of each id."""
 
     mode: str
     """`rebuilt`, `overwritten`, or `untouched` when nothing was found."""
     slots: dict[bytes, int]
     """Live and dead slots by id."""
     vectors: dict[bytes, int]
-    """Int8 vectors by id, 0 or 1."""
+    """Int8-quantized copies of the vector by id, 0 or 1."""
 
 
 class LimitsReport(msgspec.Struct, frozen=True):

@@ -100,7 +100,8 @@ class AccessClasses:
     """The classes of all memories in the graph, by number; numbers of empty classes are reused.
 
     `added` lists the numbers in the order in which they got a class. When it is compacted, `epoch`
-    changes, and masks are computed again. Not thread-safe: guarded by the graph's lock.
+    changes, and cached masks of the classes that a reader may see are computed again. Not
+    thread-safe: guarded by the graph's lock.
     """
 
     def __init__(self) -> None:
@@ -177,7 +178,7 @@ class Residents:
     def __init__(self, rows: Rows) -> None:
         self.rows = rows
         self.exempt = 0
-        """Number of residents of EXEMPT_KINDS, which are never evicted."""
+        """Residents of EXEMPT_KINDS (top summaries, agent descriptions), never evicted."""
         self.classes = AccessClasses()
         self.long_characters = 0
         """Characters of all long texts."""
@@ -220,7 +221,7 @@ class Residents:
         heats: Sequence[float],
         now_ms: int,
     ) -> None:
-        """Add memories that are not resident, in the rows of `Rows.next_free`."""
+        """Add non-residents with their unit vectors, in the rows of `Rows.next_free`."""
         self.rows.put(labels, units)
         for resident, label, resident_heat in zip(residents, labels, heats, strict=True):
             row = label & ROW_MASK

@@ -230,7 +230,7 @@ def write_image(path: Path, image: Image, owner: SnapshotOwner, stamp: SnapshotS
         "schema": owner.schema,
         "stamp": {name: getattr(stamp, name) for name in SnapshotStamp.__slots__},
         "residents": len(image.residents),
-        "next_serial": image.next_serial,
+        "next_serial": image.next_serial,  # counter from which new labels are made
         "index": index_scalars(image.index),
         "words": saved_words.totals_of(image.words),
         "columns": [[name, columns[name].nbytes] for name in _TYPES],
@@ -407,7 +407,7 @@ def _record_chunks(file: BinaryIO) -> Iterator[bytes]:
     if sum(sizes) != lengths["chunks"]:
         raise SnapshotRefused("inconsistent: the records of the residents are cut")
     for size, start in zip(sizes, accumulate(sizes, initial=starts["chunks"]), strict=False):
-        pause()
+        pause()  # gives way to running searches
         yield os.pread(file.fileno(), size, start)
 
 

@@ -112,7 +112,8 @@ class GraphState:
     ) -> list[int]:
         """Add non-residents; returns their labels. Raises IndexFault, with none added.
 
-        `heats` score how recently and often each was used; the coldest is evicted first.
+        `units` are their unit vectors. `heats` score how recently and often each was used; the
+        coldest is evicted first.
         """
         rows = self.rows.next_free(len(residents))
         labels = [label_of(self.next_serial + n, row) for n, row in enumerate(rows)]

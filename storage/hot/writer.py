@@ -1,4 +1,4 @@
-"""The writes of a hot graph: insert, evict, hide, forget.
+"""The writes of a hot graph: insert, evict, hide, forget (overwrite the vectors).
 
 Each write holds the graph's lock for only a few rows at a time, so that searches run in between.
 

@@ -43,6 +43,7 @@ class AclBody(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     name: Annotated[str, Meta(min_length=1, max_length=64)]
     version: Annotated[int, Meta(ge=1, le=2**31 - 1)]
     nodes: Annotated[tuple[AclNode, ...], Meta(max_length=MAX_MEMBERS)]
+    # public keys of operators who may erase the project
     operators: Annotated[tuple[Digest32, ...], Meta(max_length=64)] = ()
     # ids of removed nodes; with the members at most 2,000
     retired: Annotated[tuple[Id16, ...], Meta(max_length=MAX_ADMITTED)] = ()
@@ -161,7 +162,7 @@ class AccessList:
         return found[0] if found else None
 
     def cards_of(self, agent_id: AgentId) -> list[Card]:
-        """The cards of an agent, one for each project that it announced in."""
+        """The cards of an agent, one for each project that it shared memories in."""
         cards = (project.cards.get(agent_id) for project in self.projects.values())
         return [card for card in cards if card is not None]
 

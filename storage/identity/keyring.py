@@ -5,7 +5,7 @@ that a crash leaves the old key or the new one. Keys are in no database backup, 
 
 A scope is an agent or a project; its handle is a keyed hash of its id. The ledger is the node's
 append-only Merkle log of erasures. A leaf key is the HMAC key of the record hashes in one erasure
-certificate.
+certificate; the folder `kcert` has these keys.
 """
 
 from __future__ import annotations
@@ -194,7 +194,7 @@ class KeyStore:
             _check(path, 0o700 if path.is_dir() else 0o600)
 
     def erasure_key(self) -> Ed25519PrivateKey:
-        """Signs erasure certificates and receipts."""
+        """Signs erasure certificates and receipts (confirmations of a peer's erasure)."""
         return self._signing_key(self.folder / "erasure.key", create=True)
 
     def ledger_key(self) -> Ed25519PrivateKey:

@@ -85,7 +85,7 @@ class BadSignature(InvalidInput):
 
 
 class DiffMeta(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The fields of an announced memory beside its text and vector.
+    """The fields of a memory that is sent to peers, beside its text and vector.
 
     `importance_ppm` is in millionths, times are milliseconds since 1970. Rarely used fields are
     omitted when unset.
@@ -115,7 +115,7 @@ class ContentRef(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 
 
 class DiffBody(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The announcement of a memory or of its new version.
+    """The announcement to peers of a memory or of its new version.
 
     `hlc` is the version: of two diffs of a memory the one with the higher timestamp is valid. `emb`
     is the vector in `emb_dtype`, little endian. `e0_milli` is the energy of the walk in
@@ -186,7 +186,8 @@ class TombstoneBody(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     target: Id16  # the deleted memory
     mkind: Literal["cell", "l1", "l2", "beacon", "agent"]  # kind of the memory
     cause: Literal["forget", "supersede", "erase"]
-    """`erase`: an erasure notice follows, on which members count and remove their copies."""
+    """`forget`: deleted for ever. `erase`: a signed request follows, on which members count and
+    remove their copies."""
     route_ref: Id16 | None = None  # reserved
 
 
@@ -219,7 +220,7 @@ class SelectionFence(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
 
     v: Literal[1] = 1
     kind: Literal["selection"] = "selection"
-    selection: Id16  # the id of the scope, see `model.selection_of`
+    selection: Id16  # the id of this set of memories, see `model.selection_of`
     hlc: Stamp8
     origin: Id16
 

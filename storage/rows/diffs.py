@@ -79,7 +79,7 @@ class SeenRow(msgspec.Struct, frozen=True):
     fanout: int
     sent: tuple[NodeId, ...]
     senders: tuple[NodeId, ...]
-    outcome: str
+    outcome: str  # such as `forwarded`, or why the walk stopped here
 
 
 async def insert(tx: Tx, diff: DiffRow) -> bool:

@@ -52,7 +52,7 @@ class ErasureRow:
     sealed_name: bytes | None  # the scope's name, encrypted
     name_until: datetime | None
     kind: str
-    ext_id: bytes | None
+    ext_id: bytes | None  # id of the agent, project or set
     handle: Handle
     name_handle: Handle | None
     open_epoch: int | None
@@ -93,7 +93,7 @@ class RecipientRow(msgspec.Struct, frozen=True):
 
     node_id: NodeId
     status: str
-    source: str
+    source: str  # the reason for notifying it
     receipt_sha256: bytes | None
     settled_at: datetime | None
 
@@ -102,9 +102,9 @@ class DocumentRow(msgspec.Struct, frozen=True):
     """A signed document; `sha256` is the digest of its payload."""
 
     sha256: bytes
-    doc: str
+    doc: str  # its kind, such as `certificate`
     node_id: NodeId
-    n: int
+    n: int  # counts the documents of one kind and node
     envelope: bytes
     ledger_seq: int | None
 

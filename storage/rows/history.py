@@ -21,7 +21,7 @@ START: Final[EventSortKey] = (EPOCH, 0)
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """An event of a memory; texts and reason are None after a forget or purge."""
+    """An event of a memory; texts and reason are None once it is deleted permanently."""
 
     number: int
     """Its index among the memory's events with the same time, from 1."""

@@ -23,7 +23,7 @@ class MemoryCount(msgspec.Struct, frozen=True):
     kind: str
     visibility: str
     project_id: ProjectId | None
-    state: str  # live, restricted, deleted, expired, archived or superseded
+    state: str  # live, restricted (GDPR Art. 18), deleted, expired, archived or superseded
     n: int
     oldest: datetime  # `created_at`
     newest: datetime

@@ -35,7 +35,7 @@ _LAST: Final = "\U0010ffff" * (MAX_NAMESPACE + 1)
 
 
 class FoundItem(msgspec.Struct, frozen=True):
-    """The memory of an item; `score` is its cosine to the question, None without one."""
+    """The memory of an item; `score` is its cosine to the query vector, None without one."""
 
     memory: Memory
     score: float | None = None

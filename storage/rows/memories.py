@@ -53,14 +53,14 @@ def from_row(row: Record) -> Memory:
         kind=MemoryKind(row["kind"]),
         agent_id=row["agent_id"],
         project_id=row["project_id"],
-        scope_label=row["scope_label"],
+        scope_label=row["scope_label"],  # a free-text namespace
         content=row["content"],
         normalized_content=row["normalized_content"],
         content_hash=row["content_hash"],
         hash_version=row["hash_version"],
         type=row["type"],
         tags=tuple(row["tags"]),
-        who=row["who"],
+        who=row["who"],  # the speaker
         importance=row["importance"],
         pinned=row["pinned"],
         visibility=Visibility(row["visibility"]),
@@ -71,7 +71,7 @@ def from_row(row: Record) -> Memory:
         superseded_by=row["superseded_by"],
         expires_at=row["expires_at"],
         deleted_at=row["deleted_at"],
-        announced_at=row["announced_at"],
+        announced_at=row["announced_at"],  # when it was first published to peers
         access_count=row["access_count"],
         created_at=row["created_at"],
         updated_at=row["updated_at"],
@@ -81,9 +81,9 @@ def from_row(row: Record) -> Memory:
         project_epoch=row["project_epoch"],
         hlc=row["hlc"],
         first_hlc=row["first_hlc"],
-        storage_form=row["storage_form"],
+        storage_form=row["storage_form"],  # whitespace collapsed; None if equal to `content`
         metadata=row["metadata"],
-        sequence=row["sequence"],
+        sequence=row["sequence"],  # the conversation or file that it is a part of
         position=row["position"],
     )
 
@@ -111,7 +111,7 @@ def _columns(memory: Memory) -> dict[str, Any]:
         "project_id": memory.project_id,
         "scope_label": memory.scope_label,
         "content": text,
-        "original": memory.original,
+        "original": memory.original,  # the text as given, if it differs
         "normalized_content": memory.normalized_content,
         "content_hash": memory.content_hash,
         "hash_version": memory.hash_version,

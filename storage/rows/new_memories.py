@@ -1,4 +1,4 @@
-"""New memories, each with its vector, first event and diff, inserted by one statement.
+"""New memories, each with its vector, first history event and diff, in one statement.
 
 A round trip costs about as much as the insert of a row, and separate statements would need five of
 them. A memory that conflicts with a stored one is skipped; the caller resolves the conflict with
@@ -157,14 +157,14 @@ def _columns(new: NewMemory, model: str) -> tuple[Any, ...]:
         memory.kind.value,
         memory.agent_id,
         memory.project_id,
-        memory.scope_label,
+        memory.scope_label,  # a label within which duplicates are detected
         text,
         memory.normalized_content,
         memory.content_hash,
         memory.hash_version,
         memory.type,
         memory.tags,
-        memory.who,
+        memory.who,  # the speaker
         memory.importance,
         memory.pinned,
         memory.visibility.value,
@@ -172,7 +172,7 @@ def _columns(new: NewMemory, model: str) -> tuple[Any, ...]:
         memory.source_id,
         memory.idempotency_key,
         memory.expires_at,
-        memory.announced_at,
+        memory.announced_at,  # the time of its first diff for peers
         memory.created_at,
         memory.updated_at,
         memory.updated_by,
@@ -200,7 +200,7 @@ def _columns(new: NewMemory, model: str) -> tuple[Any, ...]:
         new.request_digest,
         memory.original,
         memory.metadata,
-        memory.sequence,
+        memory.sequence,  # the conversation or file that it is a part of
         memory.position,
         new.source_digest,
         lexemes(text),

@@ -138,7 +138,7 @@ async def mark_restored(tx: Tx, *, catch_up: bool) -> None:
 
     With `catch_up`, the node serves only after it has the deletions of its peers.
     """
-    await tx.fetchval(SQL.skip_numbers, gap=GAP)
+    await tx.fetchval(SQL.skip_numbers, gap=GAP)  # no sequence number of a deletion is reused
     if catch_up:
         await put(tx, RESTORED, b"1")
     else:

@@ -24,10 +24,10 @@ class OutboxTopic(StrEnum):
     """The kinds of frame, in order of priority."""
 
     FENCE = "gossip.fence"
-    NOTICE = "erasure.notice"
+    NOTICE = "erasure.notice"  # signed request that the peer erase its copies
     TOMBSTONE = "gossip.tombstone"
     REVISION = "gossip.revision"
-    DOCUMENT = "erasure.document"
+    DOCUMENT = "erasure.document"  # any other signed document of an erasure, such as a receipt
     HEAD = "ledger.head"
 
 

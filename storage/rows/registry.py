@@ -23,7 +23,7 @@ async def put_agent(tx: Tx, agent: AgentProfile) -> None:
         name=agent.name,
         description=agent.description,
         read_policy=agent.read_policy.value,
-        policy_group=agent.policy_group,
+        policy_group=agent.policy_group,  # whose memories it reads under the policy `group`
         project_id=agent.project_id,
     )
 
@@ -86,7 +86,7 @@ async def put_card(tx: Tx, card: Card) -> bool:
         home_node=card.home_node,
         public_key=card.public_key,
         hlc=card.hlc,
-        wire=card.wire,
+        wire=card.wire,  # the signed bytes
         name=card.name,
     )
     return stored is not None

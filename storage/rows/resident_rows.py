@@ -28,7 +28,7 @@ class ResidentState(msgspec.Struct, frozen=True):
 
     has_row: bool
     deleted: bool  # soft-deleted
-    tombstoned: bool  # forgotten
+    tombstoned: bool  # deleted for good
     fenced: bool  # its agent or project was erased
 
 
@@ -36,6 +36,7 @@ async def stamp(tx: Tx, hlc: Hlc) -> SnapshotStamp:
     """The state of the database that a snapshot contains; `hlc` is the clock's newest timestamp."""
     row = await tx.fetchrow(SQL.stamp)
     assert row is not None  # a row of sub-queries
+    # `recv_seq` numbers the newest deletion record, `ledger_seq` the newest erasure log entry.
     return SnapshotStamp(row["system"], row["xid"], row["recv_seq"], row["ledger_seq"], hlc)
 
 

@@ -67,13 +67,13 @@ class ScopeRow(msgspec.Struct, frozen=True):
 
 
 class Move(msgspec.Struct, frozen=True):
-    """An agent that moved to the node `home`, whose announcements of it are newer than `hlc`."""
+    """An agent that moved to the node `home`, whose gossip about it is newer than `hlc`."""
 
     agent_id: AgentId
     handle: Handle
     name_handle: Handle | None
     home: NodeId
-    hlc: Hlc
+    hlc: Hlc  # hybrid logical clock timestamp
 
 
 class Epochs(msgspec.Struct, frozen=True):
@@ -314,7 +314,7 @@ async def erased_agents(tx: Tx) -> set[Handle]:
 async def change_mesh(tx: Tx, handle_key: bytes) -> bool:
     """Replace the handles of all scopes by those under another mesh's key.
 
-    False, and nothing changes, when a scope was erased here: its documents contain the old handle.
+    False, and nothing changes, when a scope was erased here: its certificate has the old handle.
     """
     rows = [ScopeRow(**dict(row)) for row in await tx.fetch(SQL.all_scopes)]
     if any(row.closed_epoch > 0 or row.ext_id is None for row in rows):
@@ -420,7 +420,7 @@ async def count_by_memory(
 
 
 async def count_references(tx: Tx, ids: Sequence[MemoryId]) -> tuple[int, int]:
-    """The deliveries of these memories to agents, and the logged recalls that found one of them."""
+    """The deliveries of these memories to agents, and the logged searches that found any."""
     ((delivered, found),) = await tx.fetch(SQL.count_references, ids=list(ids))
     return delivered, found
 

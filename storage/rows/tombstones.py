@@ -65,7 +65,7 @@ class Fence(msgspec.Struct, frozen=True):
     wire: bytes
     hlc: Hlc
     projects: Sequence[ProjectId]  # the projects whose members receive it
-    home: NodeId | None = None  # the agent's home, or the selecting node; None for a project
+    home: NodeId | None = None  # the agent's home, or the node that chose the set; project: None
 
 
 async def lock(tx: Tx) -> None:
@@ -152,7 +152,7 @@ async def count_evidence(
     project: ProjectId | None,
     selected: Sequence[MemoryId],
 ) -> tuple[int, int]:
-    """(tombstones, holder and delivery rows of peers) that remain after an erasure."""
+    """(tombstones, records of copies held by or sent to peers) that remain after an erasure."""
     row = await tx.fetchrow(
         SQL.count_evidence,
         erasure_id=erasure_id,
@@ -164,7 +164,7 @@ async def count_evidence(
 
 
 async def newer(tx: Tx, project_id: ProjectId, home: NodeId, hlc: Hlc) -> bool:
-    """Whether a memory that `home` had written and announced was deleted after a timestamp."""
+    """Whether a memory that `home` wrote and shared with peers was deleted after a timestamp."""
     return bool(await tx.fetchval(SQL.newer, project_id=project_id, home=home, hlc=hlc))
 
 

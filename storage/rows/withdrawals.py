@@ -25,7 +25,7 @@ class Withdrawal:
     project_id: ProjectId
     agent_epoch: int  # an epoch is a generation of an agent or project, ended by an erasure
     project_epoch: int
-    hlc: Hlc
+    hlc: Hlc  # timestamp of the hybrid logical clock
     wire: bytes
 
 

@@ -16,12 +16,12 @@ from storage.words.segment import Segment
 
 WORD_COLUMNS: Final[dict[str, np.dtype[Any]]] = {
     "word_sizes": np.dtype("<i8"),
-    "word_keys": np.dtype("<i8"),
+    "word_keys": np.dtype("<i8"),  # hashes of the terms
     "word_offsets": np.dtype("<i8"),
     "word_documents": np.dtype("<i4"),
     "word_impacts": np.dtype("u1"),  # quantised BM25 weights
     "word_labels": np.dtype("<i8"),  # the documents' ids in the hot graph
-    "word_ids": np.dtype("<u8"),
+    "word_ids": np.dtype("<u8"),  # their memory ids, two halves each
 }
 """`word_sizes` has the numbers of terms, postings and documents of each segment; each other column
 is the concatenation of one array of all segments."""

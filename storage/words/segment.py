@@ -76,7 +76,7 @@ def impacts(
 
     `average` is the mean document length.
     """
-    frequencies = weights / np.float32(EXACT_WEIGHT)
+    frequencies = weights / np.float32(EXACT_WEIGHT)  # the weight of one unstemmed occurrence
     lengths = K1 * (1 - B + B * words / max(average, 1.0))
     made = frequencies * (K1 + 1) / (frequencies + lengths) * SCALE
     return np.maximum(np.rint(made), 1).astype(np.uint8)

@@ -98,6 +98,7 @@ _SCRIPTS: Final = (
 )
 """First and last character of a script, and the language whose stemmer is used for it."""
 
+# The stop words of each language, as a set.
 _MARKS: Final = [(name, frozenset(words.split())) for name, words in _FREQUENT.items()]
 _STEMMERS: Final = {
     name: Stemmer.Stemmer(name, 0)  # without a cache, which would keep words of erased texts

@@ -306,7 +306,7 @@ class WordIndex:
         done: set[IndexPart] = set()
         erased = 0
         while True:
-            pause()
+            pause()  # a background thread gives way to searches
             with self._lock:
                 part = next((one for one in (*self._parts, self._buffer) if one not in done), None)
                 if part is None:

@@ -1,6 +1,7 @@
 """Commands for one claim (fact) in the knowledge graph: inspect values, restore earlier ones.
 
-A claim is addressed by its entity, aspect (topic), group and key.
+A claim is addressed by its entity, aspect (topic), group (subtopic) and key. Its kind is
+`attribute`, or `constraint` for a rule to follow.
 """
 
 from __future__ import annotations
@@ -78,6 +79,7 @@ def undo(
         raise Failure("the claim has no value before the current one")
     change = {"operation": "restore_claim_version", "payload": {"attribute": former[0]}}
     answer = node.post("/api/ontology/operations/apply", change | {"agent_id": agent})
+    # Every change is recorded as a proposal, also one that is applied at once.
     print_json(answer) if as_json else print_change(answer["proposal"])
 
 
@@ -98,7 +100,7 @@ def explain(
         print_json(found)
         return
     rows = [(*value_line(one)[1:], one_line(_reasons(one))) for one in found["versions"]]
-    for one in found["assertions"]:
+    for one in found["assertions"]:  # who said what about the claim
         said = f"{one['speaker'] or 'somebody'} {one['predicate']}: {one['content'] or '-'}"
         rows.append(("said", age(one["assertedAt"]), one["id"], one_line(said), "-"))
     table((*HEADS[1:], "evidence"), rows)

@@ -1,6 +1,7 @@
 """`mnemesh knowledge`: read the knowledge graph.
 
 An entity has aspects (topics), which hold groups of claims (facts); links connect entities.
+A claim's values are called attributes, or constraints if they are rules to follow.
 """
 
 from __future__ import annotations
@@ -100,7 +101,7 @@ def entity_facts(node: Node, entity: str, agent: str | None, as_json: bool) -> N
     place = quote(one["id"], safe="")
     aliases = node.get(f"/api/ontology/entities/{place}/aliases", agent_id=agent)["items"]
     links = node.get(f"/api/knowledge/entities/{place}/dependencies", agent_id=agent)["items"]
-    task = one.get("task") or {}
+    task = one.get("task") or {}  # only for an entity that is a task
     print_pairs(
         (
             ("name", one["name"]),

@@ -15,7 +15,7 @@ from node.cli.progress import shown_progress
 def check_import(items: Items, target: Mapping[str, Any], node: Node | None) -> Summary:
     """The summary that an import would produce; without a node, only the files are checked."""
     summary = Summary()
-    usage: list[Any] = []
+    usage: list[Any] = []  # quota that the preceding batches would use
     seen: set[str] = set()
     with shown_progress("checking") as advance:
         found = list[ImportItem]()

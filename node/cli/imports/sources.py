@@ -152,6 +152,7 @@ def _entries(
         assert isinstance(each, Piece)
         body = _body(each, extras)
         if not {"id", "source_id", "idempotency_key"} & body.keys():
+            # A memory's sequence is the conversation or file that it is a part of.
             sequence = each.conversation or origin
             if sequence.startswith("#"):
                 sequence = f"{origin}{sequence}"
@@ -199,7 +200,7 @@ def label(text: str) -> str:
 
 def _digest(piece: Piece) -> str:
     text = piece.text
-    if piece.fields.get("type") == "turn":
+    if piece.fields.get("type") == "turn":  # a message of a conversation; `who` is its author
         about = [str(piece.fields.get(name) or "") for name in ("who", "created_at")]
         text = "\n".join([*about, text])
     return hashlib.sha256(normalize("NFC", text).encode()).hexdigest()[:16]

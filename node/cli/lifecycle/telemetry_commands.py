@@ -1,4 +1,4 @@
-"""`mnemesh telemetry`: the node's local measurements."""
+"""`mnemesh telemetry`: the node's local measurements and logged recalls (memory searches)."""
 
 from __future__ import annotations
 

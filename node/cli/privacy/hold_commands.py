@@ -49,6 +49,7 @@ def hold_options(command: F) -> F:
     return command
 
 
+# A forget deletes single memories; an erasure deletes at every node and signs a certificate.
 @click.group(cls=CommandGroup)
 def hold() -> None:
     """Keep records from every deletion, for a lawsuit or another duty, until you release them.

@@ -29,7 +29,7 @@ NODE_ID_DIGITS: Final = 32
 
 
 def cosign_file(file: Path, trust: Path, folder: Path, log: Path | None) -> tuple[TreeHead, str]:
-    """Add the witness's signature to the head in `file`, and its public key to `trust`.
+    """Add the witness's signature to the head in `file`, and its public key to the file `trust`.
 
     Returns the head and the id of the key. Idempotent. Raises Failure.
     """
@@ -69,7 +69,7 @@ def _check_signature(head: TreeHead, trust: Trust) -> None:
     if key is None or key.role is not KeyRole.LEDGER or head.signature_by(key.public) is None:
         raise Failure("the head is not signed by a trusted key of its ledger", REFUSED)
     # A stolen key can backdate the head, so a revoked key is checked at its revocation time.
-    if objection := key.objection(key.revoked_at or head.at):
+    if objection := key.objection(key.revoked_at or head.at):  # why the key is not valid then
         raise Failure(objection, REFUSED)
 
 
@@ -81,7 +81,7 @@ def _keep(head: TreeHead, folder: Path, log: Path | None) -> None:
         evidence = folder / f"{head.log}.fork-{head.root.hex()}.json"
         write_file(evidence, head.signed.to_bytes())
         raise Failure(f"the ledger has forked: {evidence} contradicts {place}", INCONSISTENT)
-    if head.size < kept.size:  # evidence under an older head could omit later documents
+    if head.size < kept.size:  # erasure proofs under an older head could omit later documents
         raise Failure(f"a head of size {kept.size} was signed before; get new evidence", REFUSED)
     write_file(place, head.signed.to_bytes())
 

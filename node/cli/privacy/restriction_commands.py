@@ -1,4 +1,7 @@
-"""`mnemesh restriction`: memories that are kept but hidden from all agents."""
+"""`mnemesh restriction`: memories that are kept but hidden from all agents.
+
+The knowledge graph's claims (facts) and links that derive from them are hidden, too.
+"""
 
 from __future__ import annotations
 

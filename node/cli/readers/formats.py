@@ -30,7 +30,7 @@ class FileFormat:
         except RecursionError:
             yield Fault("", "is nested too deeply")
         except UnicodeDecodeError:
-            yield Fault("", file.damage)
+            yield Fault("", file.damage)  # the message for a wrong encoding
         except ValueError as error:  # of a parser, such as for 5,000 digits
             yield Fault("", f"cannot be parsed: {error}")
 

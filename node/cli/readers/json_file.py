@@ -19,7 +19,7 @@ EXPORTS: Final = (
     grok.READER,
     telegram.READER,
     slack.READER,
-    meta.READER,
+    meta.READER,  # Messenger and Instagram
     message_list.READER,
     message_list.RECORD_READER,
 )

@@ -92,6 +92,7 @@ def _block(line: int, lines: list[str], tokens: Sequence[Token]) -> Block:
         last = block.lines[-1].strip()
         is_closed = len(block.lines) > 1 and last.startswith(mark) and set(last) == {mark[0]}
         inner = block.lines if is_closed else [*block.lines, mark]
+        # `head` and `foot`: numbers of first and last lines that each part repeats after a split.
         return replace(block, lines=inner, head=1, foot=1)
     if kind is Kind.LIST:
         first = line_of(tokens[0])

@@ -41,7 +41,7 @@ IMPORTED: Final = frozenset(
         "created_at",
         "vector",
         "metadata",
-        "sequence",
+        "sequence",  # the conversation or file that the memory is a part of
         "position",
     }
 )
@@ -55,7 +55,7 @@ EXPORTED: Final = IMPORTED | {
     "source_visibility",
 }
 """Fields of a line of `mnemesh export` that are imported: the node compares them with what it has
-erased and forgotten, and with later versions of the source."""
+deleted for good, and with later versions of the source."""
 
 
 _READ: Final = frozenset((*EXPORTED, *TEXT, *SPEAKER, *TIME, *ID))
@@ -124,7 +124,7 @@ def read_record(body: Any, at: str, *, is_local: bool = False) -> Piece | Fault:
             fields["created_at"] = time_of(first_of(body, TIME), is_local=is_local)
         except ValueError as error:
             return Fault(at, str(error))
-        fields.setdefault("type", "turn")
+        fields.setdefault("type", "turn")  # of a conversation
     else:
         unused |= body.keys() & {*SPEAKER, *TIME} - IMPORTED
         wanted: tuple[tuple[str, Sequence[str], Callable[[Any], str | None]], ...] = (

@@ -53,7 +53,7 @@ class MemoryDraft(Part, frozen=True):
 class GraphOperation(Part, frozen=True):
     """A knowledge graph operation that was submitted with a memory."""
 
-    raw_id: bytes  # of the proposal
+    raw_id: bytes  # of its entry in the log of graph operations (a proposal)
     operation: str  # such as `add_claim_value`
     status: str  # `pending`, `applied`, or the decision on an equal proposal for the same text
 
@@ -237,7 +237,7 @@ class Constraint(Part, frozen=True):
 
 
 class ItemKey(Part, frozen=True):
-    """The namespace and key of an item."""
+    """The namespace and key of an item, an entry of the key-value store."""
 
     namespace: ItemLabels  # without dots
     key: Annotated[str, Meta(min_length=1, max_length=256)]
@@ -290,7 +290,7 @@ class ItemRecord(Part, frozen=True):
 class HistoryEntry(Part, frozen=True):
     """One event of a memory's history. Texts are None after a forget or purge."""
 
-    event: str  # such as `created`, `modified` or `forgotten`
+    event: str  # such as `created`, `modified` or `forgotten` (deleted for good)
     at_ms: int
     changed_by: str  # agent, token or worker
     old_content: str | None = None

@@ -100,6 +100,7 @@ def _pending(request: SubjectRequest) -> Iterator[str]:
 
 
 def _erasures(found: RequestFile) -> Iterator[str]:
+    # `held` records are retained under a legal hold.
     held = {each.id: each.ground for erasure in found.erasures for each in erasure.held}
     if held:
         why = "; ".join(sorted({GROUNDS.get(ground or "", "[reason]") for ground in held.values()}))

@@ -34,7 +34,7 @@ def holds_view(exchange: Exchange[HoldListInput], found: HoldPage) -> dict[str, 
 
 
 def _view(services: Services, hold: Hold) -> dict[str, Any]:
-    name = None
+    name = None  # of the covered agent or project, whose id is `ext_id`
     if hold.covers == ScopeKind.AGENT and hold.ext_id is not None:
         name = services.agents.label(hold.ext_id)
     elif hold.covers == ScopeKind.PROJECT:

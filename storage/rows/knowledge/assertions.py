@@ -33,7 +33,7 @@ class Assertion(msgspec.Struct, frozen=True):
     """`active`, `superseded` or `archived`."""
     superseded_by: MemoryId | None
     proposal_id: bytes
-    """The operation that made the assertion and has its evidence."""
+    """The logged knowledge graph operation (proposal) that made it and has its evidence."""
     asserted_at: datetime
     updated_at: datetime
 

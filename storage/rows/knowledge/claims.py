@@ -29,9 +29,9 @@ class Slot(msgspec.Struct, frozen=True):
 
     aspect_id: bytes
     kind: str
-    """`attribute` or `constraint`."""
-    group_key: str
-    claim_key: str
+    """`attribute` (a fact) or `constraint` (a rule to follow)."""
+    group_key: str  # a subtopic within the aspect
+    claim_key: str  # the name of the statement within its group
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,7 +3,7 @@
 They are deleted with their source, and so are entities that have no other data left.
 
 A claim is a stored statement about an entity, an assertion one with its speaker. An aspect groups
-the claims about an entity by topic.
+the claims about an entity by topic. A mention records that a memory names an entity.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ async def purging(tx: Tx, ids: Sequence[MemoryId]) -> AsyncIterator[list[MemoryI
     """Delete the graph data of the memories that the body purges; yields the derived memories.
 
     Derived memories that the body does not delete are removed from the graph but stay as memories,
-    since only the node that hosts their agent can forget them. Rows under a legal hold are
+    since only the node that hosts their agent can delete them. Rows under a legal hold are
     unchanged.
     """
     if not await lock_graphs(tx, ids):

@@ -34,7 +34,7 @@ class DrawnEntity(NamedTuple):
     """Number of texts that mention it."""
     pinned_at: datetime | None
     proposal_id: bytes
-    """Its entry in the log of graph operations."""
+    """Its entry (proposal) in the log of graph operations."""
 
 
 class DrawnAspect(NamedTuple):
@@ -53,13 +53,13 @@ class DrawnClaim(NamedTuple):
     id: MemoryId
     aspect_id: bytes
     kind: str
-    group_key: str
-    claim_key: str
+    group_key: str  # names a subtopic of the aspect
+    claim_key: str  # names the statement within that group
     content: str
     importance: float
     version: int
     version_root_id: MemoryId
-    previous_attribute_id: MemoryId | None
+    previous_attribute_id: MemoryId | None  # the previous version of the claim
     proposal_id: bytes
     source_kind: str | None
     source_path: str | None

@@ -74,7 +74,7 @@ class WalkedClaim(msgspec.Struct, frozen=True):
     """None for a text."""
     importance: float
     path: str
-    """Entity, aspect, group and key of a claim; empty for a text."""
+    """Entity, aspect, group (subtopic) and key (name) of a claim; empty for a text."""
 
 
 async def walk(tx: Tx, reader: Reader, start: WalkStart) -> tuple[list[Visited], list[WalkedClaim]]:

@@ -51,7 +51,7 @@ async def owners(tx: Tx) -> set[AgentId]:
 async def lock(tx: Tx, reader: Reader, epochs: Epochs) -> OpenGraphs:
     """The graphs of an agent, locked until the commit, so that its writers are serialised.
 
-    `epochs` are those of `Scopes.epochs_for_write`. Inserts the graph of its project if missing.
+    `epochs` are the current ones of the agent and its project. Inserts their graph if missing.
     """
     current = {
         "agent_id": reader.agent_id,

@@ -37,15 +37,15 @@ class EntitySummary(msgspec.Struct, frozen=True):
     mentions: int
     """Number of texts that mention it."""
     task: Task | None
-    """Set for a task."""
+    """Set for an entity that is a task (a work item)."""
 
 
 class SlotSummary(msgspec.Struct, frozen=True):
     """A slot, one group and claim key of an aspect, with the counts of its values."""
 
     aspect_id: bytes
-    group_key: str
-    claim_key: str
+    group_key: str  # names a subtopic of the aspect
+    claim_key: str  # names the statement within that group
     attributes: int
     constraints: int
     superseded: int

@@ -36,10 +36,12 @@ class Proposal:
     rationale: str
     evidence: Sequence[Any]
     risk: str | None
+    """Of applying the operation, such as `low` or `review_required`."""
     source_kind: str | None
     source_id: str | None
     source_path: str | None
     source_root: str | None
+    """Like the other `source_*` fields, the caller's text on where the operation comes from."""
     created_by: str
     settled_by: str | None
     """Who applied or rejected it."""

@@ -106,7 +106,7 @@ async def cancel(tx: Tx, task_id: str, now: datetime) -> bool:
 
 
 async def note_delivery(tx: Tx, task_id: str, after: int, now: datetime) -> bool:
-    """Record the last delivered memory that a subscription read; False when the task has ended."""
+    """Record how far a subscription read its agent's feed of memories; False if it has ended."""
     return bool(await tx.execute(SQL.note_delivery, task_id=task_id, after=after, now=now))
 
 

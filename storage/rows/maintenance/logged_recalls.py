@@ -19,7 +19,7 @@ MOST: Final = 100_000
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LoggedRecall:
-    """A question, and the hits with their scores, best first."""
+    """A query, and the hits with their scores, best first."""
 
     agent_id: AgentId
     project_id: ProjectId | None
@@ -69,7 +69,7 @@ async def page(
 async def owners(
     tx: Tx, ids: Sequence[MemoryId]
 ) -> dict[MemoryId, tuple[AgentId, ProjectId | None]]:
-    """The agent and the project of those of `ids` that are logged questions."""
+    """The agent and the project of each logged query whose `question_id` is in `ids`."""
     rows = await tx.fetch(SQL.owners, ids=list(ids))
     return {row["question_id"]: (row["agent_id"], row["project_id"]) for row in rows}
 

@@ -93,6 +93,7 @@ async def swap(tx: Tx, old_model: str, new_model: str) -> bool:
     """Delete the old vectors and all clusters; False, without effect, if a vector is missing."""
     if (await remaining(tx, old_model, new_model)).rows:
         return False
+    # Clusters group memories by their old vectors; summaries are made from them.
     await tx.execute(SQL.delete_summaries)
     await tx.execute(SQL.delete_clusters)
     await tx.execute(SQL.delete_model, model=old_model)

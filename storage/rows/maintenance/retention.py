@@ -101,32 +101,33 @@ async def drop_deleted(
         gone = await tombstones.purge(tx, due, now)
     if gone:
         await tx.execute(SQL.delete_holders_without_tombstone, ids=gone)
-        await tx.execute(SQL.allow_purging)
+        await tx.execute(SQL.allow_purging)  # permits deletes in append-only tables
         await tx.execute(SQL.delete_deliveries_without_tombstone, ids=gone)
     return gone
 
 
 async def drop_history(tx: Tx, before: datetime, limit: int) -> int:
-    """Delete old events; returns their number."""
+    """Delete old history events of memories; returns their number."""
     return await tx.execute(SQL.delete_history, before=before, limit=limit)
 
 
 async def drop_graph_history(tx: Tx, before: datetime, limit: int) -> int:
-    """Delete old finished graph operations and old link history; returns the number of rows."""
+    """Delete old finished knowledge graph operations and link history; returns the row count."""
     await tx.execute(SQL.allow_purging)
     count = await tx.execute(SQL.delete_operations, before=before, limit=limit)
     return count + await tx.execute(SQL.delete_link_events, before=before, limit=limit)
 
 
 async def drop_erasure_names(tx: Tx, before: datetime, limit: int) -> int:
-    """Delete expired names from the list of erasures; returns their number."""
+    """Delete the expired names of erased agents and projects; returns their number."""
     return await tx.execute(SQL.delete_erasure_names, before=before, limit=limit)
 
 
 async def drop_leaves(tx: Tx, keyed: Sequence[str], before: datetime, limit: int) -> list[str]:
     """Delete Merkle leaves and encrypted names of old completed erasures; returns their ids.
 
-    `keyed` are the erasures with a leaf key, which the caller destroys after the commit.
+    A leaf is the keyed hash of an erased record. `keyed` are the erasures that still have that key,
+    which the caller destroys after the commit.
     """
     await holds.block_holds(tx)
     rows = await tx.fetch(SQL.delete_leaves, keyed=list(keyed), before=before, limit=limit)
@@ -189,7 +190,7 @@ async def collect_tombstones(
     rows = await tx.fetch(SQL.collect_tombstones, node_id=node_id, before=before, limit=limit)
     gone = [row["memory_id"] for row in rows]
     if gone:
-        await tx.execute(SQL.delete_selected, ids=gone)
+        await tx.execute(SQL.delete_selected, ids=gone)  # their selection for an erasure
         await tx.execute(SQL.delete_holders, ids=gone)
         await tx.execute(SQL.allow_purging)
         await tx.execute(SQL.delete_deliveries, ids=gone)

@@ -33,7 +33,7 @@ async def announced_vectors(
     now: datetime,
     limit: int,
 ) -> list[NDArray[np.float32]]:
-    """As `agent_vectors`, only of memories shared in the project."""
+    """As `agent_vectors`, only of memories announced (gossiped) to the project's members."""
     rows = await tx.fetch(
         SQL.announced_vectors,
         agent_id=agent_id,

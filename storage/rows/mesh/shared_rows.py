@@ -36,7 +36,7 @@ class DescribedMemory(NamedTuple):
 
 
 class SharedMemory(NamedTuple):
-    """A memory announced to peers, with its vector of shape (dim,)."""
+    """A memory shared with peers, with its vector of shape (dim,)."""
 
     memory: Memory
     vector: NDArray[np.float32]
@@ -58,7 +58,7 @@ class RemoteVersion(NamedTuple):
 async def described(
     tx: Tx, project_id: ProjectId, node_id: NodeId, model: str, now: datetime
 ) -> list[DescribedMemory]:
-    """The newest 20,000 memories that this node has announced in a project."""
+    """The newest 20,000 memories that this node has shared with the members of a project."""
     rows = await tx.fetch(
         SQL.described,
         project_id=project_id,
@@ -95,7 +95,7 @@ async def for_reply(
 async def outdated(
     tx: Tx, remote_versions: Sequence[RemoteVersion], project_id: ProjectId, project_handle: Handle
 ) -> set[MemoryId]:
-    """Those memories that were forgotten, erased, unshared or replaced by a newer version."""
+    """Those memories that were deleted, erased, unshared or replaced by a newer version."""
     if not remote_versions:
         return set()
     columns = [list(column) for column in zip(*remote_versions, strict=True)]

@@ -122,6 +122,8 @@ async def update_link(change: OntologyChange, given: UpdateLink) -> dict[str, An
         strength=link.strength if given.strength is None else given.strength,
         confidence=link.confidence if given.confidence is None else given.confidence,
     )
+    if given.reason and change.source is not None:  # the reason may quote the source
+        changed = replace(changed, memory_id=change.source.id)
     await entity_links.update(change.tx, change.stamped(changed))
     return {"dependencyId": id_text(link.id), "updated": True}
 
@@ -129,12 +131,8 @@ async def update_link(change: OntologyChange, given: UpdateLink) -> dict[str, An
 async def archive_link(change: OntologyChange, given: ArchiveLink) -> dict[str, Any]:
     """Hide a link; create_link brings it back."""
     link = await _link(change, given.link)
-    archived = replace(
-        link,
-        archived_at=change.now,
-        archived_by=change.actor,
-        archive_reason=given.reason or change.rationale or None,
-    )
+    # The reason is kept only in the log, since it may quote a text that is forgotten later.
+    archived = replace(link, archived_at=change.now, archived_by=change.actor)
     await entity_links.update(change.tx, change.stamped(archived))
     return {"dependencyId": id_text(link.id), "archived": True}
 

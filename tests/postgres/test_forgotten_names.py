@@ -9,7 +9,7 @@ from erasure.tombstone import purge_with_derived
 from node.knowledge.make_changes import ChangeRequest, apply_all
 from node.memory.forget import forget, soft_delete
 from storage.identity import clock
-from storage.model import AgentProfile, Memory, id_text, parse_id
+from storage.model import AgentProfile, Memory, MemoryId, id_text, parse_id
 from storage.postgres.pool import Tx
 from storage.rows import scopes, tombstones
 from storage.rows.knowledge import derived_memories
@@ -92,6 +92,39 @@ async def test_an_aspect_and_a_link_leave_no_log_while_their_entities_stay(
     await (forget(world.context, ann, [memory]) if way == "forget" else erase(world, *cells))
     assert await tables_with(world, "illness|damp|she moved") == []
     assert await world.value("SELECT count(*) FROM ontology_proposals") == 4
+
+
+async def derive(world: World, agent: AgentProfile, operation: str, **payload: str) -> MemoryId:
+    """Apply an operation whose source is a new text; returns the id of that text."""
+    text = await world.store(agent, f"a note on {operation}")
+    asked = ChangeRequest(
+        operation=operation, payload=payload, source_kind="memory", source_id=id_text(text.id)
+    )
+    await apply_all(world.context, agent, [asked])
+    return text.id
+
+
+@pytest.mark.parametrize("operation", ["update_link", "archive_link"])
+async def test_the_reason_for_a_change_of_a_link_goes_with_its_text(
+    world: World, operation: str
+) -> None:
+    ann = await world.agent("ann")
+    link = await change(world, ann, "create_link", **LINK)
+    text = await derive(world, ann, operation, link=link["dependencyId"], reason="too damp")
+    await forget(world.context, ann, [text])
+    assert await tables_with(world, "damp") == []
+
+
+@pytest.mark.parametrize("way", ["forget", "erase"])
+async def test_a_link_that_was_stated_again_keeps_no_reason_of_a_deleted_text(
+    world: World, way: str
+) -> None:
+    ann = await world.agent("ann")
+    text = await derive(world, ann, "create_link", **LINK)
+    await change(world, ann, "create_link", **LINK | {"reason": "she works there"})
+    await (forget(world.context, ann, [text]) if way == "forget" else erase(world, text))
+    assert await tables_with(world, "she moved") == []
+    assert await world.value("SELECT reason FROM entity_dependencies") == "she works there"
 
 
 async def test_the_reason_of_a_rejection_goes_with_the_text(edge: Edge) -> None:

@@ -27,7 +27,7 @@ class OrphanCandidates(msgspec.Struct, frozen=True):
 
     entities: frozenset[bytes]
     aspects: frozenset[bytes] = frozenset()
-    links: frozenset[bytes] = frozenset()  # derived from the memories; the caller deletes them
+    links: frozenset[bytes] = frozenset()  # stated by the memories, last or earlier
 
 
 async def derive(tx: Tx, graph: int, made: Sequence[tuple[MemoryId, MemoryId]]) -> None:
@@ -107,7 +107,7 @@ async def unlink(
 async def _candidates(tx: Tx, ids: Sequence[MemoryId]) -> OrphanCandidates:
     rows = await tx.fetch(SQL.traces, ids=list(ids))
     return OrphanCandidates(
-        frozenset(row["entity_id"] for row in rows),
+        frozenset(row["entity_id"] for row in rows) - {None},
         frozenset(row["aspect_id"] for row in rows) - {None},
         frozenset(row["link_id"] for row in rows) - {None},
     )

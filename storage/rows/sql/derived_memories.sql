@@ -26,7 +26,8 @@ ORDER BY graph_id FOR UPDATE;
 
 -- name: traces
 -- What these memories refer to: the entities that they mention, the aspects and entities of claims
--- and assertions, and the links derived from them with both endpoints.
+-- and assertions, and the links derived from them with both endpoints. Also, without endpoints, the
+-- links that were changed by operations derived from them.
 SELECT entity_id::bytea, NULL::bytea AS aspect_id, NULL::bytea AS link_id FROM memory_entity_mentions
 WHERE memory_id = ANY (:ids::bytea[])
 UNION
@@ -36,7 +37,11 @@ UNION
 SELECT entity_id, NULL, NULL FROM epistemic_assertions WHERE id = ANY (:ids::bytea[])
 UNION
 SELECT unnest(ARRAY[source_entity_id::bytea, target_entity_id::bytea]), NULL, id FROM entity_dependencies
-WHERE memory_id = ANY (:ids::bytea[]);
+WHERE memory_id = ANY (:ids::bytea[])
+UNION
+SELECT NULL, NULL, id FROM entity_dependencies
+WHERE id = ANY (ARRAY(SELECT uuid_send(unnest(result_ids(result))) FROM ontology_proposals
+                      WHERE memory_ids && (SELECT :ids::bytea[])));
 
 -- name: mention_traces
 -- Add mentions of the entities of these memories' claims, assertions and links, before those are
@@ -52,9 +57,14 @@ SELECT t.id, e.id, e.graph_id FROM (
 ON CONFLICT DO NOTHING;
 
 -- name: drop_links
--- Delete the links derived from these memories, with their history.
+-- Delete the links derived from these memories, with their history. A link that was stated again by
+-- another source stays, but loses its history, which has the earlier reasons.
 WITH links AS (DELETE FROM entity_dependencies WHERE memory_id = ANY (:ids::bytea[]) RETURNING id)
-DELETE FROM entity_dependency_history h USING links l WHERE h.dependency_id = l.id;
+DELETE FROM entity_dependency_history
+WHERE dependency_id = ANY (ARRAY(
+    SELECT id::bytea FROM links
+    UNION ALL
+    SELECT uuid_send(unnest(result_ids(result))) FROM ontology_proposals WHERE memory_ids && (SELECT :ids::bytea[])));
 
 -- name: detach
 -- Remove claims and assertions from the graph; their memories stay.

@@ -38,12 +38,12 @@ ORDER BY id;
 UPDATE entity_dependencies d
 SET source_entity_id = r.source, target_entity_id = r.target, dependency_type = r.type, strength = r.strength,
     confidence = r.confidence, reason = r.reason, archived_at = r.archived_at, archived_by = r.archived_by,
-    archive_reason = r.archive_reason, proposal_id = r.proposal_id, updated_at = r.updated_at
+    archive_reason = r.archive_reason, memory_id = r.memory_id, proposal_id = r.proposal_id, updated_at = r.updated_at
 FROM unnest(:id::bytea[], :source_entity_id::bytea[], :target_entity_id::bytea[], :dependency_type::text[],
             :strength::real[], :confidence::real[], :reason::text[], :archived_at::timestamptz[], :archived_by::text[],
-            :archive_reason::text[], :proposal_id::bytea[], :updated_at::timestamptz[])
-    AS r (id, source, target, type, strength, confidence, reason, archived_at, archived_by, archive_reason, proposal_id,
-          updated_at)
+            :archive_reason::text[], :memory_id::bytea[], :proposal_id::bytea[], :updated_at::timestamptz[])
+    AS r (id, source, target, type, strength, confidence, reason, archived_at, archived_by, archive_reason, memory_id,
+          proposal_id, updated_at)
 WHERE d.id = r.id;
 
 -- name: link_exists

@@ -14,6 +14,9 @@ WITH made AS (
     SELECT 'ontology_proposals', id FROM ontology_proposals WHERE memory_ids && (SELECT :selected::bytea[])
     UNION ALL
     SELECT 'entity_dependencies', id FROM entity_dependencies WHERE memory_id = ANY (:selected::bytea[])
+    UNION ALL  -- links that were stated again by another source, whose history has the earlier reasons
+    SELECT 'entity_dependency_history', uuid_send(unnest(result_ids(result))) FROM ontology_proposals
+    WHERE memory_ids && (SELECT :selected::bytea[])
     UNION ALL  -- links that are removed by now, whose history others may have added to
     SELECT 'entity_dependencies', decode(unnest(rids), 'hex') FROM erasure_batches
     WHERE erasure_id = :erasure_id AND tier = 'pg.entity_dependencies'

@@ -171,6 +171,11 @@ async def supersede_claim_value(
     ]
     if not ended:
         raise InvalidInput("No active claim values matched supersession payload")
+    if given.kind == CONSTRAINT:
+        raise Conflict(
+            "Refusing to end active constraint claim without force: "
+            "use set_claim_value or archive_claim_value"
+        )
     replacement, created = None, False
     if given.new_value is not None:
         if any(_is_equal(each, given.new_value) for each in ended):

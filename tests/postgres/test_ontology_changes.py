@@ -330,6 +330,18 @@ async def test_a_constraint_is_replaced_by_force_alone(world: World) -> None:
     assert await values(world, ann, DATABASE) == ["delete at will"]
 
 
+async def test_a_constraint_is_not_ended_by_superseding_it(world: World) -> None:
+    ann = await world.agent("ann")
+    rule = {**DATABASE, "kind": "constraint"}
+    await change(world, ann, "set_claim_value", **rule, value="never delete")
+    other = await change(world, ann, "set_claim_value", **DATABASE, value="Postgres")
+    for successor in ({}, {"superseded_by": other["attributeId"]}):
+        with pytest.raises(Conflict, match="without force"):
+            await change(
+                world, ann, "supersede_claim_value", **rule, old_value="never delete", **successor
+            )
+
+
 async def test_names_find_entities_by_type_alias_and_id(world: World) -> None:
     ann, bob = await world.agent("ann"), await world.agent("bob")
     project = await change(world, ann, "create_entity", name="Mercury", entity_type="project")

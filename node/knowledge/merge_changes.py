@@ -157,14 +157,13 @@ async def undo_merge(change: OntologyChange, given: UndoMerge) -> dict[str, Any]
     if merge.operation != merge_entities.__name__ or merge.status != APPLIED or not merge.result:
         raise Conflict("the proposal is no applied merge")
     target = await change.entity(merge.result["targetEntityId"])
-    restored = []
-    for record in merge.result["mergedEntities"]:
-        await _restore(change, target, record)
-        restored.append(record["entityId"])
-    if not restored:
+    records = merge.result["mergedEntities"]
+    if not records:
         raise Conflict("the merge moved nothing")
+    for record in reversed(records):  # a later source may have joined the rows of an earlier one
+        await _restore(change, target, record)
     await change.save(target)
-    return {"restoredEntityIds": restored}
+    return {"restoredEntityIds": [each["entityId"] for each in records]}
 
 
 async def _restore(change: OntologyChange, target: Entity, record: Mapping[str, Any]) -> None:

@@ -493,6 +493,19 @@ async def test_a_merge_can_be_repeated_and_undone(world: World) -> None:
         await change(world, ann, "undo_merge", proposal_id=made.id.hex())
 
 
+async def test_an_undone_merge_parts_the_claims_of_sources_with_one_aspect(world: World) -> None:
+    ann = await world.agent("ann")
+    await change(world, ann, "create_entity", name="Harbour")
+    names = ["Pilot", "Tide"]
+    for name in names:
+        await change(world, ann, "set_claim_value", **DATABASE | {"entity": name}, value=name)
+    merge = asked("merge_entities", entity="Harbour", sources=names)
+    (done,) = await apply_all(world.context, ann, [merge])
+    await change(world, ann, "undo_merge", proposal_id=done.id.hex())
+    found = [await values(world, ann, DATABASE | {"entity": name}) for name in names]
+    assert found == [["Pilot"], ["Tide"]]
+
+
 async def test_assertions_keep_who_said_what_and_change_no_claim(world: World) -> None:
     ann = await world.agent("ann")
     claim = await change(world, ann, "set_claim_value", **DATABASE, value="Postgres")

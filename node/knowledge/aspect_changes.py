@@ -93,7 +93,7 @@ async def merge_aspects(change: OntologyChange, given: MergeAspects) -> dict[str
         await change.save_aspect(change.archived(aspect, f"Merged into aspect '{target.name}'"))
         merged.append({"aspect": aspect.name, "attributes": len(moved)})  # attributes: claims
     if given.new_name is not None:
-        target = _renamed([each for each in known if each.id not in chosen], target, given.new_name)
+        target = _renamed(known, target, given.new_name)
     await change.save_aspect(target)
     return {
         "entityId": id_text(entity.id),

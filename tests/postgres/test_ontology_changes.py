@@ -426,6 +426,15 @@ async def test_merged_aspects_keep_all_their_claims(world: World) -> None:
         await values(world, ann, DATABASE | {"aspect": "stack"})
 
 
+async def test_a_merged_aspect_cannot_take_the_name_of_a_source(world: World) -> None:
+    ann = await world.agent("ann")
+    for name in ("runtime", "stack"):
+        await change(world, ann, "set_claim_value", **DATABASE | {"aspect": name}, value=name)
+    merge = {"entity": "Mnemesh", "aspect": "runtime", "sources": ["stack"]}
+    with pytest.raises(Conflict, match='Aspect collides with "Stack"'):
+        await change(world, ann, "merge_aspects", **merge, new_name="Stack")
+
+
 async def test_an_aspect_is_renamed_and_archived_with_its_claims(world: World) -> None:
     ann = await world.agent("ann")
     rule = DATABASE | {"kind": "constraint", "value": "stays in the EU"}

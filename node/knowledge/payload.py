@@ -64,9 +64,10 @@ SPELLINGS: Final[Mapping[str, tuple[str, ...]]] = {
 """Field aliases with their candidate fields. An alias maps to the first candidate that the payload
 type has and that is not given under its own name."""
 
-_FIELD: Final = re.compile(r"`\$\.(\w+)")
-_NAMED: Final = re.compile(r"field `([^`]*)`")
-_LENGTH: Final = re.compile(r"of length <= (\d+)")
+# These are anchored, since the middle of a message may quote the value.
+_FIELD: Final = re.compile(r"`\$\.(\w+)(?:\[\d+\])*`$")
+_NAMED: Final = re.compile(r"^Object \w+ \w+ field `([^`]*)`")
+_LENGTH: Final = re.compile(r"^Expected `\w+` of length <= (\d+)")
 
 
 class Payload(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):

@@ -10,7 +10,9 @@ import pytest
 import trio
 
 from node.knowledge import navigation
+from node.knowledge.claim_changes import AddClaimValue
 from node.knowledge.make_changes import ChangeRequest, apply_all, try_all
+from node.knowledge.payload import parse_payload
 from node.memory.forget import forget, soft_delete
 from storage.errors import Conflict, InvalidInput, MnemeshError, NotFound
 from storage.model import AgentProfile, parse_id
@@ -286,6 +288,13 @@ async def test_a_refused_operation_names_its_field_and_stores_nothing(
         await apply_all(world.context, ann, [ChangeRequest(operation=operation, payload=payload)])
     assert await world.value("SELECT count(*) FROM ontology_proposals") == 2
     assert await world.value("SELECT count(*) FROM entities") == 1
+
+
+@pytest.mark.parametrize("value", ["`$.x`", "field `x`", "of length <= 5"])
+def test_a_value_is_not_read_as_a_part_of_its_error(value: str) -> None:
+    with pytest.raises(InvalidInput) as refused:
+        parse_payload(AddClaimValue, DATABASE | {"value": "Postgres", "kind": value})
+    assert str(refused.value) == "payload.kind is invalid; it takes attribute, constraint"
 
 
 async def test_a_batch_is_applied_whole_or_not_at_all(world: World) -> None:

@@ -7,7 +7,9 @@ Pure functions. Errors name the field and never contain its value, except where 
 from __future__ import annotations
 
 import re
+import unicodedata
 from collections.abc import Mapping
+from itertools import takewhile
 from types import MappingProxyType
 from typing import Final
 
@@ -130,6 +132,7 @@ _HEADING: Final = ("current ", "pending ", "primary ")
 _OTHERS: Final = re.compile(r"[^a-z0-9]+")
 _EDGES: Final = re.compile(r"^[^\w]+|(?<![^\w+#])[^\w+#]+$")
 """Punctuation around a word; `C++` and `C#` keep theirs."""
+_POSSESSIVE: Final = re.compile("['\u2019][sS]$")
 _QUOTES: Final = "\"'`\u2018\u2019\u201c\u201d\u00ab\u00bb"
 
 
@@ -200,8 +203,8 @@ def names_in(text: str, *, is_statement: bool = False) -> list[str]:
     part = text[:SEARCHED]
     if len(text) > SEARCHED:
         part = part.rpartition(" ")[0]
-    given = [_EDGES.sub("", word) for word in normal_label(part, "text").split()]
-    given = [word.removesuffix("'s") for word in given if word]
+    given = [_EDGES.sub(_kept, word) for word in normal_label(part, "text").split()]
+    given = [_POSSESSIVE.sub("", word) for word in given if word]
     words = [word.lower() for word in given]
     short = {word for word in given if is_statement and len(word) < SHORTEST and word.islower()}
     found = (
@@ -210,3 +213,11 @@ def names_in(text: str, *, is_statement: bool = False) -> list[str]:
         for start in range(len(words) - length + 1)
     )
     return [name for name in dict.fromkeys(found) if name not in short]
+
+
+def _kept(edge: re.Match[str]) -> str:
+    """The part of an edge that belongs to the word: combining marks, or the dot of `.NET`."""
+    if edge.start() > 0:
+        return "".join(takewhile(lambda each: unicodedata.category(each)[0] == "M", edge[0]))
+    has_dot = edge[0].endswith(".") and not edge[0].endswith("..")
+    return "." if has_dot and edge.end() < len(edge.string) else ""

@@ -308,3 +308,15 @@ async def test_a_claim_that_was_deleted_when_its_text_became_private_is_recovere
     assert await claim_readers(edge) == []
     await recover(context, ann, claim)
     assert await claim_readers(edge) == ["ann"]
+
+
+async def test_names_with_marks_dots_and_possessives_are_linked_to_old_and_new_texts(
+    world: World,
+) -> None:
+    ann = await world.agent("ann")
+    names = ["दिल्ली", "தமிழ்", ".NET", "Alice"]
+    text = "Alice\u2019s course (.NET) in दिल्ली, in தமிழ்"
+    await world.store(ann, f"{text} began")
+    await apply_all(world.context, ann, [asked("create_entity", name=name) for name in names])
+    await world.store(ann, f"{text} ended")
+    assert [await mentions(world, ann, name) for name in names] == [2, 2, 2, 2]

@@ -62,3 +62,17 @@ def test_a_name_that_cannot_be_stored_is_refused(name: str, complaint: str) -> N
 def test_punctuation_inside_a_word_is_searched_in_linear_time() -> None:
     word = "a" + "!" * 500_000 + "b"
     assert entity_names._EDGES.sub("", f"({word}).") == word
+
+
+@pytest.mark.parametrize(
+    "word, name",
+    [
+        ("दिल्ली,", "दिल्ली"),
+        ("(.NET).", ".net"),
+        ("...Alice", "alice"),
+        ("Alice\u2019s", "alice"),
+        ("Alice\u2764\ufe0f", "alice"),
+    ],
+)
+def test_a_word_loses_only_what_is_no_part_of_a_name(word: str, name: str) -> None:
+    assert entity_names.names_in(f"{word} .") == [name]

@@ -21,18 +21,21 @@ ON CONFLICT DO NOTHING;
 
 -- name: link_texts
 -- Link entities with new names to the memories of their graph that contain the name as a phrase.
+-- `gap` is the white space between words, with the punctuation and possessive around it. It is
+-- removed from the name too, which may begin with a dot or end with a combining mark.
 INSERT INTO memory_entity_mentions (memory_id, entity_id, graph_id)
 SELECT m.id, n.entity_id, g.graph_id
 FROM unnest(:entities::bytea[], :names::text[], :terms::text[]) AS n (entity_id, name, terms)
 JOIN graphs g ON g.graph_id = :graph
+CROSS JOIN (VALUES ('([''’]s)?[^\w+#]*\s[^\w]*')) AS p (gap)
 CROSS JOIN LATERAL (
     SELECT w.id FROM memories w
     WHERE w.words @@ n.terms::tsquery AND w.agent_id = g.agent_id AND w.project_id IS NOT DISTINCT FROM g.project_id
       AND w.agent_epoch = g.agent_epoch AND w.project_epoch = g.project_epoch AND w.deleted_at IS NULL
       AND w.source_type IS DISTINCT FROM 'store-item'
       AND position(n.name IN w.normalized_content) > 0
-      AND position(' ' || n.name || ' ' IN regexp_replace(' ' || left(w.normalized_content, :characters) || ' ',
-                                                          '(''s)?[^\w+#]*\s[^\w]*', ' ', 'g')) > 0
+      AND position(regexp_replace(' ' || n.name || ' ', p.gap, ' ', 'g')
+                   IN regexp_replace(' ' || left(w.normalized_content, :characters) || ' ', p.gap, ' ', 'g')) > 0
     LIMIT :most) m
 ON CONFLICT DO NOTHING;
 

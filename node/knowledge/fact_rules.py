@@ -21,7 +21,7 @@ SENTENCE: Final = range(12, 241)
 KEY_WORDS: Final = 6
 """Number of leading words of a sentence that form its claim key."""
 
-_WIKILINK: Final = re.compile(r"\[\[([^\[\]|#\n]{1,256})")
+_WIKILINK: Final = re.compile(r"\[\[([^\[\]|#\n]{1,256})(?:[|#][^\[\]\n]{0,256})?\]\]")
 _END: Final = re.compile(r"(?<=[.!?])\s+|\n+")
 _NAME: Final = r"([^\Wa-z\d_][\w+#-]*(?: [^\Wa-z\d_][\w+#-]*){0,3})"
 _CLAIM: Final = re.compile(rf"{_NAME} (?:should|must|needs to|is|are) ")
@@ -65,7 +65,7 @@ def _entities(text: str) -> Iterator[FoundFact]:
         name = " ".join(match[1].split())
         if name and refusal_of_name(name, "concept") is None:
             payload = {"name": name, "entity_type": "concept"}
-            yield FoundFact("create_entity", payload, 0.7, "low", match[0] + "]]")
+            yield FoundFact("create_entity", payload, 0.7, "low", match[0])
 
 
 def _claims(sentences: Iterable[str]) -> Iterator[FoundFact]:

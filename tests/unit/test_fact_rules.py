@@ -51,6 +51,11 @@ def test_a_text_gives_names_claims_and_links() -> None:
     ]
 
 
+def test_the_quote_of_a_name_is_its_whole_wikilink() -> None:
+    links = ["[[Harbour|the port]]", "[[Pilot#May]]", "[[Tide]]"]
+    assert [each.quote for each in find_facts(" ".join([*links, "[[Unclosed"]))] == links
+
+
 def test_a_long_text_gives_a_limited_number_of_facts() -> None:
     names = " ".join(f"[[Pier {number}]]" for number in range(1_000))
     assert len(find_facts(names)) == MAX_OF_A_KIND

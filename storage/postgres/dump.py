@@ -14,7 +14,7 @@ import tempfile
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
-from urllib.parse import parse_qsl, unquote, urlencode, urlsplit, urlunsplit
+from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 
 from storage.errors import MnemeshError, StartRefused
 from storage.postgres.connector import Target
@@ -57,8 +57,11 @@ def connection_options(target: Target) -> tuple[str, dict[str, str]]:
     user, _, password = login.partition(":")
     query = dict(parse_qsl(parts.query))
     secret = query.pop("password", "") or unquote(password)
-    address = parts._replace(netloc=f"{user}{at}{hosts}", query=urlencode(query))
-    return f"--dbname={urlunsplit(address)}", {"PGPASSWORD": secret} if secret else {}
+    # libpq needs the `//` even without a host, and does not decode `+` as a space.
+    address = f"{parts.scheme}://{user}{at}{hosts}{parts.path}"
+    if query:
+        address += f"?{urlencode(query, quote_via=quote)}"
+    return f"--dbname={address}", {"PGPASSWORD": secret} if secret else {}
 
 
 def _run(tool: str, target: Target, options: Sequence[str], tick: Callable[[], None]) -> None:

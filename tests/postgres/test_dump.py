@@ -68,6 +68,18 @@ def test_a_password_is_no_argument(address: str) -> None:
     assert "p%40ss" not in option
 
 
+@pytest.mark.parametrize(
+    "address",
+    [
+        "postgresql:///mnemesh",
+        "postgresql:///mnemesh?host=%2Fvar%2Frun%2Fpostgresql",
+        "postgresql://me@a/x?options=-c%20search_path%3Dmemory",
+    ],
+)
+def test_an_address_keeps_the_form_that_libpq_reads(address: str) -> None:
+    assert dump.connection_options(address) == (f"--dbname={address}", {})
+
+
 def test_the_error_of_the_tool_on_path_is_named_too(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -182,9 +182,10 @@ def _copy_programs(programs: Path) -> Path:
                 libraries = package.with_name(f"{WHEEL}.libs")
                 if libraries.is_dir():
                     shutil.copytree(libraries, building / libraries.name)
-                for opened in (building, building / WHEEL):
-                    opened.chmod(0o755)
                 building.rename(target)
+        for path in (target, *target.rglob("*")):  # the wheel's modes may admit only root
+            if not path.is_symlink():
+                path.chmod(0o755 if path.stat().st_mode & 0o100 else 0o644)
     except OSError as error:
         raise StartRefused(
             f"cannot copy PostgreSQL's programs to {PROGRAM_CACHE} ({error.strerror}): "

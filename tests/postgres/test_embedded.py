@@ -383,6 +383,19 @@ def test_copied_programs_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
     assert [stat.S_IMODE(p.stat().st_mode) & 0o555 for p in copied.parents[:3]] == [0o555] * 3
 
 
+def test_programs_that_only_their_owner_can_read_are_copied_for_all(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(install, "PROGRAM_CACHE", tmp_path / "cache")
+    programs = tmp_path / install.WHEEL / install.FOLDER / "bin"
+    programs.mkdir(mode=0o700, parents=True)
+    (programs / "postgres").touch(0o700)
+    (programs.parent / "postgres.bki").touch(0o600)
+    copied = install._copy_programs(programs)
+    paths = (copied, copied / "postgres", copied.parent / "postgres.bki")
+    assert [stat.S_IMODE(path.stat().st_mode) for path in paths] == [0o755, 0o755, 0o644]
+
+
 def test_a_user_id_without_a_name_is_refused() -> None:
     with pytest.raises(StartRefused, match="user id 4000000 has no name"):
         account_name(4_000_000)

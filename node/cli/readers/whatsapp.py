@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from datetime import datetime
+from datetime import UTC, datetime
 from itertools import pairwise
 from typing import Final
 
@@ -75,7 +75,7 @@ def read(text: str) -> Iterator[ReadResult]:
             yield Fault(f":{line}", "the time is invalid")
         elif said and _OMITTED.fullmatch(said) is None:
             who = speaker[1].strip(f"~ \u202f\u00a0{_MARKS}")
-            yield turn(f":{line}", said, who, time.astimezone().isoformat(timespec="milliseconds"))
+            yield turn(f":{line}", said, who, time.isoformat(timespec="milliseconds"))
 
 
 def _without_added(text: str) -> str:
@@ -98,7 +98,8 @@ def _times(heads: Sequence[re.Match[str]]) -> list[datetime | None]:
     """The messages' local times, parsed in the most plausible order of year, month and day."""
     if not heads:
         return []
-    if len(heads[0][2]) == 4 or heads[0]["before"] in _MORNING | _AFTERNOON:
+    is_east_asian = heads[0]["before"] in _MORNING | _AFTERNOON
+    if len(heads[0][2]) == 4 or (is_east_asian and len(heads[0][4]) != 4):
         return [_time(head, 0, 1, 2) for head in heads]
     day_first, month_first = (
         [_time(head, 2, *order) for head in heads] for order in ((1, 0), (0, 1))
@@ -110,7 +111,7 @@ def _times(heads: Sequence[re.Match[str]]) -> list[datetime | None]:
 
 def _contradictions(times: Sequence[datetime | None]) -> int:
     """The number of times that are invalid, in the future, or earlier than the previous one."""
-    now = datetime.now()
+    now = datetime.now(UTC)
     known = [time for time in times if time is not None and time <= now]
     return len(times) - len(known) + sum(after < before for before, after in pairwise(known))
 
@@ -127,6 +128,6 @@ def _time(head: re.Match[str], year: int, month: int, day: int) -> datetime | No
     try:
         return datetime(
             whole, date[month], date[day], hour, int(head["minute"]), int(head["second"] or 0)
-        )
-    except ValueError:
+        ).astimezone()
+    except (ValueError, OverflowError):
         return None

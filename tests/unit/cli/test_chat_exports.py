@@ -520,6 +520,7 @@ def test_a_whatsapp_chat_is_read_in_the_format_of_each_phone(
         "24. 5. 31. 오후 9:05, ",
         "2024년 5월 31일 오후 9:05, ",
         "[2024/5/31 下午9:05:12] ",
+        "[31/05/2024 下午9:05:12] ",
         "٣١\u200f/٥\u200f/٢٠٢٤، ٩:٠٥ م - ",
     ],
 )
@@ -527,6 +528,15 @@ def test_whatsapp_writes_times_in_the_language_of_the_phone(tmp_path: Path, head
     (tmp_path / "_chat.txt").write_text(f"{head}Ann: hi\nthere\n{head}Bob: ho\n")
     found = [(who, text, str(time)[:16]) for who, text, time in turns(tmp_path)]
     assert found == [("Ann", "hi\nthere", "2024-05-31T21:05"), ("Bob", "ho", "2024-05-31T21:05")]
+
+
+def test_a_time_of_whatsapp_at_the_end_of_the_calendar_is_one_fault(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("TZ", "EST5")
+    time.tzset()
+    (tmp_path / "_chat.txt").write_text("[31.12.9999, 23:59:59] Ann: hi\n")
+    assert read(tmp_path) == [ImportFault("_chat.txt:1", "the time is invalid")]
 
 
 def test_marks_in_a_text_of_whatsapp_do_not_end_it(tmp_path: Path) -> None:

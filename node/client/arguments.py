@@ -36,6 +36,8 @@ def milliseconds(given: datetime | None, name: str = "created_at") -> int | None
     """An aware datetime as Unix milliseconds; `name` is the field named in the error."""
     if given is None:
         return None
+    if not isinstance(given, datetime):
+        raise InvalidArgument(f"{name}: a datetime is expected")
     if given.tzinfo is None:
         raise InvalidArgument(f"{name}: a time must carry a time zone")
     return int(given.timestamp() * 1000)

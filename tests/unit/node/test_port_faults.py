@@ -45,6 +45,13 @@ async def refusal(method: str, *given: Any, **options: Any) -> str:
         ("remember", ["x"], {"importance": "high"}, "importance: Expected `float`, got `str`"),
         ("remember", ["x"], {"tags": ["a", 1]}, "tags.1: Expected `str`, got `int`"),
         ("remember", ["x"], {"created_at": MADE}, "created_at: a time must carry a time zone"),
+        ("remember", ["x"], {"created_at": 1_785_585_600}, "created_at: a datetime is expected"),
+        (
+            "remember_messages",
+            [[{"role": "user", "content": "x", "created_at": "2026-08-01T12:00:00Z"}]],
+            {},
+            "created_at: a datetime is expected",
+        ),
         ("remember", ["x"], {"vector": "abc"}, "vector: a sequence of numbers is expected"),
         ("remember", ["\ud800"], {}, "a text contains a character that cannot be stored"),
         (

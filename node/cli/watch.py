@@ -55,6 +55,8 @@ def watch(
     connected = waiting = False
     while left is None or left > 0:
         try:
+            if connected:
+                time.sleep(PAUSE_S)
             node = open_node(path, url, token)
             with node.stream_lines("/api/memory/watch", agent_id=agent, after=after) as lines:
                 connected = True
@@ -81,7 +83,6 @@ def watch(
             waiting = True
         except KeyboardInterrupt:
             return
-        time.sleep(PAUSE_S)
 
 
 def _is_closed() -> bool:

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from click.testing import CliRunner
@@ -78,6 +79,13 @@ def test_a_watch_goes_on_behind_what_it_showed_while_the_node_starts_again(
     assert (done.exit_code, done.stdout) == (0, "1  bob  time 1\n2  bob  time 2\n")
     assert done.stderr == "the node is not reachable; waiting for it\n"
     assert [path.partition("after=")[2] for path in asked] == ["0", "1", "1"]
+
+
+def test_ctrl_c_before_a_reconnection_is_no_error(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(watch, "time", Mock(sleep=Mock(side_effect=KeyboardInterrupt)))
+    with a_node_that_says([(200, [{"watching": True, "after": 0}])]) as (url, _):
+        done = CliRunner().invoke(cli, ["watch", "--url", url])
+    assert (done.exit_code, done.stderr) == (0, "")
 
 
 def test_a_watch_ends_when_nobody_reads_it_any_more(monkeypatch: pytest.MonkeyPatch) -> None:

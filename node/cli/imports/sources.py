@@ -230,7 +230,7 @@ def _fault(piece: Piece, file: SourceFile) -> Fault | None:
         return Fault(piece.at, "content is required")
     if len(piece.text.encode("utf-8", "replace")) > MAX_BYTES:
         return Fault(piece.at, f"content exceeds {MAX_BYTES} bytes")
-    if not isinstance(piece.fields.get("tags") or [], str | list):
+    if not isinstance(piece.fields.get("tags"), str | list | None):
         return Fault(piece.at, "tags is invalid")
     try:
         every = [piece.text, piece.titles, piece.fields, piece.conversation, piece.key]

@@ -270,6 +270,12 @@ def test_a_table_may_have_a_title(tmp_path: Path, top: str) -> None:
     assert faults([empty]) == {f"a.csv:{top.count(chr(10)) + 3}": "the column of the text is empty"}
 
 
+@pytest.mark.parametrize("tags", [False, 0])
+def test_tags_that_are_no_text_or_list_are_one_fault(tmp_path: Path, tags: object) -> None:
+    (tmp_path / "a.jsonl").write_text(json.dumps({"content": "x", "tags": tags}))
+    assert faults(items(tmp_path, tags=["n"])) == {"a.jsonl:1": "tags is invalid"}
+
+
 def test_lines_may_be_one_list(tmp_path: Path) -> None:
     (tmp_path / "a.jsonl").write_text('[{"content": "one"},\n{"content": "two"}]')
     assert contents(items(tmp_path)) == ["one", "two"]

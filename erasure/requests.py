@@ -261,7 +261,7 @@ def _check(request: EraseRequest, now: datetime) -> Scope:
         0 < len(request.by.strip()) <= MAX_REQUEST_ID and request.by.isprintable()
     ):
         raise InvalidInput(f"by must have 1 to {MAX_REQUEST_ID} printable characters")
-    if request.requested_at is not None and request.requested_at > now:
+    if request.requested_at is not None and clock.is_future(request.requested_at, now):
         raise InvalidInput("request_date is in the future")
     return scope
 
@@ -350,7 +350,7 @@ async def _insert_intent(
             epoch=epoch,
             role=Role.ORIGIN.value,
             basis=request.basis,
-            requested_at=request.requested_at or now,
+            requested_at=min(request.requested_at or now, now),  # a date may be ahead of UTC
             due_by=(request.requested_at or now) + timedelta(milliseconds=ctx.settings.due_ms),
             started_at=now,
             config=ctx.run_settings() | _request_details(node, request),

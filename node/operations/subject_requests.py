@@ -33,6 +33,7 @@ from node.operations.inputs import (
 )
 from node.operations.operation import Call, Operation
 from storage.errors import Conflict, InvalidInput
+from storage.identity.clock import is_future
 from storage.postgres.pool import Tx
 from storage.rows.privacy import subject_requests
 from storage.rows.privacy.subject_requests import SubjectRequest
@@ -130,7 +131,7 @@ async def add_request(call: Call, given: NewRequestInput) -> SubjectRequest:
         raise InvalidInput(f"basis is none of {', '.join(sorted(REQUEST_BASES))}")
     now = call.services.local.wall()
     received = given.received or now
-    if received > now:
+    if is_future(received, now):
         raise InvalidInput("received is in the future")
     checked = now if given.identity_checked else None
     return await call.services.db.transact(_add, given, received, checked)

@@ -173,6 +173,11 @@ async def test_who_asked_and_when_is_in_the_certificate(edge: Edge) -> None:
     assert request["due_by"] == "2026-08-19T00:00:00Z"
 
 
+async def test_a_date_that_has_begun_only_east_of_utc_is_certified_as_now(edge: Edge) -> None:
+    request = (await statements(edge, request_date="2026-08-02"))["request"]
+    assert request["requested_at"] == "2026-08-01T12:00:00Z"
+
+
 async def test_two_credentials_have_two_pseudonyms(edge: Edge) -> None:
     edge.configure(auth={"mode": "team"})
     found = []
@@ -190,7 +195,8 @@ async def test_two_credentials_have_two_pseudonyms(edge: Edge) -> None:
 @pytest.mark.parametrize(
     ("fields", "error"),
     [
-        ({"request_date": "2026-08-02"}, "request_date is in the future"),
+        ({"request_date": "2026-08-03"}, "request_date is in the future"),
+        ({"request_date": "2026-08-01T13:00:00Z"}, "request_date is in the future"),
         ({"request_date": "yesterday"}, "request_date is invalid"),
         ({"request_date": "2026-02-30"}, "request_date is invalid"),
         ({"by": ""}, "by is invalid"),

@@ -63,6 +63,10 @@ async def test_a_request_is_due_in_a_month_and_named_after_four_fifths_of_it(edg
     assert [*await problems(edge)] == ["request_overdue"]
 
 
+async def test_a_request_is_received_on_a_date_that_has_begun_only_east_of_utc(edge: Edge) -> None:
+    assert (await add(edge, received="2026-08-02"))["received_at"] == "2026-08-02T00:00:00.000Z"
+
+
 async def test_an_erasure_for_a_request_takes_its_basis_and_is_listed(edge: Edge) -> None:
     row = await edge.world.store(await edge.world.agent("bob"), "Ann moved to Bremen")
     await add(edge, "gdpr-17-1-b", received="2026-07-30")

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
 import click
+
+from storage.identity.clock import is_future
 
 _AGE: Final = re.compile(r"(\d{1,6})([smhdy])")
 _DATE: Final = re.compile(r"\d{4}-\d{2}-\d{2}")
@@ -19,21 +22,19 @@ def utc_time(context: click.Context, option: click.Parameter, text: str | None) 
     if text is None:
         return None
     age = _AGE.fullmatch(text)
-    try:
+    with suppress(ValueError, OverflowError):
         if age is not None:
             time = datetime.now(UTC) - timedelta(seconds=int(age[1]) * _SECONDS[age[2]])
         else:
             time = datetime.fromisoformat(text)
-    except (ValueError, OverflowError):
-        time = None
-    if time is None or time.tzinfo is None:
-        raise click.BadParameter(
-            f"{text!r} is not a time: expected 7d, 12h or 30m for an age, or ISO 8601 with a "
-            "time zone such as 2026-08-01T12:00:00Z",
-            context,
-            option,
-        )
-    return time.astimezone(UTC).isoformat()
+        if time.tzinfo is not None:
+            return time.astimezone(UTC).isoformat()
+    raise click.BadParameter(
+        f"{text!r} is not a time: expected 7d, 12h or 30m for an age, or ISO 8601 with a "
+        "time zone such as 2026-08-01T12:00:00Z",
+        context,
+        option,
+    )
 
 
 def day(context: click.Context, option: click.Parameter, text: str | None) -> str | None:
@@ -45,7 +46,7 @@ def day(context: click.Context, option: click.Parameter, text: str | None) -> st
 
 def past_day(context: click.Context, option: click.Parameter, text: str | None) -> str | None:
     """As `day`, but also rejects the future."""
-    if text is not None and _read_day(context, option, text) > datetime.now(UTC):
+    if text is not None and is_future(_read_day(context, option, text), datetime.now(UTC)):
         raise click.BadParameter(f"{text!r} is in the future", context, option)
     return text
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime, timedelta, timezone
 
 import click
 import pytest
 
-from node.cli.times import utc_time
+from node.cli.times import past_day, utc_time
 
 
 def read(text: str) -> str:
@@ -35,3 +35,14 @@ def test_a_time_is_converted_to_utc() -> None:
 def test_anything_else_is_refused_with_what_was_expected(text: str) -> None:
     with pytest.raises(click.BadParameter, match="expected 7d"):
         read(text)
+
+
+@pytest.mark.parametrize("text", ["9999-12-31T23:59:59-05:00", "0001-01-01T00:00:00+05:00"])
+def test_a_time_outside_the_calendar_in_utc_is_refused(text: str) -> None:
+    with pytest.raises(click.BadParameter, match="is not a time"):
+        read(text)
+
+
+def test_today_in_the_easternmost_time_zone_is_not_in_the_future() -> None:
+    today = datetime.now(timezone(timedelta(hours=14))).date().isoformat()
+    assert past_day(click.Context(click.Command("add")), click.Option(["--on"]), today) == today

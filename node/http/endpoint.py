@@ -212,10 +212,13 @@ def endpoint(
 
 
 def announced_size(request: Request, limit: int) -> int:
-    """The Content-Length, or `limit` without one; 0 if it is invalid or above the limit."""
-    announced = request.headers.get("content-length", str(limit))
-    size = int(announced[:15]) if announced.isascii() and announced.isdigit() else 0
-    return size if size <= limit else 0
+    """The Content-Length, or `limit` without a valid one; 0 if it is above the limit."""
+    return size if (size := _content_length(request, limit)) <= limit else 0
+
+
+def _content_length(request: Request, default: int) -> int:
+    text = request.headers.get("content-length", "").strip()
+    return int(text.lstrip("0")[:15] or "0") if text.isascii() and text.isdigit() else default
 
 
 async def _answer(
@@ -292,8 +295,7 @@ def _input(route: Route[Any, Any], request: Request, raw: bytes) -> Any:
 
 def has_body(request: Request) -> bool:
     """Whether the Content-Length or Transfer-Encoding header indicates a body."""
-    length = request.headers.get("content-length", "0")
-    return length != "0" or "transfer-encoding" in request.headers
+    return _content_length(request, 0) > 0 or "transfer-encoding" in request.headers
 
 
 def _refuse_query(request: Request) -> None:
@@ -341,8 +343,7 @@ async def read_body(request: Request, wanted: str, limit: int) -> bytes:
     charset = parameters.replace(" ", "").lower()
     if media.strip().lower() != wanted or charset not in ("", "charset=utf-8"):
         raise WrongMediaType(f"the body must be {wanted}")
-    announced = request.headers.get("content-length", "0")
-    if announced.isascii() and announced.isdigit() and int(announced[:15]) > limit:
+    if _content_length(request, 0) > limit:
         raise BodyTooLarge(f"the body exceeds {limit} bytes")
     raw = await _read(request, limit)
     if wanted != NDJSON and len(raw) > SMALL_BODY:
@@ -445,8 +446,7 @@ async def _next(parts: AsyncIterator[bytes]) -> bytes | None:
 
 
 async def _close(parts: AsyncIterator[bytes]) -> None:
-    close = getattr(parts, "aclose", None)
-    if close is not None:
+    if (close := getattr(parts, "aclose", None)) is not None:
         await close()
 
 

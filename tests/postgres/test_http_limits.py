@@ -9,6 +9,7 @@ from contextlib import suppress
 
 import pytest
 import trio
+from starlette.requests import Request
 
 from node.http import application, endpoint, server
 from node.http.problems import BodyTooLarge
@@ -200,6 +201,12 @@ async def test_connections_with_a_request_are_not_replaced(
     for stream in busy:
         await stream.send_all(b" " * 8)
         assert (await answer(stream)).startswith(b"HTTP/1.1 400")
+
+
+@pytest.mark.parametrize("length", [b"150000", b"0" * 5_000 + b"150000", b"150000 "], ids=len)
+def test_a_padded_content_length_counts_with_its_value(length: bytes) -> None:
+    request = Request({"type": "http", "headers": [(b"content-length", length)]})
+    assert endpoint.announced_size(request, endpoint.MAX_BODY) == 150_000
 
 
 async def test_large_bodies_of_a_token_are_read_in_turn(

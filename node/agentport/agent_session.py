@@ -15,6 +15,7 @@ import logging
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 import trio
@@ -26,7 +27,7 @@ from node.agentport.fast_recall import AnswerEncoder, recall_query
 from node.agentport.message_table import MESSAGES
 from node.agentport.remember_group import GroupedRemember, GroupReply, RememberGroup
 from node.agentport.settings import PortSettings
-from node.agentport.subscription import DeliveryWindow, deliver
+from node.agentport.subscription import DeliveryWindow, deliver, send_detached
 from node.client.exceptions import ProtocolError
 from node.client.wire import messages
 from node.client.wire.codec import FrameBuffer, FrameTooLarge, encode, read_request
@@ -112,7 +113,6 @@ class AgentSession:
 
     async def run(self) -> None:
         """Serve until the client disconnects or violates the protocol. Raises only Cancelled."""
-        refusal: MnemeshError | ProtocolError | None = None
         try:
             async with trio.open_nursery() as nursery:
                 try:
@@ -120,12 +120,11 @@ class AgentSession:
                     if frames is not None:
                         await self._serve(nursery, frames)
                 except (MnemeshError, ProtocolError) as error:
-                    refusal = error
+                    with trio.move_on_after(CLOSE_S):  # cancelling first could truncate a reply
+                        await self._send(encode(views.failed(0, error)))
                 nursery.cancel_scope.cancel()
         except* (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError):
             log.debug("an agent disconnected or stalled")
-        if refusal is not None:
-            await self._send_reason(refusal)
 
     # --- handshake -------------------------------------------------------------------------
 
@@ -267,7 +266,7 @@ class AgentSession:
         scope = self._running[request.id] = trio.CancelScope()
         if isinstance(request, messages.Watch):
             self._windows[request.id] = DeliveryWindow(request.credit)
-            nursery.start_soon(self._watch, agent, request, scope)
+            nursery.start_soon(self._watch, nursery, agent, request, scope)
             return
         await self._free_slots.acquire()
         nursery.start_soon(self._run_request, agent, request, size, scope)
@@ -350,19 +349,24 @@ class AgentSession:
             return group.failures(error)
 
     async def _watch(
-        self, agent: AgentProfile, request: messages.Watch, scope: trio.CancelScope
+        self,
+        nursery: trio.Nursery,
+        agent: AgentProfile,
+        request: messages.Watch,
+        scope: trio.CancelScope,
     ) -> None:
         """Run a subscription until it fails or is cancelled. Runs in its own task."""
         reply: messages.Reply | None = None
         row = MESSAGES[messages.Watch]
         call = self._call(row.operation, agent)
+        send = partial(send_detached, nursery, self._send)
         try:
             with scope:
                 call.admit()
                 feed: Feed = await call.run(row.read(self._services, request))
-                await self._send(encode(row.write(self._services, request, feed)))
+                await send(encode(row.write(self._services, request, feed)))
                 window = self._windows[request.id]
-                await deliver(self._services, request.id, feed, window, self._send)
+                await deliver(self._services, request.id, feed, window, send)
         except (MnemeshError, ProtocolError) as error:
             reply = views.failed(request.id, error)
         finally:
@@ -461,7 +465,10 @@ class AgentSession:
             return encode(views.failed(request_id, error))
 
     async def _send(self, data: bytes) -> None:
-        """Send whole frames, one caller at a time. Raises TooSlowError after `send_s`."""
+        """Send whole frames, one caller at a time. Raises TooSlowError after `send_s`.
+
+        May be cancelled only together with the connection, since that can truncate a frame.
+        """
         self._unsent_bytes += len(data)
         try:
             self._sending.acquire_nowait()  # `acquire` would let other tasks run first
@@ -476,14 +483,6 @@ class AgentSession:
         if self._unsent_bytes <= self._settings.backlog_bytes:
             self._drained.set()
             self._drained = trio.Event()
-
-    async def _send_reason(self, error: MnemeshError | ProtocolError) -> None:
-        """Send the reason why the connection is closed, within CLOSE_S."""
-        try:
-            with trio.move_on_after(CLOSE_S):
-                await self._send(encode(views.failed(0, error)))
-        except (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError):
-            return
 
 
 def _joined(frames: Sequence[bytes]) -> Iterator[bytes]:

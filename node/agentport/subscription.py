@@ -40,6 +40,21 @@ class DeliveryWindow:
         self._credit -= 1
 
 
+async def send_detached(
+    nursery: trio.Nursery, send: Callable[[bytes], Awaitable[None]], data: bytes
+) -> None:
+    """`send` in a task of `nursery`, so that cancelling the caller does not truncate the frame."""
+    sent = trio.Event()
+
+    async def run() -> None:
+        await send(data)
+        sent.set()
+
+    await trio.lowlevel.checkpoint_if_cancelled()
+    nursery.start_soon(run)
+    await sent.wait()
+
+
 async def deliver(
     services: Services,
     request_id: int,

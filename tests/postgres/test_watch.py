@@ -11,6 +11,7 @@ from typing import Any
 import httpx
 import pytest
 import trio
+import trio.testing
 from click.testing import CliRunner
 
 from erasure import driver
@@ -25,7 +26,7 @@ from storage.model import AgentProfile, Memory, MemoryId, ReadPolicy, Visibility
 from storage.postgres.pool import Tx
 from tests.support.memory import World
 from tests.support.memory import world as world
-from tests.support.port import Port, port
+from tests.support.port import Port, Raw, port
 from tests.support.services import Edge, edge, served
 from tests.support.watching import SEA, announce, happened, lines, sailors
 
@@ -251,6 +252,42 @@ async def test_no_more_is_sent_than_was_granted(port: Port) -> None:
     assert isinstance(await raw.hear(), messages.Delivery)
     await raw.say(messages.Cancel(1), messages.Ping(3), messages.Credit(1, 5))
     assert await raw.hear() == messages.Pong(3)
+
+
+async def stalled_in_a_delivery(port: Port) -> Raw:
+    """A connection whose watch is sending a frame that exceeds the buffer of the socket."""
+    world = port.edge.world
+    project, (ada, _) = await sailors(world, "ada", "bob")
+    await announce(world, ada, project, SEA + " " * 500_000 + SEA)
+    raw = await port.raw(hello=False)
+    await raw.say(messages.Hello(1, "bob"), messages.Watch(1, 0, 1))
+    assert [type(await raw.hear()) for _ in range(2)] == [messages.Welcome, messages.Watching]
+    await trio.lowlevel.wait_readable(raw.stream.socket)
+    return raw
+
+
+@pytest.mark.parametrize(
+    ("said", "last"),
+    [
+        ((messages.Cancel(1), messages.Ping(2)), messages.Pong),
+        ((messages.Hello(1),), messages.Failed),
+    ],
+)
+async def test_a_watch_that_ends_during_a_write_completes_the_frame(
+    port: Port, said: tuple[messages.Request, ...], last: type[messages.Reply]
+) -> None:
+    with trio.fail_after(10):
+        raw = await stalled_in_a_delivery(port)
+        await raw.say(*said)
+        await trio.testing.wait_all_tasks_blocked()
+        assert [type(await raw.hear()) for _ in range(2)] == [messages.Delivery, last]
+
+
+async def test_a_stop_does_not_complete_the_frame_of_a_stalled_watch(port: Port) -> None:
+    with trio.fail_after(10):
+        raw = await stalled_in_a_delivery(port)
+        port.scope.cancel()
+        assert await raw.hear() is None
 
 
 async def test_a_connection_has_a_bounded_number_of_watches(port: Port) -> None:

@@ -87,7 +87,7 @@ async def search(
         near += [(row["id"], f"near {row['cosine']:.2f}: {text}") for row in rows]
     rows = await tx.fetch(
         SQL.matches,
-        who=[name.lower() for name in traces.who],
+        who=list(traces.who),
         texts=list(traces.texts),
         queries=[any_form_of(text) for text in traces.texts],
         entities=list(traces.entities),

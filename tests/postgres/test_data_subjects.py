@@ -93,6 +93,21 @@ async def test_memories_of_all_agents_are_found_with_the_reasons(edge: Edge) -> 
         assert (await edge.post("/api/subjects/search", nothing)).status_code == 400
 
 
+async def test_a_name_is_found_in_any_case_beyond_ascii(edge: Edge) -> None:
+    bob = await edge.world.agent("bob")
+    for number, names_of_one in enumerate((("İlker", "ilker"), ("ΝΙΚΟΣ", "Νικος"))):
+        stored = await edge.world.store(bob, f"text {number}", who=names_of_one[0])
+        for name in names_of_one:
+            listed = await found(edge, who=name, words=[name])
+            assert {"who", f"label: {name}"} <= set(listed[id_text(stored.id)])
+
+
+async def test_a_decomposed_name_in_metadata_is_found(edge: Edge) -> None:
+    bob = await edge.world.agent("bob")
+    stored = await edge.world.store(bob, "likes tea", metadata='{"user": "Zoe\u0301"}')
+    assert await found(edge, words=["Zoe\u0301"]) == {id_text(stored.id): ["label: Zo\u00e9"]}
+
+
 async def test_an_officer_finds_and_erases_only_what_the_credential_is_for(edge: Edge) -> None:
     ids = await crew(edge)
     edge.configure(auth={"mode": "team"})

@@ -4,24 +4,30 @@
 -- Memories after an id, in any state, that match any condition, each with all reasons. Labels are
 -- who, scope label, source id, sequence, tags and metadata; an earlier text is one that an update
 -- replaced. Logged questions with all words of a text are included, with a NULL node.
+-- lower(upper()) folds case on both sides; lower() alone keeps the final sigma and the dotless i apart.
+-- Texts are searched composed and decomposed, since metadata is stored as it was given.
 WITH words AS (
-    SELECT text, query, regexp_split_to_array(lower(text), '\s+') AS parts
+    SELECT text, query, regexp_split_to_array(lower(upper(text)), '\s+') AS parts
     FROM unnest(:texts::text[], :queries::text[]) AS w (text, query)
+), forms AS (
+    SELECT DISTINCT w.text, lower(upper(f.form)) AS folded
+    FROM words w, unnest(ARRAY[w.text, normalize(w.text, NFD)]) AS f (form)
 ), about AS (
     SELECT e.id, e.name FROM entities e
     WHERE e.canonical_name = ANY (:entities::text[])
        OR e.id IN (SELECT a.entity_id FROM entity_aliases a WHERE a.canonical_alias = ANY (:entities::text[]))
 ), found AS (
-    SELECT m.id, 'who' AS reason FROM memories m WHERE lower(m.who) = ANY (:who::text[])
+    SELECT m.id, 'who' AS reason FROM memories m
+    WHERE lower(upper(m.who)) IN (SELECT lower(upper(n.name)) FROM unnest(:who::text[]) AS n (name))
     UNION ALL
     SELECT m.id, 'text: ' || w.text FROM words w JOIN memories m ON m.words @@ w.query::tsquery
     UNION ALL
-    SELECT m.id, 'label: ' || w.text FROM words w JOIN memories m
-        ON strpos(lower(concat_ws(' ', m.who, m.scope_label, m.source_id, m.sequence, array_to_string(m.tags, ' '),
-                                  m.metadata::text)), lower(w.text)) > 0
+    SELECT m.id, 'label: ' || w.text FROM forms w JOIN memories m
+        ON strpos(lower(upper(concat_ws(' ', m.who, m.scope_label, m.source_id, m.sequence,
+                                        array_to_string(m.tags, ' '), m.metadata::text))), w.folded) > 0
     UNION ALL
-    SELECT h.memory_id, 'earlier text: ' || w.text FROM words w JOIN memory_history h
-        ON strpos(lower(h.old_content), lower(w.text)) > 0
+    SELECT h.memory_id, 'earlier text: ' || w.text FROM forms w JOIN memory_history h
+        ON strpos(lower(upper(h.old_content)), w.folded) > 0
     UNION ALL
     SELECT m.id, 'metadata' FROM memories m
     WHERE CASE WHEN :metadata::jsonb IS NULL THEN false ELSE metadata_matches(m.metadata, :metadata::jsonb) END
@@ -50,7 +56,7 @@ UNION ALL
 SELECT r.question_id, r.agent_id, r.project_id, NULL, r.created_at,
        CASE WHEN :characters::int IS NULL THEN r.query ELSE left(r.query, :characters) END,
        array_agg('question: ' || w.text ORDER BY w.text)
-FROM recall_log r JOIN words w ON NOT EXISTS (SELECT FROM unnest(w.parts) p WHERE strpos(lower(r.query), p) = 0)
+FROM recall_log r JOIN words w ON NOT EXISTS (SELECT FROM unnest(w.parts) p WHERE strpos(lower(upper(r.query)), p) = 0)
 WHERE r.question_id > :after::bytea AND (:agent::bytea IS NULL OR r.agent_id = :agent)
   AND (:project::bytea IS NULL OR r.project_id = :project)
   AND (:within::bytea[] IS NULL OR coalesce(r.project_id, ''::bytea) = ANY (:within))

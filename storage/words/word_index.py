@@ -187,8 +187,9 @@ class WordIndex:
     @property
     def languages(self) -> list[str]:
         """The languages of at least a hundredth of the texts."""
-        least = LANGUAGE_SHARE * self._documents
-        return [name for name, count in self._languages.items() if count >= least]
+        with self._lock:
+            least = LANGUAGE_SHARE * self._documents
+            return [name for name, count in self._languages.items() if count >= least]
 
     def add(self, documents: Iterable[Document]) -> None:
         """Add residents; a search that starts afterwards finds them.
@@ -331,7 +332,11 @@ class WordIndex:
         """The memory id of each document, independently of `holds`."""
         with self._lock:
             parts = (*self._parts, self._buffer)
-        return chain.from_iterable(part.memory_ids() for part in parts)
+        return chain.from_iterable(map(self._memory_ids, parts))
+
+    def _memory_ids(self, part: IndexPart) -> list[bytes]:
+        with self._lock:
+            return part.memory_ids()
 
     def merge(self) -> bool:
         """Do one merge that is due; False when none is. For a worker thread."""

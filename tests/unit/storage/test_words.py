@@ -7,6 +7,7 @@ import time
 import weakref
 from collections import Counter
 from collections.abc import Collection, Sequence
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import numpy as np
 import pytest
@@ -277,3 +278,13 @@ def test_words_that_are_erased_one_after_the_other_leave_no_key() -> None:
         part.erase([memory_id(label)])
         assert key_of(left.pop(label)) not in part.keys
         assert part.counts(np.array([*map(key_of, left.values())], np.int64)).all()
+
+
+def test_languages_and_ids_are_not_read_while_another_thread_has_the_lock() -> None:
+    index = Store("the zebra").index
+    ids = index.ids()
+    with ThreadPoolExecutor(2) as pool, index.unchanged():
+        languages, listed = pool.submit(lambda: len(index.languages)), pool.submit(lambda: [*ids])
+        wait([languages], timeout=0.05)
+        assert (languages.done(), listed.done()) == (False, False)
+    assert (languages.result(), listed.result()) == (1, [memory_id(1)])

@@ -17,7 +17,7 @@ from node.memory.soft_delete import soft_delete_rows
 from storage.errors import NotFound
 from storage.model import AgentId, MemoryId, NodeId, id_text
 from storage.postgres.pool import Tx
-from storage.rows import history, memories
+from storage.rows import history, memories, tombstones
 from storage.rows.knowledge import derived_memories
 from storage.rows.privacy import restrictions
 
@@ -63,8 +63,8 @@ async def restrict(context: MemoryContext, ids: Sequence[MemoryId], *, actor: st
 async def lift(context: MemoryContext, ids: Sequence[MemoryId], *, actor: str) -> list[MemoryId]:
     """Lift restrictions; returns the memories that are readable and shared again.
 
-    A memory stays deleted if it was deleted before the restriction, has expired, or its text was
-    stored again meanwhile. Idempotent.
+    A memory stays deleted if it was deleted before the restriction, has expired, was erased under a
+    hold, or its text was stored again meanwhile. Idempotent.
     """
     derived = await context.db.read(derived_memories.derived_from, ids)
     restored = []
@@ -90,6 +90,8 @@ async def _lift(
     now = context.now()
     has_expired = row.expires_at is not None and row.expires_at <= now
     if has_expired or context.agents.get(row.agent_id) is None:
+        return None
+    if await tombstones.existing(tx, [row.id]):  # erased; the row is held or not yet removed
         return None
     if await memories.find_duplicate(tx, row) is not None:
         return None

@@ -10,7 +10,9 @@ from typing import Any
 
 import pytest
 
+from erasure import driver
 from node.cli.privacy.subject_list import read_list
+from node.restriction import lift
 from storage.model import id_text
 from tests.postgres.test_cli_node import done, run
 from tests.support.services import Edge, edge, served
@@ -91,3 +93,15 @@ async def test_an_erasure_removes_restricted_memories(edge: Edge) -> None:
     }
     plan = (await edge.post("/api/erasures/selection", body | {"dry_run": True})).json()["plan"]
     assert plan["tiers"]["pg.memories"] == 1
+
+
+async def test_lifting_a_restriction_does_not_recover_an_erased_memory(edge: Edge) -> None:
+    memory = await edge.world.store(await edge.world.agent("bob"), ANN)
+    body: dict[str, Any] = {"memories": [id_text(memory.id)]}
+    assert (await edge.post("/api/restrictions", body)).is_success
+    assert (await edge.post("/api/holds", body | {"ground": "law"})).is_success
+    started = (await edge.post("/api/erasures/selection", body)).json()
+    await driver.drive(edge.services.erasure, started["erasure_id"])
+    assert await lift(edge.world.context, [memory.id], actor="test") == []
+    rows = await edge.world.rows("SELECT deleted_at IS NOT NULL FROM memories WHERE kind = 'cell'")
+    assert [row[0] for row in rows] == [True]

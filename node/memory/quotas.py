@@ -83,9 +83,17 @@ class Usages:
         scopes = [(Scope(ScopeKind.AGENT, memory.agent_id), quotas.agent)]
         if memory.project_id is not None:
             scopes.append((Scope(ScopeKind.PROJECT, memory.project_id), quotas.project))
-        for scope, quota in scopes:
-            if quota != Quota():
-                await self._add(tx, scope, quota, memory.origin_node, count, size)
+        charged: list[_Usage] = []
+        try:
+            for scope, quota in scopes:
+                if quota != Quota():
+                    used = await self._add(tx, scope, quota, memory.origin_node, count, size)
+                    charged.append(used)
+        except QuotaExceeded:
+            for used in charged:
+                used.memories -= count
+                used.bytes -= size
+            raise
 
     async def change(self, tx: Tx, quotas: Quotas, old: Memory, new: Memory) -> None:
         """Count a new version; the old text stays in the history. Raises QuotaExceeded."""
@@ -96,7 +104,7 @@ class Usages:
 
     async def _add(
         self, tx: Tx, scope: Scope, quota: Quota, node_id: NodeId, count: int, size: int
-    ) -> None:
+    ) -> _Usage:
         used = self._of.get(scope) or await self._count(tx, scope, node_id)
         error = _excess(used, scope, quota, count, size)
         if error is not None and not self._is_plan and time.monotonic() >= used.next_count_s:
@@ -108,6 +116,7 @@ class Usages:
         used.bytes += size
         # Defer the recount: it would miss the rows of uncommitted transactions.
         used.next_count_s = max(used.next_count_s, time.monotonic() + RECOUNT_S)
+        return used
 
     async def _count(self, tx: Tx, scope: Scope, node_id: NodeId) -> _Usage:
         """The amounts in the rows, or those that another transaction counted meanwhile."""

@@ -104,6 +104,17 @@ async def test_the_agents_of_a_project_share_its_quota(world: World) -> None:
         await world.remember(bob, "two", project_id=project)
 
 
+async def test_a_write_that_the_project_refuses_takes_no_room_of_the_agent(world: World) -> None:
+    project = await world.project("p")
+    ann = await world.agent("ann", project_id=project)
+    world.configure(quotas=Quotas(agent=Quota(memories=2), project=Quota(memories=1)))
+    await world.store(ann, "one", project_id=project)
+    before = world.context.usages.amounts()
+    with pytest.raises(QuotaExceeded, match="the project has"):
+        await world.remember(ann, "two", project_id=project)
+    assert world.context.usages.amounts() == before
+
+
 async def test_writers_at_the_same_time_do_not_exceed_a_quota(world: World) -> None:
     ann = await world.agent("ann")
     world.configure(quotas=Quotas(agent=Quota(memories=10)))

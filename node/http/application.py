@@ -87,11 +87,13 @@ SINGLE_HEADERS: Final = frozenset(
 """Headers that must not repeat, since clients, proxies and the node might each use a different
 occurrence."""
 CORS_HEADERS: Final = (
-    *("Authorization", "Content-Type"),
+    *("Authorization", "Content-Type", "If-Match", "If-None-Match", "Last-Event-ID"),
     "A2A-Version",
     *("Mcp-Protocol-Version", "Mcp-Session-Id", "Mcp-Method", "Mcp-Name"),
 )
 """Headers that an allowed page may send."""
+CORS_EXPOSED: Final = "ETag, Location, Retry-After, X-Request-Id"
+"""Headers that an allowed page may read."""
 OWN_PAGE: Final = ("same-origin", "none")
 """Sec-Fetch-Site values of requests from this node's own page, and of user-initiated ones."""
 
@@ -325,6 +327,7 @@ class Application:
                 if origin is not None:
                     answer["Access-Control-Allow-Origin"] = origin
                     answer["Access-Control-Allow-Credentials"] = "true"
+                    answer["Access-Control-Expose-Headers"] = CORS_EXPOSED
                     answer.add_vary_header("Origin")
             await send(message)
 

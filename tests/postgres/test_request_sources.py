@@ -118,6 +118,21 @@ async def test_own_and_configured_pages_may_read_the_answer(edge: Edge, origin: 
     assert (answer.status_code, answer.headers["access-control-allow-origin"]) == (200, origin)
 
 
+async def test_a_configured_page_may_make_conditional_requests_and_resume(edge: Edge) -> None:
+    edge.configure(network={"origins": [LISTED]})
+    asked = {"Origin": LISTED, "Access-Control-Request-Method": "POST"}
+    answer = await edge.request("OPTIONS", "/api/memory/modify", headers=asked)
+    allowed = answer.headers["access-control-allow-headers"].split(", ")
+    assert {"If-Match", "If-None-Match", "Last-Event-ID"} - set(allowed) == set()
+
+
+async def test_a_configured_page_may_read_the_headers_of_the_api(edge: Edge) -> None:
+    edge.configure(network={"origins": [LISTED]})
+    answer = await edge.get("/api/memories", headers={"Origin": LISTED})
+    exposed = answer.headers["access-control-expose-headers"]
+    assert exposed == "ETag, Location, Retry-After, X-Request-Id"
+
+
 @pytest.mark.parametrize(
     ("site", "origin", "status"),
     [

@@ -77,6 +77,7 @@ def conditions_text(wanted: Mapping[str, Any], field: str = "metadata") -> str:
     triples: list[tuple[str, str, Any]] = []
     for key, value in wanted.items():
         if not isinstance(value, Mapping) or not any(name.startswith("$") for name in value):
+            _check(value, 2, field)  # at its depth in `conditions_object`
             triples.append((key, "$eq", value))
             continue
         for comparison, operand in value.items():
@@ -97,7 +98,7 @@ def conditions_object(conditions: str) -> str:
     wanted: defaultdict[str, dict[str, Any]] = defaultdict(dict)
     for key, comparison, value in json.loads(conditions):
         wanted[key][comparison] = value
-    return json.dumps(wanted, ensure_ascii=False)
+    return json.dumps(wanted, ensure_ascii=False, separators=(",", ":"))
 
 
 def parse_conditions(text: str, field: str = "metadata") -> str:

@@ -10,11 +10,13 @@ import pytest
 from storage.errors import InvalidInput
 from storage.metadata import (
     MAX_BYTES,
+    conditions_object,
     conditions_text,
     matches,
     merged_metadata,
     metadata_object,
     metadata_text,
+    parse_conditions,
     parse_metadata,
 )
 
@@ -93,6 +95,19 @@ def test_conditions(given: dict[str, Any], wanted: dict[str, Any], expected: boo
 def test_other_comparisons_are_refused(wanted: dict[str, Any]) -> None:
     with pytest.raises(InvalidInput):
         conditions_text(wanted)
+
+
+def test_a_value_in_a_condition_is_at_most_as_deep_as_one_in_metadata() -> None:
+    deepest = json.loads("[" * 7 + "]" * 7)
+    conditions = conditions_text({"a": deepest})
+    assert parse_conditions(conditions_object(conditions)) == conditions
+    with pytest.raises(InvalidInput, match="more than 8 levels"):
+        conditions_text({"a": [deepest]})
+
+
+def test_conditions_do_not_grow_when_they_are_written_for_a_peer() -> None:
+    conditions = conditions_text({"a": [0] * 8_000})
+    assert len(conditions_object(conditions)) == len(conditions)
 
 
 def test_a_merge_has_the_keys_of_both_and_the_new_values() -> None:

@@ -108,7 +108,14 @@ class RemoteEmbedder:
             for at, entry in enumerate(entries):
                 rows[_index(entry.get("index", at), count)] = entry["embedding"]
             raw = np.asarray(rows, np.float64)
-        except (ValueError, TypeError, KeyError, AttributeError, RecursionError) as error:
+        except (
+            ValueError,
+            TypeError,
+            KeyError,
+            AttributeError,
+            RecursionError,
+            OverflowError,
+        ) as error:
             raise EmbeddingFailed("the embedding server's answer is malformed") from error
         if raw.ndim == 2 and raw.shape[1] != self.dimension:
             raise EmbeddingFailed(

@@ -424,6 +424,7 @@ async def test_remote_does_not_repeat_a_refusal_nor_its_text(status: int) -> Non
         b'{"data": [{"embedding": [NaN, 0]}]}',
         b'{"data": [{"embedding": [1, 0], "index": 1}]}',
         b'{"data": [{"embedding": [1, 0], "index": true}]}',
+        b'{"data": [{"embedding": [%d, 0]}]}' % 10**400,
         b'{"data": []}',
         b"[" * 60_000,
         b" " * 100_000,

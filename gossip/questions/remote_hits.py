@@ -146,15 +146,16 @@ async def outdated(
 ) -> set[RemoteRecord]:
     """Those hits that were deleted, erased, unshared or changed, as far as this node knows now.
 
-    Database errors are propagated.
+    Each is judged by itself, since an unverified hit may name any memory. Database errors are
+    propagated.
     """
     if not records:
         return set()
     # The keyed hash of the project's id.
     handle = mesh.node.handle(Scope(ScopeKind.PROJECT, project))
-    named = [_version_of(mesh, each) for each in records]
-    gone = await mesh.db.read_committed(shared_rows.outdated, named, project, handle)
-    return {each for each in records if each.resident.id in gone}
+    named = {each: _version_of(mesh, each) for each in records}
+    gone = await mesh.db.read_committed(shared_rows.outdated, [*named.values()], project, handle)
+    return {each for each, version in named.items() if version in gone}
 
 
 async def forged(mesh: GossipContext, records: Collection[RemoteRecord]) -> set[RemoteRecord]:

@@ -94,8 +94,8 @@ async def for_reply(
 
 async def outdated(
     tx: Tx, remote_versions: Sequence[RemoteVersion], project_id: ProjectId, project_handle: Handle
-) -> set[MemoryId]:
-    """Those memories that were deleted, erased, unshared or replaced by a newer version."""
+) -> set[RemoteVersion]:
+    """Those versions that were deleted, erased, unshared or replaced by a newer one."""
     if not remote_versions:
         return set()
     columns = [list(column) for column in zip(*remote_versions, strict=True)]
@@ -106,4 +106,4 @@ async def outdated(
         project_handle=project_handle,
         **dict(zip(names, columns, strict=True)),
     )
-    return {row["id"] for row in rows}
+    return {remote_versions[row["place"]] for row in rows}

@@ -15,11 +15,12 @@ LEFT JOIN LATERAL (SELECT body, sig FROM diffs WHERE memory_id = m.id AND hlc = 
 WHERE m.id = ANY (:ids::bytea[]) AND memory_announced(m, :project_id, :now) AND m.announced_at IS NOT NULL;
 
 -- name: outdated
--- Those of the given memories of a project that were forgotten, erased or withdrawn, or have a
--- newer version here.
-SELECT t.id
+-- The positions, from 0, of the given versions of a project's memories that were forgotten, erased
+-- or withdrawn, or have a newer version here.
+SELECT t.place - 1 AS place
 FROM unnest(:ids::bytea[], :agents::bytea[], :handles::bytea[], :agent_epochs::int[], :project_epochs::int[],
-            :versions::bigint[]) AS t (id, agent_id, handle, agent_epoch, project_epoch, version)
+            :versions::bigint[])
+     WITH ORDINALITY AS t (id, agent_id, handle, agent_epoch, project_epoch, version, place)
 WHERE EXISTS (SELECT FROM tombstones s
               WHERE (s.memory_id, s.agent_handle, s.project_id) = (t.id, t.handle, :project_id::bytea))
    OR EXISTS (SELECT FROM withdrawals w WHERE (w.memory_id, w.agent_id) = (t.id, t.agent_id) AND w.hlc >= t.version)

@@ -9,15 +9,17 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any, Final
 
 import pytest
 
 from gossip.questions import question_server
 from gossip.questions.question_server import access_of, answer_question
+from gossip.questions.remote_hits import RemoteRecord, outdated
 from gossip.wire.messages import Ask
 from node.questions.shared_search import member_of, search_shared
-from storage.model import MemoryId, Visibility
+from storage.model import MemoryId, Resident, Visibility
 from storage.rows.mesh import shared_rows
 from tests.postgres.gossip.test_questions import WORDS, two_nodes, words_of
 from tests.support.guards import replace_guard
@@ -118,3 +120,22 @@ async def test_each_guard_of_rows_is_needed_in_the_search_and_the_read(
             mutant = replace(query, text=re.sub(guard, other, query.text))
             patch.setattr(shared_rows.SQL, "for_reply", mutant)
             assert (await answer_question(mesh, channel, asked)).hits, change
+
+
+async def test_an_outdated_hit_is_dropped_without_other_hits_of_the_same_id(town: Town) -> None:
+    node = await town.node("here")
+    project = await town.join("p", node)
+    memory = await node.remember(await node.agent("docker", WORDS, project), WORDS)
+
+    def hit(agent_epoch: int) -> RemoteRecord:
+        record = SimpleNamespace(
+            memory=memory.id,
+            agent=memory.agent_id,
+            agent_epoch=agent_epoch,
+            project_epoch=memory.project_epoch,
+        )
+        inbound: Any = SimpleNamespace(record=record, hlc=memory.hlc)
+        return RemoteRecord(Resident.of(memory, node.id), node.id, inbound)
+
+    honest, of_closed_epoch = hit(memory.agent_epoch), hit(memory.agent_epoch - 1)
+    assert {of_closed_epoch} == await outdated(node.mesh, project, [honest, of_closed_epoch])

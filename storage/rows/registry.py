@@ -75,7 +75,7 @@ async def projects(tx: Tx) -> list[Project]:
 async def put_card(tx: Tx, card: Card) -> bool:
     """Insert or replace an agent card; False when a newer one exists.
 
-    Also False for a new agent whose home node already has 1,000 cards in the project.
+    Also False for a new or moved agent whose home node already has 1,000 cards in the project.
     """
     stored = await tx.fetchval(
         SQL.upsert_card,

@@ -33,13 +33,14 @@ RETURNING project_id;
 SELECT project_id, name, public_key, acl, acl_version FROM projects ORDER BY name;
 
 -- name: upsert_card
--- Replace an agent card by a newer one, or insert it unless its home node has `limit` cards in the
--- project.
+-- Insert an agent card or replace it by a newer one, unless its home node would then have more than
+-- `limit` cards in the project.
 INSERT INTO agent_cards (agent_id, agent_handle, project_id, home_node, public_key, hlc, wire, name)
 SELECT :agent_id::bytea, :agent_handle, :project_id::bytea, :home_node::bytea, :public_key, :hlc, :wire, :name
 WHERE (SELECT count(*) FROM agent_cards WHERE project_id = :project_id::bytea AND home_node = :home_node::bytea)
       < :limit::bigint
-   OR EXISTS (SELECT FROM agent_cards WHERE project_id = :project_id::bytea AND agent_id = :agent_id::bytea)
+   OR EXISTS (SELECT FROM agent_cards WHERE project_id = :project_id::bytea AND agent_id = :agent_id::bytea
+              AND home_node = :home_node::bytea)
 ON CONFLICT (agent_id, project_id) DO UPDATE SET home_node = excluded.home_node, hlc = excluded.hlc, wire = excluded.wire,
     name = excluded.name
     WHERE (agent_cards.hlc, agent_cards.home_node::bytea) < (excluded.hlc, excluded.home_node::bytea)

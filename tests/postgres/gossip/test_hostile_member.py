@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import uuid
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 
@@ -24,6 +25,7 @@ from storage.identity.records import (
     sign_record,
 )
 from storage.model import AgentProfile, Memory, ProjectId, Scope, ScopeKind
+from storage.rows import registry
 from tests.support.hostile_member import ATTACKS, HostileMember
 from tests.support.memory import lit
 from tests.support.mesh import MeshNode, Town, until
@@ -230,6 +232,21 @@ async def test_what_a_member_vouches_for_is_bounded_and_its_memories_go_with_it(
         assert await node.has(kept.id)
         assert await node.value(count) <= 5
     assert await a.value(fences) == 5
+
+
+async def test_a_full_home_renews_its_cards_but_takes_no_moved_agent(
+    town: Town, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node = await town.node("a")
+    project = await town.join("p", node)
+    agents = [await node.agent(name, ROSES, project) for name in ("first", "second")]
+    first, second = [node.access.current.projects[project].cards[each.id] for each in agents]
+    monkeypatch.setattr("storage.rows.registry.MAX_CARDS", 1)
+    stored = []
+    for card in (first, second, first):
+        moved = replace(card, home_node=bytes(len(node.id)), hlc=node.local.clock.now())
+        stored.append(await node.db.transact(registry.put_card, moved))
+    assert stored == [True, False, True]
 
 
 async def _lacks(node: MeshNode, memory: Memory) -> bool:

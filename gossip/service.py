@@ -42,6 +42,7 @@ TICK_S = 0.25
 PROFILE_S = 5.0
 RENEWAL = timedelta(seconds=3 * PROFILE_S)
 """How long a peer's profile is kept after a deletion on that peer, which resends it within 5 s."""
+REAPPLY_S = 1.0
 SWEEP_S = 1.0
 SWEEP_PAGE = 1_000
 """Tombstones that are read per batch."""
@@ -74,6 +75,7 @@ async def run(
         nursery.start_soon(_every, "tick", TICK_S, ticks.run)
         nursery.start_soon(_every, "profile", PROFILE_S, partial(_refresh, mesh))
         nursery.start_soon(_every, "sweep", SWEEP_S, sweep.run)
+        nursery.start_soon(_every, "access", REAPPLY_S, partial(reapply_access, mesh))
         nursery.start_soon(dialer.run, mesh, handler)
         nursery.start_soon(_start_walks, mesh, walks)
         task_status.started(mesh.bound)
@@ -176,6 +178,15 @@ async def projects_changed(mesh: GossipContext) -> None:
     new = [each for each in known.projects if each not in mesh.quarantines]
     await _start_quarantines(mesh, new, 0)
     await membership.admit_members(mesh)
+
+
+async def reapply_access(mesh: GossipContext) -> None:
+    """Apply the stored access lists and cards if a change was cancelled or failed midway."""
+    if mesh.access.unapplied:
+        mesh.access.unapplied = False
+        with mesh.access.changing():
+            await projects_changed(mesh)
+            await mesh.hooks.agents_taken()
 
 
 @dataclass(slots=True)

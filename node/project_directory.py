@@ -231,16 +231,18 @@ class ProjectDirectory:
     async def _keep(self, project: Project) -> None:
         """Store an access list. Raises Conflict when it is older than the stored one, or differs
         from it at the same version."""
-        stored = await self._db.transact(registry.put_project, project)
-        access = await self._access.reload(self._db)
-        held = access.projects[project.project_id]
-        if not stored and held.acl_wire != project.acl:
-            older = project.acl_version < held.acl.version
-            raise Conflict(
-                f"version {project.acl_version} of the access list of {held.name} is refused: this"
-                f" node has {f'version {held.acl.version}' if older else 'another list of it'}"
-            )
-        await self._members_changed()
+        with self._access.changing():
+            stored = await self._db.transact(registry.put_project, project)
+            access = await self._access.reload(self._db)
+            held = access.projects[project.project_id]
+            if not stored and held.acl_wire != project.acl:
+                older = project.acl_version < held.acl.version
+                here = f"version {held.acl.version}" if older else "another list of it"
+                raise Conflict(
+                    f"version {project.acl_version} of the access list of {held.name} is refused:"
+                    f" this node has {here}"
+                )
+            await self._members_changed()
 
 
 def _member(project: ProjectAccess, node_id_hex: str) -> NodeId:

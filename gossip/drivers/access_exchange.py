@@ -132,7 +132,7 @@ class AccessExchange:
         fetch = self._fetches.get(page.project)
         if own is None or fetch is None or fetch.digest != page.digest:
             return None
-        fault, stored = None, False
+        fault, project = None, None
         if not keyring.verify(own.public_key, page.sig, records.DOMAIN_ACL + page.digest):
             fault = "acl", "a list that the project did not sign"
         elif page.version != fetch.version:
@@ -146,20 +146,22 @@ class AccessExchange:
             if new and len(new) < len(missing):
                 return self._pull(own)
             try:
-                stored = await self._store(own, page, known | new)
+                project = self._assemble(own, page, known | new)
             except (InvalidInput, KeyError):
                 fault = "acl", f"an invalid list of version {page.version}"
         self._fetches.pop(page.project, None)
         if fault is not None:
             self._refuse(own, *fault)
-        elif stored:
-            await membership.admit_members(self.mesh)
+        elif project is not None:
+            with self.mesh.access.changing():
+                if await self.mesh.db.transact(registry.put_project, project):
+                    await membership.admit_members(self.mesh)
         return None
 
-    async def _store(
+    def _assemble(
         self, own: ProjectAccess, page: AclPage, members: Mapping[bytes, AclNode]
-    ) -> bool:
-        """Store the list; False if a newer one exists by now. Raises InvalidInput, KeyError."""
+    ) -> access_list.Project:
+        """The complete, verified list. Raises InvalidInput, KeyError."""
         body = records.encode(
             AclBody(
                 mesh=own.acl.mesh,
@@ -177,10 +179,7 @@ class AccessExchange:
         for node in open_acl(wire, own.public_key).nodes:
             if node.certificate not in known:
                 check_admissible(node.certificate)
-        return await self.mesh.db.transact(
-            registry.put_project,
-            access_list.Project(page.project, own.name, own.public_key, wire, page.version),
-        )
+        return access_list.Project(page.project, own.name, own.public_key, wire, page.version)
 
     def _pull(self, own: ProjectAccess) -> AclPull:
         fetch = self._fetches[own.project_id]

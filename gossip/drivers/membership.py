@@ -199,6 +199,11 @@ async def _keep_profile(tx: Tx, mesh: GossipContext, received: Profile, body: by
 
 async def handle_cards(mesh: GossipContext, channel: PeerChannel, message: Cards) -> None:
     """Store the valid agent cards of a message, and process the peer's own node card."""
+    with mesh.access.changing():
+        await _take_cards(mesh, channel, message)
+
+
+async def _take_cards(mesh: GossipContext, channel: PeerChannel, message: Cards) -> None:
     keys, changed, taken = mesh.node.keys, False, False
     for wire in message.cards:
         try:

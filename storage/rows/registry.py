@@ -5,6 +5,11 @@ An agent's home is the node that hosts it. A card is a signed record of public k
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import trio
+
 from storage.identity.access_list import AccessList, Card, Project, build_access_list
 from storage.model import AgentId, AgentProfile, ProjectId, ReadPolicy
 from storage.postgres.pool import Database, Tx
@@ -123,8 +128,21 @@ class LiveAccess:
 
     def __init__(self, current: AccessList) -> None:
         self.current = current
+        self.unapplied = False
+        """Whether a list or card may be committed but not in effect; gossip then applies it."""
+        self._reloading = trio.Lock()  # an older snapshot must not replace a newer one
+
+    @contextmanager
+    def changing(self) -> Iterator[None]:
+        """Enclose the commit of a list or card and its effects; sets `unapplied` if interrupted."""
+        try:
+            yield
+        except BaseException:
+            self.unapplied = True
+            raise
 
     async def reload(self, db: Database) -> AccessList:
         """Read the access list again. Called from trio."""
-        self.current = await db.read(read_access, self.current)
+        async with self._reloading:
+            self.current = await db.read(read_access, self.current)
         return self.current

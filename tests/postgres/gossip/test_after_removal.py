@@ -3,15 +3,24 @@
 from __future__ import annotations
 
 import uuid
+from dataclasses import replace
 from datetime import timedelta
+from types import SimpleNamespace
+from typing import Any
 
 import pytest
+import trio
+import trio.testing
 
+from gossip import service
 from gossip.drivers import membership
-from gossip.wire.messages import Ack, AckStatus, Copy, Hop, Tombs, TombsAck
+from gossip.drivers.access_exchange import AccessExchange
+from gossip.wire.messages import Ack, AckStatus, AclPage, AclPull, Cards, Copy, Hop, Tombs, TombsAck
 from node.memory import modify as modifying
 from node.memory.modify import Changes
+from storage.identity.access_list import AccessList
 from storage.model import Memory, Visibility
+from storage.postgres.database_errors import DatabaseUnavailable
 from storage.rows import registry
 from storage.rows.maintenance import retention
 from tests.support.hostile_member import HostileMember
@@ -46,6 +55,102 @@ async def test_a_removed_node_keeps_its_own_memories(town: Town) -> None:
     await home.access.reload(home.db)
     await membership.admit_members(home.mesh)
     assert await home.has(memory.id)
+
+
+async def test_a_revocation_is_applied_although_its_link_ended_after_the_commit(
+    town: Town, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    founder, member = [await town.node(name, started=False) for name in ("founder", "member")]
+    for node in (founder, member):
+        await node.start(gossiping=False)
+    project = await town.join("p", founder, member)
+    await founder.projects.revoke("p", member.id.hex())
+    revoked = founder.access.current.projects[project]
+    channel: Any = SimpleNamespace(peer_id=founder.id)
+    receiver = AccessExchange(member.mesh, channel)
+    pull = receiver.compare(membership.announcement(revoked))
+    assert isinstance(pull, AclPull)
+    page = AccessExchange(founder.mesh, channel).page(pull)
+    assert isinstance(page, AclPage)
+
+    with trio.CancelScope() as link, monkeypatch.context() as patch:
+
+        async def reset(_: object) -> None:
+            link.cancel()
+            await trio.lowlevel.checkpoint()
+
+        patch.setattr(membership, "admit_members", reset)
+        await receiver.take(page)
+    await service.reapply_access(member.mesh)
+    assert (member.id,) == member.access.current.projects[project].acl.retired
+
+
+async def test_a_failed_change_of_access_is_repeated_until_it_succeeds(
+    town: Town, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node = await town.node("a", started=False)
+    await node.start(gossiping=False)
+    calls = []
+
+    async def agents_taken() -> None:
+        calls.append("taken")
+
+    async def fail(_: object) -> None:
+        raise DatabaseUnavailable()
+
+    node.mesh.hooks = replace(node.mesh.hooks, agents_taken=agents_taken)
+    with monkeypatch.context() as patch:
+        patch.setattr(membership, "admit_members", fail)
+        with pytest.raises(DatabaseUnavailable):
+            await node.projects.create("p")
+        with pytest.raises(DatabaseUnavailable):
+            await service.reapply_access(node.mesh)
+    for _ in range(2):
+        await service.reapply_access(node.mesh)
+    assert calls == ["taken"]
+
+
+async def test_a_stored_card_is_applied_although_the_database_failed_after_the_commit(
+    town: Town, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    home, peer = [await town.node(name, started=False) for name in ("home", "peer")]
+    for node in (home, peer):
+        await node.start(gossiping=False)
+    project = await town.join("p", home, peer)
+    writer = await home.agent("writer", ROSES, project)
+    (card,) = home.access.current.cards_of(writer.id)
+    channel: Any = SimpleNamespace(peer_id=home.id)
+
+    async def fail(_: object) -> None:
+        raise DatabaseUnavailable()
+
+    with monkeypatch.context() as patch:
+        patch.setattr(peer.access, "reload", fail)
+        with pytest.raises(DatabaseUnavailable):
+            await membership.handle_cards(peer.mesh, channel, Cards((card.wire,)))
+    await service.reapply_access(peer.mesh)
+    assert [card] == [*peer.access.current.cards_of(writer.id)]
+
+
+async def test_a_slow_reload_does_not_restore_an_older_access_list() -> None:
+    older, newer = AccessList(), AccessList()
+    snapshots, slow = [older, newer], trio.Event()
+
+    async def read(*_: object) -> AccessList:
+        snapshot = snapshots.pop(0)
+        if snapshot is older:
+            await slow.wait()
+        return snapshot
+
+    db: Any = SimpleNamespace(read=read)
+    access = registry.LiveAccess(older)
+    with trio.fail_after(10):
+        async with trio.open_nursery() as nursery:
+            for _ in range(2):
+                nursery.start_soon(access.reload, db)
+            await trio.testing.wait_all_tasks_blocked()
+            slow.set()
+    assert newer is access.current
 
 
 async def test_a_newcomer_gets_content_after_a_member_with_withdrawals_was_removed(

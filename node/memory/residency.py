@@ -236,6 +236,9 @@ class Residency:
             await self.make_cold(known)
             log.warning("%d new versions stay cold: %s", len(known), error)
             return
+        except trio.Cancelled:  # the link ended; the graph must not keep the old versions
+            await self.make_cold(known)
+            raise
         present = {row.memory.id for row in live}
         await self.forget([each for each in known if each not in present])
 

@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+import trio
 
 from gossip import service
 from gossip.drivers import outbox_sync, repair
@@ -360,3 +361,17 @@ async def test_a_change_by_another_agent_or_node_is_refused(town: Town) -> None:
 
 async def _has_card(node: MeshNode, project: bytes, agent_id: bytes) -> bool:
     return agent_id in node.access.current.projects[project].cards
+
+
+async def test_an_old_version_leaves_the_graph_when_the_link_ends_after_the_commit(
+    town: Town,
+) -> None:
+    node = await town.node("a")
+    project = await town.join("p", node)
+    memory = await node.remember(await node.agent("writer", "roses", project), "the soil is dry")
+    residency = node.context.residency
+    rows = await node.db.read(memories.with_vectors, [memory.id], residency.model)
+    with trio.CancelScope() as link:
+        link.cancel()
+        await residency.receive(node.db, rows)
+    assert (memory.id in residency.graph, residency.has_cold) == (False, True)

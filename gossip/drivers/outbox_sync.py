@@ -214,14 +214,17 @@ async def accept_fence(mesh: GossipContext, peer: NodeId, wire: bytes) -> str:
 async def _apply_tombstones(
     mesh: GossipContext, peer: NodeId, received: Sequence[tuple[SignedTombstone, SignedRecord]]
 ) -> dict[bytes, str]:
-    """Apply tombstones; returns the refusal reasons. One in an erased scope counts as applied."""
+    """Apply the tombstones that verify; returns the refusal reasons.
+
+    Any other one in an erased scope is acknowledged without effect: the fence covers its memory.
+    """
     refused = await trio.to_thread.run_sync(_verify_all, mesh, received)
+    valid = [each for each, _ in received if each.wire not in refused]
     for each, _ in received:
         if each.wire in refused and await mesh.db.read(
             is_fenced, mesh.erasure, each.body, each.body.agent
         ):
             del refused[each.wire]
-    valid = [each for each, _ in received if each.wire not in refused]
     if not valid:
         return refused
     done = await mesh.db.transact(tombstone.apply_tombstones, mesh.node, valid, peer=peer)

@@ -7,13 +7,17 @@ from typing import Any
 
 import pytest
 import trio
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from msgspec import structs
 
 from erasure import driver, requests
 from erasure.requests import EraseRequest
+from erasure.tombstone import sign_tombstone
 from gossip import service
-from gossip.drivers import repair
+from gossip.drivers import outbox_sync, repair
 from gossip.wire.messages import Ack, AckStatus, Copy, Hop, TombPull, TombSynced
 from storage.errors import ScopeErased
+from storage.identity import records
 from storage.model import AgentProfile, Memory, Scope, ScopeKind
 from tests.support.mesh import MeshNode, Town, until
 
@@ -211,6 +215,23 @@ async def test_a_reopened_project_takes_memories_of_every_member(town: Town) -> 
     memory = await b.remember(writer, f"{WORDS} again")
     assert memory.project_epoch == 2
     await until(lambda: _has(a, memory), "its memory is accepted")
+
+
+async def test_a_forged_tombstone_of_an_erased_epoch_deletes_nothing(town: Town) -> None:
+    node = await town.node("a")
+    project = await town.join("p", node)
+    scope = Scope(ScopeKind.PROJECT, project)
+    await _erase(node, scope)
+    await requests.reopen(node.mesh.erasure, scope)
+    await service.projects_changed(node.mesh)
+    memory = await node.remember(await node.agent("writer", ROSES, project), WORDS)
+    signed = sign_tombstone(node.local, node.access.current, memory, project, memory.hlc + 1)
+    body = structs.replace(signed.body, project_epoch=1)
+    forged = records.sign_record(Ed25519PrivateKey.generate(), records.DOMAIN_TOMBSTONE, body)
+
+    assert await outbox_sync.apply_records(node.mesh, bytes(16), [forged]) == {}
+
+    assert (await node.has(memory.id), await node.tombstoned(memory.id)) == (True, False)
 
 
 async def _closed(node: MeshNode, agent: AgentProfile) -> bool:

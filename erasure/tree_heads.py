@@ -251,7 +251,7 @@ async def _record_cosignature(
         if newest is None:
             raise DocumentRefused("not_our_head")
         signed = WitnessedRow(head.size, head.root, head.signed.to_bytes())
-        known = await ledger.restored_at(tx) >= head.at  # a restore explains the lost entries
+        known = await ledger.restored_at(tx, subject) >= head.at  # a restore explains lost entries
         await ledger.add_fork(tx, subject, signed, newest.head, ctx.node.wall(), settled=known)
         claim = replace(TreeHead.from_bytes(newest.head), proven_from=head.size)
         await _enqueue(tx, ctx, [peer], subject, claim.to_bytes())

@@ -175,9 +175,9 @@ async def add_fork(
     )
 
 
-async def restored_at(tx: Tx) -> str:
-    """When this node's ledger last resumed after a restore or a resolved fork; "" for never."""
-    return str(await tx.fetchval(SQL.restored_at) or "")
+async def restored_at(tx: Tx, log_id: bytes) -> str:
+    """When this node's log last resumed after a restore or a resolved fork; "" for never."""
+    return str(await tx.fetchval(SQL.restored_at, log_id=log_id) or "")
 
 
 async def settle_forks(tx: Tx, log_id: bytes, now: datetime) -> int:

@@ -74,7 +74,11 @@ ON CONFLICT (log_id, size, root) DO NOTHING;
 
 -- name: restored_at
 -- When the ledger last resumed from an older state: the time of its newest `restored` entry.
-SELECT convert_from(payload, 'UTF8')::jsonb ->> 'at' FROM ledger WHERE kind = 'restored' ORDER BY seq DESC LIMIT 1;
+-- An entry that names another log is about a peer's fork.
+SELECT convert_from(payload, 'UTF8')::jsonb ->> 'at' FROM ledger
+WHERE kind = 'restored'
+  AND coalesce(convert_from(payload, 'UTF8')::jsonb ->> 'log_id' = encode(:log_id, 'hex'), true)
+ORDER BY seq DESC LIMIT 1;
 
 -- name: settle_forks
 -- Mark the open forks of a log as resolved by an operator.

@@ -49,6 +49,23 @@ async def test_the_first_append_also_writes_log_opened(
         assert (end.size, end.root, end.frontier) == (4, state.root, state.frontier.peaks)
 
 
+async def test_a_resolved_fork_of_a_peer_is_no_restore_of_the_own_log(origin: ErasureNode) -> None:
+    own, other = b"o" * 32, b"p" * 32
+
+    async def restored_after(**fields: bytes) -> str:
+        origin.wall.pass_(seconds=1)
+        await origin.db.transact(
+            journal.append, origin.ctx.node, LedgerKind.RESTORED, origin.wall(), fields
+        )
+        return await origin.db.read(ledger.restored_at, own)
+
+    with trio.fail_after(LIMIT):
+        assert await restored_after(log_id=other) == ""
+        backup = await restored_after()
+        assert await restored_after(log_id=other) == backup != ""
+        assert await restored_after(log_id=own) > backup
+
+
 async def test_concurrent_appends_have_consecutive_numbers(origin: ErasureNode) -> None:
     with trio.fail_after(LIMIT):
         async with trio.open_nursery() as nursery:

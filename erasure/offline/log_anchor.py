@@ -140,16 +140,15 @@ class LogAnchor:
             return
         for step in value["consistency"]:
             self._check_consistency(step)
+        # Two logs that continue a head from before the entry can differ in the entry.
+        steps = [pair for pair in self.joined if min(pair) >= self.entry]
         reached = {size}  # sizes whose heads are proven to contain the entry
         while True:
-            more = {size for pair in self.joined if not reached.isdisjoint(pair) for size in pair}
+            more = {size for pair in steps if not reached.isdisjoint(pair) for size in pair}
             if more <= reached:
                 break
             reached |= more
-        if not any(
-            head.witnessed and head.size in reached and head.size >= self.entry
-            for head in self.heads.values()
-        ):
+        if not any(head.witnessed and head.size in reached for head in self.heads.values()):
             unjoined = [str(head.size) for head in self.heads.values() if head.witnessed]
             self._pending(
                 f"no consistency proof joins the head with the witnessed size {', '.join(unjoined)}"

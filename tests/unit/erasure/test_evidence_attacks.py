@@ -9,8 +9,12 @@ from typing import Any
 
 import pytest
 
+from erasure import log_entries
 from erasure.offline import hashes, signed_json
+from erasure.offline.log_anchor import Head, LogAnchor
+from erasure.offline.report import PendingKind, Report
 from erasure.offline.signed_json import Envelope
+from erasure.offline.trust import Trust
 from tests.unit.erasure import example, files
 from tests.unit.erasure.example import EXAMPLE
 from tests.unit.erasure.files import Folder
@@ -209,3 +213,31 @@ def test_an_attack_ends_with_its_exit_code_and_is_named(name: str, tmp_path: Pat
     said = [cause.message for cause in report.causes] + [item.what for item in report.pending]
     assert report.exit_code == code, said
     assert any(named in one for one in said), said
+
+
+@pytest.mark.parametrize(("common", "pending"), [(2, [PendingKind.WITNESS]), (3, [])])
+def test_the_head_of_a_fork_witnesses_only_entries_from_before_the_fork(
+    common: int, pending: list[PendingKind]
+) -> None:
+    entries = files.entries()
+    shown = [one.leaf for one in entries]
+    fork = [one.leaf for one in files.renumbered(entries[:common] + entries[3:] * 2)]
+    certificate, report = json.loads(entries[2].payload), Report()
+    anchor = LogAnchor(
+        OTHER, 3, NODES["a"], certificate["document"], certificate["erasure_id"], Trust(), report
+    )
+    for leaves in (shown[:common], shown, fork):
+        anchor.heads[len(leaves)] = Head(
+            len(leaves), hashes.root_of_hashes(leaves), "", leaves is fork
+        )
+    proof = log_entries.proof(entries[2].payload, shown)
+    proof["consistency"] = [
+        {
+            "from": common,
+            "to": len(leaves),
+            "path": [one.hex() for one in hashes.consistency_path(leaves, common)],
+        }
+        for leaves in (shown, fork)
+    ]
+    anchor.check(proof)
+    assert (report.causes, [item.kind for item in report.pending]) == ([], pending)

@@ -146,7 +146,7 @@ def _lengths(digests: Sequence[MemberDigest]) -> Scores:
     1 for groups of several memories, whose lengths are not known.
     """
     single = [each.sizes for each in digests if each.is_single]
-    mean = np.concatenate(single).mean() if single else 1.0
+    mean = np.concatenate(single).mean() if any(sizes.any() for sizes in single) else 1.0
     relative = [
         each.sizes / mean if each.is_single else np.ones(len(each.codes)) for each in digests
     ]

@@ -11,7 +11,7 @@ Usage, with one `KnownDigests` per node:
     known.forget(peer), known.forget(peer, project)  # removed from the access list
     known.forget_older(home, stamp)                  # a deletion by that home was applied
     known.version(peer, project)                     # for the next pull
-    choice = known.choose(question, members, alpha, most, profiles)  # live members without self
+    choice = known.choose(question, members, alpha, now)  # live members without self
     known.learn(member, bound, best, now)            # after the answer, for each asked member
 
 A digest is a compact summary of a member's memories. A memory's home is the node of its agent.
@@ -154,6 +154,7 @@ class KnownDigests:
         question: Question,
         members: Collection[NodeId],
         alpha: float,
+        now: Moment,
         most: int = ASKED,
         profiles: Mapping[NodeId, Profile] = MappingProxyType({}),
     ) -> MemberChoice:
@@ -167,7 +168,7 @@ class KnownDigests:
             index = DigestIndex(self._digests.get(question.project, {}), *vectors)
             self._indexes[question.project] = index
         live = sorted(set(members))
-        trust = self._trust(live)
+        trust = self._trust(live, now)
         place = {member: at for at, member in enumerate(live)}
         homes = np.array([place.get(member, -1) for member in index.members], np.int64)
         scores, weights = index.score(question, alpha)
@@ -212,17 +213,18 @@ class KnownDigests:
             wanting * index.is_single[groups].astype(np.float32) * np.float32(REPLICA_PROBABILITY)
         )
 
-    def _trust(self, members: Sequence[NodeId]) -> Scores:
+    def _trust(self, members: Sequence[NodeId], now: Moment) -> Scores:
         """The trust in each member, 0 to 1."""
         found = [self._answers.get(member) for member in members]
-        return np.array([1.0 if each is None else each.trust for each in found], np.float32)
+        trust = [1.0 if each is None else each.aged(now.mono_ms).trust for each in found]
+        return np.array(trust, np.float32)
 
     def learn(self, member: NodeId, bound: float, best: float, now: Moment) -> None:
         """Compare an answer with the bound of its member.
 
         `best` is the score of the member's best hit in the merged answer, 0 without one.
         """
-        undiscounted = bound / float(self._trust([member])[0])
+        undiscounted = bound / float(self._trust([member], now)[0])
         near, asked, at_ms = self._answers.get(member, _AnswerCounts()).aged(now.mono_ms)
         self._answers[member] = _AnswerCounts(
             near + (best >= NEAR_SHARE * undiscounted), asked + 1, at_ms

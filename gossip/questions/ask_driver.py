@@ -173,6 +173,7 @@ def _choose(
         ),
         members,
         question.alpha,  # weight of vector similarity against word matches
+        mesh.now(),
         mesh.ask.members,
         # A profile lists a node's interests as vectors.
         {each.peer: each.profile for each in mesh.view(project).candidates if each.profile},

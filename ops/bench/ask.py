@@ -21,6 +21,7 @@ from rich.table import Table
 from gossip.cores.affinity import quantise
 from gossip.cores.digest import DIGEST_BYTES, decode
 from gossip.cores.member_choice import KnownDigests
+from gossip.cores.moment import Moment
 from gossip.cores.profile import MAX_ENTRIES, Profile, ProfileEntry
 from gossip.settings import PPM
 from node.embed.embedder import BundledEmbedder, load_bundled
@@ -296,7 +297,7 @@ def time_choice(task: AskTask) -> float:
         turns = []
         for _ in range(3):
             started = time.perf_counter()
-            known.choose(asked, members, ALPHA)
+            known.choose(asked, members, ALPHA, Moment(0, 0))
             turns.append((time.perf_counter() - started) * 1_000)
         times.append(min(turns))
     return float(np.median(times))

@@ -172,7 +172,8 @@ class SimulatedMesh:
         """Run a query on a node and the members that it chooses; returns the merged answer."""
         question = self.library.question(text, vector)
         others = [node_id(node) for node in range(len(self.own)) if node != asker]
-        choice = self.known.choose(question, others, ALPHA, ASKED, self.profiles)
+        now = Moment(self._now_ms, self._now_ms)
+        choice = self.known.choose(question, others, ALPHA, now, ASKED, self.profiles)
         finish, ms = self._wave(choice, text, vector)
         own = self._hits(self.library.recall(text, vector, self.held[asker]), vector)
         merged = merge(

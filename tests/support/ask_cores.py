@@ -82,6 +82,7 @@ def choose(
         question(text),
         [node(member) for member in members],
         ALPHA,
+        at(),
         profiles={each.node_id: each for each in profiles},
     )
 

@@ -209,7 +209,9 @@ class AskMesh:
             assert known.version >= own.removed.get(home, 0)
             assert home not in own.strangers
         members = {each.number for each in self.nodes} - {asker} - own.strangers
-        choice = own.known.choose(question(text, project), [*map(node, members)], ALPHA)
+        choice = own.known.choose(
+            question(text, project), [*map(node, members)], ALPHA, at(self.now)
+        )
         for member, bound in choice.order:
             assert number_of(member) in members
             assert not bound or own.known.version(member, project) is not None

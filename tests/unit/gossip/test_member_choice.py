@@ -97,18 +97,27 @@ def test_codes_of_another_length_are_not_compared() -> None:
     assert found[node(2)] == 1.0 > found[node(1)]
 
 
+def test_a_member_whose_memories_have_no_words_is_chosen_by_their_vectors() -> None:
+    whole = digest(1, PARSER)
+    wordless = replace(
+        whole, sizes=np.zeros_like(whole.sizes), stems=whole.stems[:0], groups=whole.groups[:0]
+    )
+    found = choose(known(wordless), PARSER, [1])
+    assert (members(found), found.wanted) == ([1], 1)
+
+
 def test_a_question_without_words_is_routed_by_its_vector() -> None:
     made = known(digest(1, SOCKET), digest(2, PARSER))
     asked = question(PARSER)
     wordless = type(asked)(PROJECT, asked.key, MODEL, vector(PARSER), ())
-    assert members(made.choose(wordless, [node(1), node(2)], ALPHA))[0] == 2
+    assert members(made.choose(wordless, [node(1), node(2)], ALPHA, at()))[0] == 2
 
 
 def test_the_cosine_of_a_group_is_estimated_from_its_signs() -> None:
     made = known(digest(1, PARSER))
     asked = question(PARSER)
     wordless = type(asked)(PROJECT, asked.key, MODEL, asked.vector, ())
-    ((_, bound),) = made.choose(wordless, [node(1)], ALPHA).order
+    ((_, bound),) = made.choose(wordless, [node(1)], ALPHA, at()).order
     exact = 1.25 * np.abs(asked.vector).sum() / np.sqrt(asked.vector.size)
     assert bound == pytest.approx(min(exact, 1.0), abs=0.02)
 
@@ -174,6 +183,14 @@ def test_old_answers_lose_their_weight() -> None:
     for _ in range(3):
         made.learn(node(1), 0.9, 0.9, at(10 * HALF_LIFE_MS))
     assert choose(made, PARSER, [1]).order[0].bound == pytest.approx(before)
+
+
+def test_a_member_that_is_not_asked_any_more_regains_trust_with_time() -> None:
+    made = known(digest(1, PARSER), digest(2, PARSER))
+    before = choose(made, PARSER, [1, 2])
+    for _ in range(20):
+        made.learn(node(1), 0.9, 0.0, at())
+    assert made.choose(question(PARSER), [node(1), node(2)], ALPHA, at(4 * HALF_LIFE_MS)) == before
 
 
 def test_a_node_whose_own_hits_are_as_good_need_not_ask() -> None:

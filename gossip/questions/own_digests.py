@@ -45,7 +45,7 @@ class _Built:
     """When the first of them expires."""
     built_ms: int
     new: int = 0
-    """Number of memories shared since the build."""
+    """Number of memories shared since the build began."""
 
     def is_current(self, mono_ms: int) -> bool:
         late = mono_ms - self.built_ms >= LATEST_MS
@@ -68,8 +68,8 @@ class OwnDigests:
     )
     _next_ms: dict[ProjectId, int] = field(default_factory=dict)
     """When a digest may be built again."""
-    _changed: dict[MemoryId, Hlc | None] = field(default_factory=dict)
-    """Versions of memories that changed while a digest is being built; None: gone."""
+    _changed: dict[MemoryId, tuple[ProjectId, Hlc] | None] = field(default_factory=dict)
+    """Project and version of memories that changed while a digest is being built; None: gone."""
     _building: int = 0
     _drops: int = 0
 
@@ -82,7 +82,7 @@ class OwnDigests:
                 continue
             version = row.hlc if row.is_shared else None
             if self._building:
-                self._changed[row.id] = version
+                self._changed[row.id] = None if version is None else (row.project_id, version)
             built = self._built.get(row.project_id)
             if built is None:
                 continue
@@ -147,7 +147,9 @@ class OwnDigests:
         """
         async with self._locks[project]:
             built = self._built.get(project)
-            while built is None or not built.is_current(mesh.mono_ms()):
+            if built is not None and not built.is_current(mesh.mono_ms()):
+                built = None
+            while built is None:  # memories shared meanwhile wait for the next pull
                 await trio.sleep(max(0, self._next_ms.get(project, 0) - mesh.mono_ms()) / 1_000)
                 built = await self._build(mesh, project)
         self._peers[project].add(peer)
@@ -179,7 +181,11 @@ class OwnDigests:
             )
             versions = {row.memory_id: row.version for row in rows}
             is_stale = drops != self._drops or any(
-                one in versions and versions[one] != changed
+                one in versions and (project, versions[one]) != changed
+                for one, changed in self._changed.items()
+            )
+            new = sum(
+                one not in versions and changed is not None and changed[0] == project
                 for one, changed in self._changed.items()
             )
         finally:
@@ -196,6 +202,7 @@ class OwnDigests:
             versions,
             min((row.expires_at for row in rows if row.expires_at is not None), default=None),
             started,
+            new,
         )
         self._built[project] = built
         return built

@@ -154,3 +154,23 @@ def test_no_digest_describes_what_its_node_does_not_have(seed: int) -> None:
         await make(seed).run()
 
     trio.run(run, DescribedNode, clock=MockClock(autojump_threshold=0))
+
+
+def test_a_memory_shared_during_a_build_is_in_the_next_digest() -> None:
+    async def described_by_two_pulls() -> list[int]:
+        home = DescribedNode(0)
+        counts: list[int] = []
+
+        async def read_then_store(*_: object) -> list[DescribedMemory]:
+            found = [*home.memories.values()]
+            home.store()
+            return found
+
+        home.mesh.db.read = read_then_store
+        home.store()
+        for _ in range(2):
+            await home.pull(PEERS[0])
+            counts.append(len(home.held[PEERS[0]]))
+        return counts
+
+    assert trio.run(described_by_two_pulls, clock=MockClock(autojump_threshold=0)) == [1, 2]

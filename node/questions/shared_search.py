@@ -31,10 +31,12 @@ async def search_shared(context: MemoryContext, asked: Ask) -> list[MemoryId]:
     embedder = context.embedder
     vector = np.zeros(embedder.dimension, np.float32)
     if asked.model == embedder.model_id[:64]:
+        if len(asked.vector) != 2 * embedder.dimension:
+            raise InvalidInput("the vector is none of this model")
         vector = np.frombuffer(asked.vector, "<f2").astype(np.float32)
         length = float(np.linalg.norm(vector))
-        if vector.shape != (embedder.dimension,) or not np.isfinite(length) or not length:
-            raise InvalidInput("the vector is none of this model")
+        if not np.isfinite(length) or not length:
+            raise InvalidInput("the vector is zero or not finite")
         vector /= length
     search = PreparedQuery(
         vector,

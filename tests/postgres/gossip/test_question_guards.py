@@ -13,12 +13,14 @@ from types import SimpleNamespace
 from typing import Any, Final
 
 import pytest
+from msgspec import structs
 
 from gossip.questions import question_server
 from gossip.questions.question_server import access_of, answer_question
 from gossip.questions.remote_hits import RemoteRecord, outdated
 from gossip.wire.messages import Ask
 from node.questions.shared_search import member_of, search_shared
+from storage.errors import InvalidInput
 from storage.model import MemoryId, Resident, Visibility
 from storage.rows.mesh import shared_rows
 from tests.postgres.gossip.test_questions import WORDS, two_nodes, words_of
@@ -139,3 +141,10 @@ async def test_an_outdated_hit_is_dropped_without_other_hits_of_the_same_id(town
 
     honest, of_closed_epoch = hit(memory.agent_epoch), hit(memory.agent_epoch - 1)
     assert {of_closed_epoch} == await outdated(node.mesh, project, [honest, of_closed_epoch])
+
+
+async def test_a_question_whose_vector_ends_in_half_a_number_is_refused(town: Town) -> None:
+    node = await town.node("there")
+    asked = structs.replace(words_of(bytes(16)), model=node.mesh.model[:64], vector=b"odd")
+    with pytest.raises(InvalidInput, match="none of this model"):
+        await search_shared(node.context, asked)

@@ -125,7 +125,7 @@ class LimitSettings(_Checked):
 
 @dataclass(frozen=True, slots=True)
 class HlcSettings(_Checked):
-    """Tolerance for the hybrid logical clocks (HLC) of other nodes."""
+    """Tolerance for hybrid logical clocks (HLC) that lag; `clock.DRIFT_MS` limits a lead."""
 
     SECTION: ClassVar[str] = "gossip.hlc"
     drift_s: float = _cold(5.0, above=0, high=60)  # seconds added to the expiry of a diff

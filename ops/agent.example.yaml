@@ -78,7 +78,7 @@ gossip:                             # a new memory is sent from peer to peer (a 
     repair_per_min: 30              # requests for missed memories per link and project
     tombstones_per_s: 200           # deletions from one peer; excess is delayed, never refused
   hlc:                              # [cold]
-    drift_s: 5.0                    # how far the clocks of two nodes may differ, at most 60
+    drift_s: 5.0                    # added to the expiry of a diff for clock skew, at most 60
   membership:                       # [cold]
     preset: lan                     # lan or wan; wan is 5, 15 and 45 s below
     ping_s: 1.0                     # silence after which a peer is pinged

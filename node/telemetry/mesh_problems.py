@@ -99,13 +99,13 @@ def link_problems(services: Services) -> Iterator[NodeProblem]:
                 "use one model on all nodes: section `embedding` of agent.yaml, `mnemesh reembed`",
                 peer=peer,
             )
-        allowed = mesh.settings.hlc.drift_s
+        allowed = clock.DRIFT_MS / 1_000
         ahead_s = mesh.clock_ahead_s.get(channel.peer_id, 0)
         if abs(ahead_s) > allowed / 2:
             yield NodeProblem(
                 "clock_skew",
                 f"has a clock {abs(ahead_s)} s {'ahead of' if ahead_s > 0 else 'behind'} that "
-                f"of this node; gossip.hlc.drift_s allows {allowed:g} s",
+                f"of this node; memories from over {allowed:g} s ahead are refused",
                 "set both clocks by NTP; `timedatectl` shows whether that works",
                 peer=peer,
             )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import timedelta
 from functools import partial
 
@@ -9,12 +10,13 @@ import pytest
 
 from erasure import driver, requests
 from gossip.drivers import membership
+from gossip.settings import HlcSettings
 from node.memory import forget as ending
 from node.telemetry import mesh_problems
 from storage.identity import clock
 from storage.model import Memory, ReadPolicy
 from tests.support.erasure_nodes import agent, request
-from tests.support.mesh import MeshNode, Town, until
+from tests.support.mesh import FAST, MeshNode, Town, until
 
 ROSES = "roses garden soil"
 WORDS = "the garden soil for roses is dry"
@@ -147,6 +149,15 @@ async def test_a_node_that_erased_while_its_clock_was_ahead_starts_again(
     (fence,) = await node.rows("SELECT epoch_floor, hlc_floor FROM fences")
     assert (fence["epoch_floor"], await node.has(erased.id)) == (1, False)
     assert fence["hlc_floor"] < erased.hlc
+
+
+async def test_a_clock_whose_memories_are_refused_is_a_problem_with_any_drift_s(town: Town) -> None:
+    settings = replace(FAST, hlc=HlcSettings(drift_s=60.0))
+    a, b = [await town.node(name, settings=settings) for name in "ab"]
+    await town.join("p", a, b)
+    await a.linked(b)
+    a.mesh.clock_ahead_s[b.id] = 20
+    assert [each.code for each in mesh_problems.link_problems(a.services)] == ["clock_skew"]
 
 
 async def _named(node: MeshNode, other: MeshNode, days: int) -> bool:

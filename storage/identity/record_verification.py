@@ -150,6 +150,8 @@ def _verify_tombstone(body: TombstoneBody, signed: SignedRecord, access: AccessL
     is_earlier = card is not None and clock.from_bytes(body.hlc) < card.hlc  # before a move
     if card is not None and card.home_node != body.home and not is_earlier:
         raise WrongOwner("the tombstone names another home than the agent's")
+    if body.home not in project.nodes and body.home not in project.acl.retired:
+        raise Unverifiable("the tombstone's home was never a member of its project")
     if card is not None and not may_own(card.agent_id, body.target):
         raise WrongOwner("the memory's id was made for another agent")
     own = (card.public_key,) if card else ()

@@ -280,6 +280,17 @@ def test_an_agent_or_the_owners_of_a_project_end_a_memory_there(mesh: Mesh) -> N
         mesh.verify(tombstone(mesh, ALICE, home=mesh.node.node_id), ALICE_KEY)
 
 
+def test_the_home_in_a_tombstone_is_a_current_or_former_member(mesh: Mesh) -> None:
+    """Tombstones are collected only after their home acknowledged them or was removed."""
+    mesh.cards[0] = replace(mesh.cards[0], hlc=1)
+    for agent, signer in ((ALICE, ALICE_KEY), (NOBODY, PROJECT_KEY)):
+        body = tombstone(mesh, agent, home=mesh.stranger.node_id)
+        signed = records.parse_signed(records.sign_record(signer, records.DOMAIN_TOMBSTONE, body))
+        verify_record(body, signed, mesh.picture(retired=(body.home,)), MESH_KEY)
+        with pytest.raises(Unverifiable, match="never a member"):
+            verify_record(body, signed, mesh.picture(), MESH_KEY)
+
+
 def fence(kind: ScopeKind, raw_id: bytes, **changes: Any) -> FenceBody:
     fields: dict[str, Any] = {
         "scope_kind": kind.value,

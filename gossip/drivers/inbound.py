@@ -282,11 +282,15 @@ async def store_diff(
     return StoredMemory(memory, inbound.vector)
 
 
+def _home(mesh: GossipContext, record: DiffBody) -> NodeId:
+    """The home by the agent's card; a diff that predates the card can name any member."""
+    return mesh.access.current.home_of(record.agent, record.project) or record.origin
+
+
 def _diff_row(mesh: GossipContext, inbound: Inbound, now: datetime) -> diffs.DiffRow:
     record = inbound.record
-    expiry = datetime.fromtimestamp(clock.millis(inbound.hlc) / 1000, UTC) + timedelta(
-        milliseconds=record.ttl_ms
-    )
+    stamped = datetime.fromtimestamp(clock.millis(inbound.hlc) / 1000, UTC)
+    expiry = stamped + timedelta(milliseconds=record.ttl_ms)
     return diffs.DiffRow(
         diff_id=inbound.diff_id,
         kind=record.kind,
@@ -295,7 +299,7 @@ def _diff_row(mesh: GossipContext, inbound: Inbound, now: datetime) -> diffs.Dif
         agent_epoch=record.agent_epoch,
         project_epoch=record.project_epoch,
         memory_id=record.memory,
-        origin_node=record.origin,
+        origin_node=_home(mesh, record) if record.origin == mesh.node.node_id else record.origin,
         hlc=inbound.hlc,
         model=record.model,
         q8=inbound.q.raw,
@@ -339,7 +343,7 @@ def as_memory(
         created_at=created,
         updated_at=now,
         updated_by="peer",
-        origin_node=mesh.node.node_id if is_home else record.origin,
+        origin_node=mesh.node.node_id if is_home else _home(mesh, record),
         agent_epoch=record.agent_epoch,
         project_epoch=record.project_epoch,
         hlc=inbound.hlc,
@@ -411,24 +415,20 @@ async def apply_withdrawal(
 
 async def record_intents(tx: Tx, mesh: GossipContext, inbound: Inbound, persist: Persist) -> None:
     """Record the planned sends (intents) and possible holders before any frame is sent."""
+    record = inbound.record
     for intent in persist.intents:
         await deliveries.record(
             tx,
             diff_id=persist.diff_id,
             memory_id=persist.memory_id,
-            project_id=inbound.record.project,
+            project_id=record.project,
             recipient=intent.peer,
             to_agent=False,
             status="intent",
             now=mesh.node.wall(),
         )
         await deliveries.put_holder(
-            tx,
-            persist.memory_id,
-            intent.peer,
-            inbound.record.project,
-            inbound.record.agent,
-            state="possible",
+            tx, persist.memory_id, intent.peer, record.project, record.agent, state="possible"
         )
 
 
@@ -484,17 +484,14 @@ def seen_from_row(seen: diffs.SeenRow | None, expires_ms: int) -> SeenWalk | Non
 async def save_seen(tx: Tx, seen: SeenWalk) -> None:
     """Write a `SeenWalk` to the table `seen`."""
     expires_at = datetime.fromtimestamp(seen.expires_ms / 1000, UTC)
-    await diffs.save_seen(
-        tx,
-        diffs.SeenRow(
-            diff_id=seen.diff_id,
-            first_hlc=seen.first_hlc,
-            energy_in=seen.energy_in,
-            energy_out=seen.energy_out,
-            fanout=seen.fanout,
-            sent=seen.sent,
-            senders=seen.senders,
-            outcome=seen.outcome,
-        ),
-        expires_at + timedelta(hours=24),
+    row = diffs.SeenRow(
+        diff_id=seen.diff_id,
+        first_hlc=seen.first_hlc,
+        energy_in=seen.energy_in,
+        energy_out=seen.energy_out,
+        fanout=seen.fanout,
+        sent=seen.sent,
+        senders=seen.senders,
+        outcome=seen.outcome,
     )
+    await diffs.save_seen(tx, row, expires_at + timedelta(hours=24))

@@ -114,7 +114,7 @@ def _open(
         memory.hlc,
         memory.searched_text,
         _cosine(mesh, question, inbound),
-        RemoteRecord(resident, record.origin, inbound),
+        RemoteRecord(resident, memory.origin_node, inbound),
         verified=bool(hit.sig),
     )
 

@@ -161,6 +161,12 @@ class AccessList:
             raise Conflict("several projects have this name; give the id")
         return found[0] if found else None
 
+    def home_of(self, agent_id: AgentId, project_id: ProjectId) -> NodeId | None:
+        """The node that the agent's newest card in a project names; None without a card."""
+        project = self.projects.get(project_id)
+        card = project.cards.get(agent_id) if project else None
+        return card.home_node if card else None
+
     def cards_of(self, agent_id: AgentId) -> list[Card]:
         """The cards of an agent, one for each project that it shared memories in."""
         cards = (project.cards.get(agent_id) for project in self.projects.values())

@@ -5,16 +5,19 @@ from __future__ import annotations
 import uuid
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any
 
 import pytest
 import trio
 
+from gossip.drivers import inbound, membership
 from gossip.drivers.channel import PeerChannel
 from gossip.wire.messages import Ack, Cards, Message, Tombs, TombsAck
 from node.memory import forget as ending
 from node.memory import modify as modifying
 from node.memory.modify import Changes
+from storage.identity import clock
 from storage.identity.keyring import public_bytes
 from storage.identity.records import (
     DOMAIN_CARD,
@@ -24,7 +27,8 @@ from storage.identity.records import (
     sign_bytes,
     sign_record,
 )
-from storage.model import AgentProfile, Memory, ProjectId, Scope, ScopeKind
+from storage.model import AgentProfile, Memory, ProjectId, Scope, ScopeKind, make_memory_id
+from storage.postgres.pool import Tx
 from storage.rows import registry
 from tests.support.hostile_member import ATTACKS, HostileMember
 from tests.support.memory import lit
@@ -300,3 +304,47 @@ async def test_a_distant_expiry_and_a_long_vector_arrive_within_bounds(
         f" JOIN memories ON id = memory_id WHERE id = {lit(memory.id)}"
     )
     assert (round(row["length"], 2), row["expires_at"].year) == (1.0, 6429)
+
+
+async def _guest(town: Town) -> tuple[HostileMember, MeshNode]:
+    """A liar, and the founder of two projects in which the liar's agent has cards.
+
+    The liar's `project` is the first; its `memory` is its own, in the second.
+    """
+    peer, liar = [await town.node(name) for name in ("peer", "liar")]
+    first, second = [await town.join(name, peer, liar) for name in "pq"]
+    planter = await liar.agent("planter", ROSES, second)
+    await membership.issue_missing_cards(liar.mesh, {(planter.id, first), (planter.id, second)})
+    await liar.linked(peer)
+    for project in (first, second):
+        await until(partial(_carded, peer, project, planter.id), "the liar's card is here")
+    memory = await liar.remember(planter, WORDS)
+    return HostileMember(liar, (peer,), first, planter, planter, memory), peer
+
+
+def _before_card(member: HostileMember) -> bytes:
+    cards = member.node.access.current.cards_of(member.agent.id)
+    return clock.to_bytes(min(card.hlc for card in cards) - 1)
+
+
+async def _store(member: HostileMember, peer: MeshNode, **changes: Any) -> None:
+    """Store a diff of the liar on a peer, whatever the peer's interests are."""
+    copy = await member.copy(member.key, **changes)
+    diff = inbound.verify_copy(peer.mesh, copy.body, copy.sig, member.node.id)
+
+    async def store(tx: Tx) -> None:
+        await inbound.lock_and_check(tx, peer.mesh, diff)
+        await inbound.store_diff(tx, peer.mesh, diff, WORDS)
+
+    await peer.db.transact(store)
+
+
+async def test_a_diff_that_names_its_receiver_as_origin_stays_foreign(town: Town) -> None:
+    member, peer = await _guest(town)
+    planted = make_memory_id(member.agent.id, bytes(8))
+    await _store(member, peer, memory=planted, origin=peer.id, hlc=_before_card(member))
+    origins = [
+        await peer.value(f"SELECT origin_node FROM memories WHERE id = {lit(planted)}"),
+        await peer.value(f"SELECT origin_node FROM diffs WHERE memory_id = {lit(planted)}"),
+    ]
+    assert [member.node.id] * 2 == origins

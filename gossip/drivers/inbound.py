@@ -249,7 +249,8 @@ async def store_diff(
     """Insert a peer's diff and its memory, or replace an older version; None when it is known.
 
     The new version is queued for holders of an older one, except `sender`. Call
-    `lock_and_check` first, in the same transaction. Raises Outdated, and Conflict under a hold.
+    `lock_and_check` first, in the same transaction. Raises Outdated, and Conflict under a hold
+    or for a memory of another project.
     """
     record = inbound.record
     # An agent of this node may have sent the diff before it moved here.
@@ -265,6 +266,8 @@ async def store_diff(
         (old,) = await memories.by_ids(tx, [memory.id], lock=True)
         if old.agent_id != memory.agent_id or old.hlc == memory.hlc:
             return None
+        if old.project_id != memory.project_id:
+            raise Conflict("the memory is of another project")
         if old.hlc > memory.hlc:
             raise Outdated()
         has_new_text = old.content != content
@@ -380,13 +383,13 @@ async def apply_withdrawal(
     """Delete older versions of a withdrawn memory and refuse them from now on; returns the ids.
 
     Stored even if this node never had the memory. Idempotent. Raises ScopeErased and Tombstoned,
-    and WrongOwner if the memory belongs to another agent.
+    and WrongOwner if the memory belongs to another agent or project.
     """
     version = clock.from_bytes(record.hlc)
     await derived_memories.lock_graphs(tx, [record.memory])
     rows = await memories.by_ids(tx, [record.memory], lock=True)
-    if any(row.agent_id != record.agent for row in rows):
-        raise WrongOwner("the memory is another agent's")
+    if any((row.agent_id, row.project_id) != (record.agent, record.project) for row in rows):
+        raise WrongOwner("the memory is of another agent or project")
     await mesh.node.scopes.check_not_deleted(
         tx,
         agent_id=record.agent,

@@ -11,12 +11,13 @@ from typing import Any
 import pytest
 import trio
 
-from gossip.drivers import inbound, membership
+from gossip.drivers import inbound, membership, outbox_sync
 from gossip.drivers.channel import PeerChannel
 from gossip.wire.messages import Ack, Cards, Message, Tombs, TombsAck
 from node.memory import forget as ending
 from node.memory import modify as modifying
 from node.memory.modify import Changes
+from storage.errors import Conflict
 from storage.identity import clock
 from storage.identity.keyring import public_bytes
 from storage.identity.records import (
@@ -348,3 +349,14 @@ async def test_a_diff_that_names_its_receiver_as_origin_stays_foreign(town: Town
         await peer.value(f"SELECT origin_node FROM diffs WHERE memory_id = {lit(planted)}"),
     ]
     assert [member.node.id] * 2 == origins
+
+
+async def test_a_memory_gets_no_version_from_another_project(town: Town) -> None:
+    """It would take the epoch of that project, and outlive the erasure of its own."""
+    member, peer = await _guest(town)
+    planted = make_memory_id(member.agent.id, bytes(8))
+    await _store(member, peer, memory=planted)
+    with pytest.raises(Conflict, match="another project"):
+        await _store(member, peer, memory=planted, kind="revise", project=member.project)
+    wire = member.withdrawal(member.key, memory=planted)
+    assert {wire: "void"} == await outbox_sync.apply_records(peer.mesh, member.node.id, [wire])

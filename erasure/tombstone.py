@@ -257,11 +257,13 @@ def sign_tombstone(
 ) -> SignedTombstone:
     """The tombstone of a memory that was published to peers. Raises NoSigningKey."""
     key = signing_key(node, access, memory.agent_id, project_id)
+    # A copy keeps its origin when the agent moves.
+    home = access.home_of(memory.agent_id, project_id) or memory.origin_node
     body = TombstoneBody(
         project=project_id,
         agent=_handle(node, memory),
         origin=node.node_id,
-        home=node.node_id if node.keys.has_agent(memory.agent_id) else memory.origin_node,
+        home=node.node_id if node.keys.has_agent(memory.agent_id) else home,
         agent_epoch=memory.agent_epoch,  # generation; an erasure ends it
         project_epoch=memory.project_epoch,
         hlc=clock.to_bytes(stamp),

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 import trio
 
+from erasure.tombstone import sign_tombstone
 from gossip.drivers import inbound, membership, outbox_sync
 from gossip.drivers.channel import PeerChannel
 from gossip.wire.messages import Ack, Cards, Message, Tombs, TombsAck
@@ -360,3 +361,11 @@ async def test_a_memory_gets_no_version_from_another_project(town: Town) -> None
         await _store(member, peer, memory=planted, kind="revise", project=member.project)
     wire = member.withdrawal(member.key, memory=planted)
     assert {wire: "void"} == await outbox_sync.apply_records(peer.mesh, member.node.id, [wire])
+
+
+async def test_a_founders_tombstone_names_the_home_that_the_agent_moved_to(town: Town) -> None:
+    member, founder = await _guest(town)
+    copy = replace(member.memory, origin_node=bytes(16))  # stored before the move
+    stamp = founder.local.clock.now()
+    made = sign_tombstone(founder.local, founder.access.current, copy, member.projects[1], stamp)
+    assert member.node.id == made.body.home

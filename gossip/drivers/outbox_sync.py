@@ -207,7 +207,7 @@ async def accept_fence(mesh: GossipContext, peer: NodeId, wire: bytes) -> str:
         mesh.retry_unverified()
         fence, *_ = records.open_fence(wire)
         # A node's digest, the summary of its memories for searches, may cover erased ones.
-        mesh.digests.forget_older(mesh, fence.origin, clock.from_bytes(fence.hlc))
+        mesh.digests.after_fence(mesh, fence)
     return verdict
 
 
@@ -230,8 +230,9 @@ async def _apply_tombstones(
     done = await mesh.db.transact(tombstone.apply_tombstones, mesh.node, valid, peer=peer)
     refused |= dict.fromkeys(done.void, WrongOwner.code)  # they name the wrong agent or project
     mesh.relay.drop_memories([(each.body.target, each.body.agent) for each in valid])
-    for each in valid:  # `home` is the node that hosts the agent
-        mesh.digests.forget_older(mesh, each.body.home, clock.from_bytes(each.body.hlc))
+    for each in valid:
+        if each.wire not in refused:
+            mesh.digests.after_tombstone(mesh, each.body)
     if done.held:  # the memories that this node had
         await mesh.hooks.forgotten(done.held)
     mesh.outbox_due.notify()

@@ -18,7 +18,10 @@ from gossip.cores.member_choice import KnownDigests
 from gossip.drivers.channel import PeerChannel
 from gossip.wire.messages import DigestMsg, DigestPull
 from storage.errors import InvalidInput
+from storage.identity import clock
 from storage.identity.clock import ObserveResult
+from storage.identity.record_verification import fence_home
+from storage.identity.records import FenceBody, SelectionFence, TombstoneBody
 from storage.local_node import Notifier
 from storage.model import Hlc, NodeId, ProjectId
 
@@ -103,9 +106,26 @@ class MemberDigests:
         self._unanswered.discard(key)
         self._arrived.notify()
 
+    def after_fence(self, mesh: GossipContext, fence: FenceBody | SelectionFence) -> None:
+        """Drop the digests that a verified fence outdates; its `origin` alone proves nothing."""
+        stamp = clock.from_bytes(fence.hlc)
+        if isinstance(fence, SelectionFence):  # signed by its origin
+            self.forget_older(mesh, fence.origin, stamp)
+        elif fence.key is None:  # signed by an owner of this one project
+            self.forget(fence.origin, fence.projects[0])
+        elif (home := fence_home(fence, mesh.access.current)) is not None:
+            self.forget_older(mesh, home, stamp)
+
+    def after_tombstone(self, mesh: GossipContext, body: TombstoneBody) -> None:
+        """Drop the older digests of a verified tombstone's home, if the agent's card names it."""
+        project = mesh.access.current.projects.get(body.project)
+        card = project.cards_by_handle.get(body.agent) if project else None
+        if card is not None and card.home_node == body.home:
+            self.forget_older(mesh, body.home, clock.from_bytes(body.hlc))
+
     def forget_older(self, mesh: GossipContext, home: NodeId, stamp: Hlc) -> None:
         """Drop digests of node `home` that predate its deletion at `stamp`, to be pulled again."""
-        if self.known.forget_older(home, stamp):
+        if self.known.forget_older(home, clock.bounded(stamp, clock.wall_ms(mesh.node.wall))):
             for key in self.pulled_ms:
                 if key[0] == home:
                     self.pulled_ms[key] = mesh.mono_ms() - AGAIN_MS

@@ -12,6 +12,7 @@ import pytest
 import trio
 
 from erasure.tombstone import sign_tombstone
+from gossip.cores.digest import MemberDigest
 from gossip.drivers import inbound, membership, outbox_sync
 from gossip.drivers.channel import PeerChannel
 from gossip.wire.messages import Ack, Cards, Message, Tombs, TombsAck
@@ -32,6 +33,7 @@ from storage.identity.records import (
 from storage.model import AgentProfile, Memory, ProjectId, Scope, ScopeKind, make_memory_id
 from storage.postgres.pool import Tx
 from storage.rows import registry
+from tests.support.ask_cores import digest
 from tests.support.hostile_member import ATTACKS, HostileMember
 from tests.support.memory import lit
 from tests.support.mesh import MeshNode, Town, until
@@ -369,3 +371,25 @@ async def test_a_founders_tombstone_names_the_home_that_the_agent_moved_to(town:
     stamp = founder.local.clock.now()
     made = sign_tombstone(founder.local, founder.access.current, copy, member.projects[1], stamp)
     assert member.node.id == made.body.home
+
+
+def _digest_of(node_id: bytes, version: int) -> MemberDigest:
+    return digest(int.from_bytes(node_id, "big"), WORDS, version=version)
+
+
+async def test_deletions_of_a_member_hide_no_digest_of_another(town: Town) -> None:
+    member, peer = await _guest(town)
+    wires = [
+        member.tombstone(member.key, home=peer.id, hlc=_before_card(member)),
+        member.fence(member.key, Scope(ScopeKind.AGENT, member.agent.id), origin=peer.id),
+    ]
+    for wire in wires:
+        assert await outbox_sync.apply_records(peer.mesh, member.node.id, [wire]) == {}
+        assert peer.mesh.digests.known.accept(_digest_of(peer.id, 1))
+
+
+async def test_a_deletion_of_the_future_hides_no_later_digest(town: Town) -> None:
+    peer = await town.node("peer")
+    peer.mesh.digests.forget_older(peer.mesh, peer.id, clock.from_millis(clock.MAX_MILLIS - 1))
+    later = peer.local.clock.now() + 1
+    assert peer.mesh.digests.known.accept(_digest_of(peer.id, later))

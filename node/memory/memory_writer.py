@@ -32,7 +32,7 @@ from node.memory.memory_context import MemoryContext
 from node.memory.quotas import QuotaExceeded, Usages, size_of
 from node.memory.settings import Quotas
 from node.memory.soft_delete import expire_rows
-from storage.errors import Conflict, MnemeshError, NotHome, SaveFailed, ScopeErased
+from storage.errors import Conflict, MnemeshError, NotHome, SaveFailed, ScopeErased, Tombstoned
 from storage.identity.records import DiffKind
 from storage.model import AgentId, Memory, MemoryId, ProjectId, Visibility, id_text
 from storage.postgres.database_errors import CommitUnknown
@@ -303,13 +303,14 @@ async def _check(
     now = context.now()
     outcomes, admitted = await _admit(tx, context, batch, usages, now)
     for position, memory in admitted.items():
-        equal = await memories.find_duplicate(tx, memory)
-        if equal is None or (equal.expires_at is not None and equal.expires_at <= now):
+        equal = await memories.find_live_duplicate(tx, memory)
+        if isinstance(equal, Tombstoned):
+            outcomes[position] = equal
+        elif equal is None or (equal.expires_at is not None and equal.expires_at <= now):
             outcomes[position] = RememberResult(memory, deduped=False)
-            continue
-        digest = batch[position].request_digest
-        reused = await _reused_key(tx, memory, digest, equal)
-        outcomes[position] = reused or RememberResult(equal, deduped=True)
+        else:
+            reused = await _reused_key(tx, memory, batch[position].request_digest, equal)
+            outcomes[position] = reused or RememberResult(equal, deduped=True)
     return [outcomes[position] for position in range(len(batch))]
 
 
@@ -359,11 +360,14 @@ async def _resolve_conflict(
 ) -> Outcome:
     """Increment `seen_count` of a live duplicate, or soft-delete an expired one and insert.
 
-    Returns KeyReused if the idempotency key belongs to another request.
+    Returns KeyReused if the idempotency key belongs to another request, and Tombstoned if the
+    duplicate was erased.
     """
     memory = new.memory
     for _ in range(MAX_CONFLICTS):
-        equal = await memories.find_duplicate(tx, memory)
+        equal = await memories.find_live_duplicate(tx, memory)
+        if isinstance(equal, Tombstoned):
+            return equal
         if equal is not None and (equal.expires_at is None or equal.expires_at > now):
             if reused := await _reused_key(tx, memory, new.request_digest, equal):
                 return reused

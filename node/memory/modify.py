@@ -195,8 +195,8 @@ async def merge(
     text, digest = _Text(draft.content, draft.vector), draft.source_digest
 
     async def work(tx: Tx) -> tuple[Memory, Changed] | None:
-        rows = await memories.by_ids(tx, [found.id], lock=True)
-        if not rows or rows[0].deleted_at is not None:
+        rows = await memories.lock_live(tx, [found.id])
+        if not rows:
             return None
         last = None
         if digest is not None:
@@ -236,12 +236,11 @@ async def change_items(
 
     async def work(tx: Tx) -> list[Changed]:
         changed = []
-        for old in await memories.by_ids(tx, ids, lock=True):
-            if old.deleted_at is None:
-                draft = drafts[old.id]
-                changes = changes_from(context, old, draft)
-                text = None if changes.content is None else _Text(draft.content, draft.vector)
-                changed.append(await _change(tx, context, old, changes, text, draft.draft.actor))
+        for old in await memories.lock_live(tx, ids):
+            draft = drafts[old.id]
+            changes = changes_from(context, old, draft)
+            text = None if changes.content is None else _Text(draft.content, draft.vector)
+            changed.append(await _change(tx, context, old, changes, text, draft.draft.actor))
         return changed
 
     for first in range(0, len(drafts), BATCH_ROWS):
@@ -345,7 +344,7 @@ async def archive_all(context: MemoryContext, agent: AgentProfile, *, actor: str
     archived = Changes(visibility=Visibility.ARCHIVED)
 
     async def work(tx: Tx) -> list[Changed]:
-        rows = await memories.by_ids(tx, ids, lock=True)
+        rows = await memories.lock_live(tx, ids)
         return [
             await _change(tx, context, row, archived, None, actor)
             for row in rows

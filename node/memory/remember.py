@@ -64,8 +64,8 @@ async def remember(context: MemoryContext, draft: Draft) -> RememberResult:
     """Store one memory, or add to the equal one that exists; see `merge`.
 
     Calls that arrive during a commit share the next one. Raises InvalidInput,
-    ContentTooLarge, ScopeErased (its agent or project was erased), and what the embedder and the
-    database raise.
+    ContentTooLarge, ScopeErased (its agent or project was erased), Tombstoned (an equal memory was
+    erased, and a legal hold keeps its row), and what the embedder and the database raise.
     """
     (result,) = await remember_each(context, [draft])
     if isinstance(result, Exception):

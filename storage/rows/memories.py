@@ -16,7 +16,7 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from storage.errors import NotFound
+from storage.errors import NotFound, Tombstoned
 from storage.filters import NO_FILTERS, Filters, arguments
 from storage.model import (
     ID_BYTES,
@@ -211,8 +211,21 @@ async def replace_vectors(
 
 
 async def find_duplicate(tx: Tx, memory: Memory) -> Memory | None:
-    """The other live memory that conflicts with `memory` in a unique index, locked."""
-    row = await tx.fetchrow(
+    """The other memory that conflicts with `memory` in a unique index, locked; erased ones too."""
+    row = await _duplicate_row(tx, memory)
+    return from_row(row) if row else None
+
+
+async def find_live_duplicate(tx: Tx, memory: Memory) -> Memory | Tombstoned | None:
+    """As `find_duplicate`, but the error for an erased memory whose row still exists."""
+    row = await _duplicate_row(tx, memory)
+    if row and row["is_erased"]:
+        return Tombstoned("an equal memory was erased")
+    return from_row(row) if row else None
+
+
+async def _duplicate_row(tx: Tx, memory: Memory) -> Record | None:
+    return await tx.fetchrow(
         SQL.find_duplicate,
         id=memory.id,
         agent_id=memory.agent_id,
@@ -226,7 +239,6 @@ async def find_duplicate(tx: Tx, memory: Memory) -> Memory | None:
         visibility=memory.visibility.value,
         who=memory.who,
     )
-    return from_row(row) if row else None
 
 
 async def count_seen_again(tx: Tx, memory_id: MemoryId) -> None:
@@ -238,6 +250,11 @@ async def by_ids(tx: Tx, ids: Sequence[MemoryId], *, lock: bool = False) -> list
     """Rows by id, deleted ones included; with `lock`, locked in id order."""
     rows = await tx.fetch(SQL.lock_by_ids if lock else SQL.by_ids, ids=list(ids))
     return [from_row(row) for row in rows]
+
+
+async def lock_live(tx: Tx, ids: Sequence[MemoryId]) -> list[Memory]:
+    """Rows by id that are neither deleted nor erased, locked in id order."""
+    return [from_row(row) for row in await tx.fetch(SQL.lock_live, ids=list(ids))]
 
 
 class FoundRow(msgspec.Struct, frozen=True):

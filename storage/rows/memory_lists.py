@@ -170,7 +170,7 @@ async def matching(
 async def ids_of_agent(
     tx: Tx, agent_id: AgentId, limit: int, *, after: MemoryId = b"", readable: bool = False
 ) -> list[MemoryId]:
-    """Ids of an agent's memories after `after`; `readable` omits deleted and archived ones."""
+    """Ids of an agent's memories after `after`; `readable` omits deleted, erased, archived ones."""
     rows = await tx.fetch(
         SQL.ids_of_agent, agent_id=agent_id, after=after, readable=readable, limit=limit
     )

@@ -12,9 +12,12 @@ import trio
 from node.memory import forget as ending
 from node.memory import modify as modifying
 from node.memory import reads
+from node.memory.drafts import Draft, prepare
 from node.memory.forget import StateConflict
 from node.memory.modify import Changes, VersionConflict
-from storage.errors import ContentTooLarge, InvalidInput, NotFound, ScopeErased
+from node.memory.quotas import Usages
+from node.memory.remember import check_drafts
+from storage.errors import ContentTooLarge, InvalidInput, NotFound, ScopeErased, Tombstoned
 from storage.identity import clock, records
 from storage.model import (
     AgentProfile,
@@ -29,6 +32,7 @@ from storage.model import (
 )
 from storage.postgres.pool import Tx
 from storage.rows import deliveries
+from tests.postgres.erasure.test_selected_names import erase
 from tests.support.memory import World, lit
 
 pytestmark = pytest.mark.postgres
@@ -395,3 +399,32 @@ async def test_a_cancelled_change_leaves_graph_and_row_alike(world: World) -> No
         resident = world.graph.get(memory.id)
         assert resident is not None
         assert resident.content == content
+
+
+async def erased_under_hold(world: World, agent: AgentProfile) -> Memory:
+    memory = await world.store(agent, "kept for the court")
+    await world.change(
+        "INSERT INTO erasure_holds (memory_id, ground, placed_by)"
+        f" VALUES ({lit(memory.id)}, 'law', 'officer')"
+    )
+    await erase(world, memory.id)
+    return memory
+
+
+async def test_the_text_of_an_erased_memory_under_a_hold_is_refused(world: World) -> None:
+    agent = await world.agent("a1")
+    memory = await erased_under_hold(world, agent)
+    with pytest.raises(Tombstoned):
+        await world.remember(agent, memory.content, tags=("new",))
+    draft = Draft(content=memory.content, agent_id=agent.id, project_id=None)
+    assert [Tombstoned] == [*map(type, await check_drafts(world.context, [draft], Usages()))]
+
+
+async def test_a_memory_erased_since_it_was_found_is_not_merged_or_archived(world: World) -> None:
+    agent = await world.agent("a1")
+    memory = await erased_under_hold(world, agent)
+    draft = Draft(content=memory.content, agent_id=agent.id, project_id=None, tags=("new",))
+    prepared, _ = await prepare(world.context, [draft])
+    assert (await modifying.merge(world.context, memory, prepared[0])).merged == ()
+    assert await modifying.archive_all(world.context, agent, actor="test") == 0
+    assert memory.id not in world.graph

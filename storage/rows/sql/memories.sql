@@ -28,8 +28,9 @@ ON CONFLICT (memory_id, model) DO UPDATE
 -- name: find_duplicate
 -- The other live row that conflicts in a unique index, locked: by idempotency key, else by source
 -- or text. A source id matches by the visibility that its import gave, even if that was changed
--- since; an item of the key-value store matches with any visibility.
-SELECT m.* FROM memory_rows m
+-- since; an item of the key-value store matches with any visibility. An erased row
+-- conflicts until it is removed, which a legal hold delays.
+SELECT m.*, NOT EXISTS (SELECT FROM live_rows l WHERE l.id = m.id) AS is_erased FROM memory_rows m
 WHERE m.agent_id = :agent_id
   AND m.project_id IS NOT DISTINCT FROM :project_id
   AND m.scope_label IS NOT DISTINCT FROM :scope_label
@@ -57,6 +58,12 @@ SELECT m.* FROM memory_rows m WHERE m.id = ANY (:ids::bytea[]);
 -- name: lock_by_ids
 -- Rows by id, deleted ones included, locked in id order.
 SELECT m.* FROM memory_rows m WHERE m.id = ANY (:ids::bytea[]) ORDER BY m.id FOR UPDATE OF m;
+
+-- name: lock_live
+-- Rows by id that are neither deleted nor erased, locked in id order.
+SELECT m.* FROM memory_rows m
+WHERE m.id = ANY (:ids::bytea[]) AND m.deleted_at IS NULL AND EXISTS (SELECT FROM live_rows l WHERE l.id = m.id)
+ORDER BY m.id FOR UPDATE OF m;
 
 -- name: plan_for_values
 -- Plan the queries of this transaction with their parameter values: an index is best for the rows

@@ -91,10 +91,11 @@ WHERE m.agent_id = :agent_id AND m.kind = 'cell' AND m.id::bytea > :after::bytea
 ORDER BY m.id LIMIT :limit;
 
 -- name: ids_of_agent
--- Memories of an agent after an id, in any state; with `readable`, neither deleted nor archived.
+-- Memories of an agent after an id; `readable` omits deleted, erased and archived ones.
 SELECT id FROM memories
 WHERE agent_id = :agent_id AND kind = 'cell' AND id::bytea > :after::bytea
-  AND restricted_at IS NULL AND (NOT :readable::boolean OR (deleted_at IS NULL AND visibility <> 'archived'))
+  AND restricted_at IS NULL AND (NOT :readable::boolean OR (visibility <> 'archived'
+      AND EXISTS (SELECT FROM live_rows l WHERE l.id = memories.id)))
 ORDER BY id LIMIT :limit;
 
 -- name: map_ids

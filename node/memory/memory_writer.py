@@ -436,6 +436,7 @@ async def revise(
     is_announced = (
         vector is not None
         and new.visibility is Visibility.GLOBAL
+        and new.superseded_by is None
         and new.project_id in context.access.current.projects
     )
     new = replace(

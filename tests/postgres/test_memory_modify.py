@@ -428,3 +428,13 @@ async def test_a_memory_erased_since_it_was_found_is_not_merged_or_archived(worl
     assert (await modifying.merge(world.context, memory, prepared[0])).merged == ()
     assert await modifying.archive_all(world.context, agent, actor="test") == 0
     assert memory.id not in world.graph
+
+
+async def test_a_new_version_of_a_superseded_memory_is_not_announced(world: World) -> None:
+    agent = await world.agent("a1")
+    memory_id, _ = await announced(world, agent)
+    await world.change(f"UPDATE memories SET superseded_by = id WHERE id = {lit(memory_id)}")
+    await world.change("DELETE FROM diffs")
+    await ending.soft_delete(world.context, agent, [memory_id])
+    await ending.recover(world.context, agent, memory_id)
+    assert (await world.value("SELECT count(*) FROM diffs"), await outbox(world)) == (0, [])

@@ -305,6 +305,7 @@ async def purge_with_derived(
     async with derived_memories.purging(tx, [memory.id for memory in rows]) as made:
         if made and (own := await _at_home(tx, node, made)):
             derived = await forget(tx, node, AccessList(), own, actor=actor)  # agent keys sign
+        await restrictions.keep_deleted(tx, made)
         kept = await purge(tx, rows, now=node.wall(), actor=actor, reason=None)
     return kept, derived
 

@@ -213,6 +213,7 @@ async def _forget_ids(
             # Memories derived from these, and graph rows that may be orphaned.
             made, left = await derived_memories.prepare_deletion(tx, [row.id for row in rows])
             rows += await _own_rows(tx, agent, made)
+            await restrictions.keep_deleted(tx, made)
             touched.extend(made)
         await _check_forgotten(tx, agent, missing)
         done = await tombstone.forget(

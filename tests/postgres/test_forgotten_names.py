@@ -8,6 +8,7 @@ from erasure import legal_holds
 from erasure.tombstone import purge_with_derived
 from node.knowledge.make_changes import ChangeRequest, apply_all
 from node.memory.forget import forget, soft_delete
+from node.restriction import lift, restrict
 from storage.identity import clock
 from storage.model import AgentProfile, Memory, MemoryId, id_text, parse_id
 from storage.postgres.pool import Tx
@@ -209,6 +210,23 @@ async def test_a_tombstone_of_a_peer_leaves_restricted_claims(world: World) -> N
     await world.db.transact(restrictions.restrict, made, made, world.context.now())
     await apply(world, signed_by(world, ann, tombstone(world, text)))
     assert await world.value(CELLS) == made
+
+
+@pytest.mark.parametrize("by_peer", [False, True])
+async def test_a_lift_leaves_claims_of_a_forgotten_text_deleted(
+    world: World, by_peer: bool
+) -> None:
+    team = await world.project("team")
+    ann = await world.agent("ann", project_id=team)
+    text = await world.store(ann, TEXT, project_id=team)
+    await derive_facts(world, ann, text)
+    made = [one for one in await world.value(CELLS) if one != text.id]
+    await restrict(world.context, made, actor="officer")
+    if by_peer:
+        await apply(world, signed_by(world, ann, tombstone(world, text)))
+    else:
+        await forget(world.context, ann, [text.id])
+    assert await lift(world.context, made, actor="officer") == []
 
 
 LONG_LOG = """

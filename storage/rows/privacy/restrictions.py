@@ -44,6 +44,12 @@ async def lift(tx: Tx, memory_id: MemoryId) -> bool | None:
     return bool(row["was_live"]) if row else None
 
 
+async def keep_deleted(tx: Tx, ids: Sequence[MemoryId]) -> None:
+    """Make those of `ids` that are restricted stay deleted when the restriction is lifted."""
+    if ids:
+        await tx.execute(SQL.keep_deleted, ids=list(ids))
+
+
 async def among(tx: Tx, ids: Sequence[MemoryId]) -> set[MemoryId]:
     """Those of `ids` that are restricted."""
     return {row["id"] for row in await tx.fetch(SQL.among, ids=list(ids))}

@@ -16,6 +16,11 @@ WITH due AS MATERIALIZED (
 )
 UPDATE memories m SET restricted_at = NULL FROM due WHERE m.id = due.id RETURNING due.was_live;
 
+-- name: keep_deleted
+-- Mark restricted memories as deleted for another reason too.
+UPDATE memories SET restricted_at = deleted_at + interval '1 microsecond'
+WHERE id = ANY (:ids::bytea[]) AND restricted_at = deleted_at;
+
 -- name: among
 -- Those of the given memories that are restricted.
 SELECT id FROM memories WHERE id = ANY (:ids::bytea[]) AND restricted_at IS NOT NULL;

@@ -301,9 +301,12 @@ async def _recover(
         raise NotFound("memory not found")
     old, now = rows[0], context.now()
     await _check_recoverable(tx, context, old)
+    vector = await memories.vector_if_any(tx, old.id, context.embedder.model_id)
     # A forgotten memory whose row was kept by a legal hold has no vector, and is not found.
-    vector = await memories.vector_of(tx, old.id, context.embedder.model_id)
-    if stone is not None:
+    # An item without indexed fields never had one.
+    if vector is None and (stone is not None or old.searched_text):
+        raise NotFound("the memory has no vector of this model")
+    if vector is not None and stone is not None:
         old = await _under_new_id(tx, context, old, vector)
     await history.record(tx, old, "recovered", now=now, changed_by=actor, new_content=old.content)
     return await revise(tx, context, old, replace(old, deleted_at=None, updated_by=actor), vector)

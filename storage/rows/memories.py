@@ -16,7 +16,7 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from storage.errors import NotFound, Tombstoned
+from storage.errors import Tombstoned
 from storage.filters import NO_FILTERS, Filters, arguments
 from storage.model import (
     ID_BYTES,
@@ -427,14 +427,6 @@ async def usage(tx: Tx, scope: Scope, node_id: NodeId) -> tuple[int, int]:
     row = await tx.fetchrow(query, id=scope.id, node_id=node_id)
     assert row is not None
     return int(row["memories"]), int(row["bytes"])
-
-
-async def vector_of(tx: Tx, memory_id: MemoryId, model: str) -> NDArray[np.float32]:
-    """The vector of a memory. Raises NotFound when it has none of this model."""
-    vector = await vector_if_any(tx, memory_id, model)
-    if vector is None:
-        raise NotFound("the memory has no vector of this model")
-    return vector
 
 
 async def vector_if_any(tx: Tx, memory_id: MemoryId, model: str) -> NDArray[np.float32] | None:

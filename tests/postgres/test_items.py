@@ -13,6 +13,7 @@ import pytest
 import trio
 
 from node.client import Client, Refused, item_draft
+from node.memory.forget import recover, soft_delete
 from node.memory.settings import Quota, Quotas
 from storage.model import ReadPolicy
 from storage.postgres.pool import Record, Tx
@@ -327,3 +328,15 @@ async def test_an_impossible_lifetime_in_the_metadata_of_an_item_stops_no_search
         await client.put_item("notes", "odd", {"a": "b"}, ttl_s=100)
         await port.edge.world.rows("""UPDATE memories SET metadata = '{"ttl_s":1e300}'""")
         assert await keys(client, "notes") == ["odd"]
+
+
+async def test_a_deleted_item_without_indexed_fields_is_recovered(port: Port) -> None:
+    world = port.edge.world
+    bob = await world.agent("bob")
+    async with port.client("bob") as client:
+        await client.put_item("notes", "a", {"text": "a zebra"}, index=[])
+        item = await client.get_item("notes", "a")
+        assert item is not None
+        await soft_delete(world.context, bob, [item.raw_id])
+        await recover(world.context, bob, item.raw_id)
+        assert await keys(client, "notes") == ["a"]

@@ -6,7 +6,7 @@ of an erasure. The origin is the node that started the erasure.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from datetime import date, datetime, timedelta
 from typing import Any
@@ -43,17 +43,50 @@ async def add(
 
     A peer with receipts for several origins signs one addendum per receipt. An addendum of kind
     `physical` (files were rewritten) is signed only if it resolves a pending item. `row` must be
-    locked. Raises LookupError before this node's certificate or receipt exists.
+    locked. A peer without a notice has no receipt and signs nothing; it stores every removal for
+    `send_receipts`.
     """
+    if change.removed and row.role == Role.PEER:
+        removed = {name: [n, root.hex()] for name, (n, root) in change.removed.items()}
+        stored = {"kind": change.kind.value, "cause": change.cause, "removed": removed}
+        await erasures.add_late_removal(tx, row.erasure_id, stored)
+    return await _extend_chains(tx, ctx, row, key, change)
+
+
+async def send_receipts(
+    tx: Tx, ctx: ErasureContext, row: ErasureRow, key: Ed25519PrivateKey
+) -> None:
+    """Answer the notices of a certified erasure.
+
+    A receipt states the counts of the verification, so a new one gets an addendum for each removal
+    since then. `row` must be locked.
+    """
+    documents = await erasures.documents(tx, row.erasure_id)
+    earlier = {chain[0].sha256 for chain in chains(ctx, row, documents)}
+    await issue.answer_notices(tx, ctx, row, key)
+    for one in (row.tiers or {}).get("late_removals", ()):
+        removed = {name: (n, bytes.fromhex(root)) for name, (n, root) in one["removed"].items()}
+        change = LateChange(AddendumKind(one["kind"]), one["cause"], removed)
+        await _extend_chains(tx, ctx, row, key, change, skip=earlier)
+
+
+async def _extend_chains(
+    tx: Tx,
+    ctx: ErasureContext,
+    row: ErasureRow,
+    key: Ed25519PrivateKey,
+    change: LateChange,
+    skip: Collection[bytes] = (),  # digests of receipts
+) -> int:
     node, now = ctx.node, ctx.node.wall()
     documents = await erasures.documents(tx, row.erasure_id)
     origin = row.role == Role.ORIGIN
     found = chains(ctx, row, documents)
-    if not found:
-        raise LookupError("this node has signed no certificate or receipt of the erasure")
     known = sum(len(chain) - 1 for chain in found)
     signed_now = 0
     for chain in found:
+        if chain[0].sha256 in skip:
+            continue
         about, before = chain[0], pending_after(chain)
         pending = before
         if change.kind is AddendumKind.PHYSICAL:

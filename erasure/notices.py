@@ -20,7 +20,7 @@ from functools import partial
 import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from erasure import certificates, driver, issue, journal, removal, selection, supplement
+from erasure import addenda, certificates, driver, journal, removal, selection, supplement
 from erasure.certificates import DocumentRefused, ReceivedDocument
 from erasure.erasure_context import ErasureContext, Role, State, reached
 from erasure.log_entries import LedgerKind
@@ -275,7 +275,7 @@ async def _store_notice(
     await erasures.set_notice(tx, notice.erasure_id, notice.sha256)
     row = await erasures.get(tx, notice.erasure_id)
     if row is not None and reached(row.state, State.CERTIFIED):
-        await issue.answer_notices(tx, ctx, row, key)
+        await addenda.send_receipts(tx, ctx, row, key)
     return verdict
 
 

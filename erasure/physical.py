@@ -59,7 +59,7 @@ async def clean(ctx: ErasureContext, erasure_id: str) -> int:
     """
     others = await ctx.db.read(_others_with_old_bytes, ctx, erasure_id)
     removals = {one: await ctx.db.read(_removals, ctx, one) for one in (erasure_id, *others)}
-    left = await ctx.db.read(_left, ctx, erasure_id) or bool(others)
+    left = await ctx.db.read(_left, ctx, erasure_id) is not False or bool(others)
     evidence: list[Evidence] = []
     not_covered = set(ctx.not_covered)
     if left:
@@ -82,8 +82,11 @@ async def clean(ctx: ErasureContext, erasure_id: str) -> int:
     return signed[0]
 
 
-async def _left(tx: Tx, ctx: ErasureContext, erasure_id: str) -> bool:
-    """Whether the newest document of this node about the erasure names files with old bytes."""
+async def _left(tx: Tx, ctx: ErasureContext, erasure_id: str) -> bool | None:
+    """Whether the newest document of this node about the erasure names files with old bytes.
+
+    None without a document: a peer signs its receipt only after a notice, the request to erase.
+    """
     row = await erasures.get(tx, erasure_id)
     if row is None:
         raise NotFound("erasure not found")
@@ -91,7 +94,7 @@ async def _left(tx: Tx, ctx: ErasureContext, erasure_id: str) -> bool:
         raise StillRunning()
     # A chain is this node's certificate or receipt, followed by its addenda.
     chains = addenda.chains(ctx, row, await erasures.documents(tx, erasure_id))
-    return any(addenda.pending_after(chain).physical for chain in chains)
+    return any(addenda.pending_after(chain).physical for chain in chains) if chains else None
 
 
 async def _others_with_old_bytes(tx: Tx, ctx: ErasureContext, erasure_id: str) -> list[str]:

@@ -281,6 +281,11 @@ async def set_counted(tx: Tx, erasure_id: str, nodes: Iterable[NodeId]) -> None:
     await tx.execute(SQL.set_counted, erasure_id=erasure_id, counted=counted)
 
 
+async def add_late_removal(tx: Tx, erasure_id: str, removal: Mapping[str, Any]) -> None:
+    """Append a removal after the verification to the list `late_removals` in `tiers`."""
+    await tx.execute(SQL.add_late_removal, erasure_id=erasure_id, removal=json.dumps([removal]))
+
+
 async def set_notice(tx: Tx, erasure_id: str, sha256: bytes) -> None:
     """Store the digest of the first notice that a peer sent."""
     await tx.execute(SQL.set_notice, erasure_id=erasure_id, sha256=sha256)

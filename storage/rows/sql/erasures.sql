@@ -99,6 +99,12 @@ WHERE erasure_id = :erasure_id;
 -- Store the recipients that the certificate counts.
 UPDATE erasures SET tiers = tiers || jsonb_build_object('counted', :counted::jsonb) WHERE erasure_id = :erasure_id;
 
+-- name: add_late_removal
+-- Append to the removals after the verification, which a later receipt does not count.
+UPDATE erasures
+SET tiers = tiers || jsonb_build_object('late_removals', coalesce(tiers -> 'late_removals', '[]') || :removal::jsonb)
+WHERE erasure_id = :erasure_id;
+
 -- name: set_notice
 -- Store the digest of the first notice that a peer sent for this erasure.
 UPDATE erasures SET notice_sha256 = :sha256 WHERE erasure_id = :erasure_id AND notice_sha256 IS NULL;

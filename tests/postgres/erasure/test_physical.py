@@ -9,15 +9,16 @@ from typing import Any
 import pytest
 import trio
 
-from erasure import driver, physical, requests
+from erasure import driver, notices, physical, requests
 from erasure.erasure_context import StillRunning
 from erasure.issue import ONE_ROLE
 from erasure.offline.report import PendingKind
 from erasure.settings import ErasureSettings
 from storage.postgres.embedded import EmbeddedServer
 from storage.rows.maintenance import rewrite
+from storage.rows.outbox import OutboxTopic
 from tests.postgres.erasure.test_holds import hold
-from tests.postgres.erasure.test_mesh import drive_all
+from tests.postgres.erasure.test_mesh import drive_all, shared_agent
 from tests.support.erasure_nodes import (
     ErasureNode,
     add_agent,
@@ -156,3 +157,22 @@ async def test_a_run_for_a_finished_erasure_ends_those_that_wait(origin: Erasure
         second = await erased(origin, "a2")
         await physical.clean(origin.ctx, first)
         assert (await pending(origin, second))["physical"] == []
+
+
+@pytest.mark.usefixtures("no_rewrite")
+async def test_files_are_rewritten_for_an_erasure_without_a_receipt(
+    origin: ErasureNode, peer: ErasureNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    rewritten = []
+
+    async def note(*_: object) -> None:
+        rewritten.append(True)
+
+    with trio.fail_after(LIMIT):
+        _, a1 = await shared_agent(origin, peer)
+        done = await requests.erase(origin.ctx, request(agent(a1)))
+        await carry(origin, peer, OutboxTopic.FENCE)
+        await notices.replay_fences(peer.ctx)
+        monkeypatch.setattr(physical, "_rewrite_tables", note)
+        signed = await physical.clean(peer.ctx, done.erasure_id or "")
+        assert (0, [True]) == (signed, rewritten)

@@ -12,7 +12,7 @@ import trio
 
 from erasure import bundle, driver, requests, selection
 from erasure.certificates import Notice, seal
-from erasure.notices import accept_fence, accept_notice
+from erasure.notices import accept_fence, accept_notice, replay_fences
 from erasure.offline.hashes import EMPTY_ROOT
 from erasure.offline.report import Verdict
 from erasure.offline.schema import NOT_SELECTED
@@ -365,3 +365,25 @@ async def test_the_date_of_a_notice_does_not_make_an_erasure_older_than_1970(
     await notify(origin, peer, scope, origin.wall())
     (listed,) = await requests.listing(peer.ctx)
     assert datetime(1970, 1, 1, tzinfo=UTC) == listed["requested_at"]
+
+
+async def test_a_hold_released_before_the_notice_is_stated_after_the_receipt(
+    origin: ErasureNode, peer: ErasureNode, tmp_path: Path
+) -> None:
+    p1 = await join([origin, peer])
+    memory = await remember(origin, await add_agent(origin, "a1", p1, [peer]), "ann", p1)
+    await copy_to(peer, memory)
+    await hold(peer, memory_id=memory.id)
+    done = await requests.erase(origin.ctx, selected(memory))
+    await carry(origin, peer, OutboxTopic.FENCE)
+    await replay_fences(peer.ctx)
+    await peer.sql("UPDATE erasure_holds SET released_at = now()")
+    await driver.resume(peer.ctx)
+    assert await rows(peer) == []
+
+    await carry(origin, peer)
+    await carry(peer, origin)
+    documents = await bundle.collect(origin.ctx, done.erasure_id or "")
+    report = verify(tmp_path / "files", documents)
+    kinds = [predicate(one)["kind"] for one in documents["addenda"]]
+    assert (["hold_release"], [], 0) == (kinds, report.causes, report.held)

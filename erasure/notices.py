@@ -107,7 +107,8 @@ async def replay_fences(ctx: ErasureContext) -> int:
     """Start an erasure for each stored fence that has none; returns their number.
 
     For a node restored from a backup. The erasures run in the peer role, without a certificate (the
-    signed proof, which the node that began an erasure issues).
+    signed proof, which the node that began an erasure issues). Also removes selected memories that
+    their certified erasure did not plan, and that a legal hold or a crash left.
     """
     unknown = await ctx.db.read(erasures.unknown_fences)
     for erasure_id, scope_id, epoch, handle in unknown:
@@ -116,6 +117,8 @@ async def replay_fences(ctx: ErasureContext) -> int:
     await journal.extend_file(ctx)
     for erasure_id, *_ in unknown:
         await driver.drive(ctx, erasure_id)
+    for erasure_id in await ctx.db.read(erasures.with_unplanned):
+        await supplement.remove_selected_later(ctx, erasure_id)
     return len(unknown)
 
 
@@ -150,13 +153,14 @@ async def _accept_selection(
     except Unverifiable:
         left, erased = await ctx.db.read(selection.partition_by_fence, ctx, wires)
         received = await trio.to_thread.run_sync(verify, left)
-    if not await ctx.db.transact(_store_selection, ctx, fence, signed, received, erased):
-        return ALREADY
+    new = await ctx.db.transact(_store_selection, ctx, fence, signed, received, erased)
+    # A fence with a known id can name more memories than the first one.
     ids = [each.body.target for each in received]
     scope = Scope(ScopeKind.SELECTION, fence.selection)
     erasure_id = selection.erasure_of(ctx, scope)
     await trio.to_thread.run_sync(removal.hide_ids, ctx, erasure_id, ids)
-    return APPLIED
+    await supplement.remove_selected_later(ctx, erasure_id)
+    return APPLIED if new else ALREADY
 
 
 async def _store_selection(

@@ -20,7 +20,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from erasure import addenda, removal, tree_heads
 from erasure.addenda import LateChange
-from erasure.erasure_context import ErasureContext, ErasureRun, Role, State
+from erasure.erasure_context import ErasureContext, ErasureRun, State, reached
 from erasure.offline import hashes
 from erasure.offline.schema import AddendumKind
 from erasure.tier_registry import (
@@ -79,7 +79,7 @@ async def remove_residue(ctx: ErasureContext, row: ErasureRow, scope: Scope) -> 
 
 
 async def remove_selected_later(ctx: ErasureContext, erasure_id: str) -> None:
-    """Remove what a fence added to a selection after this peer had planned its erasure.
+    """Remove what a fence added to a selection after this node had planned its erasure.
 
     The fence is the signed erasure marker, the selection its list of memories. A peer cannot check
     the id of a selection against its list, so any member can send that id first, with fewer
@@ -87,11 +87,12 @@ async def remove_selected_later(ctx: ErasureContext, erasure_id: str) -> None:
     """
     if found := await ctx.db.read_committed(_selection_with_residue, erasure_id):
         await remove_residue(ctx, *found)
+        ctx.hidden.pop(erasure_id, None)
 
 
 async def _selection_with_residue(tx: Tx, erasure_id: str) -> tuple[ErasureRow, Scope] | None:
     row = await erasures.get(tx, erasure_id)
-    if row is None or (row.role, row.state) != (Role.PEER, State.CERTIFIED):
+    if row is None or not reached(row.state, State.CERTIFIED):
         return None
     ids = await tombstones.selected_memories(tx, erasure_id)
     left = {one.id for one in await memories.by_ids(tx, ids)}

@@ -221,6 +221,11 @@ async def unknown_fences(tx: Tx) -> list[tuple[str, int, int, Handle]]:
     return [(r["erasure_id"], r["scope_id"], r["epoch_floor"], r["handle"]) for r in rows]
 
 
+async def with_unplanned(tx: Tx) -> list[str]:
+    """Certified erasures with a selected memory that has a tombstone and a row, but no hold."""
+    return [row["erasure_id"] for row in await tx.fetch(SQL.with_unplanned)]
+
+
 async def lost(tx: Tx) -> list[tuple[str, int, int, Handle]]:
     """As `unknown_fences`, for erasures that are recorded only in the ledger, oldest first."""
     rows = await tx.fetch(SQL.lost)

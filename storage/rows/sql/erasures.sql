@@ -64,6 +64,15 @@ SELECT f.erasure_id, s.scope_id, f.epoch_floor, s.handle FROM fences f
 JOIN scopes s ON s.kind = f.scope_kind AND s.handle = f.scope_handle AND s.ext_id IS NOT NULL
 WHERE NOT EXISTS (SELECT FROM erasures e WHERE e.erasure_id = f.erasure_id) ORDER BY f.recv_seq;
 
+-- name: with_unplanned
+-- Certified erasures with a selected memory that has a tombstone and a row, but no hold. Those that
+-- the erasure retained are removed at the release of their hold.
+SELECT DISTINCT s.erasure_id FROM selected_memories s
+JOIN erasures e ON e.erasure_id = s.erasure_id AND e.state IN ('certified', 'closed')
+JOIN tombstones t ON t.memory_id = s.memory_id JOIN memories m ON m.id = s.memory_id
+WHERE NOT is_held(m.id, m.agent_id, m.project_id)
+  AND NOT EXISTS (SELECT FROM erasure_items i WHERE i.erasure_id = s.erasure_id AND i.rid = encode(m.id, 'hex'));
+
 -- name: lost
 -- Erasures that are in the ledger but have no row, as after the restore of a backup; only of scopes
 -- with records here.

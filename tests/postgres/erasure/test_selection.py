@@ -387,3 +387,22 @@ async def test_a_hold_released_before_the_notice_is_stated_after_the_receipt(
     report = verify(tmp_path / "files", documents)
     kinds = [predicate(one)["kind"] for one in documents["addenda"]]
     assert (["hold_release"], [], 0) == (kinds, report.causes, report.held)
+
+
+@pytest.mark.parametrize("held", [False, True])
+async def test_an_empty_selection_without_a_notice_saves_no_copy_at_a_peer(
+    origin: ErasureNode, peer: ErasureNode, third: ErasureNode, held: bool
+) -> None:
+    p1 = await join([origin, peer, third])
+    memory = await remember(origin, await add_agent(origin, "a1", p1, [peer]), "ann", p1)
+    await copy_to(peer, memory)
+    if held:
+        await hold(peer, memory_id=memory.id)
+    await requests.erase(origin.ctx, selected(memory))
+    await claim(third, peer, selection_of([memory.id]))
+    await replay_fences(peer.ctx)
+    await carry(origin, peer, OutboxTopic.FENCE)
+    assert (0, [memory.id] if held else []) == (len(peer.graph), await rows(peer))
+    await peer.sql("UPDATE erasure_holds SET released_at = now()")
+    await replay_fences(peer.ctx)
+    assert await rows(peer) == []

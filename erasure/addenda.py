@@ -90,7 +90,7 @@ async def _extend_chains(
         about, before = chain[0], pending_after(chain)
         pending = before
         if change.kind is AddendumKind.PHYSICAL:
-            pending = _cleared(ctx, before, _removed_at(chain), now.date())
+            pending = _cleared(ctx, chain, now.date())
             if pending == before:
                 continue
         elif change.removed:
@@ -162,16 +162,21 @@ def pending_after(chain: list[ReceivedDocument]) -> Pending:
     )
 
 
-def _cleared(ctx: ErasureContext, before: Pending, removed_at: datetime, today: date) -> Pending:
+def _cleared(ctx: ErasureContext, chain: list[ReceivedDocument], today: date) -> Pending:
     """What stays pending after all files were rewritten: backups, until they expire.
 
     `stance` is the backup policy; `beyond-use` means that backups exist, unused, until they expire.
     """
+    before = pending_after(chain)
     stance, until = before.stance, before.clear_after
     window = ctx.settings.backup_window_ms
     if stance == "undeclared" and window is not None:
-        until = (removed_at + timedelta(milliseconds=window)).date() if window else None
+        until = (_removed_at(chain) + timedelta(milliseconds=window)).date() if window else None
         stance = "beyond-use" if window else "none"
+        # A window that was shortened since does not end backups before a date already signed.
+        dates = [until, *(pending_after([one]).clear_after for one in chain)]
+        if until := max(filter(None, dates), default=None):
+            stance = "beyond-use"
     if stance == "beyond-use" and until is not None and until < today:
         stance, until = "none", None
     return Pending((), stance, until)

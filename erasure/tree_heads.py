@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from datetime import timedelta
 from hashlib import sha256
 from typing import Any
 
@@ -25,7 +26,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from erasure import journal
 from erasure.certificates import DocumentRefused
 from erasure.erasure_context import ErasureContext
-from erasure.log_entries import LedgerKind, cosign, log_id
+from erasure.log_entries import LedgerKind, cosign, log_id, stamp
 from erasure.offline import checks, hashes, signed_json
 from erasure.offline.schema import TREE_HEAD
 from erasure.offline.signed_json import (
@@ -44,6 +45,8 @@ from storage.rows.ledger import EntryRow, WitnessedRow
 from storage.rows.outbox import OutboxTopic
 
 FORKED = "refused:fork"
+MAX_AHEAD = timedelta(hours=1)
+"""A head dated further ahead is not signed: the verifier takes the expiry of backups from it."""
 
 _PROVEN = checks.record(
     {
@@ -275,6 +278,8 @@ async def _record_peers(
     if signature is None or signature.keyid != head.log:
         raise DocumentRefused("bad_signature")
     subject, now = bytes.fromhex(head.log), ctx.node.wall()
+    if head.at > stamp(now + MAX_AHEAD):
+        raise DocumentRefused("from_the_future")
     if await ledger.has_open_fork(tx, subject):
         return FORKED
     plain = replace(head.signed, signatures=(signature,))

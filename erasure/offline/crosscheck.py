@@ -76,6 +76,7 @@ class Crosscheck:
     notices: dict[str, SignedDocument] = field(default_factory=dict)  # by payload digest
     addenda: dict[str, list[SignedDocument]] = field(default_factory=dict)  # by node id
     closure: SignedDocument | None = None
+    clear_after: dict[str, str] = field(default_factory=dict)  # latest date stated, by node id
 
     def add(self, signed: SignedDocument) -> None:
         """Add a document; one of another erasure is an error."""
@@ -140,6 +141,17 @@ class Crosscheck:
         self._find_pending_bytes()
         if self.closure is None:
             self.report.add_pending(PendingKind.CLOSURE, "no closure was given")
+
+    def check_expiry(self, witnessed_at: str) -> None:
+        """Keep backups pending that end after the newest witnessed time. Call it after `check`.
+
+        The time in an addendum is only its signer's claim.
+        """
+        for node_id, until in sorted(self.clear_after.items()):
+            backups = self.addenda[node_id][-1].predicate["pending"]["backups"]
+            if backups["stance"] == "none" and witnessed_at < until:
+                what = "no witnessed head is as late as their expiry"
+                self.report.add_pending(PendingKind.BACKUP, what, node_id=node_id, until=until)
 
     def _check_receipt(self, receipt: SignedDocument) -> None:
         certificate = receipt.predicate["certificate_sha256"]
@@ -253,8 +265,11 @@ class Crosscheck:
         if done and (rows or stated["kind"] != AddendumKind.PHYSICAL):
             what = f"{', '.join(rows)} are not rewritten" if rows else "nothing was rewritten"
             self._add_error(addendum, f"pending.physical ends, but {what}")
-        until = before["backups"]["clear_after"]
-        if until and stated["pending"]["backups"]["stance"] == "none" and stated["at"] < until:
+        until = max(
+            before["backups"]["clear_after"] or "", self.clear_after.get(addendum.node_id, "")
+        )
+        self.clear_after[addendum.node_id] = until
+        if stated["pending"]["backups"]["stance"] == "none" and stated["at"] < until:
             self._add_error(addendum, f"pending.backups ends before {until}")
 
     def _check_release(self, addendum: SignedDocument, retained: dict[str, int]) -> None:

@@ -288,6 +288,9 @@ class _Verification:
         if log is None or entries is not None:
             lines = None if entries is None else entries.splitlines()
             anchor.check_log(lines, documents.documents)
+        if not {PendingKind.WITNESS, PendingKind.DOCUMENT} & {e.kind for e in self.report.pending}:
+            times = [one.at for one in anchor.heads.values() if one.witnessed]
+            documents.check_expiry(max(times, default=""))
 
     def _check_opening(self, certificate: SignedDocument, path: Path) -> None:
         value: Any = self._read_json(path, "opening")

@@ -752,3 +752,14 @@ async def test_an_addendum_that_contradicts_the_receipt_is_refused(
             assert verdict == "refused:contradicts_others"
         documents = await bundle.collect(origin.ctx, done.erasure_id or "")
         assert verify(tmp_path / "files", documents).causes == []
+
+
+async def test_a_witness_signs_no_head_from_the_future(
+    origin: ErasureNode, peer: ErasureNode
+) -> None:
+    with trio.fail_after(LIMIT):
+        _, a1 = await shared_agent(origin, peer)
+        await requests.erase(origin.ctx, request(agent(a1)))
+        head = await origin.one("SELECT body FROM outbox WHERE topic = $1", OutboxTopic.HEAD.value)
+        peer.wall.pass_(days=-1)
+        assert await tree_heads.record_head(peer.ctx, origin.id, head) == "refused:from_the_future"

@@ -176,3 +176,17 @@ async def test_files_are_rewritten_for_an_erasure_without_a_receipt(
         monkeypatch.setattr(physical, "_rewrite_tables", note)
         signed = await physical.clean(peer.ctx, done.erasure_id or "")
         assert (0, [True]) == (signed, rewritten)
+
+
+@pytest.mark.usefixtures("no_rewrite")
+async def test_a_shorter_window_keeps_the_signed_date_of_backups(origin: ErasureNode) -> None:
+    with trio.fail_after(LIMIT):
+        erasure_id = await erased(origin, "a1", held=True)
+        origin.ctx.settings = ErasureSettings(backup_window_ms=86_400_000)
+        await physical.clean(origin.ctx, erasure_id)
+        signed = await pending(origin, erasure_id)
+        await origin.sql("UPDATE erasure_holds SET released_at = now()")
+        await driver.resume(origin.ctx)
+        origin.ctx.settings = ErasureSettings(backup_window_ms=0)
+        await physical.clean(origin.ctx, erasure_id)
+        assert signed == await pending(origin, erasure_id)

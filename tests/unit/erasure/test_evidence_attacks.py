@@ -60,6 +60,29 @@ def overclaim(folder: Folder) -> None:
     folder.files["cert.json"] = resigned("cert.json", "erasure_origin", tiers=tiers)
 
 
+def backups_end(at: str, *dates: str | None) -> Callable[[Folder], object]:
+    """Node b states these dates for its backups, one in each addendum, and then their end."""
+
+    def attack(folder: Folder) -> None:
+        first, previous = stated("addenda/b1.json"), None
+        steps = [{"stance": "beyond-use", "clear_after": one} for one in dates]
+        for n, backups in enumerate([*steps, CLOSED["backups"]], 1):
+            folder.files[f"addenda/b{n}.json"] = data = resigned(
+                "addenda/b1.json",
+                "erasure_peer_b",
+                n=n,
+                at=at,
+                previous=previous,
+                levels=first["levels"] if n == 1 else {},
+                ledger=first["ledger"] | {"entry": 100 + n},
+                pending={"physical": [], "backups": backups},
+            )
+            previous = Envelope.from_bytes(data).sha256.hex()
+        folder.list_again()
+
+    return attack
+
+
 LINES = GOOD["log.jsonl"].splitlines(keepends=True)
 MIXED = {"erasure_id": hashes.erasure_id(example.MESH, bytes(32), 1)}
 CLOSED = {"physical": [], "backups": {"stance": "none", "clear_after": None}}
@@ -99,6 +122,16 @@ ATTACKS: dict[str, tuple[int, str, Callable[[Folder], object]]] = {
         1,
         "pending.physical ends",
         with_files(addenda__2_json=resigned("addenda/2.json", "erasure_origin", levels={})),
+    ),
+    "backups ended in two steps": (
+        1,
+        "pending.backups ends before 2027-01-30",
+        backups_end("2026-12-31T00:00:00Z", "2026-12-01"),
+    ),
+    "backups ended at a future time": (
+        2,
+        "no witnessed head is as late",
+        backups_end("2028-01-02T00:00:00Z", "2028-01-01"),
     ),
     "nothing pending in a receipt": (
         1,

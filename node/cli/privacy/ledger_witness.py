@@ -9,15 +9,17 @@ from __future__ import annotations
 import fcntl
 import json
 from dataclasses import replace
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
 from erasure.certificates import DocumentRefused
+from erasure.log_entries import stamp
 from erasure.offline import signed_json
 from erasure.offline.log_range import MAX_LOG_BYTES, read_range
 from erasure.offline.signed_json import HEAD_PAYLOAD, MAX_SIGNATURES, Malformed
 from erasure.offline.trust import KeyRole, Trust
-from erasure.tree_heads import TreeHead
+from erasure.tree_heads import MAX_AHEAD, TreeHead
 from node.cli.command_group import ERASURE_USAGE, Failure
 from node.cli.erasures import INCONSISTENT, REFUSED
 from node.cli.output_file import new_file
@@ -36,6 +38,8 @@ def cosign_file(file: Path, trust: Path, folder: Path, log: Path | None) -> tupl
     try:
         head, trusted = TreeHead.from_bytes(_read(file)), _read(trust)
         _check_signature(head, Trust.from_bytes(trusted))
+        if head.at > stamp(datetime.now(UTC) + MAX_AHEAD):
+            raise Failure(f"the head is dated {head.at}, in the future; check the clocks", REFUSED)
         folder.mkdir(mode=0o700, exist_ok=True)
         with (folder / "lock").open("ab") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)

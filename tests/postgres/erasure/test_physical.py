@@ -175,7 +175,7 @@ async def test_files_are_rewritten_for_an_erasure_without_a_receipt(
         await notices.replay_fences(peer.ctx)
         monkeypatch.setattr(physical, "_rewrite_tables", note)
         signed = await physical.clean(peer.ctx, done.erasure_id or "")
-        assert (0, [True]) == (signed, rewritten)
+        assert (signed, rewritten) == (0, [True])
 
 
 @pytest.mark.usefixtures("no_rewrite")

@@ -386,7 +386,7 @@ async def test_a_hold_released_before_the_notice_is_stated_after_the_receipt(
     documents = await bundle.collect(origin.ctx, done.erasure_id or "")
     report = verify(tmp_path / "files", documents)
     kinds = [predicate(one)["kind"] for one in documents["addenda"]]
-    assert (["hold_release"], [], 0) == (kinds, report.causes, report.held)
+    assert (kinds, report.causes, report.held) == (["hold_release"], [], 0)
 
 
 @pytest.mark.parametrize("held", [False, True])

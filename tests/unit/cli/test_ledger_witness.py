@@ -28,10 +28,15 @@ def ledger(kinds: str) -> tuple[bytes, str]:
 
 
 def witness(
-    folder: Path, kinds: str, shown: str, key: Ed25519PrivateKey = KEY, **limits: str
+    folder: Path,
+    kinds: str,
+    shown: str,
+    key: Ed25519PrivateKey = KEY,
+    at: str = "2026-01-01T00:00:00Z",
+    **limits: str,
 ) -> int:
     """The exit code for the head of one ledger with the export of another."""
-    at, root = "2026-01-01T00:00:00Z", ledger(kinds)[1]
+    root = ledger(kinds)[1]
     payload = encode({"v": 1, "at": at, "log_id": LOG, "root": root, "size": len(kinds)})
     head = folder / "head"
     head.write_bytes(
@@ -68,3 +73,7 @@ def test_a_witness_refuses_a_head_that_the_ledger_did_not_sign(tmp_path: Path) -
 
 def test_a_witness_refuses_a_backdated_head_of_a_revoked_key(tmp_path: Path) -> None:
     assert witness(tmp_path, "ab", "ab", revoked_at="2026-02-01T00:00:00Z") == 3
+
+
+def test_a_witness_refuses_a_head_from_the_future(tmp_path: Path) -> None:
+    assert witness(tmp_path, "ab", "ab", at="2999-01-01T00:00:00Z") == 3

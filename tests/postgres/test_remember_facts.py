@@ -237,6 +237,24 @@ async def test_a_finished_task_ends_with_its_claims(world: World) -> None:
     assert [row["name"] for row in names] == ["Buy some rope", "Mend a sail"]
 
 
+async def test_a_finished_task_stays_while_one_of_its_claims_is_held(world: World) -> None:
+    ann = await world.agent("ann")
+    until = "2026-08-05T00:00:00Z"
+    for name in ("Paint the hull", "Buy some rope"):
+        await change(world, ann, "set_task", entity=name, status="done", retention_until=until)
+        slot = {"entity": name, "aspect": "notes", "claim_key": "n", "entity_type": "task"}
+        await change(world, ann, "set_claim_value", **slot, value=f"{name} before Friday")
+    await world.change(
+        "INSERT INTO erasure_holds (memory_id, ground, placed_by) "
+        "SELECT id, 'legal', 'officer' FROM memories WHERE content LIKE '%hull before Friday%'"
+    )
+    world.pass_time(days=5)
+    await world.retention().sweep()
+    assert [row["name"] for row in await world.rows("SELECT name FROM entities")] == [
+        "Paint the hull"
+    ]
+
+
 async def test_texts_are_forgotten_while_their_entity_is_written(world: World) -> None:
     ann = await world.agent("ann")
     await change(world, ann, "create_entity", name="Zephyr")

@@ -22,10 +22,19 @@ WHERE g.graph_id IN (SELECT graph_id FROM task_meta WHERE retention_until < :bef
 ORDER BY g.graph_id FOR UPDATE OF g;
 
 -- name: due_tasks
--- Finished or expired tasks past `retention_until`.
-SELECT entity_id FROM task_meta
+-- Finished or expired tasks past `retention_until`, unless one of their claims or assertions is
+-- exempt from retention.
+WITH exempt AS MATERIALIZED (SELECT memory_id FROM retention_exemptions),
+kept AS MATERIALIZED (
+    SELECT p.entity_id FROM exempt k JOIN entity_attributes c ON c.id = k.memory_id
+    JOIN entity_aspects p ON p.id = c.aspect_id
+    UNION ALL
+    SELECT a.entity_id FROM exempt k JOIN epistemic_assertions a ON a.id = k.memory_id
+)
+SELECT entity_id FROM task_meta t
 WHERE retention_until < :before AND (status IN ('done', 'cancelled') OR expires_at < :before)
   AND graph_id = ANY (:graphs::integer[])
+  AND NOT EXISTS (SELECT FROM kept WHERE kept.entity_id = t.entity_id)
 ORDER BY retention_until, entity_id LIMIT :limit;
 
 -- name: texts_of

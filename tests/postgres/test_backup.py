@@ -18,10 +18,13 @@ import msgspec
 import pytest
 from click.testing import CliRunner, Result
 
+from gossip.service import quarantine_content
 from node.backup import Manifest, ProgressCallback, read_backup
 from node.cli.main import cli
 from node.secret_store import SecretStore
 from storage.identity.clock import to_bytes
+from storage.rows import node_state
+from tests.support.memory import World
 
 pytestmark = pytest.mark.postgres
 
@@ -209,3 +212,9 @@ def test_a_database_older_than_the_nodes_files_is_accepted_by_finish(workspace: 
     assert done.exit_code == 0, done.stderr
     (kept,) = (workspace / "ledger").iterdir()
     assert kept.name.startswith("ledger-until-")
+
+
+async def test_a_restore_alone_ends_the_quarantine_of_an_earlier_start(world: World) -> None:
+    await world.db.transact(quarantine_content, world.node.new_id())
+    await world.db.transact(node_state.mark_restored, catch_up=False)
+    assert await world.rows("SELECT key FROM node_state WHERE key LIKE 'quarantine:%'") == []

@@ -59,3 +59,7 @@ FROM public.schema_migrations m ORDER BY m.version DESC LIMIT 1;
 -- Advance the sequence that numbers deletions by `gap`, so that no number is reused after a
 -- restore.
 SELECT setval('recv_seq', nextval('recv_seq') + :gap);
+
+-- name: drop_join_quarantines
+-- Delete the saved quarantines that end only with the tombstones of a member that is in sync.
+DELETE FROM node_state WHERE key LIKE 'quarantine:%' AND value = 'joined';

@@ -12,7 +12,7 @@ import logging
 import shutil
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Final
 
@@ -32,7 +32,7 @@ from node.backup import (
     copy_file,
     read_backup,
 )
-from node.config.load import load_config
+from node.config.load import Config, load_config
 from node.services import Services
 from node.workers.settings import retention_settings
 from node.workspace import Workspace
@@ -128,12 +128,8 @@ async def restore_backup(
             f"knows {known}: install that version or a newer one"
         )
     config = load_config(folder / FILES, environ).config
-    kept = timedelta(milliseconds=retention_settings(config).tombstone_ttl_ms)
-    if catch_up and now - manifest.created_at > kept:
-        raise BackupRefused(
-            f"{folder}: older than {kept.days} days, for which other nodes keep their deletions; "
-            "join the mesh with a new workspace, or give --alone if there are no other nodes"
-        )
+    if catch_up:
+        _check_age(str(folder), now - manifest.created_at, config)
     dsn = config.database.dsn
     with _new_workspace(workspace):
         if dsn is not None:
@@ -149,13 +145,15 @@ async def restore_backup(
 
 
 async def finish_restore(
-    workspace: Workspace, db: Database, now: datetime, *, catch_up: bool
+    workspace: Workspace, db: Database, config: Config, now: datetime, *, catch_up: bool
 ) -> None:
     """Accept a database that was restored with other tools; the node must be stopped.
 
     Missing ledger entries are appended from the file copy. A file that diverges from the database
-    is renamed and kept as evidence.
+    is renamed and kept as evidence. Raises BackupRefused.
     """
+    if catch_up and (seen_ms := await db.read(node_state.last_seen_ms)) is not None:
+        _check_age("the database", now - datetime.fromtimestamp(seen_ms / 1000, UTC), config)
     await db.transact(node_state.mark_restored, catch_up=catch_up)
     (workspace.ledger / node_state.FILE_NAME).unlink(missing_ok=True)
     copy = workspace.ledger / journal.FILE
@@ -215,6 +213,15 @@ async def _fill(target: Target, folder: Path, say: ProgressCallback, *, catch_up
         await trio.to_thread.run_sync(dump.restore, target, folder / DUMP, tick)
         async with open_database(asyncio_thread, target) as db:
             await db.transact(node_state.mark_restored, catch_up=catch_up)
+
+
+def _check_age(name: str, age: timedelta, config: Config) -> None:
+    kept = timedelta(milliseconds=retention_settings(config).tombstone_ttl_ms)
+    if age > kept:
+        raise BackupRefused(
+            f"{name}: older than {kept.days} days, for which other nodes keep their deletions; "
+            "join the mesh with a new workspace, or give --alone if there are no other nodes"
+        )
 
 
 def _check_empty(workspace: Workspace) -> None:

@@ -265,7 +265,7 @@ async def _finish_restore(workspace: Workspace, catch_up: bool) -> None:
         _database(workspace, config) as (asyncio_thread, target, _),
         open_database(asyncio_thread, target) as db,
     ):
-        await finish_restore(workspace, db, wall(), catch_up=catch_up)
+        await finish_restore(workspace, db, config, wall(), catch_up=catch_up)
 
 
 @click.command("restore-check")

@@ -208,14 +208,19 @@ async def _lower(tx: Tx, reserve: Hlc, now_ms: int) -> None:
     await put(tx, CLOCK_AHEAD, b"")
 
 
+async def last_seen_ms(tx: Tx) -> int | None:
+    """The wall time at which the node last ran on this database; None if it never did."""
+    seen = await get(tx, "last_seen_wall")
+    return int.from_bytes(seen, "big") if seen else None
+
+
 async def _stamps(tx: Tx) -> tuple[Hlc, Hlc, int | None]:
     reserve = await get(tx, "hlc_reserve")
-    seen = await get(tx, "last_seen_wall")
     newest = await tx.fetchval(SQL.newest_stamp)
     return (
         from_bytes(reserve) if reserve else 0,
         int(newest or 0),
-        int.from_bytes(seen, "big") if seen else None,
+        await last_seen_ms(tx),
     )
 
 

@@ -19,9 +19,12 @@ import pytest
 from click.testing import CliRunner, Result
 
 from gossip.service import quarantine_content
-from node.backup import Manifest, ProgressCallback, read_backup
+from node.backup import BackupRefused, Manifest, ProgressCallback, read_backup
 from node.cli.main import cli
+from node.config.load import Config
+from node.restore import finish_restore
 from node.secret_store import SecretStore
+from node.workspace import Workspace
 from storage.identity.clock import to_bytes
 from storage.rows import node_state
 from tests.support.memory import World
@@ -218,3 +221,12 @@ async def test_a_restore_alone_ends_the_quarantine_of_an_earlier_start(world: Wo
     await world.db.transact(quarantine_content, world.node.new_id())
     await world.db.transact(node_state.mark_restored, catch_up=False)
     assert await world.rows("SELECT key FROM node_state WHERE key LIKE 'quarantine:%'") == []
+
+
+async def test_finish_refuses_a_database_older_than_the_tombstones_of_peers(
+    world: World, tmp_path: Path
+) -> None:
+    await world.db.transact(node_state.put, "last_seen_wall", world.ms().to_bytes(8, "big"))
+    world.pass_time(days=91)
+    with pytest.raises(BackupRefused, match="older than 90 days"):
+        await finish_restore(Workspace(tmp_path), world.db, Config(), world.now[0], catch_up=True)

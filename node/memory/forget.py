@@ -245,7 +245,8 @@ async def _soft_delete_ids(
         rows = await _own_rows(tx, agent, ids)
         if len(rows) != len(ids) and not skip_missing:
             raise await missing(tx, context, agent, ids)
-        live = [row for row in rows if row.deleted_at is None]
+        erased = await tombstones.existing(tx, ids)  # rows that a legal hold keeps
+        live = [row for row in rows if row.deleted_at is None and row.id not in erased]
         return await soft_delete_rows(tx, context.node, live, actor=actor, reason=reason)
 
     deleted = await context.residency.change(context.db, ids, work)

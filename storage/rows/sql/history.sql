@@ -14,10 +14,14 @@ FROM memories WHERE id = ANY (:ids::bytea[]) ORDER BY id;
 -- name: of_memory
 -- Events of a memory after a (time, number within that time) cursor, oldest first; none for a
 -- restricted memory. Ids are not returned, since they would reveal the event counts of all agents.
-SELECT memory_id, agent_id, project_id, event, old_content, new_content, changed_by, reason,
+-- A legal hold keeps the texts of a memory with a tombstone; they are not returned.
+SELECT memory_id, agent_id, project_id, event, CASE WHEN cause IS NULL THEN old_content END AS old_content,
+       CASE WHEN cause IS NULL THEN new_content END AS new_content, changed_by,
+       CASE WHEN cause IS DISTINCT FROM 'erase' THEN reason END AS reason,
        metadata::text AS metadata, created_at, number
 FROM (SELECT *, row_number() OVER (PARTITION BY created_at ORDER BY id) AS number
-      FROM memory_history WHERE memory_id = :memory_id AND NOT is_restricted(ARRAY[:memory_id::bytea])) e
+      FROM memory_history WHERE memory_id = :memory_id AND NOT is_restricted(ARRAY[:memory_id::bytea])) e,
+     (SELECT min(cause) AS cause FROM tombstones WHERE memory_id = :memory_id) t
 WHERE (created_at, number) > (:time::timestamptz, :number::bigint)
 ORDER BY created_at, number LIMIT :limit OFFSET :offset;
 

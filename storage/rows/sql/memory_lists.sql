@@ -68,10 +68,11 @@ ORDER BY m.created_at, m.first_hlc, m.id LIMIT :limit;
 
 -- name: matching
 -- Memories of an agent that match the filters, after an id: in any state, or without the deleted
--- ones.
+-- ones. Rows with a tombstone are left out.
 SELECT m.id FROM memories m
 WHERE m.agent_id = :agent_id AND m.kind = 'cell' AND m.id::bytea > :after::bytea
   AND (:with_deleted::boolean OR m.deleted_at IS NULL) AND m.restricted_at IS NULL
+  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id)
   AND (:of_agents::bytea[] IS NULL OR m.agent_id = ANY (:of_agents::bytea[]))
   AND (:of_projects::bytea[] IS NULL OR m.project_id = ANY (:of_projects::bytea[]))
   AND (:of_kinds::text[] IS NULL OR m.kind = ANY (:of_kinds::text[]))
@@ -91,11 +92,12 @@ WHERE m.agent_id = :agent_id AND m.kind = 'cell' AND m.id::bytea > :after::bytea
 ORDER BY m.id LIMIT :limit;
 
 -- name: ids_of_agent
--- Memories of an agent after an id; `readable` omits deleted, erased and archived ones.
-SELECT id FROM memories
-WHERE agent_id = :agent_id AND kind = 'cell' AND id::bytea > :after::bytea
-  AND restricted_at IS NULL AND (NOT :readable::boolean OR (visibility <> 'archived'
-      AND EXISTS (SELECT FROM live_rows l WHERE l.id = memories.id)))
+-- Memories of an agent after an id, in any state; with `readable`, live and not archived. Rows with
+-- a tombstone are left out: they exist only for a legal hold.
+SELECT id FROM memories m
+WHERE agent_id = :agent_id AND kind = 'cell' AND id::bytea > :after::bytea AND restricted_at IS NULL
+  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id)
+  AND (NOT :readable::boolean OR (visibility <> 'archived' AND EXISTS (SELECT FROM live_rows l WHERE l.id = m.id)))
 ORDER BY id LIMIT :limit;
 
 -- name: map_ids

@@ -17,7 +17,9 @@ from node.memory.forget import StateConflict
 from node.memory.modify import Changes, VersionConflict
 from node.memory.quotas import Usages
 from node.memory.remember import check_drafts
+from node.move_agent import leaving_memories
 from storage.errors import ContentTooLarge, InvalidInput, NotFound, ScopeErased, Tombstoned
+from storage.filters import Filters
 from storage.identity import clock, records
 from storage.model import (
     AgentProfile,
@@ -31,7 +33,7 @@ from storage.model import (
     Visibility,
 )
 from storage.postgres.pool import Tx
-from storage.rows import deliveries
+from storage.rows import deliveries, memory_lists
 from tests.postgres.erasure.test_selected_names import erase
 from tests.support.memory import World, lit
 
@@ -403,12 +405,16 @@ async def test_a_cancelled_change_leaves_graph_and_row_alike(world: World) -> No
 
 async def erased_under_hold(world: World, agent: AgentProfile) -> Memory:
     memory = await world.store(agent, "kept for the court")
+    await hold_and_erase(world, memory)
+    return memory
+
+
+async def hold_and_erase(world: World, memory: Memory) -> None:
     await world.change(
         "INSERT INTO erasure_holds (memory_id, ground, placed_by)"
         f" VALUES ({lit(memory.id)}, 'law', 'officer')"
     )
     await erase(world, memory.id)
-    return memory
 
 
 async def test_the_text_of_an_erased_memory_under_a_hold_is_refused(world: World) -> None:
@@ -428,6 +434,31 @@ async def test_a_memory_erased_since_it_was_found_is_not_merged_or_archived(worl
     assert (await modifying.merge(world.context, memory, prepared[0])).merged == ()
     assert await modifying.archive_all(world.context, agent, actor="test") == 0
     assert memory.id not in world.graph
+
+
+async def test_an_erased_memory_under_a_hold_is_not_moved_counted_or_deleted(world: World) -> None:
+    agent = await world.agent("a1")
+    memory = await erased_under_hold(world, agent)
+
+    moved = [page async for page in leaving_memories(world.context, agent.id)]
+    matching = await world.db.read(memory_lists.matching, agent.id, Filters(), 10, deleted=True)
+    await ending.soft_delete(world.context, agent, [memory.id])
+
+    assert (moved, matching) == ([], [])
+    assert await world.value("SELECT count(deleted_at) FROM memories") == 0
+
+
+async def test_the_history_of_an_erased_memory_under_a_hold_has_no_texts(world: World) -> None:
+    agent = await world.agent("a1")
+    memory = await world.store(agent, "kept for the court")
+    changes = modifying.Changes(content="changed")
+    await modifying.modify(world.context, agent, memory.id, changes, actor="test")
+    await hold_and_erase(world, memory)
+
+    events = await reads.events(world.context, agent, memory.id)
+
+    assert {(each.old_content, each.new_content) for each in events} == {(None, None)}
+    assert await world.value("SELECT max(old_content) FROM memory_history") == memory.content
 
 
 async def test_a_new_version_of_a_superseded_memory_is_not_announced(world: World) -> None:

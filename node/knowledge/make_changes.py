@@ -140,8 +140,8 @@ async def reject_proposal(
 
 
 async def _pending(context: MemoryContext, agent: AgentProfile, proposal_id: bytes) -> Proposal:
-    async def find(tx: Tx, readable: tuple[int, ...]) -> Proposal | None:
-        return await proposals.by_id(tx, readable, proposal_id)
+    async def find(tx: Tx, graph_ids: tuple[int, ...]) -> Proposal | None:
+        return await proposals.by_id(tx, graph_ids, proposal_id)
 
     return check_pending(await read_graph(context, agent, find))
 

@@ -108,47 +108,47 @@ async def read_graph(
     return await context.db.read(snapshot)
 
 
-async def resolve(tx: Tx, readable: Sequence[int], selector: str) -> Entity:
+async def resolve(tx: Tx, graph_ids: Sequence[int], selector: str) -> Entity:
     """The active entity with an id, name or alias, else one whose name resembles the text.
 
     Among several matches, pinned ones win, then the most recently updated. Raises NotFound.
     """
     entity_id, name = find_id(selector), canonical(selector)
     if entity_id is not None:
-        one = await entities.by_id(tx, readable, entity_id)
+        one = await entities.by_id(tx, graph_ids, entity_id)
         found = [] if one is None or one.archived_at is not None else [one]
     else:
-        found = (await entities.named(tx, readable, [name]))[name]
+        found = (await entities.named(tx, graph_ids, [name]))[name]
         found.sort(key=lambda each: (each.pinned_at is not None, each.updated_at), reverse=True)
         if not found and name:
-            near = await outlines.resembling(tx, readable, name)
+            near = await outlines.resembling(tx, graph_ids, name)
             found = [] if near is None else [near]
     if not found:
         raise NotFound("Entity not found")
     return found[0]
 
 
-async def summary(tx: Tx, readable: Sequence[int], selector: str) -> EntitySummary:
+async def summary(tx: Tx, graph_ids: Sequence[int], selector: str) -> EntitySummary:
     """An entity with its counts of aspects, claims and links. Raises NotFound."""
-    entity = await resolve(tx, readable, selector)
-    (found,) = await outlines.summaries(tx, readable, [entity.id])
+    entity = await resolve(tx, graph_ids, selector)
+    (found,) = await outlines.summaries(tx, graph_ids, [entity.id])
     return found
 
 
 async def outline(
     tx: Tx,
-    readable: Sequence[int],
+    graph_ids: Sequence[int],
     selector: str,
     aspect: str | None = None,
     group: str | None = None,
 ) -> Outline:
     """An entity with its aspects and slots, optionally of one aspect or group. Raises NotFound."""
-    entity = await resolve(tx, readable, selector)
-    known = await entities.aspects(tx, readable, [entity.id])
+    entity = await resolve(tx, graph_ids, selector)
+    known = await entities.aspects(tx, graph_ids, [entity.id])
     chosen = [each for each in known if each.archived_at is None]
     if aspect is not None:
         chosen = [choose_aspect(known, aspect)]
-    slots = await outlines.slots(tx, readable, [each.id for each in chosen])
+    slots = await outlines.slots(tx, graph_ids, [each.id for each in chosen])
     if group is not None:
         slots = [each for each in slots if each.group_key == slot_key(group, "group")]
     return Outline(
@@ -158,7 +158,7 @@ async def outline(
 
 async def claims(
     tx: Tx,
-    readable: Sequence[int],
+    graph_ids: Sequence[int],
     selector: str,
     aspect: str,
     *,
@@ -171,11 +171,11 @@ async def claims(
     offset: int = 0,
 ) -> ClaimPage:
     """The values of an aspect, of a group, or of one claim. Raises NotFound."""
-    entity = await resolve(tx, readable, selector)
-    chosen = choose_aspect(await entities.aspects(tx, readable, [entity.id]), aspect)
+    entity = await resolve(tx, graph_ids, selector)
+    chosen = choose_aspect(await entities.aspects(tx, graph_ids, [entity.id]), aspect)
     found = await outlines.claims(
         tx,
-        readable,
+        graph_ids,
         chosen.id,
         group_key=slot_key(group, "group"),
         claim_key=slot_key(claim, "claim"),
@@ -185,13 +185,13 @@ async def claims(
         limit=limit,
         offset=offset,
     )
-    made = await proposals.by_ids(tx, readable, [each.proposal_id for each in found])
+    made = await proposals.by_ids(tx, graph_ids, [each.proposal_id for each in found])
     return ClaimPage(entity, chosen, found, made)
 
 
 async def claim_record(
     tx: Tx,
-    readable: Sequence[int],
+    graph_ids: Sequence[int],
     selector: str,
     aspect: str,
     group: str,
@@ -201,7 +201,7 @@ async def claim_record(
     """The latest values of a claim, with contradictions and assertions. Raises NotFound."""
     page = await claims(
         tx,
-        readable,
+        graph_ids,
         selector,
         aspect,
         group=group,
@@ -215,18 +215,18 @@ async def claim_record(
     ids = [each.id for each in page.claims]
     return ClaimRecord(
         page,
-        await contradictions(tx, readable, claims=ids, limit=MAX_VALUES),
-        await assertions.page(tx, readable, claims=ids, limit=MAX_VALUES),
+        await contradictions(tx, graph_ids, claims=ids, limit=MAX_VALUES),
+        await assertions.page(tx, graph_ids, claims=ids, limit=MAX_VALUES),
     )
 
 
 async def expand(
-    tx: Tx, readable: Sequence[int], selector: str, aspect: str | None, max_tokens: int
+    tx: Tx, graph_ids: Sequence[int], selector: str, aspect: str | None, max_tokens: int
 ) -> Expansion:
     """The current claims and links of an entity. Raises NotFound."""
-    found = await outline(tx, readable, selector, aspect)
+    found = await outline(tx, graph_ids, selector, aspect)
     aspects = {each.id: each for each, _ in found.aspects}
-    known = await active(tx, readable, [*aspects])
+    known = await active(tx, graph_ids, [*aspects])
     known.sort(key=lambda each: (each.kind != "constraint", -each.importance, each.id))
     room, kept = max_tokens * CHARACTERS, []
     for claim in known:
@@ -234,15 +234,15 @@ async def expand(
         if size <= room:
             room -= size
             kept.append((aspects[claim.aspect_id], claim))
-    near = await outlines.links(tx, readable, found.entity.id, incoming=True, outgoing=True)
+    near = await outlines.links(tx, graph_ids, found.entity.id, incoming=True, outgoing=True)
     return Expansion(found.entity, kept, near, len(known) - len(kept))
 
 
-async def hygiene(tx: Tx, readable: Sequence[int], limit: int) -> HygieneReport:
+async def hygiene(tx: Tx, graph_ids: Sequence[int], limit: int) -> HygieneReport:
     """Find duplicate names, and recently updated entities that are empty or have invalid names."""
-    latest = await outlines.ranked(tx, readable, latest=True, limit=max(4 * limit, 100))
+    latest = await outlines.ranked(tx, graph_ids, latest=True, limit=max(4 * limit, 100))
     suspicious = []
-    for each in await outlines.summaries(tx, readable, latest):
+    for each in await outlines.summaries(tx, graph_ids, latest):
         reason = refusal_of_name(each.entity.name, each.entity.entity_type)
         if reason is None and not (
             each.attributes
@@ -255,29 +255,29 @@ async def hygiene(tx: Tx, readable: Sequence[int], limit: int) -> HygieneReport:
             reason = "nothing_known"
         if reason is not None:
             suspicious.append((each, reason))
-    return HygieneReport(suspicious[:limit], await outlines.same_names(tx, readable, limit))
+    return HygieneReport(suspicious[:limit], await outlines.same_names(tx, graph_ids, limit))
 
 
 async def links(
-    tx: Tx, readable: Sequence[int], selector: str, *, incoming: bool, outgoing: bool
+    tx: Tx, graph_ids: Sequence[int], selector: str, *, incoming: bool, outgoing: bool
 ) -> tuple[Entity, list[NamedLink]]:
     """An entity with its links. Raises NotFound."""
-    entity = await resolve(tx, readable, selector)
-    found = await outlines.links(tx, readable, entity.id, incoming=incoming, outgoing=outgoing)
+    entity = await resolve(tx, graph_ids, selector)
+    found = await outlines.links(tx, graph_ids, entity.id, incoming=incoming, outgoing=outgoing)
     return entity, found
 
 
-async def link_record(tx: Tx, readable: Sequence[int], link_id: bytes) -> LinkRecord:
+async def link_record(tx: Tx, graph_ids: Sequence[int], link_id: bytes) -> LinkRecord:
     """A link with its history, also an archived one. Raises NotFound."""
-    link = await entity_links.by_id(tx, readable, link_id)
+    link = await entity_links.by_id(tx, graph_ids, link_id)
     if link is None:
         raise NotFound("Link not found")
-    events = await entity_links.history(tx, readable, link_id)
-    made = await proposals.by_ids(tx, readable, [each.proposal_id for each in events])
+    events = await entity_links.history(tx, graph_ids, link_id)
+    made = await proposals.by_ids(tx, graph_ids, [each.proposal_id for each in events])
     return LinkRecord(link, events, made)
 
 
-async def aliases(tx: Tx, readable: Sequence[int], selector: str) -> tuple[Entity, list[Alias]]:
+async def aliases(tx: Tx, graph_ids: Sequence[int], selector: str) -> tuple[Entity, list[Alias]]:
     """An entity with its aliases. Raises NotFound."""
-    entity = await resolve(tx, readable, selector)
+    entity = await resolve(tx, graph_ids, selector)
     return entity, await entities.aliases(tx, entity.id)

@@ -169,12 +169,13 @@ async def consolidate(
     Only untyped entities are merged into a typed one; entities of different types are distinct.
     """
 
-    # `readable`: ids of the knowledge graphs that the agent may read
-    async def look(tx: Tx, readable: tuple[int, ...]) -> tuple[list[Proposal], list[ChangeRequest]]:
+    async def look(
+        tx: Tx, graph_ids: tuple[int, ...]
+    ) -> tuple[list[Proposal], list[ChangeRequest]]:
         pending = await proposals.page(
-            tx, readable, status=PENDING, operation=None, limit=limit, offset=0
+            tx, graph_ids, status=PENDING, operation=None, limit=limit, offset=0
         )
-        same = await outlines.same_names(tx, readable, limit)
+        same = await outlines.same_names(tx, graph_ids, limit)
         merges = [merge for each in same if (merge := _merge(each, actor)) is not None]
         known = [each.payload for each in pending if each.operation == "merge_entities"]
         return pending, [each for each in merges if each.payload not in known]

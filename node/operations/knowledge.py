@@ -228,17 +228,17 @@ class LastWalk(msgspec.Struct, frozen=True):
 async def list_entities(call: Call, given: EntityListInput) -> list[EntitySummary]:
     """List the entities of an agent's knowledge graph, pinned ones first."""
 
-    async def find(tx: Tx, readable: tuple[int, ...]) -> list[EntitySummary]:
+    async def find(tx: Tx, graph_ids: tuple[int, ...]) -> list[EntitySummary]:
         ids = await outlines.ranked(
             tx,
-            readable,
+            graph_ids,
             types=() if given.type is None else [given.type],
             part=None if given.q is None else canonical(given.q),
             pinned=given.pinned,
             limit=given.limit,
             offset=given.offset,
         )
-        return await outlines.summaries(tx, readable, ids)
+        return await outlines.summaries(tx, graph_ids, ids)
 
     return await read_graph(call, given, find)
 
@@ -316,11 +316,11 @@ async def list_aliases(call: Call, given: EntityInput) -> tuple[Entity, list[Ali
 async def list_assertions(call: Call, given: AssertionListInput) -> list[Assertion]:
     """Assertions about entities, the newest first."""
 
-    async def find(tx: Tx, readable: tuple[int, ...]) -> list[Assertion]:
-        entity = given.entity and await navigation.resolve(tx, readable, given.entity)
+    async def find(tx: Tx, graph_ids: tuple[int, ...]) -> list[Assertion]:
+        entity = given.entity and await navigation.resolve(tx, graph_ids, given.entity)
         return await assertions.page(
             tx,
-            readable,
+            graph_ids,
             id=given.assertion,
             entity_id=entity.id if entity else None,
             predicate=given.predicate,

@@ -249,10 +249,10 @@ async def list_proposals(call: Call, given: ProposalListInput) -> list[Proposal]
 async def list_conflicts(call: Call, given: ConflictListInput) -> Sequence[ClaimConflict]:
     """Claims for which waiting operations give several values."""
 
-    async def find(tx: Tx, readable: tuple[int, ...]) -> Sequence[ClaimConflict]:
+    async def find(tx: Tx, graph_ids: tuple[int, ...]) -> Sequence[ClaimConflict]:
         return conflicts(
             await proposals.page(
-                tx, readable, status=PENDING, operation=None, limit=given.limit, offset=0
+                tx, graph_ids, status=PENDING, operation=None, limit=given.limit, offset=0
             )
         )
 
@@ -269,8 +269,8 @@ async def get_evidence(call: Call, given: ProposalInput) -> tuple[Proposal, Sequ
 async def get_proposal(call: Call, given: ProposalInput) -> Proposal:
     """One operation of the log."""
 
-    async def find(tx: Tx, readable: tuple[int, ...]) -> Proposal | None:
-        return await proposals.by_id(tx, readable, given.proposal)
+    async def find(tx: Tx, graph_ids: tuple[int, ...]) -> Proposal | None:
+        return await proposals.by_id(tx, graph_ids, given.proposal)
 
     found = await read_graph(call, given, find)
     if found is None:

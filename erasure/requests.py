@@ -313,11 +313,11 @@ async def _insert_intent(
     request_key = request_hmac(node, request)
     if await erasures.claim_request(tx, request_key, erasure_id) != erasure_id:
         raise RequestIdConflict()
-    await selection.check_covered(tx, ctx, scope, request.memories, request.consents)
+    if scope.kind is ScopeKind.SELECTION:
+        await selection.check_covered(tx, ctx, scope, request.memories, request.consents)
     if await erasures.get(tx, erasure_id) is not None:
         return True
-    hold = await erasures.scope_hold(tx, locked.scope_id)
-    if hold is not None:
+    if (hold := await erasures.scope_hold(tx, locked.scope_id)) is not None:
         raise HoldInForce(
             f"legal hold {hold} covers the whole {scope.kind}; see `mnemesh hold list`"
         )

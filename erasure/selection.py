@@ -125,8 +125,7 @@ async def check_covered(
 ) -> None:
     """Raises Conflict if a peer's fence has the id of this list, and not all of its memories.
 
-    Any member that knows the memories can compute that id (`handle`, a keyed hash). Other kinds of
-    scope pass.
+    Any member that knows the memories can compute that id (`handle`, a keyed hash).
     """
     fence = await tombstones.fence_at(tx, ScopeKind.SELECTION, ctx.node.handle(scope), EPOCH)
     if fence is None or fence.home is None or fence.home == ctx.node.node_id:

@@ -134,6 +134,7 @@ async def insert_tombstones(
         hlc=fence.hlc if fence else 0,
         node_id=node.node_id,
         now=node.wall(),
+        is_planned=True,
     )
 
 

@@ -101,11 +101,13 @@ async def insert_erased(
     hlc: Hlc,
     node_id: NodeId,
     now: datetime,
+    is_planned: bool = False,
 ) -> None:
     """Insert tombstones for the memories of an erasure that still exist.
 
-    They have no signed record, because the fence of the erasure covers them. Idempotent; an older
-    tombstone stays.
+    They have no signed record, because the fence of the erasure covers them. With `is_planned` the
+    erasure's stored plan deletes the rows, so `purged_at` is set at once: updating it later took a
+    fifth of the removal. Idempotent; an older tombstone stays.
     """
     if ids:
         await lock(tx)
@@ -117,6 +119,7 @@ async def insert_erased(
             hlc=hlc,
             node_id=node_id,
             now=now,
+            purged_at=now if is_planned else None,
         )
 
 

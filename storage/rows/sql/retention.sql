@@ -214,7 +214,8 @@ WHERE a.task_id = due.task_id AND a.state IN ('completed', 'failed', 'canceled',
 -- Delete stable tombstones and raise the floor of their project. A tombstone is stable when it is
 -- old enough, its memory is purged here, all members and the home node of the memory acknowledged
 -- it, and each recipient of its erasure has a final status. The floor is the largest timestamp
--- below which all are stable; only tombstones up to the floor are deleted.
+-- below which all are stable; only tombstones up to the floor are deleted. An erasure sets
+-- `purged_at` before it deletes the row, which a legal hold may keep for years.
 WITH acked AS MATERIALIZED (
     SELECT m.project_id, min(coalesce(s.acked_recv_seq, 0)) AS seq
     FROM members m LEFT JOIN sync_marks s ON s.peer_id = m.node_id AND s.project_id = m.project_id
@@ -223,6 +224,7 @@ WITH acked AS MATERIALIZED (
 ), judged AS MATERIALIZED (
     SELECT t.memory_id, t.recv_seq, t.project_id, t.hlc,
            t.created_at < :before AND t.purged_at IS NOT NULL
+           AND NOT (t.cause = 'erase' AND EXISTS (SELECT FROM memories m WHERE m.id = t.memory_id))
            AND t.recv_seq <= coalesce(a.seq, t.recv_seq)
            AND (t.home_node = :node_id OR EXISTS (
                SELECT FROM members h
@@ -321,7 +323,9 @@ WITH exempt AS MATERIALIZED (SELECT memory_id, kind, ext_id FROM retention_exemp
     UNION ALL
     SELECT 'recall_log', false FROM recall_log WHERE created_at < :recalls
     UNION ALL
-    SELECT 'tombstone_records', t.purged_at IS NULL OR EXISTS (
+    SELECT 'tombstone_records', t.purged_at IS NULL
+           OR (t.cause = 'erase' AND EXISTS (SELECT FROM memories m WHERE m.id = t.memory_id))
+           OR EXISTS (
                SELECT FROM members m LEFT JOIN sync_marks s ON s.peer_id = m.node_id AND s.project_id = m.project_id
                WHERE m.project_id = t.project_id AND m.node_id <> :node_id AND m.status <> 'decommissioned'
                  AND coalesce(s.acked_recv_seq, 0) < t.recv_seq)

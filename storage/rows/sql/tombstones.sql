@@ -24,8 +24,8 @@ RETURNING recv_seq;
 -- Insert unsigned tombstones for the memories of an erasure that still exist. An agent whose raw id
 -- was already deleted is not found in `scopes`; `scope_handle`, that of the erasure, is used.
 INSERT INTO tombstones (memory_id, agent_handle, project_id, hlc, origin_node, home_node, cause, erasure_id,
-                        recv_seq, created_at)
-SELECT id, handle, project_id, :hlc, :node_id, origin_node, 'erase', :erasure_id, nextval('recv_seq'), :now
+                        recv_seq, created_at, purged_at)
+SELECT id, handle, project_id, :hlc, :node_id, origin_node, 'erase', :erasure_id, nextval('recv_seq'), :now, :purged_at
 FROM (SELECT m.id, coalesce(s.handle, :scope_handle) AS handle, m.project_id, m.origin_node
       FROM memories m LEFT JOIN scopes s ON s.kind = 'agent' AND s.ext_id = m.agent_id
       WHERE m.id = ANY (:ids::bytea[]) ORDER BY m.id) erased
@@ -126,7 +126,7 @@ SELECT id FROM gone;
 
 -- name: mark_purged
 -- Record that the rows of tombstoned memories were deleted. The CASE keeps the planner from reading
--- all unpurged tombstones, of which an erasure has just written many.
+-- all unpurged tombstones, of which a selection may just have written many.
 UPDATE tombstones SET purged_at = :now
 WHERE memory_id = ANY (:ids::bytea[]) AND CASE WHEN purged_at IS NULL THEN true END;
 

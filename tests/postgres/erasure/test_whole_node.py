@@ -197,6 +197,24 @@ async def test_tombstones_collapse_into_the_fence_and_writes_need_no_more_statem
         )
 
 
+async def test_the_tombstone_of_an_erased_memory_stays_while_a_hold_keeps_its_row(
+    world: World,
+) -> None:
+    ann = await world.agent("ann")
+    held = await world.store(ann, "kept for the court")
+    await world.store(ann, "the tide comes at noon")
+    await world.change(
+        "INSERT INTO erasure_holds (memory_id, ground, placed_by)"
+        f" VALUES ({lit(held.id)}, 'law', 'officer')"
+    )
+    await requests.erase(world.services.erasure, request(agent(ann.id)))
+    world.pass_time(days=400)
+
+    await world.retention().sweep()
+
+    assert await world.rows("SELECT memory_id FROM tombstones") == [(held.id,)]
+
+
 async def test_hangups_in_every_phase_apply_whole_files_and_leave_the_erasure_its_values(
     world: World, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:

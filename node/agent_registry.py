@@ -136,7 +136,7 @@ class AgentRegistry:
             if isinstance(gone, ScopeErased) and any(
                 each.name == name for each in await self._db.read(registry.agents)
             ):
-                raise NameBeingErased(f"the former agent {name} is being erased; try again later")
+                raise NameBeingErased("the former agent of this name is being erased; try later")
         if description is not None:
             check_text(description, "description")
             if len(description) > MAX_DESCRIPTION:

@@ -18,7 +18,6 @@ from typing import Final
 
 import trio
 
-from node.agent_registry import NameBeingErased
 from node.composition import compose, memory_settings
 from node.config.load import Config
 from node.config.reload import Reloader
@@ -32,13 +31,14 @@ from node.secret_store import with_secret
 from node.services import Services
 from node.workspace import Workspace
 from storage import agent_ids
-from storage.errors import MnemeshError, NotHome, StartRefused, first_error
+from storage.errors import MnemeshError, NotHome, StartRefused, Unavailable, first_error
 from storage.identity.access_list import AccessList
 from storage.identity.clock import HybridClock, wall_ms
 from storage.identity.keyring import KeyStore
 from storage.local_node import LocalNode
 from storage.postgres.asyncio_thread import open_asyncio_thread
 from storage.postgres.connector import Target
+from storage.postgres.database_errors import CommitUnknown
 from storage.postgres.embedded import open_embedded
 from storage.postgres.owner_role import migrate_as_owner
 from storage.postgres.pool import Database, open_database
@@ -137,9 +137,7 @@ async def load(services: Services) -> None:
     await follow_cards(services.memory)
     if await replace_future_stamps(services.memory):
         await services.lower_clock_reserve()
-    try:
-        await sync_roster(services)
-    except NameBeingErased:  # an interrupted erasure resumes first; retried later
+    if not await sync_roster(services):  # such as a name whose interrupted erasure resumes first
         services.roster_due.set()
     await services.update_recipients()  # the local agents to which new memories are delivered
     try:
@@ -152,17 +150,29 @@ async def load(services: Services) -> None:
         raise first_error(errors) from None
 
 
-async def sync_roster(services: Services) -> None:
-    """Create or change the agents that the configuration names; others stay as they are."""
-    for entry in services.reloader.current.agents.roster:
+async def sync_roster(services: Services) -> bool:
+    """Create or change the agents that the configuration names; others stay as they are.
+
+    An entry that fails is logged by its index and skipped. Returns False when a retry is needed.
+    """
+    is_done = True
+    for index, entry in enumerate(services.reloader.current.agents.roster):
         if isinstance(services.agents.missing(entry.name), NotHome):
             continue  # it moved to another node
-        await services.registry.put(
-            entry.name,
-            description=entry.description or None,
-            read_policy=entry.read_policy,
-            policy_group=entry.policy_group,
-        )
+        data = {"source": f"agents.roster[{index}]"}
+        try:
+            await services.registry.put(
+                entry.name,
+                description=entry.description or None,
+                read_policy=entry.read_policy,
+                policy_group=entry.policy_group,
+            )
+        except (Unavailable, CommitUnknown, OSError) as error:
+            log.warning("an agent of the roster is not stored yet: %s", error, extra={"data": data})
+            is_done = False
+        except MnemeshError as error:
+            log.error("an entry of the roster is not applied: %s", error, extra={"data": data})
+    return is_done
 
 
 def apply_config(services: Services, config: Config) -> None:

@@ -265,10 +265,7 @@ async def _follow_roster(services: Services) -> None:
     while True:
         await services.roster_due.wait()
         services.roster_due = trio.Event()
-        try:
-            await sync_roster(services)
-        except Unavailable as error:
-            log.warning("the agents of agents.roster are not stored yet: %s", error)
+        if not await sync_roster(services):
             services.roster_due.set()
             await trio.sleep(ROSTER_RETRY_S)
 

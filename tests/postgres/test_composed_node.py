@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import time
 from collections import deque
 from collections.abc import AsyncIterator, Iterator, Mapping
@@ -10,6 +11,7 @@ from functools import partial
 from pathlib import Path
 from types import FunctionType, MethodType
 from typing import Any
+from unittest.mock import AsyncMock
 from urllib.parse import quote
 
 import numpy as np
@@ -25,11 +27,14 @@ from node.config.reload import Reloader, flatten, is_hot
 from node.memory.drafts import Draft
 from node.memory.remember import remember
 from node.services import Services
+from node.telemetry.log_lines import describe
 from node.workers.gauges import measure
 from node.workspace import Workspace
 from storage.errors import InvalidInput, StartRefused, first_error
+from storage.postgres.database_errors import CommitUnknown
 from storage.rows.node_state import DatabaseTaken
-from tests.support.erasure_nodes import agent, request
+from tests.support.erasure_nodes import agent, project, request
+from tests.support.memory import World, config
 from tests.support.promises import PRODUCT
 from tests.support.services import write_config
 
@@ -266,3 +271,28 @@ async def test_another_model_is_refused_with_the_way_back(
         except* StartRefused as group:
             refused.append(str(first_error(group)))
     assert "Put the former model back to start now, also to erase" in refused[0]
+
+
+async def test_a_start_skips_the_roster_entries_that_are_refused(
+    world: World, caplog: pytest.LogCaptureFixture
+) -> None:
+    erased = await world.project("p")
+    await world.agent("ann", project_id=erased)
+    await requests.erase(world.services.erasure, request(project(erased)))
+    roster = [{"name": "ann"}, {"name": "bob", "description": " "}, {"name": "cy"}]
+    world.services.reloader.current = config(agents={"roster": roster})
+    await world.restart()
+    logged = [describe(each)["data"] for each in caplog.records if each.name == "node.app"]
+    assert logged == [{"source": "agents.roster[0]"}, {"source": "agents.roster[1]"}]
+    assert [each.name for each in world.services.agents.all()] == ["ann", "cy", DEFAULT_AGENT]
+    assert not world.services.roster_due.is_set()
+
+
+async def test_transient_failures_of_roster_entries_ask_for_a_retry(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    put = AsyncMock(side_effect=[OSError(errno.ENOSPC, "full"), None, CommitUnknown(), None])
+    monkeypatch.setattr(world.services.registry, "put", put)
+    world.services.reloader.current = config(agents={"roster": [{"name": "ann"}, {"name": "bob"}]})
+    done = [await sync_roster(world.services) for _ in range(2)]
+    assert (done, put.await_count) == ([False, False], 4)

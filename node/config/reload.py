@@ -166,7 +166,10 @@ class Reloader:
         self._setters.append(setter)
 
     def add_check(self, check: Check) -> None:
-        """Call `check(old, new)` before the setters; a problem that it returns rejects the file."""
+        """Call `check(old, new)` before the setters.
+
+        A problem that it returns rejects the file, and so does a MnemeshError that it raises.
+        """
         self._checks.append(check)
 
     async def reload(self) -> ReloadResult:
@@ -182,16 +185,17 @@ class Reloader:
             restart = tuple(change.key for change in planned.cold)
             if not planned.hot:
                 return ReloadResult("unchanged", restart=restart, warnings=loaded.warnings)
-            problems = [
-                problem
-                for check in self._checks
-                for problem in await check(self.current, planned.config)
-            ]
-            problems = problems or self._apply(planned.config)
+            problems = await self._check(planned.config) or self._apply(planned.config)
             if problems:
                 return ReloadResult("rejected", problems=tuple(problems))
             changed = tuple(change.key for change in planned.hot)
             return ReloadResult("applied", changed, restart, warnings=loaded.warnings)
+
+    async def _check(self, config: Config) -> list[str]:
+        try:
+            return [each for check in self._checks for each in await check(self.current, config)]
+        except MnemeshError as error:
+            return [f"the new values could not be checked: {error}"]
 
     def _apply(self, config: Config) -> list[str]:
         for done, setter in enumerate(self._setters):

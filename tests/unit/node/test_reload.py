@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -14,6 +15,7 @@ from gossip.settings import GossipSettings
 from node.config.load import Config, load_config, parse_config
 from node.config.reload import HOT_KEYS, Reloader, flatten, is_hot, make_plan
 from storage.errors import Conflict
+from storage.postgres.database_errors import DatabaseUnavailable
 
 DAY = 86_400_000
 
@@ -217,6 +219,16 @@ async def test_a_failing_check_rejects_before_anything_changes(tmp_path: Path) -
         result = await reloader.reload()
     assert result.problems == ("retention.tomb_min_retention_d: a tombstone is younger",)
     assert seen == []
+
+
+async def test_a_check_without_its_database_rejects_the_file(tmp_path: Path) -> None:
+    reloader = reloader_on(tmp_path)
+    reloader.add_check(AsyncMock(side_effect=DatabaseUnavailable("no answer")))
+    (tmp_path / "agent.yaml").write_text("retention: {tomb_min_retention_d: 10}")
+    with trio.fail_after(60):
+        result = await reloader.reload()
+    assert result.problems == ("the new values could not be checked: no answer",)
+    assert (result.status, reloader.current) == ("rejected", Config())
 
 
 async def test_many_reloads_at_once_apply_once(tmp_path: Path) -> None:

@@ -313,8 +313,7 @@ class Consolidation:
             return False
         epochs = await self._node.scopes.epochs_for_write(tx, self._owner(), cluster.project_id)
         inputs = [cluster.id] if level == 1 else await cluster_rows.children(tx, cluster.id)
-        wanted = {cluster.id, *inputs}
-        if set(await cluster_rows.lock(tx, wanted)) != wanted:
+        if not await cluster_rows.lock_unchanged(tx, [cluster], inputs):
             return False
         text = await cluster_rows.medoid(tx, inputs, cluster.project_id, cluster.centroid)
         if text is None:
@@ -366,8 +365,7 @@ class Consolidation:
         return made
 
     async def _write_parent(self, tx: Tx, project_id: ProjectId, below: list[Cluster]) -> bool:
-        ids = [each.id for each in below]
-        if await cluster_rows.lock(tx, ids) != sorted(ids):
+        if not await cluster_rows.lock_unchanged(tx, below):
             return False
         await cluster_rows.insert_parent(tx, self._model, project_id, below, self._node.wall())
         return True

@@ -142,6 +142,17 @@ async def lock(tx: Tx, ids: Collection[int]) -> list[int]:
     return [row["cluster_id"] for row in await tx.fetch(SQL.lock_clean, ids=sorted(ids))]
 
 
+async def lock_unchanged(tx: Tx, read: Sequence[Cluster], others: Collection[int] = ()) -> bool:
+    """Lock `read` and `others` until commit; whether all are clean and `read` is still current.
+
+    Clean is not enough: a cluster that an erasure has recomputed is clean again.
+    """
+    ids = {*others, *(each.id for each in read)}
+    rows = await tx.fetch(SQL.lock_clean, ids=sorted(ids))
+    versions = {row["cluster_id"]: row["version"] for row in rows}
+    return versions.keys() == ids and all(versions[each.id] == each.version for each in read)
+
+
 async def unassigned(tx: Tx, model: str, limit: int) -> list[ClusterMember]:
     """Live memories without a cluster, in no order."""
     rows = await tx.fetch(SQL.unassigned, model=model, limit=limit)
@@ -280,5 +291,5 @@ def _cluster(row: Record) -> Cluster:
         row["project_id"],
         row["centroid"],
         row["size"],
-        row.get("version", 0),
+        row["version"],
     )

@@ -25,7 +25,8 @@ SELECT cluster_id, level FROM clusters WHERE dirty ORDER BY cluster_id LIMIT :li
 
 -- name: lock_clean
 -- Those of the given clusters that exist and are clean, locked.
-SELECT cluster_id FROM clusters WHERE cluster_id = ANY (:ids::bigint[]) AND NOT dirty
+SELECT cluster_id, xmin::text::bigint AS version FROM clusters
+WHERE cluster_id = ANY (:ids::bigint[]) AND NOT dirty
 ORDER BY cluster_id FOR NO KEY UPDATE;
 
 -- name: lock_for_delete
@@ -121,7 +122,7 @@ WHERE e.memory_id = ANY (:ids::bytea[]) AND coalesce(e.model = :model, false)
 
 -- name: without_summary
 -- Clean clusters of a project with at least `k_min` members and no summary.
-SELECT cluster_id, project_id, level, size, centroid FROM clusters
+SELECT cluster_id, project_id, level, size, centroid, xmin::text::bigint AS version FROM clusters
 WHERE model = :model AND project_id IS NOT NULL AND aggregate_id IS NULL AND NOT dirty AND size >= :k_min
 ORDER BY cluster_id LIMIT :limit;
 
@@ -145,7 +146,7 @@ SELECT cluster_id FROM clusters WHERE parent_id = :cluster_id ORDER BY cluster_i
 
 -- name: parentless
 -- Clusters of level 1 with a summary and no parent.
-SELECT cluster_id, project_id, centroid, size FROM clusters
+SELECT cluster_id, project_id, centroid, size, xmin::text::bigint AS version FROM clusters
 WHERE model = :model AND level = 1 AND aggregate_id IS NOT NULL AND parent_id IS NULL
 ORDER BY cluster_id LIMIT :limit;
 

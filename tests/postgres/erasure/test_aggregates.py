@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from functools import partial
+from typing import Any
 
 import numpy as np
+import pytest
 import trio
 
 from erasure import requests
 from node.memory.cold_search import ColdTier
 from node.workers.consolidation import Consolidation
+from storage.postgres.pool import Database
 from storage.rows import cluster_rows
 from tests.support.erasure_nodes import (
     MODEL,
@@ -141,3 +144,32 @@ async def test_erasing_a_project_leaves_none_of_its_clusters(origin: ErasureNode
         assert counts(done.certificate)["agg.l1"] == 1
         assert await origin.one("SELECT count(*) FROM clusters") == 0
         assert await origin.one("SELECT count(*) FROM memories") == 0
+
+
+@pytest.mark.parametrize("query", [cluster_rows.without_summary, cluster_rows.parentless])
+async def test_clusters_that_were_read_before_an_erasure_get_no_summary_or_parent(
+    origin: ErasureNode, monkeypatch: pytest.MonkeyPatch, query: object
+) -> None:
+    with trio.fail_after(LIMIT):
+        p1 = await join([origin])
+        a1, a2 = await add_agent(origin, "a1", p1), await add_agent(origin, "a2", p1)
+        for seed in range(2):  # two clusters, each one below K_MIN without a1
+            cluster = await origin.db.transact(cluster_rows.insert, MODEL, p1)
+            for number, author in enumerate([a1, *[a2] * (K_MIN - 1)]):
+                memory = await remember(origin, author, f"{seed}, {number}", p1, seed=seed)
+                await origin.db.transact(cluster_rows.assign, MODEL, [(memory.id, cluster)], None)
+        read = Database.read
+
+        async def read_then_erase(db: Database, work: Any, *args: Any) -> Any:
+            found = await read(db, work, *args)
+            if work is query:
+                monkeypatch.setattr(Database, "read", read)
+                assert len(found) == 2
+                await requests.erase(origin.ctx, request(agent(a1)))
+            return found
+
+        monkeypatch.setattr(Database, "read", read_then_erase)
+        await worker(origin, a2).tick()
+
+        rows = await origin.sql("SELECT level, size, aggregate_id FROM clusters")
+        assert [tuple(row) for row in rows] == [(1, K_MIN - 1, None)] * 2

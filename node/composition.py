@@ -301,7 +301,7 @@ class _Parts:
         return RecallLog(
             self.db,
             self.agents,
-            self.node.wall,
+            self.node,
             lambda: self.reloader.current.telemetry.recall_qa_enabled,
         )
 

@@ -7,17 +7,18 @@ row is deleted with any of its hits, since the query may quote them.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
-from datetime import datetime
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from node.agent_directory import AgentDirectory
 from node.memory.recall import RecallResult
 from node.workers.periodic import every
 from storage.content import normal_label
-from storage.model import AgentProfile
+from storage.errors import NotHome, ScopeErased
+from storage.local_node import LocalNode
+from storage.model import AgentId, AgentProfile, ProjectId
 from storage.postgres.database_errors import DatabaseUnavailable
-from storage.postgres.pool import Database
+from storage.postgres.pool import Database, Tx
 from storage.rows.maintenance import logged_recalls
 from storage.rows.maintenance.logged_recalls import LoggedRecall
 
@@ -34,10 +35,10 @@ class RecallLog:
         self,
         db: Database,
         agents: AgentDirectory,
-        wall: Callable[[], datetime],
+        node: LocalNode,
         is_on: Callable[[], bool],
     ) -> None:
-        self._wall = wall
+        self._node = node
         self._db = db
         self._agents = agents
         self.is_on = is_on
@@ -56,7 +57,7 @@ class RecallLog:
                 memory_ids=[hit.memory.id for hit in found.hits],
                 scores=[hit.score for hit in found.hits],
                 duration_ms=seconds * 1000,
-                created_at=self._wall(),
+                created_at=self._node.wall(),
             )
         )
 
@@ -65,13 +66,28 @@ class RecallLog:
         await every(lambda: 1.0, self.store, name="log of recalls")
 
     async def store(self) -> None:
-        """Store what was collected, without recalls of agents that were erased meanwhile."""
+        """Store what was collected, except for erased agents and projects, and moved agents."""
         if not self._waiting:
             return
         waiting, self._waiting = self._waiting, deque(maxlen=MAX_WAITING)
         known = [each for each in waiting if self._agents.get(each.agent_id) is not None]
         try:
-            await self._db.transact(logged_recalls.insert, known)
+            await self._db.transact(self._insert, known)
         except DatabaseUnavailable:  # nothing was stored, and a retry can succeed
             self._waiting = deque([*known, *self._waiting], maxlen=MAX_WAITING)
             raise
+
+    async def _insert(self, tx: Tx, recalls: Sequence[LoggedRecall]) -> None:
+        keys = {(each.agent_id, each.project_id) for each in recalls}
+        is_open = {key: await self._is_open(tx, *key) for key in keys}
+        await logged_recalls.insert(
+            tx, [each for each in recalls if is_open[each.agent_id, each.project_id]]
+        )
+
+    async def _is_open(self, tx: Tx, agent_id: AgentId, project_id: ProjectId | None) -> bool:
+        """Whether agent and project accept writes; an erasure of either waits for the commit."""
+        try:
+            await self._node.scopes.epochs_for_write(tx, agent_id, project_id)
+        except (ScopeErased, NotHome):
+            return False
+        return True

@@ -74,22 +74,32 @@ class SummaryFile:
             return True
 
     def drop(self) -> None:
-        """Delete the file, if the node wrote it."""
-        if self.is_ours:
-            self.path.unlink(missing_ok=True)
-        self.named = frozenset()
+        """Delete the file, if the node wrote it. A failure is logged."""
+        try:
+            if self.is_ours:
+                self.path.unlink(missing_ok=True)
+            self.named = frozenset()
+        except OSError as error:
+            log.warning("MEMORY.md was not deleted: %s", error)
         self.due.set()
 
     def holds(self, ids: Collection[MemoryId]) -> bool:
-        """Whether a line of the file is about one of these memories, regardless of its author."""
-        if not self.path.exists() or not self.is_ours:
+        """Whether a line of the file is about one of these memories, regardless of its author.
+
+        False for an unreadable file, so that an erasure clears the other tiers; `count` raises.
+        """
+        try:
+            if not self.path.exists() or not self.is_ours:
+                return False
+            lines = self.path.read_text("utf-8", "replace").splitlines()
+        except OSError as error:
+            log.warning("MEMORY.md was not read: %s", error)
             return False
         wanted = {f"<!-- {id_text(each)} -->" for each in ids}
-        lines = self.path.read_text("utf-8", "replace").splitlines()
         return any(line[-ID_COMMENT:] in wanted for line in lines)
 
     def count(self, ids: Collection[MemoryId]) -> int:
-        """How many of these memory ids occur in the file's text."""
+        """How many of these memory ids occur in the file's text. Raises OSError."""
         try:
             text = self.path.read_text("utf-8", "replace") if self.path.is_file() else ""
         except FileNotFoundError:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import logging
+from pathlib import Path
+from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
@@ -17,7 +19,7 @@ from storage.model import id_text
 from storage.postgres.database_errors import DatabaseUnavailable
 from storage.rows.maintenance import logged_recalls
 from tests.support.erasure_nodes import agent as scope_of
-from tests.support.erasure_nodes import predicate, request
+from tests.support.erasure_nodes import predicate, project, request
 from tests.support.services import Edge, edge
 
 __all__ = ["edge"]
@@ -70,6 +72,17 @@ async def test_recalls_are_logged_after_the_database_was_unavailable(edge: Edge)
     assert [row[0] for row in await edge.world.rows("SELECT query FROM recall_log")] == ["zzz"]
 
 
+async def test_no_recall_is_logged_for_an_erased_project(edge: Edge) -> None:
+    erased = await edge.world.project("p")
+    await edge.world.agent("alice", project_id=erased)
+    edge.configure(telemetry={"recall_qa_enabled": True})
+    await edge.post("/api/memory/recall", {"query": CANARY, "agent_id": "alice"})
+    await edge.post("/api/memory/recall", {"query": "zzz"})
+    await requests.erase(edge.services.erasure, request(project(erased)))
+    await edge.services.recall_log.store()
+    assert [row[0] for row in await edge.world.rows("SELECT query FROM recall_log")] == ["zzz"]
+
+
 async def test_calls_and_errors_are_counted_for_operators(edge: Edge) -> None:
     await edge.post("/api/memory/recall", {"query": "tea"})
     times = (await edge.get("/api/telemetry/latency")).json()
@@ -102,6 +115,45 @@ async def test_memory_md_names_no_memory_that_was_forgotten(edge: Edge) -> None:
     summary = SummaryFile(path)
     summary.drop()
     assert (path.is_dir(), summary.count([stored.id])) == (True, 0)
+
+
+def deny(patch: pytest.MonkeyPatch, method: str, denied: Path) -> None:
+    """Make a method of `Path` raise PermissionError for one file, also for root."""
+    original = getattr(Path, method)
+
+    def call(path: Path, *args: Any, **options: Any) -> Any:
+        if path == denied:
+            raise PermissionError
+        return original(path, *args, **options)
+
+    patch.setattr(Path, method, call)
+
+
+@pytest.mark.parametrize("method", ["open", "unlink"])
+async def test_a_forget_ends_although_memory_md_is_inaccessible(
+    edge: Edge, monkeypatch: pytest.MonkeyPatch, method: str
+) -> None:
+    world, agent = edge.world, edge.services.agents.resolve(None)
+    stored = await world.store(agent, CANARY)
+    await edge.services.summary.write()
+    deny(monkeypatch, method, edge.services.workspace.memory_summary)
+    await forget(world.context, agent, [stored.id])
+    assert stored.id not in world.graph
+
+
+async def test_an_unreadable_memory_md_delays_only_the_certificate(edge: Edge) -> None:
+    services, alice = edge.services, await edge.world.agent("alice")
+    edge.configure(agent={"name": "alice"})
+    await edge.world.store(alice, CANARY)
+    await services.summary.write()
+    with pytest.MonkeyPatch.context() as patch:
+        deny(patch, "open", services.workspace.memory_summary)
+        with pytest.raises(PermissionError):
+            await requests.erase(services.erasure, request(scope_of(alice.id)))
+    assert await edge.world.value("SELECT count(*) FROM memories") == 0
+    assert await edge.world.value("SELECT state FROM erasures") == "snapshotted"
+    await driver.resume(services.erasure)
+    assert not services.workspace.memory_summary.exists()
 
 
 async def test_an_erasure_leaves_no_trace_in_logs_and_files(edge: Edge) -> None:

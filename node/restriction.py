@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 
 import msgspec
 
@@ -38,9 +39,11 @@ async def restrict(context: MemoryContext, ids: Sequence[MemoryId], *, actor: st
     Claims are statements in the knowledge graph. Peers delete their copies. Idempotent. Raises
     NotFound, with nothing changed.
     """
+    touched = [*ids]
 
     async def work(tx: Tx) -> tuple[Restricted, list[MemoryId]]:
         derived = await derived_memories.derived_from(tx, ids)
+        touched.extend(derived)
         rows = await memories.by_ids(tx, sorted({*ids, *derived}), lock=True)
         found = {row.id for row in rows}
         for memory_id in ids:
@@ -54,7 +57,7 @@ async def restrict(context: MemoryContext, ids: Sequence[MemoryId], *, actor: st
         elsewhere = {row.id: row.origin_node for row in rows if row.id not in done}
         return Restricted(new, elsewhere), hidden
 
-    result, hidden = await context.residency.change(context.db, ids, work)
+    result, hidden = await context.residency.change(context.db, touched, work)
     await context.residency.hide(hidden)  # from the in-memory index
     context.notify_mesh()
     return result
@@ -69,7 +72,8 @@ async def lift(context: MemoryContext, ids: Sequence[MemoryId], *, actor: str) -
     derived = await context.db.read(derived_memories.derived_from, ids)
     restored = []
     for memory_id in sorted({*ids, *derived}):
-        recipients = await context.db.transact(_lift, context, memory_id, actor)
+        work = partial(_lift, context=context, memory_id=memory_id, actor=actor)
+        recipients = await context.residency.change(context.db, [memory_id], work)
         if recipients is not None:
             restored.append(memory_id)
             await context.residency.readmit(

@@ -7,9 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence, Sized
 from datetime import datetime, timedelta
+from functools import partial
 from typing import Final, TypeAlias
 
 import msgspec
+import trio
 
 from node.items.replacement import replace_items
 from node.memory.drafts import Draft, prepare
@@ -178,8 +180,9 @@ async def _refresh(context: MemoryContext, found: Sequence[FoundItem]) -> None:
         if end and end < now + timedelta(seconds=ttl_s):
             ends[item.memory.id] = now + timedelta(seconds=ttl_s * (1 + 1 / TTL_SLACK_DIVISOR))
     if ends:
-        await context.db.transact(items.extend, ends)
-        await context.residency.refresh(context.db, list(ends))  # updates the in-memory index
+        await context.residency.change(context.db, list(ends), partial(items.extend, ends=ends))
+        with trio.CancelScope(shield=True):
+            await context.residency.refresh(context.db, list(ends))  # updates the in-memory index
 
 
 def _stored_key(key: Key) -> tuple[str, str]:

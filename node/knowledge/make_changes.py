@@ -11,6 +11,8 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final, TypeVar
 
+import trio
+
 from node.knowledge.change_table import PAYLOADS, known_operation
 from node.knowledge.graph_transaction import (
     MEMORY,
@@ -28,8 +30,7 @@ from node.memory.drafts import Draft, prepare
 from node.memory.memory_context import MemoryContext
 from storage.content import check_text
 from storage.errors import InvalidInput, MnemeshError
-from storage.model import AgentProfile, find_id
-from storage.postgres.database_errors import CommitUnknown
+from storage.model import AgentProfile, MemoryId, find_id
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import proposals
 from storage.rows.knowledge.proposals import FAILED, PENDING, REJECTED, Proposal
@@ -261,21 +262,19 @@ async def change_graph(
 ) -> T:
     """Run `work` in a graph transaction, update the vector index and peers; returns its result."""
     attempts: list[TouchedMemories] = []
+    touched: list[MemoryId] = []
 
     async def transaction(tx: Tx) -> T:
         graph = await GraphTransaction.begin(tx, context, agent)
         attempts.append(graph.changes)
         result = await work(graph)
         await graph.finish()
+        touched[:] = graph.changes.touched
         return result
 
     async with context.modifications.take(agent.id):
         context.db.check_space()
-        try:
-            result = await context.db.transact(transaction)
-        except CommitUnknown:
-            # Drop them from the in-memory index until their rows are read again.
-            await context.residency.make_cold(sorted(attempts[-1].touched))
-            raise
-        await attempts[-1].publish(context)
+        result = await context.residency.change(context.db, touched, transaction)
+        with trio.CancelScope(shield=True):
+            await attempts[-1].publish(context)
     return result

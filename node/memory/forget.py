@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from datetime import timedelta
+from functools import partial
 
 import numpy as np
 from numpy.typing import NDArray
@@ -80,7 +81,8 @@ async def recover(
 
     Raises NotFound, StateConflict.
     """
-    memory, recipients = await context.db.transact(_recover, context, agent, memory_id, actor)
+    work = partial(_recover, context=context, agent=agent, memory_id=memory_id, actor=actor)
+    memory, recipients = await context.residency.change(context.db, [memory_id], work)
     # `residency` is the in-memory index; `recipients` are local agents interested in the memory.
     await context.residency.readmit(context.db, memory.id, context.settings.recall_deadline_s)
     context.deliveries.notify(recipients)

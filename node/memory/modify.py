@@ -88,6 +88,10 @@ class Changes:
     sequence: str | None = None  # name of an ordered series, such as a conversation
     position: int | None = None
 
+    @property
+    def hides(self) -> bool:
+        return self.visibility not in (None, Visibility.GLOBAL)
+
 
 class VersionConflict(Conflict):
     """The memory has another version by now."""
@@ -141,14 +145,14 @@ async def modify(
             raise VersionConflict(old.hlc)
         return [await _change(tx, context, old, changes, text, actor)]
 
-    return (await _commit(context, agent, [memory_id], changes, actor, work))[0].memory
+    return (await _commit(context, agent.id, [memory_id], changes.hides, actor, work))[0].memory
 
 
 async def _commit(
     context: MemoryContext,
-    agent: AgentProfile,
+    agent_id: AgentId,
     ids: Sequence[MemoryId],
-    changes: Changes,
+    hides: bool,
     actor: str,
     work: Callable[[Tx], Awaitable[list[Changed]]],
 ) -> list[Changed]:
@@ -156,11 +160,12 @@ async def _commit(
     touched, private = [*ids], Changes(visibility=Visibility.PRIVATE)
 
     async def with_claims(tx: Tx) -> tuple[list[Changed], list[Changed]]:
-        if changes.visibility in (None, Visibility.GLOBAL) or agent.id not in context.graph_owners:
+        if not hides or agent_id not in context.graph_owners:
             return await work(tx), []
-        await graphs.lock_all(tx, agent.id)  # before any memory
+        await graphs.lock_all(tx, agent_id)  # before any memory
         texts, claims = await work(tx), []
-        made = await derived_memories.derived_from(tx, [each.memory.id for each in texts])
+        hidden = [one.memory.id for one in texts if one.memory.visibility is not Visibility.GLOBAL]
+        made = await derived_memories.derived_from(tx, hidden)
         touched.extend(made)
         erased = await tombstones.existing(tx, made)
         for row in await memories.by_ids(tx, made, lock=True):
@@ -169,7 +174,7 @@ async def _commit(
                 claims.append(replace(claim, vector=None) if row.deleted_at else claim)
         return texts, claims
 
-    async with context.modifications.take(agent.id):
+    async with context.modifications.take(agent_id):
         texts, claims = await context.residency.change(context.db, touched, with_claims)
         await publish_changes(context, [*texts, *claims])
     return texts
@@ -192,33 +197,28 @@ async def merge(
     also replaces text, metadata, sequence and position, but only those that changed in the source
     since its last draft, whose digest is `last_digest`. Raises as `modify`.
     """
-    text, digest = _Text(draft.content, draft.vector), draft.source_digest
+    text, digest, actor = _Text(draft.content, draft.vector), draft.source_digest, draft.draft.actor
+    rows: list[Memory] = []
 
-    async def work(tx: Tx) -> tuple[Memory, Changed] | None:
-        rows = await memories.lock_live(tx, [found.id])
+    async def work(tx: Tx) -> list[Changed]:
+        rows[:] = await memories.lock_live(tx, [found.id])
         if not rows:
-            return None
+            return []
         last = None
         if digest is not None:
             last = (await new_memories.source_digests(tx, [found.id])).get(found.id)
         changes = changes_from(context, rows[0], draft, last)
         new_text = None if changes.content is None else text
-        changed = await _change(tx, context, rows[0], changes, new_text, draft.draft.actor)
+        changed = await _change(tx, context, rows[0], changes, new_text, actor)
         if draft.stored_digest is not None:
             await new_memories.set_source_digest(tx, found.id, draft.stored_digest)
-        return rows[0], changed
+        return [changed]
 
-    if (
-        digest in (None, last_digest)
-        and changes_from(context, found, draft, last_digest) == Changes()
-    ):
+    planned = changes_from(context, found, draft, last_digest)
+    if digest in (None, last_digest) and planned == Changes():
         return RememberResult(found, deduped=True)
-    async with context.modifications.take(found.agent_id):
-        done = await context.residency.change(context.db, [found.id], work)
-        if done is None:
-            return RememberResult(found, deduped=True)
-        await publish_changes(context, [done[1]])
-    old, new = done[0], done[1].memory
+    done = await _commit(context, found.agent_id, [found.id], planned.hides, actor, work)
+    old, new = (rows[0], done[0].memory) if done else (found, found)
     merged = tuple(name for name in RECORDED if getattr(old, name) != getattr(new, name))
     return RememberResult(new, deduped=True, merged=merged)
 
@@ -230,9 +230,8 @@ async def change_items(
 
     Items deleted meanwhile stay deleted. Raises as `modify`.
     """
-    drafts = {
-        old.id: draft for old, draft in found if changes_from(context, old, draft) != Changes()
-    }
+    planned = {old.id: changes_from(context, old, draft) for old, draft in found}
+    drafts = {old.id: draft for old, draft in found if planned[old.id] != Changes()}
 
     async def work(tx: Tx) -> list[Changed]:
         changed = []
@@ -245,9 +244,8 @@ async def change_items(
 
     for first in range(0, len(drafts), BATCH_ROWS):
         ids = [*drafts][first : first + BATCH_ROWS]
-        async with context.modifications.take(found[0][0].agent_id):
-            done = await context.residency.change(context.db, ids, work)
-            await publish_changes(context, done)
+        given, hides = drafts[ids[0]].draft, any(planned[each].hides for each in ids)
+        await _commit(context, given.agent_id, ids, hides, given.actor, work)
 
 
 def changes_from(
@@ -333,7 +331,7 @@ async def modify_matching(
         memory_lists.matching, agent.id, filters, BATCH_ROWS, after=after, deleted=False
     ):
         check()
-        done = await _commit(context, agent, ids, changes, actor, work)
+        done = await _commit(context, agent.id, ids, changes.hides, actor, work)
         total, after = total + len(done), ids[-1]
     return total
 
@@ -379,8 +377,8 @@ async def publish_changes(context: MemoryContext, batch: Sequence[Changed]) -> N
     for done in batch:
         written.expired += done.expired
         written.recipients |= done.recipients
-        if done.vector is not None:
-            written.inserted.append((done.memory, done.vector))
+    versions = [(done.memory, done.vector) for done in batch if done.vector is not None]
+    await context.residency.add(versions)
     await publish(context, written)
     context.notify_mesh()
 

@@ -93,6 +93,7 @@ class Residency:
         self._few_limiter = trio.CapacityLimiter(1)
         """A second thread for small inserts, which run between the slices of a large batch."""
         self._removed: dict[MemoryId, None] = {}
+        self._in_doubt: set[MemoryId] = set()  # removed, and possibly restored by a lost commit
         self._wanted: dict[MemoryId, None] = {}
         self._fences: dict[Scope, Hlc] = {}
         self._accesses: Counter[MemoryId] = Counter()
@@ -192,23 +193,26 @@ class Residency:
         """Reload memories from their rows and remove those without one; returns the row count.
 
         `only_changed` skips residents that equal their row; comparing is much cheaper than
-        inserting.
+        inserting. After an error or a cancellation the memories are cold.
         """
-        rows = await db.read(memories.with_vectors, ids, self.model)
-        chosen = await trio.to_thread.run_sync(self._changed, rows) if only_changed else rows
-        await self._insert_checked(db, chosen)
+        try:
+            rows = await db.read(memories.with_vectors, ids, self.model)
+            chosen = await trio.to_thread.run_sync(self._changed, rows) if only_changed else rows
+            await self._insert_checked(db, chosen)
+        except BaseException:
+            await self.make_cold(ids)
+            raise
         live = {row.memory.id for row in rows}
         await self.forget([each for each in ids if each not in live and each in self.graph])
         return len(rows)
 
-    async def add(self, rows: Sequence[tuple[Memory, NDArray[np.float32]]]) -> None:
-        """Insert new memories with their vectors. Not cancellable.
-
-        When the graph fails they stay cold.
-        """
+    async def add(
+        self, rows: Sequence[tuple[Memory, NDArray[np.float32]]], *, only_absent: bool = False
+    ) -> None:
+        """Insert memories with their vectors; cold if the graph fails. Not cancellable."""
         try:
             with trio.CancelScope(shield=True):
-                await self._insert([StoredMemory(memory, vector) for memory, vector in rows])
+                await self._insert([StoredMemory(*row) for row in rows], only_absent=only_absent)
         except IndexFault as error:
             self.has_cold = True
             log.warning("%d stored memories stay cold: %s", len(rows), error)
@@ -249,6 +253,7 @@ class Residency:
         try:
             return await db.transact(work)
         except CommitUnknown:
+            self._in_doubt.update(filter(self.was_removed, ids))
             await self.make_cold(ids)
             raise
 
@@ -268,7 +273,14 @@ class Residency:
         _drop_oldest(self._wanted, MAX_WANTED)
 
     async def load_wanted(self, db: Database) -> None:
-        """Load up to LOADED_AT_ONCE queued memories, last in first out; call it each second."""
+        """Load up to LOADED_AT_ONCE queued memories, last in first out; call it each second.
+
+        Also readmits removed memories whose rows are live after a CommitUnknown in `change`.
+        """
+        if in_doubt := [*self._in_doubt]:
+            for row in await db.read(memories.with_vectors, in_doubt, self.model):
+                await self.readmit(db, row.memory.id, np.inf)
+            self._in_doubt.difference_update(in_doubt)
         if self._wanted:
             ids = [self._wanted.popitem()[0] for _ in range(min(len(self._wanted), LOADED_AT_ONCE))]
             await self.reload(db, ids)

@@ -170,10 +170,10 @@ async def test_a_memory_that_is_being_stored_is_no_drift(
     add = Residency.add
     committed = trio.Event()
 
-    async def add_late(residency: Residency, new: Any) -> None:
+    async def add_late(residency: Residency, new: Any, **options: Any) -> None:
         committed.set()
         await trio.sleep(graph_audit.RECHECK_DELAY_S / 2)
-        await add(residency, new)
+        await add(residency, new, **options)
 
     monkeypatch.setattr(Residency, "add", add_late)
     nursery.start_soon(world.store, await world.agent("audited"), "a kettle on its way")

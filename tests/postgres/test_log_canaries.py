@@ -73,7 +73,7 @@ async def fail(edge: Edge, monkeypatch: pytest.MonkeyPatch, error: Exception) ->
     async def work() -> None:
         raise RuntimeError(f"{TEXT} of a worker") from error
 
-    def broken(*given: Any) -> Any:
+    def broken(*given: Any, **options: Any) -> Any:
         raise IndexFault("the index is full") from error
 
     with monkeypatch.context() as patched:

@@ -34,7 +34,7 @@ from storage.model import (
 from storage.postgres.pool import Tx
 from storage.rows import deliveries, outbox, tombstones
 from storage.rows.outbox import OutboxTopic
-from tests.support.memory import World, lit, other_identity
+from tests.support.memory import World, lit, lost_commit_answer, other_identity
 
 PEER = bytes([7]) * 16
 
@@ -238,6 +238,20 @@ async def test_recover_within_its_window(world: World) -> None:
     await ending.forget(world.context, agent, [memory.id])
     with pytest.raises(NotFound):
         await ending.recover(world.context, agent, memory.id)
+
+
+@pytest.mark.parametrize("commits", [True, False])
+async def test_the_row_decides_a_recovery_whose_commit_is_unknown(
+    world: World, commits: bool
+) -> None:
+    agent, residency = await world.agent("a1"), world.context.residency
+    memory = await world.store(agent, "comes back")
+    await ending.soft_delete(world.context, agent, [memory.id])
+    with lost_commit_answer(commits=commits):
+        await ending.recover(world.context, agent, memory.id)
+    await residency.load_wanted(world.db)
+    assert await world.found(agent, "comes back") == ({memory.id} if commits else set())
+    assert residency.was_removed(memory.id) is not commits
 
 
 async def test_an_announced_memory_comes_back_under_its_id(world: World) -> None:

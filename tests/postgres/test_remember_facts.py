@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -10,6 +11,7 @@ import trio
 from node.access import tokens
 from node.access.tokens import Permission
 from node.client.wire.values import Constraint
+from node.items.item_store import NewItem, put
 from node.knowledge import navigation
 from node.knowledge.make_changes import apply_all
 from node.memory.forget import forget, recover, soft_delete
@@ -17,7 +19,7 @@ from node.memory.modify import Changes, modify, modify_matching
 from storage.errors import NotFound
 from storage.filters import Filters
 from storage.item_values import ITEM
-from storage.model import AgentProfile, ReadPolicy, Visibility
+from storage.model import AgentProfile, ReadPolicy, Visibility, id_text
 from tests.postgres.test_ontology_changes import asked, change
 from tests.support.memory import World
 from tests.support.port import Port, port
@@ -312,6 +314,29 @@ async def test_a_claim_becomes_private_with_its_text(edge: Edge) -> None:
     ann = await shared_claim(edge)
     text = await edge.world.value("SELECT source_id FROM derived_memories")
     await modify(edge.world.context, ann, text, Changes(visibility=Visibility.PRIVATE))
+    assert await claim_readers(edge) == ["ann"]
+
+
+@pytest.mark.parametrize("how", ["put", "remember"])
+async def test_a_claim_becomes_private_with_its_item(edge: Edge, how: str) -> None:
+    world, project = edge.world, await edge.world.project("red")
+    ann = await world.agent("ann", ReadPolicy.SHARED, project_id=project)
+    await world.agent("bob", ReadPolicy.SHARED, project_id=project)
+    item = NewItem((("notes",), "k"), '{"about": "Alice"}')
+    await put(world.context, ann, [item], visibility=Visibility.GLOBAL)
+    ((item_id, scope),) = await world.rows(
+        "SELECT id, scope_label FROM memories WHERE type = 'item'"
+    )
+    claim = replace(
+        asked("add_claim_value", **HOME), source_kind="memory", source_id=id_text(item_id)
+    )
+    await apply_all(world.context, ann, [claim])
+    assert await claim_readers(edge) == ["ann", "bob"]
+    if how == "put":
+        await put(world.context, ann, [item])
+    else:
+        key = {"source_type": ITEM, "source_id": "k", "scope_label": scope, "project_id": project}
+        await world.remember(ann, item.value, visibility=Visibility.PRIVATE, **key)
     assert await claim_readers(edge) == ["ann"]
 
 

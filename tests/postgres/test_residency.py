@@ -14,11 +14,14 @@ import trio
 from erasure import requests
 from node.doctor.graph_audit import audit_graph
 from node.memory import forget as ending
+from node.memory.drafts import Draft, prepare
+from node.memory.memory_writer import publish, write_batch
 from node.memory.modify import Changes, modify
 from node.memory.residency import Residency
+from node.memory.soft_delete import supersede_rows
 from storage.errors import NotFound
 from storage.hot.settings import HotSettings
-from storage.model import AgentProfile, Memory, MemoryId
+from storage.model import AgentProfile, Memory, MemoryId, ReadPolicy, Visibility
 from storage.postgres.pool import Database
 from storage.rows import memories
 from tests.support.erasure_nodes import agent as scope_of
@@ -140,6 +143,28 @@ async def test_a_reload_leaves_a_newer_resident_as_it_is(world: World) -> None:
     resident = world.graph.get(memory.id)
     assert resident is not None
     assert resident.content == "newer"
+
+
+async def test_a_late_publish_of_a_new_row_leaves_a_newer_resident_as_it_is(world: World) -> None:
+    context, project = world.context, await world.project("p1")
+    ann = await world.agent("ann", project_id=project)
+    bob = await world.agent("bob", ReadPolicy.SHARED, project_id=project)
+    prepared, _ = await prepare(context, [Draft("shared at first", ann.id, project)])
+    written = await write_batch(context, [prepared[0]])
+    ((memory, _),) = written.inserted
+    await modify(context, ann, memory.id, Changes(visibility=Visibility.PRIVATE))
+    await publish(context, written)
+    assert [await world.found(one, "shared at first") for one in (ann, bob)] == [{memory.id}, set()]
+
+
+async def test_a_superseded_memory_is_not_recalled_after_a_cancelled_refresh(world: World) -> None:
+    agent = await world.agent("a1")
+    old, new = [await world.store(agent, text) for text in ("rent 900", "rent 950")]
+    await world.db.transact(supersede_rows, world.node, [old], {old.id: new.id}, actor="test")
+    with trio.CancelScope() as scope:
+        scope.cancel()
+        await world.context.residency.refresh(world.db, [old.id])
+    assert await world.found(agent, "rent") == {new.id}
 
 
 async def test_a_row_with_a_zero_vector_stays_cold_and_the_others_are_loaded(

@@ -12,9 +12,10 @@ import pytest
 
 from erasure import driver
 from node.cli.privacy.subject_list import read_list
-from node.restriction import lift
+from node.restriction import lift, restrict
 from storage.model import id_text
 from tests.postgres.test_cli_node import done, run
+from tests.support.memory import lost_commit_answer
 from tests.support.services import Edge, edge, served
 
 __all__ = ["edge", "served"]
@@ -105,3 +106,26 @@ async def test_lifting_a_restriction_does_not_recover_an_erased_memory(edge: Edg
     assert await lift(edge.world.context, [memory.id], actor="test") == []
     rows = await edge.world.rows("SELECT deleted_at IS NOT NULL FROM memories WHERE kind = 'cell'")
     assert [row[0] for row in rows] == [True]
+
+
+async def test_claims_are_restricted_although_the_answer_to_the_commit_is_lost(edge: Edge) -> None:
+    await edge.world.agent("bob")
+    claim = {"entity": "Harbour", "aspect": "people", "claim": "rower", "value": "someone rows"}
+    facts = {"claims": [claim], "apply": True}
+    await edge.post("/api/memory/remember", {"agent_id": "bob", "content": ANN, "facts": facts})
+    text = await edge.world.value("SELECT source_id FROM derived_memories")
+    with lost_commit_answer():
+        await restrict(edge.world.context, [text], actor="test")
+    assert await recalled(edge) == []
+
+
+async def test_a_restriction_is_lifted_although_the_answer_to_the_commit_is_lost(
+    edge: Edge,
+) -> None:
+    context = edge.world.context
+    memory = await edge.world.store(await edge.world.agent("bob"), ANN)
+    await restrict(context, [memory.id], actor="test")
+    with lost_commit_answer():
+        await lift(context, [memory.id], actor="test")
+    await context.residency.load_wanted(context.db)
+    assert await recalled(edge) == [ANN]

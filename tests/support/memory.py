@@ -6,7 +6,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache
@@ -42,6 +43,7 @@ from storage.identity.access_list import AclBody, AclNode, Project
 from storage.identity.keyring import KeyStore, public_bytes
 from storage.local_node import LocalNode
 from storage.model import AgentProfile, Memory, MemoryId, ProjectId, ReadPolicy
+from storage.postgres.database_errors import CommitUnknown
 from storage.postgres.pool import Database, Tx
 from storage.postgres.queries import Query
 from storage.rows import node_state, peers, registry
@@ -219,6 +221,22 @@ class World(Opened):
             self.hot,
             old.local.wall,
         )
+
+
+@contextmanager
+def lost_commit_answer(*, commits: bool = True) -> Iterator[None]:
+    """The body's first transaction raises CommitUnknown, and so must the body."""
+    transact = Database.transact
+
+    async def lose(db: Database, *args: Any, **options: Any) -> None:
+        if commits:
+            await transact(db, *args, **options)
+        raise CommitUnknown
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Database, "transact", lose)
+        with pytest.raises(CommitUnknown):
+            yield
 
 
 def lit(raw: bytes) -> str:

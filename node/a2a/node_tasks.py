@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+import sys
 import uuid
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING, Any, Final, TypeVar
@@ -43,7 +44,7 @@ from node.a2a import skills
 from node.a2a.skills import Sender, ShownTask
 from node.a2a.task_feed import TaskFeed, subscribe
 from node.http import problems
-from node.operations.a2a import CANCEL_TASK, LIST_TASKS, TaskListInput
+from node.operations.a2a import CANCEL_TASK, LIST_TASKS, TaskListInput, write_task_cursor
 from node.operations.inputs import parse
 from storage.errors import Conflict, NotFound
 from storage.model import iso_time
@@ -55,6 +56,8 @@ CONTEXT: Final = re.compile(r"[!-~]{1,128}")
 """Valid context ids. Clients may choose them, so free text is not allowed."""
 POLL_S: Final = 0.5
 """Seconds between polls of an erasure that a client subscribes to."""
+PAGE_BYTES: Final = 4 << 20
+"""Bytes of tasks after which a page of a list ends."""
 STATES: Final[Mapping[str, types.TaskState]] = {
     "working": types.TASK_STATE_WORKING,
     "completed": types.TASK_STATE_COMPLETED,
@@ -212,10 +215,11 @@ class NodeTasks(RequestHandler):
         is_first = True
         while (found := await self._run(context, _read, followed)) is not None:
             for each in found:
+                part = new_data_part(_representable(each))
                 yield types.TaskArtifactUpdateEvent(
                     task_id=task.id,
                     context_id=task.context,
-                    artifact=new_artifact([new_data_part(each)], "deliveries", None, "deliveries"),
+                    artifact=new_artifact([part], "deliveries", None, "deliveries"),
                     append=not is_first,
                 )
                 is_first = False
@@ -267,15 +271,20 @@ async def _page(
     if params.HasField("status_timestamp_after"):
         given["since"] = params.status_timestamp_after.ToJsonString()
     page = await sender.call(LIST_TASKS).run(parse(TaskListInput, given))
-    shown = [
-        await skills.read_again(sender, each)
-        if params.include_artifacts
-        else skills.task_view(each)
-        for each in page.rows
-    ]
+    tasks: list[types.Task] = []
+    size, cursor = 0, page.cursor
+    for row in page.rows:
+        if params.include_artifacts:
+            tasks.append(task_of(await skills.read_again(sender, row)))
+        else:
+            tasks.append(task_of(skills.task_view(row)))
+        size += tasks[-1].ByteSize()
+        if size >= PAGE_BYTES and len(tasks) < len(page.rows):
+            cursor = write_task_cursor(row)
+            break
     return types.ListTasksResponse(
-        tasks=map(task_of, shown),
-        next_page_token=page.cursor or "",
+        tasks=tasks,
+        next_page_token=cursor or "",
         page_size=given["limit"],
         total_size=page.total,
     )
@@ -326,6 +335,15 @@ def _whole(value: Any) -> Any:
     return int(value) if isinstance(value, float) and value.is_integer() else value
 
 
+def _representable(value: Any) -> Any:
+    """The value with integers beyond the range of a double, as in metadata, converted to str."""
+    if isinstance(value, Mapping):
+        return {name: _representable(each) for name, each in value.items()}
+    if isinstance(value, list | tuple):
+        return [*map(_representable, value)]
+    return str(value) if isinstance(value, int) and abs(value) > sys.float_info.max else value
+
+
 def task_of(task: ShownTask) -> types.Task:
     """The task as a message of the protocol."""
     found = types.Task(id=task.id, context_id=task.context, status=_status(task))
@@ -338,7 +356,8 @@ def task_of(task: ShownTask) -> types.Task:
 
 def answer_of(answer: Mapping[str, Any]) -> types.Artifact:
     """The artifact of an answer."""
-    return new_data_artifact("answer", dict(answer), "application/json", artifact_id="answer")
+    data = _representable(answer)
+    return new_data_artifact("answer", data, "application/json", artifact_id="answer")
 
 
 def change_of(task: ShownTask) -> types.TaskStatusUpdateEvent:

@@ -187,7 +187,9 @@ class AgentSession:
                 await self._dispatch(nursery, frames)
                 frame_began = trio.current_time()
             while self._unsent_bytes > self._settings.backlog_bytes:
+                paused = trio.current_time()
                 await self._drained.wait()
+                frame_began += trio.current_time() - paused
             deadline = (
                 frame_began + self._settings.frame_s
                 if self._buffer.unfinished
@@ -231,7 +233,8 @@ class AgentSession:
             elif (
                 isinstance(request, messages.Recall)
                 and request.fast
-                and not (request.filters or request.reach or request.around)
+                and request.reach in (None, "local")
+                and not (request.filters or request.around)
             ):  # `reach`: whether to query peers; `around`: add the memories next to each hit
                 (by_text if request.vector is None else by_vector).append(request)
             elif isinstance(request, messages.Recall) and self._is_in_memory(agent, request):
@@ -317,27 +320,24 @@ class AgentSession:
     ) -> None:
         """Authorize and run one request, and send its reply. Runs in its own task."""
         reply: messages.Reply | None = None
-        try:
-            with scope:
-                reply = await self._reply(agent, request, size)
-        finally:
-            del self._running[request.id]
-            self._free_slots.release()
+        with scope:
+            reply = await self._reply(agent, request, size)
+        del self._running[request.id]
         if reply is not None:
             await self._send(self._encode_reply(request.id, reply))
+        self._free_slots.release()  # only now, so that the slots limit unsent replies, too
 
     async def _run_group(self, group: RememberGroup) -> None:
         """Authorize and store a group, and send its replies. Runs in its own task."""
         replies: Sequence[GroupReply] = ()
-        try:
-            with group.scope:
-                replies = await self._replies(group)
-        finally:
-            for request in group.requests:
-                del self._running[request.id]
-                self._free_slots.release()
+        with group.scope:
+            replies = await self._replies(group)
+        for request in group.requests:
+            del self._running[request.id]
         for data in _joined([self._encode_reply(reply.id, reply) for reply in replies]):
             await self._send(data)
+        for _ in group.requests:
+            self._free_slots.release()
 
     async def _replies(self, group: RememberGroup) -> Sequence[GroupReply]:
         try:
@@ -396,7 +396,7 @@ class AgentSession:
         context = self._services.memory
         is_local = (request.reach or context.settings.reach) == "local"
         is_plain = is_local and not (
-            request.filters or request.around or reads_graph(context, agent)
+            request.fast or request.filters or request.around or reads_graph(context, agent)
         )
         return is_plain and context.residency.is_complete and not self._services.recall_log.is_on()
 

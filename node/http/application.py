@@ -1,8 +1,8 @@
 """The ASGI application: connection limits, checks of a request's source, and routing.
 
-Limits: 2,048 connections, 10 s and 64 KiB for a request's headers, 32 MiB for a request, 5 s for
-the rest of a body after an early response, 20 s for the client to read a response. At 2,048 a new
-connection evicts one that is waiting for its client.
+Limits: 2,048 connections, 100 headers of a request in 64 KiB and 10 s, 32 MiB for a request, 5 s
+for the rest of a body after an early response, 20 s for the client to read a response. At 2,048 a
+new connection evicts one that is waiting for its client.
 
 Web pages in a local browser can reach a loopback port: the checks of Origin and Sec-Fetch-Site
 refuse foreign pages, the Host check prevents DNS rebinding. Every request gets an id and is
@@ -59,6 +59,8 @@ RESPONSE_READ_S: Final = 20.0
 """Timeout in seconds for the client to read buffered response data."""
 MAX_HEAD: Final = 64 * 1024
 """Maximum bytes of the request line and headers."""
+MAX_HEADERS: Final = 100
+"""Maximum headers of a request; each takes about 100 bytes more than its text."""
 MAX_REQUEST: Final = 32 << 20
 """Maximum bytes of a request; above the largest body of any route."""
 MAX_PIPELINED: Final = 32
@@ -207,14 +209,17 @@ class LimitedProtocol(HttpToolsProtocol):
     def on_message_begin(self) -> None:
         if len(self.pipeline) > MAX_PIPELINED:
             raise HttpProblem("too many pipelined requests")  # stops the parser
-        self._received_bytes = 0
         super().on_message_begin()
 
     def on_header(self, name: bytes, value: bytes) -> None:
         if self._in_head:  # trailers after a body are dropped
+            if len(self.headers) >= MAX_HEADERS:
+                raise HttpProblem("too many headers")
             super().on_header(name, value)
 
     def on_headers_complete(self) -> None:
+        if len(self.url) + sum(len(name) + len(value) for name, value in self.headers) > MAX_HEAD:
+            raise HttpProblem("the headers are too long")  # `data_received` checks unfinished ones
         self._in_head = False
         self._set_phase(Phase.SENDING)
         self._limit_receive(None)

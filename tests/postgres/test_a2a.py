@@ -428,3 +428,26 @@ async def test_nesting_and_other_encodings_do_not_hide_values(edge: Edge) -> Non
         await edge.request("POST", place, content=raw, headers=headers) for raw in (nested, wide)
     ]
     assert [each.status_code for each in answers] == [413, 415]
+
+
+async def test_a_page_of_tasks_ends_at_its_byte_limit(
+    edge: Edge, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(node_tasks, "PAGE_BYTES", 15_000)
+    made: list[str] = []
+    for number in range(4):
+        edge.world.pass_time(seconds=1)
+        made.insert(0, (await task(edge, "remember", {"content": f"{number}" * 10_000}))["id"])
+    asked = {"includeArtifacts": True}
+    first = await rpc(edge, "ListTasks", asked)
+    second = await rpc(edge, "ListTasks", asked | {"pageToken": first["nextPageToken"]})
+    pages = [[each["id"] for each in page["tasks"]] for page in (first, second)]
+    assert (pages, second["nextPageToken"]) == ([made[:2], made[2:]], "")
+
+
+async def test_an_integer_beyond_a_double_is_answered_as_a_string(edge: Edge) -> None:
+    metadata = {"n": [10**400, -(10**400), 7]}
+    await edge.post("/api/memory/remember", {"content": "the roof leaks", "metadata": metadata})
+    found = await task(edge, "recall", {"query": "the roof leaks"})
+    (hit,) = found["artifacts"][0]["parts"][0]["data"]["results"]
+    assert hit["metadata"] == {"n": [str(10**400), str(-(10**400)), 7]}

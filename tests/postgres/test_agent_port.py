@@ -6,6 +6,7 @@ import math
 import os
 import stat
 import struct
+from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any
@@ -369,6 +370,55 @@ async def test_a_client_that_reads_nothing_is_cut_off_and_the_others_are_served(
                     break
                 assert await client.ping() < 2
         assert not writing.cancelled_caught
+
+
+LONG = "tide " * 120_000 + "end"
+"""More than the buffer of a socket, less than `backlog_bytes`."""
+
+
+@pytest.mark.parametrize("kind", ["get", "remember"])
+async def test_a_request_keeps_its_slot_until_its_reply_is_sent(port: Port, kind: str) -> None:
+    row = await port.edge.world.store(port.edge.world.context.agents.resolve(None), LONG)
+    await port.stop()
+    port.settings = replace(port.settings, in_flight=1, send_s=0.4)
+    await port.start()
+    raw = await port.raw()
+    await raw.say(messages.Get(1, row.id) if kind == "get" else remember(1, LONG))
+    await raw.say(remember(2, TEXT))
+    with trio.fail_after(20), suppress(trio.BrokenResourceError):
+        while True:  # until the node closes the connection
+            await raw.say(messages.Cancel(3))
+            await trio.sleep(0.02)
+    assert await port.edge.world.rows("SELECT id FROM memories WHERE content LIKE 'the h%'") == []
+
+
+async def test_a_pause_in_reading_does_not_count_for_the_deadline_of_a_frame(port: Port) -> None:
+    row = await port.edge.world.store(port.edge.world.context.agents.resolve(None), LONG)
+    await port.stop()
+    port.settings = replace(port.settings, backlog_bytes=0, frame_s=0.3, send_s=60.0)
+    await port.start()
+    raw = await port.raw()
+    await raw.say(messages.Get(1, row.id))
+    await trio.lowlevel.wait_readable(raw.stream.socket)
+    ping = encode(messages.Ping(2))
+    await raw.say(ping[:-1])
+    await trio.sleep(0.4)
+    await raw.say(ping[-1:])
+    assert set(await answers(raw, 2)) == {1, 2}
+
+
+@pytest.mark.parametrize("order", [(True, False), (False, True)])
+async def test_fast_and_hybrid_recalls_of_one_write_keep_their_kind(
+    port: Port, order: tuple[bool, bool]
+) -> None:
+    async with port.client() as client:
+        await client.remember(TEXT)
+    raw = await port.raw()
+    asked = [messages.Recall(1 if fast else 2, TEXT, fast=fast, reach="local") for fast in order]
+    await raw.say(b"".join(map(encode, asked)))
+    replies = (await answers(raw, 2)).values()
+    sources = {one.id: one.hits[0].source for one in replies if isinstance(one, messages.Answer)}
+    assert sources == {1: "vector", 2: "hybrid"}
 
 
 async def test_a_hundred_odd_clients_change_nothing_for_a_good_one(port: Port) -> None:

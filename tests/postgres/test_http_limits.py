@@ -96,6 +96,30 @@ async def test_what_never_ends_is_cut_off_by_its_length(
     await until_broken(stream, b"X-A: b\r\n" * 8_192)
 
 
+@pytest.mark.parametrize(
+    ("headers", "status"),
+    [(b"q:\r\n" * 98, b"200"), (b"q:\r\n" * 99, b"400"), (b"q: %b\r\n" % (b"a" * 2_000), b"400")],
+    ids=["100 headers", "101 headers", "long"],
+)
+async def test_the_headers_of_one_read_are_limited(
+    door: tuple[str, int], monkeypatch: pytest.MonkeyPatch, headers: bytes, status: bytes
+) -> None:
+    monkeypatch.setattr(application, "MAX_HEAD", 2_000)
+    stream = await trio.open_tcp_stream(*door)
+    await stream.send_all(HEALTH[:-2] + headers + b"Connection: close\r\n\r\n")
+    assert (await until_closed(stream))[9:12] == status
+
+
+async def test_the_first_read_of_an_unfinished_head_counts_for_its_length(
+    door: tuple[str, int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(application, "MAX_HEAD", 2_000)
+    stream = await trio.open_tcp_stream(*door)
+    await stream.send_all(HEALTH[:-2] + b"q: " + b"a" * 2_000)
+    with trio.fail_after(application.HEAD_S / 2):
+        assert await until_closed(stream) == b""
+
+
 async def test_a_body_behind_its_answer_is_not_read_for_long(
     edge: Edge, door: tuple[str, int], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import socket
 from collections.abc import AsyncIterator
 from datetime import UTC, datetime
@@ -162,6 +163,40 @@ async def test_a_body_that_does_not_arrive_is_given_up(
         answer = await stream.receive_some(4096)
         await stream.aclose()
     assert answer.startswith(b"HTTP/1.1 408")
+
+
+async def statuses(url: str, *parts: bytes) -> list[bytes]:
+    """The statuses of all responses until the server closes; each part is sent separately."""
+    told = b""
+    async with await trio.open_tcp_stream("127.0.0.1", int(url.rpartition(":")[2])) as stream:
+        for part in parts:
+            await stream.send_all(part)
+            await trio.sleep(0.05)
+        async for data in stream:
+            told += data
+    return re.findall(rb"HTTP/1\.1 (\d+)", told)
+
+
+@pytest.mark.parametrize("framing", ["one read", "two reads", "chunked", "close"])
+async def test_a_request_for_an_upgrade_is_served_with_its_body(
+    edge: Edge, url: str, framing: str
+) -> None:
+    body = b'{"content": "the roof leaks"}'
+    headers = {"Content-Type": "application/json", "Upgrade": "h2c"}
+    headers["Connection"] = "Upgrade, close" if framing == "close" else "Upgrade, HTTP2-Settings"
+    if framing == "chunked":
+        headers["Transfer-Encoding"] = "chunked"
+        body = b"%x\r\n%b\r\n0\r\n\r\n" % (len(body), body)
+    else:
+        headers["Content-Length"] = str(len(body))
+    head = asking(edge, "POST /api/memory/remember", **headers)
+    following = [] if framing == "close" else [asking(edge, "GET /health", Connection="close")]
+    parts = [head, body] if framing == "two reads" else [head + body]
+    assert await statuses(url, *parts, *following) == [b"200"] * (1 + len(following))
+
+
+async def test_connect_is_refused_and_ends_the_connection(edge: Edge, url: str) -> None:
+    assert await statuses(url, asking(edge, "CONNECT /health", Upgrade="h2c")) == [b"400"]
 
 
 async def test_an_export_streams_over_a_socket(edge: Edge, url: str) -> None:

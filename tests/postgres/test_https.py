@@ -18,8 +18,9 @@ from cryptography.x509.oid import NameOID
 from node.cli.main import cli
 from node.config.sections import TlsSection
 from node.http import application, server, tls_acceptor
+from node.memory.delivery_feed import Feed
 from storage.errors import StartRefused
-from tests.support.services import Edge, edge
+from tests.support.services import Edge, asking, edge
 
 __all__ = ["edge"]
 
@@ -135,6 +136,39 @@ async def test_a_reverse_proxy_has_all_connections(
         await held[0].aclose()
 
 
+@pytest.mark.parametrize("before", [0, 1])
+async def test_a_watch_before_a_pipelined_request_ends_with_its_connection(
+    edge: Edge, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch, before: int
+) -> None:
+    begun, ended = trio.Event(), trio.Event()
+
+    async def hang(*args: object) -> None:
+        begun.set()
+        try:
+            await trio.sleep_forever()
+        finally:
+            ended.set()
+
+    monkeypatch.setattr(Feed, "read", hang)
+    make_certificate(edge.services.workspace.root)
+    edge.configure(network={"port": 0, "tls": TLS})
+    tcp = await connect(await nursery.start(server.serve, edge.services))
+    health, watch = asking(edge, "GET /health"), asking(edge, "GET /api/memory/watch")
+    with trio.fail_after(10):
+        await trio.SSLStream(tcp, unverified()).send_all(health * before + watch + health)
+        await begun.wait()
+        await tcp.aclose()
+        await ended.wait()
+
+
+def unverified() -> ssl.SSLContext:
+    """The context of a client that accepts any certificate."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    return context
+
+
 async def connect(url: str) -> trio.SocketStream:
     """A connection that begins no handshake."""
     return await trio.open_tcp_stream("127.0.0.1", int(url.rpartition(":")[2]))
@@ -142,12 +176,9 @@ async def connect(url: str) -> trio.SocketStream:
 
 async def healthy(url: str, source: str = "127.0.0.1") -> bool:
     """Whether a new connection from this address gets an answer."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE
     tcp = await trio.open_tcp_stream("127.0.0.1", int(url.rpartition(":")[2]), local_address=source)
     try:
-        async with trio.SSLStream(tcp, context, https_compatible=True) as stream:
+        async with trio.SSLStream(tcp, unverified(), https_compatible=True) as stream:
             await stream.send_all(b"GET /health HTTP/1.1\r\nHost: localhost\r\n\r\n")
             return b"200 OK" in await stream.receive_some(4096)
     except trio.BrokenResourceError:

@@ -39,7 +39,7 @@ from node.workers.disk_space import check_free_space
 from node.workers.gauges import measure
 from node.workers.periodic import every
 from node.workspace import Workspace
-from storage.errors import MnemeshError, Unavailable, first_error
+from storage.errors import MnemeshError, first_error
 from storage.identity.clock import wall_ms
 from storage.postgres.install import SYSTEM_USER, add_system_user
 
@@ -280,5 +280,9 @@ async def _finish_forgets(services: Services) -> None:
 
 
 async def _save_clock_reserve(services: Services) -> None:
-    with trio.move_on_after(1.0, shield=True):
-        await services.extend_clock_reserve()
+    """Raise the reserve at a stop; if that fails, the next start is as after a crash."""
+    try:
+        with trio.move_on_after(1.0, shield=True):
+            await services.extend_clock_reserve()
+    except (MnemeshError, OSError) as error:
+        log.warning("the clock reserve was not raised at the stop: %s", error)

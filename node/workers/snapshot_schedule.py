@@ -179,7 +179,7 @@ class Snapshots:
         try:
             stamp = await self._db.read(resident_rows.stamp, self._node.clock.last)
             await trio.to_thread.run_sync(partial(self.write_now, STOP_S, stamp=stamp))
-        except SnapshotFailed as error:
+        except MnemeshError as error:
             log.warning("no snapshot at the stop, the next start reads more rows: %s", error)
 
     def write_now(

@@ -6,6 +6,7 @@ import time
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import numpy as np
 import pytest
@@ -15,8 +16,10 @@ from erasure.tier_registry import Target
 from node.doctor.graph_audit import audit_graph
 from node.erasure_tiers import _snapshot
 from node.memory.forget import forget
+from node.run import _save_clock_reserve
 from storage.hot.snapshot import NAME, REFUSED
 from storage.model import MemoryId, Scope, ScopeKind
+from storage.postgres.database_errors import DatabaseUnavailable
 from storage.rows import memories, resident_rows
 from storage.rows.memories import with_vectors
 from tests.support.memory import World, lit
@@ -317,6 +320,28 @@ async def test_a_stop_writes_a_snapshot_only_after_a_change(saved: World) -> Non
     assert saved.services.snapshots.last is not before
     await saved.restart()
     assert memory.id in saved.graph
+
+
+async def test_a_stop_without_the_database_writes_no_snapshot(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await world.store(await world.agent("a"), "the last one")
+    monkeypatch.setattr(resident_rows, "stamp", AsyncMock(side_effect=DatabaseUnavailable()))
+    await world.services.snapshots.last_write()
+    assert world.services.snapshots.folder.file_names() == []
+
+
+@pytest.mark.parametrize("error", [DatabaseUnavailable, OSError])
+async def test_the_clock_stays_monotonic_after_a_stop_that_cannot_raise_its_reserve(
+    world: World, error: type[Exception]
+) -> None:
+    await world.services.extend_clock_reserve()
+    last = world.node.clock.now()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("node.services.extend_reserve", Mock(side_effect=error))
+        await _save_clock_reserve(world.services)
+    await world.restart()
+    assert world.node.clock.now() > last
 
 
 async def test_many_changes_or_enough_time_make_a_write_due(

@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 from collections import deque
 from collections.abc import Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from itertools import starmap
 from struct import Struct
 from typing import Any, Final
@@ -30,6 +31,11 @@ UNIT_TOLERANCE: Final = 1e-5
 """A float32 vector whose squared norm is this close to 1 is not normalised again."""
 BLOCK_ROWS: Final = 256
 """Vectors that are normalised at a time, which bounds the float64 copy."""
+SERIAL_ROWS: Final = 4
+"""hnswlib searches with one thread unless a call has more queries than this per thread."""
+SHARED_ROWS: Final = 2
+"""Queries that a thread takes at a time from a batch that is too small for hnswlib's threads."""
+_SECOND_THREAD: Final = ThreadPoolExecutor(1, "search")
 
 
 class IndexFault(MnemeshError):
@@ -190,9 +196,8 @@ class LabelIndex:
     ) -> tuple[NDArray[np.int64], NDArray[np.float32]] | None:
         """Labels and cosines of up to `count` neighbours of each query, best first.
 
-        Queries have the shape (n, dim), both results (n, count). hnswlib uses several threads only
-        above four queries per thread. None when fewer than `count` are reachable from the entry
-        point, or may be: the caller then compares all vectors.
+        Queries have the shape (n, dim), both results (n, count). None when fewer than `count` are
+        reachable from the entry point, or may be: the caller then compares all vectors.
         """
         if self.is_disconnected:
             return None
@@ -201,13 +206,36 @@ class LabelIndex:
             return np.empty((len(queries), 0), np.int64), np.empty((len(queries), 0), np.float32)
         self.hnsw.set_ef(ef)  # hnswlib searches with max(ef, k)
         try:
-            labels, distances = self.hnsw.knn_query(queries, k=count, num_threads=threads)
+            if threads > 1 and 2 * SHARED_ROWS <= len(queries) <= SERIAL_ROWS * threads:
+                labels, distances = self._search_in_two_threads(queries, count)
+            else:
+                labels, distances = self.hnsw.knn_query(queries, k=count, num_threads=threads)
         except RuntimeError:
             return None
         cosines = _ONE - distances
         if len(cosines) > 1 or cosines.item(0) > 1 or cosines.item(-1) < -1:
             clipped(cosines)
         return labels.view(np.int64), cosines
+
+    def _search_in_two_threads(
+        self, queries: NDArray[np.float32], count: int
+    ) -> tuple[NDArray[np.uint64], NDArray[np.float32]]:
+        """Search a small batch; the second thread takes only what the caller has not begun."""
+        labels = np.empty((len(queries), count), np.uint64)
+        distances = np.empty((len(queries), count), np.float32)
+        parts = iter([slice(at, at + SHARED_ROWS) for at in range(0, len(queries), SHARED_ROWS)])
+
+        def search() -> None:
+            for part in parts:
+                labels[part], distances[part] = self.hnsw.knn_query(queries[part], count, 1)
+
+        second = _SECOND_THREAD.submit(search)
+        try:
+            search()
+        finally:
+            if not second.cancel():
+                second.result()  # no search may outlast the caller's lock
+        return labels, distances
 
     def vector(self, label: int) -> NDArray[np.float32] | None:
         """A copy of the vector of a live label, else None. Holds the GIL."""

@@ -41,7 +41,7 @@ class HotSettings:
     dead_share: float = 1 / 3
     """Share of dead (deleted) slots above which the index is rebuilt."""
     threads: int = 2
-    """Threads of one call of hnswlib, which uses one for up to 4 vectors per thread."""
+    """Threads that share a batch of searches or inserts."""
     seed: int = 100
     """Seed of HNSW's random level assignment."""
 

@@ -34,6 +34,22 @@ def test_k_above_ef_returns_k(rng):
     assert len(index.nearest(query(rng), 150, 10)[0][0]) == 150
 
 
+@pytest.mark.parametrize("size", [4, 7, 8, 9])
+def test_two_threads_find_for_each_query_what_one_finds(rng, size):
+    index = LabelIndex(8, 200, HotSettings())
+    index.add(range(200), rng.normal(size=(200, 8)).astype(np.float32))
+    queries = rng.normal(size=(size, 8)).astype(np.float32) / 100
+
+    shared, alone = (index.nearest(queries, 5, 64, threads) for threads in (2, 1))
+
+    assert [each.tolist() for each in shared] == [each.tolist() for each in alone]
+
+
+def test_unreachable_neighbours_return_none_in_two_threads(five, rng):
+    five.live = 4
+    assert five.nearest(np.repeat(query(rng), 8, axis=0), 4, 64, threads=2) is None
+
+
 def test_an_empty_index_has_no_neighbours(rng):
     labels, cosines = LabelIndex(8, 10, HotSettings()).nearest(query(rng), 5, 64)
     assert (labels.tolist(), cosines.tolist()) == ([[]], [[]])

@@ -1,7 +1,8 @@
 """Signs addenda: numbered documents on changes after a node's erasure certificate or receipt.
 
-A tier is a table, cache or file that can contain copies. A receipt is a peer's signed confirmation
-of an erasure. The origin is the node that started the erasure.
+A tier is a table, cache or file that can contain copies. The origin, the node that started the
+erasure, sends peers a notice, a signed request to erase; a receipt is a peer's signed confirmation.
+Pending items are database files and backups that still contain erased bytes.
 """
 
 from __future__ import annotations
@@ -95,7 +96,7 @@ async def _extend_chains(
                 continue
         elif change.removed:
             pending = issue.pending(ctx, row, now, found=True)
-        asked_by = None if origin else issue.notice_of(documents, about)  # request to erase
+        asked_by = None if origin else issue.notice_of(documents, about)
         certificates = [
             one.sha256
             for one in documents

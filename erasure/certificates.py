@@ -1,7 +1,7 @@
 """The signed documents of an erasure as in-toto statements: building, signing, reading.
 
 `seal` and `read` apply the same rules (`offline.rules`), so a node neither signs nor accepts a
-document whose counts and roots contradict each other. No clock, key store or database.
+document whose counts and Merkle roots contradict each other. No clock, key store or database.
 
 A scope is the agent, project or set of memories to erase. An epoch is a generation of an agent or
 project, ended by an erasure. A tier is a table, cache or file that can contain copies. The origin
@@ -61,7 +61,7 @@ class DocumentRefused(InvalidInput):
 class Certificate:
     """What the origin removed; signed once per scope and epoch."""
 
-    run: RunSummary
+    run: RunSummary  # scope, times and results of the removal on this node
     request: Request
     intent_seq: int  # number of the entry that began the erasure in the ledger (a Merkle log)
     recipients: tuple[bytes, ...]  # node ids

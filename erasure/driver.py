@@ -39,8 +39,8 @@ FIRST_RETRY_SECONDS, LAST_RETRY_SECONDS = 1.0, 60.0
 async def drive(ctx: ErasureContext, erasure_id: str) -> ErasureRow:
     """Run an erasure until it is certified, and closed if no receipt is missing.
 
-    A second call waits for the first and returns the same row. Raises ResidueFound if data remains
-    after the removal, and the errors of tiers.
+    Closing signs the final status of all peers. A second call waits for the first and returns the
+    same row. Raises ResidueFound if data remains after the removal, and the errors of tiers.
     """
     async with ctx.run_lock(erasure_id):
         run = await _load_run(ctx, erasure_id)

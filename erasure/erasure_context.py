@@ -45,7 +45,7 @@ class State(StrEnum):
     TOMBSTONED = "tombstoned"  # the memories have tombstones, and peers are notified
     REMOVED = "removed"  # the rows are deleted
     PURGED = "purged"  # vectors are removed from the hot graph, caches are cleared
-    AGGREGATED = "aggregated"  # summaries are computed without the removed memories
+    AGGREGATED = "aggregated"  # cluster centroids are recomputed without the removed memories
     SNAPSHOTTED = "snapshotted"  # files are removed
     VERIFIED = "verified"  # a search for copies found none
     CERTIFIED = "certified"  # the certificate, or a peer's receipt, is signed
@@ -87,7 +87,7 @@ class ApprovalRequired(Conflict):
 
 
 class LedgerForked(Conflict):
-    """The ledger contradicts a head that it signed before: see `mnemesh ledger check`."""
+    """The ledger contradicts a tree head that it signed before: see `mnemesh ledger check`."""
 
     code = "ledger_forked"
 
@@ -111,7 +111,7 @@ class StillRunning(Conflict):
 
 
 class NotEntitled(Forbidden):
-    """This node holds no key that may reopen the scope."""
+    """This node holds no key that may reopen the erased scope for writes."""
 
     code = "forbidden"
 
@@ -185,11 +185,11 @@ class ErasureContext:
     settings: ErasureSettings  # replaced by a reload; a run keeps those it started with
     tiers: TierRegistry  # the tables, caches and files that can contain copies
     ledger_dir: Path  # file copy of the ledger, outside PostgreSQL
-    software: Software  # version and commit in every signed document
+    software: Software  # version and commit in every certificate, receipt etc.
     scope_closed: Callable[[Scope], Awaitable[None]] = _no_scope_caches
     clusters_changed: Callable[[], Awaitable[None]] = _no_clusters
     count: Count = _no_metrics  # called after the commit of what it counts
-    not_covered: tuple[str, ...] = ()  # added to `parts.NOT_COVERED` in documents
+    not_covered: tuple[str, ...] = ()  # more places that certificates list as out of reach
     checkpoint: Callable[[str], None] = _no_checkpoint
     outbox_due: Notifier = field(default_factory=Notifier)  # outbox rows were committed
     run_due: Notifier = field(default_factory=Notifier)  # a new erasure (intent) was committed
@@ -236,7 +236,7 @@ class ErasureRun:
 
     row: ErasureRow
     whole_scope: bool  # False when records of a newer epoch exist: those are left alone
-    leaf_key: bytes = field(repr=False)  # 32-byte HMAC key of the certificate's leaves
+    leaf_key: bytes = field(repr=False)  # 32-byte HMAC key for the erased records' Merkle leaves
     scope: Scope | None  # None when only its pseudonym (handle) is known, so no copies are here
     bounds: Bounds  # which rows the erasure covers
     samples: tuple[Sample, ...] = ()

@@ -82,10 +82,10 @@ MIN_RECEIPT_WAIT = timedelta(days=1)
 async def issue_certificate(
     tx: Tx, ctx: ErasureContext, run: ErasureRun, key: Ed25519PrivateKey
 ) -> None:
-    """Sign the certificate and the second notice, and set the state `certified`.
+    """Sign the certificate and a second notice that names it, and set the state `certified`.
 
-    Does nothing unless the state is `verified`. Raises LedgerForked until an operator has resolved
-    the fork.
+    Does nothing unless the state is `verified`. Raises LedgerForked while the ledger contradicts
+    a tree head that it signed before, until an operator has resolved that.
     """
     row = await _lock_verified(tx, run)
     if row is None:
@@ -236,7 +236,7 @@ async def issue_notice(
             mesh_id=ctx.node.mesh_id,
             node_id=ctx.node.node_id,
             scope=_scope_ref(row),
-            hlc_floor=fence.hlc_floor if fence else 0,
+            hlc_floor=fence.hlc_floor if fence else 0,  # timestamps up to it are refused
             ids_n=ids.n,
             ids_root=ids.root,
             certificate_sha256=certificate_sha256,

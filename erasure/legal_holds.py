@@ -1,7 +1,8 @@
 """Legal holds, which protect records from deletion until they are explicitly released.
 
-The ledger, a node's append-only audit log, records the number, legal ground and time of each hold,
-so that an auditor can see that it preceded an erasure that retained records under it.
+The ledger, a node's append-only audit log that `journal` writes, records the number, legal ground
+and time of each hold, so that an auditor can see that it preceded an erasure that retained records
+under it.
 """
 
 from __future__ import annotations
@@ -52,7 +53,7 @@ async def _place(
         if not await has_rows(tx, node, held):
             raise NotFound(f"{held.kind} not found")
         locked = await node.scopes.lock(tx, held)
-        if locked.open_epoch is None:  # no current generation: an erasure ended the last one
+        if locked.open_epoch is None:  # erased, and not reopened since
             # A selection is a list of memory ids.
             raise Conflict(f"the {held.kind} was erased; hold what is left of it as a selection")
         hold_id = await holds.place_on_scope(tx, locked.scope_id, facts, now)

@@ -6,9 +6,10 @@ ends with a receipt. A node that was restored from a backup gets the fences agai
 since it had answered them.
 
 A scope is the agent, project or set of memories to erase. An epoch is a generation of an agent or
-project, ended by an erasure. The ledger is a node's append-only audit log. A receipt is a peer's
-signed confirmation of an erasure. An agent's home is the node that hosts it, and its card is the
-signed record of its public key. A selection is an explicit list of memories to erase.
+project, ended by an erasure. The ledger, written by `journal`, is a node's append-only audit log. A
+receipt is a peer's signed confirmation of an erasure. An agent's home is the node that hosts it,
+and its card is the signed record of its public key. A selection is an explicit list of memories to
+erase.
 """
 
 from __future__ import annotations
@@ -106,9 +107,10 @@ async def accept_notice(ctx: ErasureContext, data: bytes, peer: NodeId) -> str:
 async def replay_fences(ctx: ErasureContext) -> int:
     """Start an erasure for each stored fence that has none; returns their number.
 
-    For a node restored from a backup. The erasures run in the peer role, without a certificate (the
-    signed proof, which the node that began an erasure issues). Also removes selected memories that
-    their certified erasure did not plan, and that a legal hold or a crash left.
+    For a node restored from a backup. The erasures run as after a peer's notice, without a
+    certificate (the signed proof, which the node that began an erasure issues). Also removes
+    memories that were added to a selection after its erasure had listed the records to remove, and
+    that a legal hold or a crash left.
     """
     unknown = await ctx.db.read(erasures.unknown_fences)
     for erasure_id, scope_id, epoch, handle in unknown:

@@ -166,10 +166,10 @@ class Request(msgspec.Struct, frozen=True):
     """The request that caused the erasure."""
 
     id_digest: bytes  # `hashes.request_digest`
-    basis: str  # one of `schema.BASES`
+    basis: str  # legal ground, one of `schema.BASES`
     requested_at: datetime
     due_by: datetime
-    requester: bytes | None = None  # 32 bytes, see `requests.requester_of`
+    requester: bytes | None = None  # 32-byte pseudonym, see `requests.requester_of`
     approver: bytes | None = None  # 32-byte key id
     two_keys: bool = True  # False: no approver was needed, and the document has no such field
     by: str | None = None  # the person that requested it, as the request states
@@ -191,7 +191,7 @@ class Request(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class RunSummary:
-    """The common part of the origin's certificate and a peer's receipt: one node's removal."""
+    """One node's removal, as in the origin's certificate or a peer's confirmation (receipt)."""
 
     mesh_id: str
     node_id: bytes
@@ -258,7 +258,7 @@ class Recipient:
     status: RecipientStatus
     receipt_sha256: bytes | None
     at: datetime
-    until: datetime | date | None = None  # of an unreachable node: when it is expelled
+    until: datetime | date | None = None  # if still offline then, it is removed from the cluster
 
     def as_json(self) -> dict[str, Json]:
         until = self.until

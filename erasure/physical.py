@@ -49,9 +49,11 @@ class FilesKept(Conflict):
 
 
 async def clean(ctx: ErasureContext, erasure_id: str) -> int:
-    """Rewrite the database files, and sign addenda for the pending items that this resolves.
+    """Rewrite the database files, and sign addenda that state which old bytes are now gone.
 
-    The rewrite also covers the certified erasures among the newest 200; each gets its addenda.
+    The rewrite also covers those of the newest 200 erasures that have a certificate or receipt;
+    each gets its addenda.
+
     Returns the number of addenda of the given erasure, 0 when nothing has changed. An erasure that
     removes more records meanwhile, as after the release of a legal hold, gets none. Tables are
     locked while they are rewritten. Inaccessible files of an external server are listed in
@@ -59,7 +61,7 @@ async def clean(ctx: ErasureContext, erasure_id: str) -> int:
     """
     others = await ctx.db.read(_others_with_old_bytes, ctx, erasure_id)
     removals = {one: await ctx.db.read(_removals, ctx, one) for one in (erasure_id, *others)}
-    left = await ctx.db.read(_left, ctx, erasure_id) is not False or bool(others)
+    left = await ctx.db.read(_has_old_bytes, ctx, erasure_id) is not False or bool(others)
     evidence: list[Evidence] = []
     not_covered = set(ctx.not_covered)
     if left:
@@ -82,8 +84,8 @@ async def clean(ctx: ErasureContext, erasure_id: str) -> int:
     return signed[0]
 
 
-async def _left(tx: Tx, ctx: ErasureContext, erasure_id: str) -> bool | None:
-    """Whether the newest document of this node about the erasure names files with old bytes.
+async def _has_old_bytes(tx: Tx, ctx: ErasureContext, erasure_id: str) -> bool | None:
+    """Whether this node's newest certificate, receipt or addendum names files with old bytes.
 
     None without a document: a peer signs its receipt only after a notice, the request to erase.
     """
@@ -101,7 +103,7 @@ async def _others_with_old_bytes(tx: Tx, ctx: ErasureContext, erasure_id: str) -
     """The newest other erasures whose documents name files with old bytes."""
     rows = await erasures.page(tx, handle=None, state=None, before=None, limit=MAX_AT_ONCE)
     ids = [row["erasure_id"] for row in rows if reached(row["state"], State.CERTIFIED)]
-    return [one for one in ids if one != erasure_id and await _left(tx, ctx, one)]
+    return [one for one in ids if one != erasure_id and await _has_old_bytes(tx, ctx, one)]
 
 
 async def _removals(tx: Tx, ctx: ErasureContext, erasure_id: str) -> int:

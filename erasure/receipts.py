@@ -34,7 +34,7 @@ ACCEPTED, DUPLICATE = "accepted", "duplicate"
 MAX_ADDENDA = 1_000
 """Limit per node and erasure."""
 MAX_ADDENDUM_BYTES = 32 << 10
-"""Limit of an envelope; an addendum that names every storage tier has less than half of it."""
+"""Limit of an envelope; an addendum that names every table, cache and file needs under half."""
 
 _STATUS = {
     ReceiptStatus.APPLIED.value: RecipientStatus.ACKED.value,
@@ -117,7 +117,7 @@ async def _record(
     if any(one.sha256 == document.sha256 for one in stored):
         return DUPLICATE
     scope = document.predicate.get("scope")
-    # What was erased: its generation, its pseudonym, and its kind.
+    # What was erased: its generation (each erasure ends one), the keyed hash of its id, its kind.
     about = {"epoch": row.epoch, "handle": row.handle.hex(), "kind": row.kind}
     if scope is not None and scope != about:
         raise DocumentRefused("other_scope")

@@ -6,7 +6,7 @@ was removed. Every function can run again after a crash.
 
 A scope is the agent, project or set of memories to erase. A tier is a table, cache or file that can
 contain copies. The hot graph is the in-memory HNSW index. `rid` is a record's id as text.
-`ctx.checkpoint` marks a point where tests inject a crash.
+A run is this node's part of an erasure. `ctx.checkpoint` marks a point where tests inject a crash.
 """
 
 from __future__ import annotations
@@ -67,6 +67,7 @@ async def extend_plan(ctx: ErasureContext, run: ErasureRun) -> None:
     if run.scope is None:
         return
     # `epoched` rows record their scope's epoch (generation), so newer ones can be left alone.
+    # `whole_scope` is False when the scope was reopened and has such newer rows.
     tiers = [tier for tier in TABLE_TIERS if tier.epoched or run.whole_scope]
     await ctx.db.transact(plan_rows, run.bounds, run.leaf_key, tiers, run.batch_rows)
     ctx.checkpoint("batch:plan")
@@ -139,7 +140,7 @@ async def insert_tombstones(
 
 
 async def remove_rows(ctx: ErasureContext, run: ErasureRun) -> None:
-    """Delete the planned rows in the order of `REMOVAL_ORDER`; memories under a hold stay."""
+    """Delete the planned rows in the order of `REMOVAL_ORDER`; legally held memories stay."""
     if run.bounds.selected:
         for name, removed in (await ctx.db.transact(_remove_from_graphs, ctx.node, run)).items():
             ctx.count("rows_removed_total", name, removed)
@@ -292,7 +293,7 @@ async def _add_items(tx: Tx, run: ErasureRun, found: Mapping[str, Collection[str
 
 
 async def _remove_batch(tx: Tx, node: LocalNode, run: ErasureRun, tier: TableTier, n: int) -> int:
-    """Delete the rows of a batch that are under no hold; returns their number."""
+    """Delete the rows of a batch that are under no legal hold; returns their number."""
     await erasures.begin_removal(tx)
     rids = await erasure_items.batch(tx, run.id, tier.name, n)
     if tier.name in MEMORY_TIERS:

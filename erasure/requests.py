@@ -66,7 +66,7 @@ MAX_FENCE_PROJECTS = 64
 _REQUEST_LABEL = b"mnemesh/erasure/request-id/v1\x00"
 _REQUESTER_LABEL = b"mnemesh/erasure/requester/v1\x00"
 RECEIVED = frozenset({"acked", "never_had"})
-"""Statuses of recipients that sent a receipt."""
+"""Statuses of recipients (peers told to erase) that sent a receipt, their signed confirmation."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +92,7 @@ class EraseRequest:
 
 @dataclass(frozen=True, slots=True)
 class ErasureStatus:
-    """An erasure with its documents; `certificate`, `closure` and others are envelope bytes."""
+    """An erasure with its documents; `certificate`, `closure` and others are DSSE envelopes."""
 
     erasure_id: str | None  # None for a dry run and a statement of absence
     state: str  # a `State`, or "planned" or "absent"
@@ -144,7 +144,7 @@ async def erase(ctx: ErasureContext, request: EraseRequest) -> ErasureStatus:
     """Erase a scope and return after its certificate is signed.
 
     For a certified erasure, removes records that appeared since. Raises the errors of `intend` and
-    `driver.drive`; after a committed intent the service loop continues the erasure.
+    `driver.drive`; after a committed intent a background task continues the erasure.
     """
     erasure_id = await intend(ctx, request)
     if isinstance(erasure_id, ErasureStatus):
@@ -159,7 +159,7 @@ async def erase(ctx: ErasureContext, request: EraseRequest) -> ErasureStatus:
 
 
 async def intend(ctx: ErasureContext, request: EraseRequest) -> str | ErasureStatus:
-    """Commit the intent, hide the memories, and return the id; the service loop does the rest.
+    """Commit the intent, hide the memories, and return the id; a background task does the rest.
 
     Idempotent. A dry run and a statement of absence return their status. Raises InvalidInput,
     NotFound, NoSigningKey, HoldInForce, ApprovalRequired and RequestIdConflict.
@@ -305,7 +305,7 @@ async def _insert_intent(
     key: Ed25519PrivateKey | None,
     leaf_key: bytes,  # HMAC key of the record hashes (Merkle leaves) in the certificate
 ) -> bool:
-    """Store fence, ledger entry, erasure and recipients; False when the epoch changed."""
+    """Store fence, audit log entry, erasure and recipients; False when the epoch changed."""
     node, scope, now = ctx.node, request.scope, ctx.node.wall()
     locked = await node.scopes.lock(tx, scope)
     if epoch != (locked.open_epoch or locked.closed_epoch):
@@ -323,7 +323,7 @@ async def _insert_intent(
         )
     if locked.open_epoch is not None:
         if scope.kind is ScopeKind.PROJECT and ctx.settings.two_keys and not request.approver:
-            raise ApprovalRequired()
+            raise ApprovalRequired()  # `two_keys`: a second credential must agree
         if scope.kind is ScopeKind.SELECTION:
             await selection.insert_fence(
                 tx, ctx, scope, request.memories, erasure_id, request.consents

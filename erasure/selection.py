@@ -1,8 +1,8 @@
 """Erases a selection: hand-picked memories and logged queries, such as those about a person.
 
-The scope is the list of their ids. It gets no later writes, so its fence consists of one tombstone
-per memory, which blocks copies that arrive late. A member gets the signed tombstones of its
-projects in one record; memories that were never shared need none.
+The scope (what is erased) is the list of their ids. It gets no later writes, so its fence consists
+of one tombstone per memory, which blocks copies that arrive late. A member gets the signed
+tombstones of its projects in one record; memories that were never shared need none.
 
 A memory of an agent at another node, its home, is erased only with that node's consent. The home
 marks its memories for the erasure, and signs the tombstones that other members need.
@@ -93,15 +93,15 @@ async def give_consent(
         if row.origin_node == ctx.node.node_id and row.project_id in within
     ]
     owners = await logged_recalls.owners(tx, ids)
-    questions = [one for one, (_, project_id) in owners.items() if project_id in within]
-    found = len(rows) + len(questions)
+    queries = [one for one, (_, project_id) in owners.items() if project_id in within]
+    found = len(rows) + len(queries)
     if only_count or not found:
         return SelectionConsent(found=found, tombstones=())
     stamp = ctx.node.clock.now()
     signed = [
         _sign(ctx, row, project_id, stamp) for row, project_id in await _shared(tx, ctx, rows)
     ]
-    chosen = [*(row.id for row in rows), *questions]
+    chosen = [*(row.id for row in rows), *queries]
     await tombstones.select_memories(tx, chosen, erasure_of(ctx, scope))
     return SelectionConsent(found=found, tombstones=tuple(each.wire for each in signed))
 
@@ -155,8 +155,8 @@ async def insert_fence(
     """
     node, stamp, now = ctx.node, ctx.node.clock.now(), ctx.node.wall()
     theirs = [stone for each in consents for stone in each.tombstones]
-    _, signed, void = await tombstone.check_rows(tx, node, theirs)
-    if void:
+    _, signed, mismatched = await tombstone.check_rows(tx, node, theirs)
+    if mismatched:
         raise WrongOwner("a node consents for a memory of another agent")
     rows = await memories.by_ids(tx, ids, lock=True)
     done = {each.body.target for each in signed}
@@ -181,9 +181,9 @@ async def insert_fence(
         node_id=node.node_id,
         now=now,
     )
-    questions = await logged_recalls.owners(tx, ids)
+    queries = await logged_recalls.owners(tx, ids)
     forgotten = await _forgotten_here(tx, ctx, sorted({*ids} - here - done))
-    await tombstones.select_memories(tx, sorted({*here, *done, *questions, *forgotten}), erasure_id)
+    await tombstones.select_memories(tx, sorted({*here, *done, *queries, *forgotten}), erasure_id)
 
 
 async def _forgotten_here(tx: Tx, ctx: ErasureContext, ids: Sequence[MemoryId]) -> list[MemoryId]:
@@ -303,8 +303,8 @@ async def store_fence(
     locked = await node.scopes.lock(tx, scope)
     agreed = await tombstones.selected_memories(tx, erasure_of(ctx, scope))
     own = await memories.by_ids(tx, agreed, lock=True)
-    rows, valid, void = await tombstone.check_rows(tx, node, received)
-    if void:
+    rows, valid, mismatched = await tombstone.check_rows(tx, node, received)
+    if mismatched:
         raise WrongOwner("a selected memory belongs to another agent or project")
     row = _row(ctx, scope, fence, records.encode(signed))
     ids = {*erased, *(each.body.target for each in valid)}

@@ -46,7 +46,7 @@ RELEASED = "legal hold released"
 ORPHANED = "entities without other data after a legal hold"
 
 Found = dict[str, list[str]]
-"""Record ids by tier."""
+"""Record ids (`rids`: primary keys as text) by tier."""
 
 
 async def remove_residue(ctx: ErasureContext, row: ErasureRow, scope: Scope) -> int:
@@ -57,7 +57,7 @@ async def remove_residue(ctx: ErasureContext, row: ErasureRow, scope: Scope) -> 
     leaf_key = await trio.to_thread.run_sync(ctx.node.keys.create_leaf_key, row.erasure_id)
     key = await trio.to_thread.run_sync(ctx.node.keys.erasure_key)
     row = replace(row, ext_id=scope.id)  # the stored id is deleted at the closure
-    # True unless the scope was reopened: then records without an epoch belong to the new one.
+    # True unless the scope accepts writes again: then records without an epoch are of the new one.
     whole_scope = await ctx.db.read(erasures.is_newest, row)
     selected = await ctx.db.read(tombstones.selected_memories, row.erasure_id)
     bounds = Bounds.of(scope, row.erasure_id, row.epoch, selected)
@@ -168,7 +168,7 @@ async def _clear_memory(ctx: ErasureContext, run: ErasureRun) -> Found:
     found: Found = {}
     graph = ctx.tiers.graph
     if graph is not None:
-        slots = await trio.to_thread.run_sync(graph.occupants, ids)  # ids with a vector in a slot
+        slots = await trio.to_thread.run_sync(graph.occupants, ids)  # ids whose vector it still has
         if slots:
             rebuild = run.row.config["graph"] == "rebuild"
             await trio.to_thread.run_sync(partial(graph.purge, rebuild=rebuild), sorted(slots))
@@ -194,7 +194,7 @@ async def _remove_batch(
     run = replace(run, row=row)
     found: Found = dict(cleared)
     for tier in TABLE_TIERS:
-        if not tier.epoched and not run.whole_scope:
+        if not tier.epoched and not run.whole_scope:  # epoched: its rows have an epoch
             continue
         rids = await _next_without_hold(tx, run, tier)
         if rids:
@@ -216,7 +216,7 @@ async def _remove_batch(
 async def _keep_leaves(
     tx: Tx, erasure_id: str, leaf_key: bytes, found: Mapping[str, Collection[str]]
 ) -> dict[str, tuple[int, bytes]]:
-    """Store the Merkle leaves of removed records; returns their number and root by tier."""
+    """Store the Merkle leaves (HMACs) of removed records; returns their number and root by tier."""
     removed = {}
     for name, rids in found.items():
         keyed = {hashes.leaf(leaf_key, name, rid) for rid in rids}

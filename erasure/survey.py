@@ -72,9 +72,9 @@ def _count(plan: dict[str, list[LeafBatch]]) -> dict[str, Any]:
 
 
 async def state_absence(ctx: ErasureContext, scope: Scope, requester: bytes | None) -> bytes:
-    """The signed statement that no tier contains the scope, as envelope bytes.
+    """The signed statement that no tier contains the scope, as a DSSE envelope.
 
-    `requester` as in `EraseRequest`. Raises ScopePresent if records of the scope exist.
+    `requester` is a credential's pseudonym. Raises ScopePresent if records of the scope exist.
     """
     for tier in removal.external_tiers(ctx):
         if await trio.to_thread.run_sync(tier.count, Target(scope, ())):

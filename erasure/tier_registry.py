@@ -5,7 +5,8 @@ A table with a scope or memory column must be a tier or be listed in `EXEMPT`, a
 the tiers of higher layers. Certificates list all searched tiers, including empty ones.
 
 A scope is the agent, project or set of memories to erase; its handle is its pseudonym (an HMAC).
-The hot graph is the in-memory HNSW index. Levels such as L1 are defined in `offline/glossary.py`.
+The hot graph is the in-memory HNSW index. A removal level is the guarantee for removed records:
+L1 unreachable, though their bytes may remain in files; L2 overwritten, or their file replaced.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ from storage.rows.scopes import SQL, ScopedTable
 from storage.rows.tombstones import Fence
 
 MEMORY_TIERS: Final = ("agg.beacon", "agg.l1", "agg.l2", "pg.memories")
-"""Tiers whose record ids are memory ids; `agg.*` are summaries of clusters, at three levels."""
+"""Tiers whose record ids are memory ids; `agg.*` are the three kinds of cluster summaries."""
 
 SLOTS, VECTORS = "hnsw.slot", "mem.vector"
 
@@ -45,11 +46,12 @@ class TableTier:
 
     name: str
     table: str
-    plan: Query  # selects record ids by `Bounds`
+    plan: Query  # selects the ids of the records to erase
     remove: Query  # deletes records by id
     how: str = "row-delete"
     level: str = "L1"
-    # Whether rows have an epoch, the generation of their scope; others stay if it was reopened.
+    # Whether rows have an epoch, the generation of their scope; others stay if it was reopened
+    # (accepts writes again after its erasure).
     epoched: bool = True
     constants: Mapping[str, Any] = field(default_factory=lambda: MappingProxyType({}))
 
@@ -115,7 +117,7 @@ TABLE_TIERS: Final = (
     TableTier("pg.agents", "agents", SQL.plan_agents, SQL.remove_agents, epoched=False),
     *map(_graph_rows, GRAPH_TABLES),
 )
-"""In the order of planning: memories first, the rows that refer to them after."""
+"""In the order of their `plan` queries: memories first, the rows that refer to them after."""
 
 REMOVAL_ORDER: Final = (
     *(f"pg.{table}" for table in GRAPH_TABLES),
@@ -226,7 +228,7 @@ class TierRegistry:
     probes: tuple[Probe, ...] = ()
 
     def treatments(self, graph: str) -> dict[str, tuple[str, str]]:
-        """(level, how) of every tier by name; `graph` is a value of `schema.Graph`."""
+        """(level, how) of every tier by name; `graph` is how the hot graph was cleaned."""
         names = {tier.name: (tier.level, tier.how) for tier in TABLE_TIERS}
         names |= OTHER_TIERS
         names[SLOTS] = ("L2", "overwrite" if graph == "overwritten" else "rebuild")

@@ -98,7 +98,7 @@ def signing_key(
 ) -> Ed25519PrivateKey:
     """The key that signs tombstones of an agent's memories: the agent's, project's or operator's.
 
-    Raises NoSigningKey.
+    An operator's key is one that the project's access list allows to delete. Raises NoSigningKey.
     """
     own = node.keys.agent(agent_id)
     if own is not None:
@@ -347,12 +347,13 @@ async def forward(
     sender: NodeId | None,
     now: datetime,
 ) -> int:
-    """Send tombstones to the memories' homes, holders and senders, except `sender`."""
+    """Send tombstones to homes, holders and the peers that sent the memories, except `sender`."""
     if not signed:
         return 0
     receivers = {memory_id: {each.body.home} for memory_id, each in signed.items()}
     for holder in await deliveries.holders_of(tx, list(signed)):
         handle = node.handle(Scope(ScopeKind.AGENT, holder.agent_id))
+        # State "none": the peer reported that it has no copy.
         if holder.state != "none" and handle == signed[holder.memory_id].body.agent:
             receivers[holder.memory_id].add(holder.peer_id)
     for memory_id, senders in (await diffs.senders_of(tx, list(signed))).items():

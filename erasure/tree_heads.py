@@ -46,7 +46,7 @@ from storage.rows.outbox import OutboxTopic
 
 FORKED = "refused:fork"
 MAX_AHEAD = timedelta(hours=1)
-"""A head dated further ahead is not signed: the verifier takes the expiry of backups from it."""
+"""A head dated further ahead is not signed: its date serves as proof that backups have expired."""
 
 _PROVEN = checks.record(
     {

@@ -6,7 +6,7 @@ bytes of ledger, outbox and document rows.
 
 A scope is the agent, project or set of memories to erase. A tier is a table, cache or file that can
 contain copies. The ledger is a node's append-only audit log. The hot graph is the in-memory HNSW
-index.
+index; its records are called residents.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ from storage.rows.privacy import suppressed_texts
 from storage.rows.scopes import ScopedTable
 from storage.words.terms import all_of
 
-CANARY_BYTES = 48  # shorter texts could also occur in unrelated rows
+CANARY_BYTES = 48  # shortest erased text to scan for; shorter ones may occur in unrelated rows
 PAGE_BYTES = 256 * LEAF_BYTES
 """Bytes of the Merkle leaves (keyed hashes of record ids) that are hashed per batch."""
 RESIDENTS = 4_096
@@ -296,16 +296,17 @@ async def finalize_counts(
 ) -> None:
     """Store the counts for the certificate or a peer's receipt, and set the state `verified`.
 
-    Counts and roots come from the plan, of which only the leaves are kept. Raises ResidueFound when
-    a planned record was not removed.
+    Counts and roots come from the plan (the records found, each with its action), of which only the
+    leaves are kept. `graph` is how the hot graph was cleaned. Raises ResidueFound when a planned
+    record was not removed.
     """
     planned = await ctx.db.read_committed(erasure_items.leaves, run.id)
     found = await trio.to_thread.run_sync(_count_records, planned)
     left = sum(one.left for one in found.values())
     if left:
         raise ResidueFound(f"{left} records of the plan are not removed")
-    treatments = ctx.tiers.treatments(graph)
-    tiers = {name: _tier(found[name], *each) for name, each in treatments.items()}
+    level_and_method = ctx.tiers.treatments(graph)
+    tiers = {name: _tier(found[name], *each) for name, each in level_and_method.items()}
     leaves = {name: one.leaves for name, one in found.items() if one.leaves}
     await ctx.db.transact(_set_verified, run, tiers, leaves, graph, verification, ctx.node.wall())
 
@@ -346,6 +347,7 @@ async def _set_verified(
 
 
 def _tier(records: TierRecords, level: str, how: str) -> Tier:
+    """`level` is how thoroughly the records were removed (`L0` to `L3`), `how` is the method."""
     kept = records.by_plan["retain"]
     return Tier(
         found=records.plan.n,

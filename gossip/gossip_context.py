@@ -4,7 +4,8 @@ The modules of `gossip` share this object. One trio run owns it; no method block
 
 A diff is one signed version of a memory; a walk forwards it from peer to peer. A profile lists a
 node's interests as vectors. A link is a TLS connection to a peer. In quarantine, a node sends no
-content because it may have missed deletions. Repair is anti-entropy with a peer.
+content because it may have missed deletions. Repair is anti-entropy with a peer. A question
+(`Ask`) is a search query sent to peers.
 """
 
 from __future__ import annotations
@@ -63,7 +64,7 @@ from storage.rows.memories import StoredMemory
 from storage.rows.registry import LiveAccess
 
 ASK_AGAIN_MS = 5_000
-"""Minimum interval between early repairs that retry unverified records."""
+"""Minimum interval between early repairs that retry records whose signing key was unknown."""
 
 StoredHook: TypeAlias = Callable[[Sequence[StoredMemory]], Awaitable[None]]
 ForgottenHook: TypeAlias = Callable[[Sequence[MemoryId]], Awaitable[None]]
@@ -91,7 +92,8 @@ class MeshHooks:
     sample: SampleSource  # vectors of a project, for the threshold of a new profile; reads only
     count: Count  # a metric by name; must not block
     agents_taken: Callable[[], Awaitable[None]]  # agents have moved to another node
-    # in the transaction that stores a peer's memory, in the asyncio thread; may run again
+    # adds a peer's memory to the feeds of interested local agents; in the transaction that stores
+    # it, in the asyncio thread; may run again
     deliver: DeliverHook
     # searches the project's shared memories for a peer's question, best first; reads only
     search: SharedSearch
@@ -103,7 +105,7 @@ class MemberView(msgspec.Struct, frozen=True):
     """A member as the API and the CLI show it."""
 
     node_id: NodeId
-    address: str  # host:port of the access list, empty when the node does not listen
+    address: str  # host:port in the access list (signed member list); empty if it does not listen
     status: str  # alive, suspect or dead
     projects: tuple[str, ...]  # names of the shared projects, sorted
     linked: bool
@@ -337,7 +339,7 @@ class GossipContext:
         now = self.now()
         barred = self.liveness.suspect_too_long(now) | self.scores.barred(now.mono_ms)
         barred |= {each.peer_id for each in self.links.live() if each.tombstones_only}
-        barred |= set(self.quarantines.paused(project))
+        barred |= set(self.quarantines.paused(project))  # their tombstones have not arrived yet
         live = self.peers_of(project) & self.liveness.live()
         return self.profiles.view(project, live, self.model, now.mono_ms, barred)
 

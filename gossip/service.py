@@ -124,7 +124,7 @@ async def _publish(mesh: GossipContext, project: ProjectId) -> bool:
     if interests is None:
         mesh.published.pop(project, None)
         return False
-    # A vector of the kind AGENT is of an agent's description, a summary of a cluster of memories.
+    # Interests: embeddings of agents' descriptions (kind AGENT), and centroids of memory clusters.
     entries = profile.select_entries(
         [
             *(
@@ -181,12 +181,15 @@ async def projects_changed(mesh: GossipContext) -> None:
 
 
 async def reapply_access(mesh: GossipContext) -> None:
-    """Apply the stored access lists and cards if a change was cancelled or failed midway."""
+    """Apply the stored access lists and cards if a change was cancelled or failed midway.
+
+    A card is a signed record of an agent's public key and of the node that hosts the agent.
+    """
     if mesh.access.unapplied:
         mesh.access.unapplied = False
         with mesh.access.changing():
             await projects_changed(mesh)
-            await mesh.hooks.agents_taken()
+            await mesh.hooks.agents_taken()  # agents of this node may have moved to another
 
 
 @dataclass(slots=True)
@@ -223,7 +226,8 @@ class Ticks:
 class RelaySweep:
     """Evicts deleted memories from the relay cache, reading tombstones by sequence number.
 
-    The cache identifies a memory by its id and its agent's handle, a keyed hash of the agent's id.
+    The cache keeps diffs for forwarding. It identifies a memory by its id and its agent's handle, a
+    keyed hash of the agent's id.
     """
 
     mesh: GossipContext

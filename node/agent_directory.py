@@ -37,7 +37,8 @@ MAX_NAME = 128
 class AgentDirectory:
     """Agents by name and id. `AgentRegistry` updates it after each commit; any thread may read.
 
-    `own_name` returns the name of the node's own agent, as configured.
+    `own_name` returns the configured name of the node's own agent, which is used for local
+    requests that name none.
     """
 
     def __init__(

@@ -218,7 +218,7 @@ class AgentRegistry:
     async def _publish(self, deleted: MemoryId | None = None) -> None:
         await self._access.reload(self._db)
         await self._changed()
-        if deleted is not None:  # last, since it may wait for a rebuild
+        if deleted is not None:  # last, since it may wait for a rebuild of the vector index
             await self._forget([deleted])
 
     async def _put(
@@ -240,7 +240,7 @@ class AgentRegistry:
             kind=MemoryKind.AGENT,  # marks an interest memory
             agent_id=agent.id,
             project_id=agent.project_id,
-            content=content.storage,
+            content=content.storage,  # with whitespace collapsed
             normalized_content=content.normalized,
             content_hash=None,
             created_at=now,

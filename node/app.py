@@ -106,7 +106,7 @@ async def open_node(
 async def open_local_node(
     db: Database, workspace: Workspace, wall: Callable[[], datetime]
 ) -> tuple[LocalNode, ClockStart]:
-    """This node's keys, clock and mesh, and when it last ran.
+    """This node's keys, clock and mesh (cluster of nodes), and when it last ran.
 
     The first node of a mesh generates the mesh's id and the key for handles (keyed hashes of ids).
     Raises DatabaseRestored.
@@ -133,9 +133,9 @@ async def load(services: Services) -> None:
     await services.access.reload(services.db)
     await services.registry.load()
     services.memory.graph_owners |= await services.db.read(graphs.owners)
-    # Releases agents whose card (signed record of their host node) shows that they have moved.
+    # Stops hosting agents whose card (signed record of their host node) shows that they have moved.
     await follow_cards(services.memory)
-    if await replace_future_stamps(services.memory):
+    if await replace_future_stamps(services.memory):  # timestamps of a clock that ran ahead
         await services.lower_clock_reserve()
     if not await sync_roster(services):  # such as a name whose interrupted erasure resumes first
         services.roster_due.set()
@@ -177,7 +177,7 @@ async def sync_roster(services: Services) -> bool:
 
 def apply_config(services: Services, config: Config) -> None:
     """Apply the reloadable part of a configuration; raises MnemeshError to reject it."""
-    services.memory.residency.set_limits(config.eviction.settings())
+    services.memory.residency.set_limits(config.eviction.settings())  # of the in-memory index
     services.memory.settings = memory_settings(config, services.calibration)
     services.erasure.settings = config.erasure.settings()
     kept = config.retention

@@ -74,7 +74,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     compat: int  # oldest schema version whose code can use the database
     postgresql: int  # server version number, such as 180004
     node_id: str
-    mesh_id: str
+    mesh_id: str  # id of the cluster
     memories: int
     ledger_size: int  # entries in the ledger, the Merkle log of erasures
     ledger_root: str
@@ -114,7 +114,7 @@ async def write_backup(
             schema=facts.schema,
             compat=facts.compat,
             postgresql=facts.postgresql,
-            node_id=facts.owner.partition(" ")[0],
+            node_id=facts.owner.partition(" ")[0],  # `owner` is the node's id and location
             mesh_id=facts.mesh_id,
             memories=facts.memories,
             ledger_size=head.size if head else 0,

@@ -130,7 +130,7 @@ def compose(
         summary=MemorySummary(parts.memory, parts.summary_file),
         recall_log=parts.recall_log,
         subjects=parts.subjects,
-        calibration=calibration,
+        calibration=calibration,  # of the embedding model's cosine scale
         clock_start=clock_start,
         started_at=node.wall(),
     )
@@ -173,7 +173,7 @@ class _Parts:
         self.epochs: dict[ScopeKey, OpenEpochs] = {}  # generations; an erasure ends one
         self.last_walks: dict[AgentId, WalkReport] = {}  # knowledge graph traversals
         self.graph = HotGraph(embedder.dimension, hot, partial(wall_ms, node.wall))
-        self.summary_file = SummaryFile(workspace.memory_summary)
+        self.summary_file = SummaryFile(workspace.memory_summary)  # MEMORY.md, the top memories
         summary = self.summary_file
         self.residency = Residency(  # keeps the in-memory index (hot graph) up to date
             self.graph,
@@ -210,7 +210,7 @@ class _Parts:
             ledger_dir=self.workspace.ledger,  # the audit log of erasures
             software=Software(version=VERSION, commit=commit(), schema=self.schema),
             outbox_due=self.outbox_due,
-            scope_closed=partial(
+            scope_closed=partial(  # drops the caches of an erased agent or project
                 drop_scope,
                 self.residency,
                 self.relay,
@@ -317,7 +317,7 @@ class _Parts:
         self.deliveries.notify_stored(rows)
 
     async def _agents_taken(self) -> None:
-        """Callback: another node adopted agents."""
+        """Callback: local agents may have moved to another node, as their signed cards state."""
         await follow_cards(self.memory)
 
     async def _search(self, asked: Ask) -> Sequence[MemoryId]:

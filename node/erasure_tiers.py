@@ -62,7 +62,8 @@ def build_tiers(
     """Build the registry of these tiers, with the read paths that verification probes.
 
     Covers the hot graph, word index, snapshots, relay cache (gossip messages kept for forwarding),
-    profiles, digests, running queries, cached projections, identity files and `MEMORY.md`.
+    profiles, digests, running queries, cached 2D or 3D projections of vectors, identity files (a
+    person's description of an agent) and `MEMORY.md`.
     """
 
     async def by_id(ids: Collection[MemoryId]) -> int:
@@ -170,7 +171,7 @@ def _digests(own: OwnDigests, members: MemberDigests) -> ExternalTier:
     """Digests: all of an erased project, or those of an erased agent's home, as in `_profiles`.
 
     The fence of an agent or project already invalidates this node's own digests, which are then
-    rebuilt. Digests that cover selected memories are dropped here.
+    rebuilt. Digests that cover a memory of the target are dropped here.
     """
 
     def named(target: Target) -> list[str]:
@@ -211,7 +212,7 @@ def _digests(own: OwnDigests, members: MemberDigests) -> ExternalTier:
 
 
 def _questions(questions: dict[bytes, RunningQuestion]) -> ExternalTier:
-    """Mesh queries begun before the fence, whose replies may contain data of the scope.
+    """Queries to peers begun before the fence, whose replies may contain data of the scope.
 
     Hits of later ones are checked against the fence.
     """

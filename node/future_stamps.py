@@ -3,7 +3,7 @@
 Peers, or the kernel's clock synchronisation status, must confirm that the clock was ahead, since a
 clock that is now behind looks the same. Peers reject such timestamps, so they have none of these
 versions. Replicas of other nodes' memories with such timestamps are deleted, unless a legal hold
-keeps them; repair fetches them again from their owners, whose clocks were also wrong.
+keeps them; anti-entropy fetches them again from their owners, whose clocks were also wrong.
 
 A card is the signed record of an agent's public key and the node that hosts it. `PARK_MS` is those
 60 s: a timestamp up to that far ahead is only deferred, and can be accepted later.
@@ -51,9 +51,11 @@ async def replace_future_stamps(context: MemoryContext) -> bool:
     )
     latest = clock.from_millis(now_ms) + RESTAMP_WINDOW
     node.clock.set_back(latest - RESTAMP_WINDOW)
-    while await context.db.transact(_move_page, context, latest, timedelta(milliseconds=ahead_ms)):
+    while await context.db.transact(
+        _restamp_page, context, latest, timedelta(milliseconds=ahead_ms)
+    ):
         node.clock.set_back(node.clock.last + PAGE)
-    await context.db.transact(restamp.unstamp_held, latest)
+    await context.db.transact(restamp.unstamp_held, latest)  # under a legal hold: timestamp 0
     while await context.db.transact(_drop_copies, context, latest):
         continue
     await context.db.transact(_drop_rest, context, latest)
@@ -62,7 +64,7 @@ async def replace_future_stamps(context: MemoryContext) -> bool:
     return True
 
 
-async def _move_page(tx: Tx, context: MemoryContext, latest: Hlc, ahead: timedelta) -> int:
+async def _restamp_page(tx: Tx, context: MemoryContext, latest: Hlc, ahead: timedelta) -> int:
     """Give up to 200 memories new timestamps from the clock; returns the count."""
     node, now = context.node, context.now()
     base = node.clock.last
@@ -90,5 +92,5 @@ async def _drop_copies(tx: Tx, context: MemoryContext, latest: Hlc) -> int:
 
 async def _drop_rest(tx: Tx, context: MemoryContext, latest: Hlc) -> None:
     await restamp.drop_withdrawals(tx, latest)
-    await restamp.limit_deletions(tx, latest)
+    await restamp.limit_deletions(tx, latest)  # caps the timestamps of deletion records
     await restamp.drop_cards(tx, latest)

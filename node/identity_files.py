@@ -1,8 +1,8 @@
 """Identity files, in which a person describes an agent and its user; the node never edits them.
 
-Those of the node's own agent are in the workspace (the node's folder), others in `agents/NAME`.
-When an agent is removed they move to `agents/ID`, so that a later agent with that name does not
-inherit them and an erasure can find them.
+Those of the node's own (default) agent are in the workspace (the node's folder), others in
+`agents/NAME`. When an agent is removed they move to `agents/ID`, so that a later agent with that
+name does not inherit them and an erasure can find them.
 """
 
 from __future__ import annotations

@@ -105,7 +105,7 @@ class AgentInterests:
             now - SUMMARY_AGE,
             MAX_ENTRIES,
         )
-        heaviest = max((each.mass for each in settled), default=1.0)  # members plus their recalls
+        heaviest = max((each.mass for each in settled), default=1.0)  # cluster size + recall count
         return LocalInterests(
             tuple(vectors.values()),
             tuple(

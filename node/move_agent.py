@@ -69,7 +69,7 @@ class MovedMemory(
 
     memory: Memory
     holders: tuple[NodeId, ...] = ()
-    source: SourceState | None = None  # state at its last import
+    source: SourceState | None = None  # hash and visibility when it was last imported
 
 
 class MovingAgent(msgspec.Struct, frozen=True):
@@ -85,7 +85,7 @@ async def hand_over(context: MemoryContext, agent: AgentProfile, home: NodeId) -
     """Stop being the home of an agent, and return what `home` needs to take it.
 
     Can be repeated until `home` has taken it. Raises Conflict unless `home` is another member of
-    all projects that the agent announced in.
+    all projects in which the agent has a card.
     """
     access, own = context.access.current, context.node.node_id
     if agent.name == DEFAULT_AGENT:
@@ -139,9 +139,9 @@ async def take_memories(
 ) -> tuple[int, int]:
     """Store memories of an agent that moves here; returns the stored and refused counts.
 
-    Call it before `adopt_agent`. Lines that are not memories of the agent are refused; up-to-date,
-    forgotten and erased ones are skipped. Raises Conflict as `adopt_agent`, and when a legal
-    hold keeps another text of a memory.
+    Call it before `adopt_agent`. Lines of the export file that are not memories of the agent are
+    refused; up-to-date, tombstoned and erased ones are skipped. Raises Conflict as `adopt_agent`,
+    and when a legal hold keeps another text of a memory.
     """
     given = [each for line in lines if (each := _read(agent_id, line)) is not None]
     if not given:
@@ -213,7 +213,7 @@ async def _replace(tx: Tx, old: Memory, new: Memory) -> bool:
     """Replace a row and delete its vectors; False if another live row equals `new`.
 
     A row that was written here is updated, since the knowledge graph refers to it. A replica lacks
-    the fields that are not announced, and is inserted again.
+    the fields that are not gossiped, and is inserted again.
     """
     if old.content != new.content and await tombstones.under_hold(tx, [old.id]):
         raise Conflict(f"another text of memory {id_text(old.id)} is under a hold here")

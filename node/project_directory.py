@@ -1,8 +1,8 @@
 """Projects of this node, and the admission of nodes to them.
 
 The node that creates a project holds its key. To admit a node by its certificate, it signs a new
-access list and returns an invitation. An invitation must be kept secret: it contains the mesh's
-handle key, with which ids and names are hashed.
+access list and returns an invitation. An invitation must be kept secret: it contains the handle
+key of the mesh (cluster), with which ids and names are hashed.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Restores a node from a backup, and catches up on deletions before it serves again.
 
 A restored database lacks the deletions since the backup. So the first start exchanges and serves no
-content until an in-sync member of each project has sent its tombstones and fences (signed erasure
-markers). Agents and projects erased since the backup are erased again. The ledger is the
-append-only log of erasures; it has a copy in a file.
+content (memories) until an up-to-date member of each project has sent its tombstones and fences
+(signed erasure markers). Agents and projects erased since the backup are erased again. The ledger
+is the append-only Merkle log of erasures; it has a copy in a file.
 """
 
 from __future__ import annotations
@@ -164,7 +164,8 @@ async def finish_restore(
 async def quarantine_content(services: Services) -> None:
     """Make a restored node resync as a new member of its projects; call it before gossip starts.
 
-    The restore is recorded in the ledger, since peers may hold signed heads newer than the backup.
+    The quarantine blocks the exchange of memories until the tombstones arrive. The restore is
+    recorded in the ledger, since peers may hold signed Merkle tree heads newer than the backup.
     """
     if await services.db.read(node_state.get, node_state.RESTORED) is not None:
         local = services.local

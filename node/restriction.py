@@ -67,7 +67,7 @@ async def lift(context: MemoryContext, ids: Sequence[MemoryId], *, actor: str) -
     """Lift restrictions; returns the memories that are readable and shared again.
 
     A memory stays deleted if it was deleted before the restriction, has expired, was erased under a
-    hold, or its text was stored again meanwhile. Idempotent.
+    legal hold, or its text was stored again meanwhile. Idempotent.
     """
     derived = await context.db.read(derived_memories.derived_from, ids)
     restored = []
@@ -95,7 +95,7 @@ async def _lift(
     has_expired = row.expires_at is not None and row.expires_at <= now
     if has_expired or context.agents.get(row.agent_id) is None:
         return None
-    if await tombstones.existing(tx, [row.id]):  # erased; the row is held or not yet removed
+    if await tombstones.existing(tx, [row.id]):  # erased; a legal hold or a delay left the row
         return None
     if await memories.find_duplicate(tx, row) is not None:
         return None

@@ -56,7 +56,7 @@ STOP_S = 7.0
 LATE_FENCES_S = 3_600.0
 """Seconds between scans for fences (erasure markers) whose erasure has not started here."""
 RECIPIENTS_S = 30.0
-"""Seconds between updates of the interest vectors by which memories are delivered to agents."""
+"""Seconds between updates of agents' interest vectors; similar new memories are sent to them."""
 
 SWITCH_S = 0.001
 """The GIL switch interval in seconds. With the default of 5 ms, a request waits that long after
@@ -171,7 +171,8 @@ def _end() -> None:
 async def _serve(services: Services, signals: Signals, announce: Announce) -> None:
     await services.extend_clock_reserve()  # the stored upper bound of issued timestamps
     await driver.resume(services.erasure)
-    # A notice asks a peer to erase its copies. Lost erasures are known only from the audit log.
+    # A notice asks a peer to erase its copies.
+    # Lost erasures are in the audit log but missing from a restored database.
     if await notices.repeat_lost(services.erasure):
         await driver.resume(services.erasure)
     await _finish_forgets(services)

@@ -56,17 +56,17 @@ class Services:
     asyncio_thread: AsyncioThread
     db: Database
     local: LocalNode
-    access: LiveAccess
-    agents: AgentDirectory
-    registry: AgentRegistry
-    interests: AgentInterests
+    access: LiveAccess  # the current access list of the projects
+    agents: AgentDirectory  # looks agents up
+    registry: AgentRegistry  # adds, changes and removes agents
+    interests: AgentInterests  # vectors of the agents' topics
     projects: ProjectDirectory
     memory: MemoryContext
     erasure: ErasureContext
     mesh: GossipContext
     metrics: Metrics
     retention: Retention
-    eviction: Eviction
+    eviction: Eviction  # of idle memories from the in-memory vector index
     snapshots: Snapshots
     consolidation: Consolidation  # summarises clusters of similar memories
     pipeline: Pipeline  # compares new memories with earlier ones
@@ -127,7 +127,7 @@ class Services:
     async def keep_clock_reserve(self) -> None:
         """`extend_clock_reserve` when it is due; called each second.
 
-        The write also probes whether a faulted database accepts writes again.
+        The write also probes whether the database accepts writes again after a failure.
         """
         node = self.local
         if self.db.fault or self.clock_reserve.is_due(node.clock.last, wall_ms(node.wall)):

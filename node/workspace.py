@@ -57,7 +57,7 @@ class Workspace(msgspec.Struct, frozen=True):
 
     @property
     def agents(self) -> Path:
-        """Identity files of named agents."""
+        """Files in which a person describes an agent and its user; one folder per agent."""
         return self.root / "agents"
 
     @property
@@ -77,12 +77,12 @@ class Workspace(msgspec.Struct, frozen=True):
 
     @property
     def ledger(self) -> Path:
-        """Copy of the erasure ledger, and the upper bound of this node's timestamps."""
+        """Copy of the audit log of erasures, and the upper bound of this node's timestamps."""
         return self.root / "ledger"
 
     @property
     def secrets(self) -> Path:
-        """Encrypted secrets and the machine id."""
+        """Encrypted secrets and, by default, their key."""
         return self.root / ".secrets"
 
     @property
@@ -127,7 +127,7 @@ class Workspace(msgspec.Struct, frozen=True):
 
     @property
     def memory_summary(self) -> Path:
-        """The generated working-memory summary."""
+        """The generated list of the most important memories of the node's own agent."""
         return self.root / "MEMORY.md"
 
     @property
@@ -143,11 +143,11 @@ class Workspace(msgspec.Struct, frozen=True):
         another user owns it or can change it, and when `keys`, `ledger`, `.secrets` or `.daemon` is
         a link or accessible to others.
         """
-        passage = 0o711 if os.geteuid() == 0 else 0o700
+        outer_mode = 0o711 if os.geteuid() == 0 else 0o700
         try:
             self.root.parent.mkdir(parents=True, exist_ok=True)
             for folder in (self.root, self.root / "memory"):
-                _make(folder, passage)
+                _make(folder, outer_mode)
                 self.check_owner(folder)
             private = (self.keys, self.ledger, self.secrets, self.daemon)
             for folder in (*private, self.logs, self.hot, self.scripts, self.agents, self.skills):

@@ -29,8 +29,8 @@ AGENT_COLUMNS = frozenset({"agent_id", "owner_id", "about_agent_id"})
 async def replace_old(db: Database, node: LocalNode, files: Path) -> int:
     """Replace old ids in all tables, in the key store and in `files`; returns their number.
 
-    `files` has the identity files of removed agents in folders named by their ids. Can be repeated
-    after a crash. Agents whose erasure has begun keep their old ids.
+    `files` has the files that describe removed agents, in folders named by their ids. Can be
+    repeated after a crash. Agents whose erasure has begun keep their old ids.
     """
     if not await db.read(node_state.get, PENDING):
         return 0
@@ -85,7 +85,7 @@ async def _replace(tx: Tx, node: LocalNode, ids: dict[AgentId, AgentId]) -> None
         for column in table.scope_columns:
             if column in AGENT_COLUMNS:
                 await scopes.replace_ids(tx, table.name, column, olds, news)
-    await erasures.allow_purging(tx)
+    await erasures.allow_purging(tx)  # permits deleting the append-only rows of `deliveries`
     await tx.execute(SQL.replace_recipients, olds=olds, news=news)
     # A scope is an agent or a project; its handle is a keyed hash of its id.
     handles = [node.handle(Scope(ScopeKind.AGENT, new)) for new in news]

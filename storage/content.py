@@ -157,6 +157,7 @@ def check_name(value: str, field: str, max_length: int, *, is_tag: bool = False)
 
 
 def _fold(collapsed: str) -> str:
+    """The text in lower case, without zero-width spaces, word joiners and final punctuation."""
     lowered = unicodedata.normalize("NFC", collapsed.lower())
     visible = lowered.replace("\u200b", "").replace("\u2060", "")
     folded = lowered if visible == lowered else collapse_space(visible)

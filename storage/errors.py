@@ -100,7 +100,7 @@ class Conflict(MnemeshError):
 class NotHome(Conflict):
     """The agent is at home on another node; only that node changes its memories."""
 
-    code = "not_home"
+    code = "not_home"  # an agent's home is the node that hosts it
 
 
 class SaveFailed(MnemeshError):

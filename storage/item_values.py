@@ -1,9 +1,9 @@
 """Items: JSON objects that a program stores under a key, in a namespace.
 
 An item is a memory with these fields: `source_type` is ITEM, `source_id` the key,
-`scope_label` the labels of the namespace with dots between them, and the content the value as JSON
-text. The texts in the value, or in the fields that `metadata` names, are indexed and embedded.
-Pure functions.
+`scope_label` the segments (labels) of the namespace, joined by dots, and the content
+the value as JSON text. The texts in the value, or in the fields that `metadata` names, are indexed
+and embedded. Pure functions.
 """
 
 from __future__ import annotations
@@ -138,10 +138,10 @@ def _paths(given: Any) -> list[str] | None:
 
 
 def item_content(value: str, options: str | None, max_bytes: int = MAX_BYTES) -> NormalContent:
-    """The stored forms of an item with the text and metadata of its memory.
+    """An item's JSON text, searchable text and hash, from the content and metadata of its memory.
 
-    `storage` has the first 64 Ki characters of what is searched, and is empty without any. Raises
-    InvalidInput and ContentTooLarge.
+    The result's `storage` has the first 64 Ki characters of the searchable text, and is empty
+    without any. Raises InvalidInput and ContentTooLarge.
     """
     too_large = f"value exceeds {max_bytes} bytes"
     if len(value) > max_bytes:
@@ -211,18 +211,18 @@ def _select(value: Any, path: str, visits: _Visits) -> list[Any]:
     found = [value]
     if path == "$":
         return found
-    for name, place in _STEPS.findall(path.removeprefix("$.")):
+    for name, index in _STEPS.findall(path.removeprefix("$.")):
         visits.spend(len(found))
-        found = [part for each in found for part in _step(each, name, place)]
+        found = [part for each in found for part in _step(each, name, index)]
     return found
 
 
-def _step(value: Any, name: str, place: str) -> list[Any]:
+def _step(value: Any, name: str, index: str) -> list[Any]:
     if name:
         return [value[name]] if isinstance(value, dict) and name in value else []
     if not isinstance(value, list):
         return []
-    return value if place == "*" else value[int(place) : int(place) + 1]
+    return value if index == "*" else value[int(index) : int(index) + 1]
 
 
 def _leaves(value: Any, visits: _Visits, name: str = "") -> Iterator[tuple[str, str]]:

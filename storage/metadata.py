@@ -160,7 +160,7 @@ def _parse(text: str, field: str) -> object:
 
 
 def _check(value: object, depth: int, field: str) -> int:
-    """Check depth, size and texts; returns the count of parts. Raises InvalidInput for `field`."""
+    """Check depth, size and texts; returns the nested item count. Raises InvalidInput."""
     if isinstance(value, str):
         check_text(value, field)
     if not isinstance(value, list | tuple | Mapping):

@@ -1,6 +1,6 @@
 """Ids and records that all layers use.
 
-Ids are 16 raw bytes in memory and in tables, UUID text in the API, lower hex in documents.
+Ids are 16 raw bytes in memory and in tables, UUID text in the API, lower hex in signed JSON.
 
 A diff is one signed version of a memory. The hot graph is the in-memory HNSW index. An epoch is a
 generation of an agent or project, which an erasure ends. A fence is a signed record that blocks
@@ -88,7 +88,7 @@ class Scope(msgspec.Struct, frozen=True):
         return self.id if self.kind is ScopeKind.PROJECT else None
 
     def handle(self, mesh_key: bytes) -> Handle:
-        """The 32-byte pseudonym of the scope in documents and fences.
+        """The 32-byte pseudonym of the scope in signed erasure records, including fences.
 
         HMAC-SHA-256(mesh key, kind || 0x00 || id). All members of the mesh have the key, so each
         can match the handle with the ids it knows.

@@ -1,8 +1,8 @@
 """The keys with which peers sign erasure documents and Merkle heads of their ledgers (audit logs).
 
-A key is stored after a proof of possession, and belongs to one node and one role permanently.
-Replaced keys are not accepted for new documents, but are kept to verify earlier ones. See
-ops/adr/0090-peers-prove-their-keys.md.
+A key is stored after a proof of possession, and belongs to one node and one role (erasure or
+ledger) permanently. Replaced keys are not accepted for new documents, but are kept to verify
+earlier ones. See ops/adr/0090-peers-prove-their-keys.md.
 """
 
 from __future__ import annotations

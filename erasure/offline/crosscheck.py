@@ -143,9 +143,10 @@ class Crosscheck:
             self.report.add_pending(PendingKind.CLOSURE, "no closure was given")
 
     def check_expiry(self, witnessed_at: str) -> None:
-        """Keep backups pending that end after the newest witnessed time. Call it after `check`.
+        """Keep backups pending that expire after `witnessed_at`. Call it after `check`.
 
-        The time in an addendum is only its signer's claim.
+        `witnessed_at` is the time of the newest Merkle tree head of the audit log that another node
+        cosigned. The time in an addendum is only its signer's claim.
         """
         for node_id, until in sorted(self.clear_after.items()):
             backups = self.addenda[node_id][-1].predicate["pending"]["backups"]
@@ -330,7 +331,7 @@ class Crosscheck:
             )
 
     def _statuses(self) -> tuple[set[str], dict[str, str | None]]:
-        """Nodes with a final status, and the others with the time of their expulsion."""
+        """Nodes with a final status, and the others with when they are removed from the cluster."""
         if self.closure is None:
             return self._statuses_by_receipts()
         entries = {entry["node_id"]: entry for entry in self.closure.predicate["recipients"]}

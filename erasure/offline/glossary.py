@@ -1,7 +1,7 @@
 """Tiers, levels and pending items in plain words, for the reports that people read.
 
 A tier is a place with data, such as a table or a structure in RAM. A level says how thoroughly its
-records were removed.
+records were removed. A pending item is a reason why an erasure is not complete yet.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ TIERS: Final[Mapping[str, str]] = MappingProxyType(
         "pg.a2a_tasks": "tasks of other agent protocols",
         "pg.agents": "agents: name, interests and rights",
         "pg.agent_cards": "public keys of agents",
+        # An interest profile describes which memories a node wants to receive.
         "pg.profiles": "interest profiles",
         "pg.entities": "things in the knowledge graph, by name",
         "pg.entity_aliases": "other names of these things",
@@ -49,6 +50,7 @@ TIERS: Final[Mapping[str, str]] = MappingProxyType(
         "mem.vector": "vectors beside the search index in RAM",
         "mem.gossip": "copies in RAM, to be sent on",
         "mem.profiles": "interest profiles in RAM",
+        # Questions are searches sent to peers; digests of their content decide which are asked.
         "mem.digests": "digests of what members have, in RAM",
         "mem.questions": "running questions to members",
         "mem.words": "words in the search index in RAM",

@@ -1,7 +1,7 @@
 """Hashes in the documents of an erasure: Merkle trees with their proofs, leaves, roots and ids.
 
 Trees and proofs follow RFC 9162, section 2.1. Records appear in documents only as Merkle roots over
-HMAC leaves. The labels are part of the document format.
+HMAC leaves. The domain separation labels are part of the document format.
 
 A tier is a table, cache or file that can contain copies.
 """

@@ -127,7 +127,7 @@ class LogAnchor:
         self._add(witness["size"], bytes.fromhex(witness["root"]), witness["at"], True, label)
 
     def check(self, proof: Json) -> None:
-        """Check the proof file, None without one; adds errors and pending items to the report."""
+        """Check the proof file, None without one; reports errors and missing evidence."""
         self._compare_heads()
         if proof is None:
             self._pending("no proof of the certificate's entry was given")
@@ -157,7 +157,7 @@ class LogAnchor:
             )
 
     def check_log(self, lines: Iterable[bytes] | None, documents: Iterable[SignedDocument]) -> None:
-        """Check that the documents are those that the ledger lists for the erasure.
+        """Check that the erasure's signed documents are those that the ledger lists for it.
 
         `lines` is the ledger from the first document's entry on, None if it was not given. Call
         this after `check`.

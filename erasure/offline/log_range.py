@@ -21,7 +21,8 @@ from erasure.offline.signed_json import Malformed
 
 MAX_LOG_BYTES: Final = 64 << 20
 DOCUMENTS: Final = frozenset({"certificate", "receipt", "closure", "addendum"})
-"""Kinds of entries that name an erasure's documents; a closure is the final status of all peers."""
+"""Kinds of entries that name an erasure's documents; a closure is the final status of all peers,
+an addendum a later signed addition to a certificate."""
 _START: Final = checks.record(
     {
         "v": checks.integer(1),

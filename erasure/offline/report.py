@@ -47,7 +47,7 @@ _HEADLINES = {
 class PendingKind(StrEnum):
     """What valid documents lack for a complete erasure."""
 
-    RECIPIENT = "recipient"  # a node has no final status
+    RECIPIENT = "recipient"  # a node that must erase has no final status
     RECEIPT = "receipt"  # a node's receipt is not among the files
     PHYSICAL = "physical"  # bytes are left in database files
     BACKUP = "backup"  # copies are left in backups
@@ -103,9 +103,10 @@ class PendingItem:
 class Report:
     """Errors, pending items, notes, and facts that the certificate states.
 
-    `records` has the certificate's counts as human-readable lines. `not_covered` has the places
-    that any of the documents excludes. `held` counts the records, on all nodes, that a legal hold
-    kept and no addendum (a later signed update) released; they do not change the exit code.
+    `records` has the certificate's counts as human-readable lines. `not_covered` has the data and
+    storage locations that any document excludes from the erasure. `held` counts the records, on all
+    nodes, that a legal hold kept and no addendum (a later signed update) released; they do not
+    change the exit code.
     """
 
     causes: list[Cause] = field(default_factory=list)

@@ -134,7 +134,7 @@ def _removal_rules(run: dict[str, Any], subject: str) -> Iterator[str]:
 
 def _claim_rules(run: dict[str, Any]) -> Iterator[str]:
     """Report impossible claims, and required tiers and locations that are missing."""
-    tiers, left = run["tiers"], run["pending"]["physical"]
+    tiers, left = run["tiers"], run["pending"]["physical"]  # files that keep deleted bytes
     if missing := sorted(REQUIRED_TIERS - set(tiers)):
         yield f"tiers lacks {', '.join(missing)}"
     for name, entry in tiers.items():
@@ -156,7 +156,8 @@ def _claim_rules(run: dict[str, Any]) -> Iterator[str]:
         yield "not_covered lacks a place that no node can search"
     if FENCE not in {entry["what"] for entry in run["retained"]}:  # it blocks later writes
         yield f"retained lacks {FENCE}"
-    backups = run["pending"]["backups"]  # `stance` is the backup policy
+    # `stance` is the backup policy; with `beyond-use`, backups are kept unused until they expire.
+    backups = run["pending"]["backups"]
     if backups["clear_after"] is not None and backups["stance"] != "beyond-use":
         yield "pending.backups: clear_after belongs to the stance beyond-use"
 
@@ -245,7 +246,7 @@ def _addendum_rules(predicate: dict[str, Any], subject: str) -> Iterator[str]:
         yield "removed: a tier counts records under an empty root"
     if (predicate["n"] == 1) != (predicate["previous"] is None):
         yield "previous is null for the first addendum of a node, and only there"
-    is_physical = predicate["kind"] == AddendumKind.PHYSICAL
+    is_physical = predicate["kind"] == AddendumKind.PHYSICAL  # bytes removed from database files
     for name, change in predicate["levels"].items():
         if change["to"] < change["from"]:
             yield f"levels.{name}: falls"

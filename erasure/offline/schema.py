@@ -44,7 +44,7 @@ TREATMENTS = {
     "row-delete": (ROWS, "L1"),
     "recompute": (ROWS, "L1"),
     "drop": (("agg.", "mem."), "L1"),
-    "drain": (("mem.",), "L1"),
+    "drain": (("mem.",), "L1"),  # removal from in-memory queues and caches
     "rebuild": (("hnsw.",), "L2"),
     "overwrite": (("hnsw.", "mem."), "L2"),
     "rewrite": (("file.",), "L2"),
@@ -137,7 +137,7 @@ class RecipientStatus(StrEnum):
 
     ACKED = "acked"
     NEVER_HAD = "never_had"
-    EXPELLED = "expelled"
+    EXPELLED = "expelled"  # removed from the cluster
     UNREACHABLE = "unreachable"
 
 
@@ -183,6 +183,7 @@ _TIER_NAME = matching(r"[a-z0-9][a-z0-9_.\-]{0,99}", "the name of a tier")
 _KEY = matching(r"key:[0-9a-f]{64}", "key: and 64 hex digits")
 _ERASURE_ID = matching(r"er_[a-z2-7]{52}", "an erasure id")
 
+# An in-toto statement; its predicate is the document.
 _SUBJECT = record({"name": text, "digest": record({"sha256": _DIGEST})})
 STATEMENT = record(
     {
@@ -221,7 +222,8 @@ _PENDING = record(
         ),
     }
 )
-# `probes` are searches; `hits` records that reads still return, `residue` those still in storage.
+# `paths` are read paths and storage locations, `probes` single searches of them; `hits` are records
+# that reads still return, `residue` those still in storage.
 _VERIFICATION = record(
     {name: integer() for name in ("paths", "probes", "hits", "residue")}
     | {"scanned": ordered(text)}
@@ -271,7 +273,7 @@ SCHEMAS: dict[Doc, Check] = {
         _COMMON
         | _RUN
         | {
-            "previous": optional(_DIGEST),
+            "previous": optional(_DIGEST),  # the certificate of the previous epoch
             "request": record(
                 {
                     "id_digest": _DIGEST,
@@ -318,7 +320,7 @@ SCHEMAS: dict[Doc, Check] = {
             "recipients_n": integer(),
             "receipts_root": _DIGEST,
             "added_after_certificate": ordered(_NODE),
-            "witnesses": ordered(
+            "witnesses": ordered(  # peers that cosigned a tree head of the audit log
                 record(
                     {
                         "node_id": _NODE,

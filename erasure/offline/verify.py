@@ -5,7 +5,8 @@ The report confirms what the nodes signed; it cannot show copies that they do no
 The ledger is a node's append-only audit log. A notice asks a peer to erase its copies. A receipt is
 a peer's signed confirmation of an erasure. The closure is the signed final status of all peers.
 An addendum is a later signed addition to a certificate. A tier is a table, cache or file that held
-records; an opening is the Merkle inclusion proof of one erased record in its tier.
+records; an opening is the Merkle inclusion proof of one erased record in its tier. Each document is
+an in-toto statement (subject and predicate) in a DSSE envelope.
 """
 
 from __future__ import annotations
@@ -357,11 +358,12 @@ class _Verification:
             "recipients": stated["recipients"]["n"],
             "not covered": ", ".join(self.report.not_covered),
         }
+        # Levels: L0 hidden, L1 unreachable by queries, L2 overwritten, L3 key destroyed.
         self.report.records = [
             "records found, by tier, each with the level of its deletion:",
             *tier_lines(stated["tiers"]),
         ]
-        if stated["mode"] == "clear":  # texts were stored unencrypted; L1 is a deletion level
+        if stated["mode"] == "clear":  # texts were stored unencrypted
             self.report.notes.append(
                 "unreachable now (L1), bytes gone when pending.physical and pending.backups are "
                 "empty"

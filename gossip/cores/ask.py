@@ -75,7 +75,7 @@ class Finish:
     asked: tuple[AskedMember, ...]  # in the order in which they were asked
     replies: tuple[MemberReply, ...]  # ordered by member
     best_unasked: float  # bound of the best member that was not asked, 0 without one
-    partial: bool  # an asked member did not answer, or an unasked one has no digest (summary)
+    partial: bool  # an asked member did not answer, or an unasked one has no score estimate
 
 
 AskEvent: TypeAlias = Begin | MemberReply | Failed | Wake

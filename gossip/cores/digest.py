@@ -122,9 +122,9 @@ def build(
     """
     stems_of = [main_stems(row.text, MOST_STEMS) for row in rows]
     every = list(set().union(*stems_of))
-    marks = dict(zip(every, fingerprints(key, every).tolist(), strict=True))
+    hash_of = dict(zip(every, fingerprints(key, every).tolist(), strict=True))
     described = sorted(
-        (np.array(sorted({marks[stem] for stem in found}), "<u2").tobytes(), row.vector.tobytes())
+        (np.array(sorted({hash_of[each] for each in found}), "<u2").tobytes(), row.vector.tobytes())
         for row, found in zip(rows, stems_of, strict=True)
     )
     vectors = np.array([np.frombuffer(vector, np.float32) for _, vector in described])

@@ -33,10 +33,10 @@ class Question(msgspec.Struct, frozen=True, eq=False):
     """The parts of a query that are used to choose the members to ask."""
 
     project: ProjectId
-    key: bytes  # `digest_key` of the project
+    key: bytes  # the project's key for hashing stems
     model: str
     vector: NDArray[np.float32]  # shape (d,), length 1
-    words: tuple[tuple[str, ...], ...]  # from `storage.words.terms.query_words`
+    words: tuple[tuple[str, ...], ...]  # the terms of each query word: exact form, then stems
 
 
 class DigestIndex:
@@ -86,7 +86,10 @@ class DigestIndex:
         return bits.astype(np.float32) * 2 - 1
 
     def score(self, question: Question, alpha: float) -> tuple[Scores, dict[str, float]]:
-        """The estimated best score in each group, and the weight of each term."""
+        """The estimated best score in each group, and the weight of each term.
+
+        `alpha` is the weight of the cosine against word matches.
+        """
         if not self.members:
             return np.empty(0, np.float32), {}
         coverage, weights = self._coverage(question)

@@ -6,7 +6,7 @@ every live member is known (`View.complete`), there is no exploration, and only 
 forward the diff. Members that are missed get it by anti-entropy repair.
 
 A diff is one signed version of a memory. Energy is a diff's forwarding budget. A profile lists a
-node's interests as vectors; affinity is a memory's similarity to them.
+node's interests as vectors; affinity is the similarity of a diff's quantised embedding `q` to them.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ class FanoutPlanner(msgspec.Struct, frozen=True):
     diff: WalkDiff
     seen: SeenWalk  # the diff's forwarding so far, at this node
     header: Hop  # as received, clamped
-    facts: WalkContext
+    facts: WalkContext  # this node's profile (`own`) and its view of the peers
 
     def plan(self, energy: int) -> Fanout:
         """The copies that `energy` milli-units pay for, or the reason for sending none."""

@@ -48,7 +48,7 @@ class PeerEvent(StrEnum):
     USEFUL = "useful"  # a walk copy that this node wanted
     BAD_SIGNATURE = "bad_signature"  # a signed record that does not verify or is not canonical
     MALFORMED = "malformed"  # a record or content that no honest node forwards
-    ENERGY_VIOLATION = "energy_violation"  # a hop header with too much energy, or a replay
+    ENERGY_VIOLATION = "energy_violation"  # a walk copy with too much energy, or a replay
     IRRELEVANT = "irrelevant"  # a walk copy that this node did not want
     SERVED_TOMBSTONED = "served_tombstoned"  # a memory whose tombstone the peer had acknowledged
 
@@ -78,7 +78,7 @@ class Traffic(StrEnum):
     WALK = "walk"
     TOMBSTONE = "tombstone"
     REPAIR = "repair"  # anti-entropy
-    REQUEST = "request"  # pings, pulls, fetches, signed public keys, access lists and interests
+    REQUEST = "request"  # pings, requests for data, signed keys, access lists, topic vectors
     OTHER = "other"  # acks and answers
 
 

@@ -61,7 +61,7 @@ class SendPing(msgspec.Struct, frozen=True):
 
 
 class StateChanged(msgspec.Struct, frozen=True):
-    """The state of a peer changed; the driver saves it."""
+    """The state of a peer changed; the caller saves it."""
 
     peer: NodeId
     before: PeerState

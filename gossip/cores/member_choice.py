@@ -1,9 +1,9 @@
 """Chooses the members of a project to send a query to: resource selection by digests. No IO.
 
-Each group of memories in a digest gets a bound: the estimated score of its best memory. Up to three
-members are asked at once: those that together store the best groups, as originals or as replicas. A
-member whose hits score far below its bound is trusted less, and soon no longer asked; there is no
-other feedback.
+Each group of similar memories in a digest gets a bound: the estimated score of its best memory. Up
+to three members are asked at once: those that together store the best groups, as originals or as
+replicas. A member whose hits score far below its bound is trusted less, and soon no longer asked;
+there is no other feedback.
 
 Usage, with one `KnownDigests` per node:
 
@@ -64,13 +64,13 @@ class MemberBound(NamedTuple):
 
 
 class MemberChoice(msgspec.Struct, frozen=True):
-    """The members that may answer a question, best first."""
+    """The members that may answer a query, best first."""
 
     order: tuple[MemberBound, ...]
     """First the best ones, then members without a known digest (bound 0), then the runners-up."""
     wanted: int  # members to ask at once: the first of `order`
     weights: Mapping[str, float]
-    """The weight of each term of the question by its rarity in the project, for
+    """The weight of each query term by its rarity in the project, for
     `storage.words.word_index.WordIndex.score`; empty without digests."""
 
     @property

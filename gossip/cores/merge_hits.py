@@ -1,8 +1,8 @@
 """Merges local hits and those of other members into the candidates of one ranking. No IO.
 
 Scores of different nodes are not comparable, so the querying node rescores each text: the cosine
-with its own query vector, the words with `MemberChoice.weights`. `merge` returns the arrays that
-`node.memory.ranking.fuse` ranks, so remote and local hits are ordered alike:
+with its own query vector, the keyword score with `MemberChoice.weights`. `merge` returns the arrays
+that `node.memory.ranking.fuse` ranks, so remote and local hits are ordered alike:
 
     merged = merge(own_hits, finish.replies, partial(index.score, weights=choice.weights))
     ranked = fuse(merged.cosines, merged.words, alpha=..., min_score=..., limit=..., positions=...)
@@ -44,13 +44,13 @@ class Merged(NamedTuple):
     hits: tuple[MemberHit, ...]
     via: tuple[tuple[NodeId, ...], ...]  # the members that returned it; empty if found only locally
     cosines: NDArray[np.float32]  # 0 to 1
-    words: NDArray[np.float32]  # word score divided by the best one, 0 to 1
+    words: NDArray[np.float32]  # keyword score divided by the best one, 0 to 1
 
 
 def merge(
     own: Iterable[MemberHit], replies: Iterable[MemberReply], score: Callable[[str], float]
 ) -> Merged:
-    """Deduplicate all hits, independently of reply order. `score` gives a text's word score.
+    """Deduplicate all hits, independently of reply order. `score` gives a text's keyword score.
 
     Of several versions of a memory a verified one is preferred, then the newest, then the local
     one.

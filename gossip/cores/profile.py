@@ -126,7 +126,7 @@ class ProfileCandidate(msgspec.Struct, frozen=True, eq=False):
     memory_id: MemoryId
     kind: MemoryKind
     vector: NDArray[np.float32]  # float32, shape (d,)
-    weight: float = 1.0  # in (0, 1], relative to the heaviest
+    weight: float = 1.0  # its cluster's members plus recalls, relative to the largest; in (0, 1]
 
 
 def select_entries(interests: Iterable[ProfileCandidate]) -> tuple[ProfileEntry, ...]:
@@ -291,7 +291,7 @@ class KnownProfiles:
     ) -> View:
         """The live members that are not barred, with their current profiles.
 
-        `barred` peers get no new copies (suspect for long, or of low score) but count for
+        `barred` peers get no new copies (long suspected, or of low reputation) but count for
         `complete`. A profile of another model or older than 21 min counts as unknown.
         """
         current: dict[NodeId, Profile] = {}

@@ -1,9 +1,10 @@
-"""Quarantine: a node sends no content while it may have missed a deletion.
+"""Quarantine: a node sends no content (memories) while it may have missed a deletion.
 
 A node enters quarantine after a long downtime, a jump of its wall clock, `sync_s` without a
 tombstone sync, or a healed partition. It leaves after tombstone syncs with `peers` live members.
 Receiving, tombstone exchange and local writes continue, so a mesh whose nodes all restart at once
-leaves quarantine without an operator. One state per project; no IO.
+leaves quarantine without an operator. One state per project (a group whose member nodes share
+memories); no IO.
 
 A newly joined node also accepts no content. It needs the tombstones of two members that are in
 sync, since one may be malicious, or those of all linked members with at least one in sync. A member

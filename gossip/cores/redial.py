@@ -19,8 +19,8 @@ STABLE_MS = 60_000
 class Redials:
     """The back-off of each target, which is a node id or an address, and the budget of dials.
 
-    A wait doubles from 1 s to 60 s, +-20 %, with each dial that failed and each link that ended
-    within its first minute. A link that lasts longer resets the back-off.
+    A wait doubles from 1 s to 60 s, +-20 %, with each dial that failed and each connection that
+    ended within its first minute. A connection that lasts longer resets the back-off.
     """
 
     rng: random.Random
@@ -41,7 +41,7 @@ class Redials:
         return self._budget.take(1, mono_ms)
 
     def ended(self, targets: Collection[NodeId | str], lasted_ms: int, mono_ms: int) -> None:
-        """Set the next wait after a dial that failed (`lasted_ms` 0) or a link that ended."""
+        """Set the next wait after a dial that failed (`lasted_ms` 0) or a connection that ended."""
         for each in targets:
             if lasted_ms >= STABLE_MS:
                 self._waits.pop(each, None)

@@ -8,10 +8,11 @@ The energy budget of a diff is signed by its origin, the hop header is not. Rece
 therefore clamped to what honest nodes could have left after so many hops, and a second copy from
 the same peer adds none.
 
-The driver holds a lock per diff from reading the facts to the commit.
+The caller holds a lock per diff from reading the facts to the commit.
 
 A diff is one signed version of a memory; a walk forwards it from peer to peer. Each copy costs
-energy, a budget that bounds the number of copies; `e0` is its initial value.
+energy, a budget that bounds the number of copies; `e0` is its initial value. A node's interests
+are vectors that describe the memories it wants to store.
 """
 
 from __future__ import annotations
@@ -128,7 +129,7 @@ class Walk:
             max(1, event.hop.hop),
             _age_ms(event, now),
             event.hop.explore,  # hops in a row that came no closer to a node's interests
-            event.hop.best_ppm,
+            event.hop.best_ppm,  # highest similarity to a node's interests on the path so far
             event.hop.skip,
         )
         # `own`: this node's interests; `q`: the memory's quantised embedding.

@@ -128,7 +128,8 @@ class SeenWalk:
     energy_out: int = 0  # milli-units spent and passed on, at most `energy_in`
     sent: tuple[NodeId, ...] = ()  # peers that were sent a copy
     senders: tuple[NodeId, ...] = ()  # peers that sent one
-    outcome: str = ""  # a `StopReason`, `forwarded`, or `revived` for a diff without a walk
+    # a `StopReason`, `forwarded`, or `revived`: signed again for anti-entropy, without a walk
+    outcome: str = ""
 
     @property
     def fanout(self) -> int:

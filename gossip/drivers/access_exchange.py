@@ -56,7 +56,7 @@ class AccessExchange:
     _budget: TokenBucket = field(default_factory=lambda: TokenBucket(PER_S, BURST, 0))
 
     def initial_messages(self) -> list[Acl | AclPull]:
-        """The messages to send after the handshake, including changes since this node's hello."""
+        """The messages to send after the handshake, including changes made during it."""
         projects = self.mesh.access.current.projects
         answers: list[Acl | AclPull | None] = [
             membership.announcement(projects[project])
@@ -112,6 +112,7 @@ class AccessExchange:
                 room -= len(node.certificate) + 4 * (len(node.addr) + len(node.domain)) + 16
                 if room < 0:
                     break
+                # `domain` names the organisation that runs the node.
                 members.append(AclMember(node.certificate, node.addr, node.domain))
         return AclPage(
             project=request.project,
@@ -119,9 +120,9 @@ class AccessExchange:
             sig=records.parse_signed(own.acl_wire).s,
             version=acl.version,
             name=acl.name,
-            operators=acl.operators,
-            retired=acl.retired,
-            epoch=0 if acl.epoch is UNSET else acl.epoch,  # the project's generation
+            operators=acl.operators,  # public keys of those who may erase the project
+            retired=acl.retired,  # ids of removed nodes
+            epoch=0 if acl.epoch is UNSET else acl.epoch,  # set on reopening after an erasure
             order=order,
             members=tuple(members),
         )

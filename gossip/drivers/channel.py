@@ -83,6 +83,9 @@ def error_codes(group: BaseExceptionGroup[MnemeshError]) -> Iterator[str]:
 class PeerChannel:
     """An accepted link. One task may receive at a time; any number may send.
 
+    A peer whose hello does not promise to check memories against tombstones is `tombstones_only`:
+    no content (texts or vectors of memories) is sent to it or accepted from it.
+
     The peer's acks carry `own_nonce`, this node's acks carry `peer_nonce`. `received_at` is the
     trio time of the last frame. `closed_for` is the reason if this node initiated the close.
     """

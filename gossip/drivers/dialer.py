@@ -1,4 +1,4 @@
-"""Keeps a link to every member with a known address and to the configured addresses.
+"""Keeps a connection (link) to each member with a known address and each configured address.
 
 Dead members are dialled too, after the others. A configured address is dialled until its node id is
 known, afterwards only while there is no link to that node.
@@ -46,7 +46,7 @@ class Dialer:
         self.redials = Redials(self.mesh.rng)
 
     def targets(self) -> list[Target]:
-        """The links that are missing and due: live members first, then the shortest waits."""
+        """The links that are missing and due: live members first, then the shortest back-offs."""
         mesh = self.mesh
         found: list[Target] = []
         known: set[str] = set()
@@ -61,7 +61,7 @@ class Dialer:
             if node_id != mesh.node.node_id:
                 found.append((node_id, addr, node_id))
         if mesh.access.current.projects:
-            own = {mesh.address(), *mesh.bound}
+            own = {mesh.address(), *mesh.bound}  # `bound`: the listening addresses
             found += [
                 (address, address, self.node_at.get(address))
                 for address in mesh.settings.peers
@@ -71,7 +71,7 @@ class Dialer:
 
     def _missing(self, target: Target) -> bool:
         key, _, peer = target
-        if key in self.active or not self.redials.due(_names(key, peer), self.mesh.mono_ms()):
+        if key in self.active or not self.redials.due(_redial_keys(key, peer), self.mesh.mono_ms()):
             return False
         if peer is None:
             return True
@@ -113,7 +113,7 @@ class Dialer:
         if opened is None and isinstance(key, str):
             self.node_at.pop(key, None)
         lasted = 0.0 if opened is None else trio.current_time() - opened
-        self.redials.ended(_names(key, peer), round(lasted * 1000), self.mesh.mono_ms())
+        self.redials.ended(_redial_keys(key, peer), round(lasted * 1000), self.mesh.mono_ms())
 
 
 async def run(mesh: GossipContext, handler: Handler) -> None:
@@ -131,5 +131,5 @@ async def run(mesh: GossipContext, handler: Handler) -> None:
                 await due.wait()
 
 
-def _names(key: NodeId | str, peer: NodeId | None) -> set[NodeId | str]:
+def _redial_keys(key: NodeId | str, peer: NodeId | None) -> set[NodeId | str]:
     return {key} if peer is None else {key, peer}

@@ -216,7 +216,7 @@ async def check_not_deleted(tx: Tx, mesh: GossipContext, inbound: Inbound) -> No
 async def classify_refusal(
     mesh: GossipContext, sender: NodeId | None, inbound: Inbound, error: ScopeErased | Tombstoned
 ) -> Refusal:
-    """The refusal for a deletion; a sender that had acknowledged the tombstone loses score."""
+    """The refusal for a deletion; lowers the peer score of a sender that acked the tombstone."""
     if isinstance(error, ScopeErased):
         return Refusal.FENCED
     if isinstance(error, Outdated):
@@ -249,8 +249,8 @@ async def store_diff(
     """Insert a peer's diff and its memory, or replace an older version; None when it is known.
 
     The new version is queued for holders of an older one, except `sender`. Call
-    `lock_and_check` first, in the same transaction. Raises Outdated, and Conflict under a hold
-    or for a memory of another project.
+    `lock_and_check` first, in the same transaction. Raises Outdated, and Conflict under a legal
+    hold or for a memory of another project.
     """
     record = inbound.record
     # An agent of this node may have sent the diff before it moved here.
@@ -286,7 +286,7 @@ async def store_diff(
 
 
 def _home(mesh: GossipContext, record: DiffBody) -> NodeId:
-    """The home by the agent's card; a diff that predates the card can name any member."""
+    """The home in the agent's signed record; a diff that predates it can name any member."""
     return mesh.access.current.home_of(record.agent, record.project) or record.origin
 
 

@@ -52,7 +52,7 @@ class Links:
     # projects whose access list names a node; called at each use
     projects_of: Callable[[NodeId], Collection[ProjectId]]
     limits: ChannelLimits = field(default_factory=ChannelLimits)
-    wall: Callable[[], datetime] = _wall
+    wall: Callable[[], datetime] = _wall  # wall clock
     _live: dict[NodeId, list[PeerChannel]] = field(default_factory=dict)
     _half_open: Counter[str] = field(default_factory=Counter)  # handshakes by IP address
 
@@ -66,7 +66,7 @@ class Links:
         return removed
 
     def disconnect(self, nodes: Iterable[NodeId], reason: str) -> int:
-        """Close all links of these nodes without a Bye; returns their number."""
+        """Close all links of these nodes without a `Bye` message; returns their number."""
         links = [channel for node in set(nodes) for channel in self._live.get(node, ())]
         for channel in links:
             channel.abort(reason)

@@ -118,7 +118,7 @@ async def issue_missing_cards(
 ) -> None:
     """Issue and send the cards that agents of this node lack before they share in a project.
 
-    This includes the node's own agent, which owns the summaries of every project.
+    This includes the node's default agent, which owns the generated summaries of every project.
     """
     projects = mesh.access.current.projects
     missing = {
@@ -349,6 +349,7 @@ async def _purge_page(tx: Tx, mesh: GossipContext, project_id: ProjectId) -> lis
 
 
 async def _decommission(mesh: GossipContext) -> None:
+    """Mark the nodes that an access list names as removed (`retired`) in the member rows."""
     for project in mesh.access.current.projects.values():
         others = [each for each in project.acl.retired if each != mesh.node.node_id]
         left = await mesh.db.read(peers.members_among, project.project_id, others)
@@ -364,7 +365,7 @@ def retired(mesh: GossipContext) -> set[NodeId]:
 
 
 async def release_retired(mesh: GossipContext) -> None:
-    """Abandon the outbox rows and erasure receipts pending for removed nodes. Idempotent."""
+    """Abandon messages queued for removed nodes, and their awaited erasure receipts. Idempotent."""
     for project in mesh.access.current.projects.values():
         for node_id in project.acl.retired:
             mesh.quarantines.handle(project.project_id, MemberRemoved(node_id), mesh.now())
@@ -402,7 +403,7 @@ async def save_states(mesh: GossipContext) -> None:
 
 
 async def save_quarantines(mesh: GossipContext) -> None:
-    """Commit changed causes, so that a restart does not end a quarantine."""
+    """Commit the reason for each changed quarantine, so that a restart does not end it."""
     for project_id, cause in mesh.quarantines.unsaved():
         value = cause.value.encode() if cause else b""
         await mesh.db.transact(node_state.put, quarantine_key(project_id), value)

@@ -1,6 +1,6 @@
 """Sends officers' searches for a person's data to members, and answers those of other nodes.
 
-A node answers only the nodes in `erasure.officer_nodes`, and advertises that in its hello to them.
+A node answers only the nodes in `erasure.officer_nodes`, and tells them so in the handshake.
 Other members are never asked, because a request names a person. The answering node logs who
 searched and when, but not for whom.
 
@@ -55,7 +55,7 @@ class NotAnswered(Unavailable):
 async def ask_member(mesh: GossipContext, member: NodeId, question: OfficerAsk) -> bytes:
     """Send an officer's request to a member and return its encoded answer; waits up to 5 min.
 
-    Raises NotAnswered, and InvalidInput for conditions that are too long to be sent.
+    Raises NotAnswered, and InvalidInput for search criteria that are too long to be sent.
     """
     channel = mesh.channel(member)
     if channel is None:
@@ -110,6 +110,7 @@ async def answer_officer(mesh: GossipContext, channel: PeerChannel, asked: Offic
     """Answer the request of a peer's officer, in chunks of at most 48 KiB."""
     CALLER.set(f"peer:{channel.peer_id.hex()}")  # limits its share of the database pool
     status, data = OfficerStatus.REFUSED, b""
+    # `tombstones_only`: a peer that may not receive the content of memories.
     if channel.peer_id in mesh.erasure.settings.officer_nodes and not channel.tombstones_only:
         with mesh.question_rates.admit(channel.peer_id, mesh.mono_ms()) as admitted:
             status = OfficerStatus.BUSY

@@ -1,13 +1,14 @@
 """Sends the outbox, a durable message queue, to a peer, and handles the peer's outbox messages.
 
 Rows are sent in the order fence, notice, tombstone, revision, erasure document, ledger tree head.
-Each is sent again until the peer has acknowledged it. Only this module, `repair` and `walk_driver`
-(gossip forwarding) change their state.
+Each is sent again until the peer has acknowledged it. Only this module, `repair` (anti-entropy) and
+`walk_driver` (gossip forwarding) change their state.
 
 A scope is the agent, project or set of memories to erase. A fence is a signed record that blocks
 writes of erased data. A withdrawal revokes the sharing of a memory. A card is a signed record of
 public keys. A notice asks a peer to erase its copies. A revision is a memory's new version (diff)
-or its withdrawal. The ledger is the Merkle log of erasures.
+or its withdrawal. The ledger is the Merkle log of erasures. Rows other than tombstones and
+revisions, such as erasure certificates, are sent in chunks as documents.
 """
 
 from __future__ import annotations
@@ -61,7 +62,7 @@ MAX_SENT = 4_096
 DRIFT = "drift"
 """The refusal reason for a withdrawal whose timestamp is too far in the future."""
 UNDECIDED = frozenset({Unverifiable.code, BadSignature.code, DRIFT, ConsentEnded.code})
-"""Refusal reasons that are not final: time or a new access list, card or setting can lift them."""
+"""Refusal reasons that are not final: time or a new member list, card or setting can lift them."""
 MALFORMED = frozenset({InvalidRecord.code, NonCanonical.code})
 """Refusal reasons that lower the sender's score: honest nodes forward no such record."""
 
@@ -73,7 +74,7 @@ class SentTombstones:
     A row that is evicted is sent again after its back-off.
     """
 
-    # by record id: the subject of the outbox row and, for a withdrawal, its version
+    # by record id: the key (`subject`) of the outbox row and, for a withdrawal, its version
     subjects: OrderedDict[bytes, tuple[bytes, bytes | None]] = field(default_factory=OrderedDict)
 
     def record(self, record_id: bytes, subject: bytes, version: bytes | None = None) -> None:

@@ -4,8 +4,8 @@ One task reads, one writes from the send queue, one pulls repairs, one sends the
 answer requests. The reader waits only for room in bounded queues, never for a writer, so two nodes
 that send much to each other cannot deadlock. An error closes only this link.
 
-A diff is one signed version of a memory. A copy is a message that carries a diff. Repair is
-pull-based anti-entropy. A profile lists a node's interests as vectors.
+A diff is one signed version of a memory; a copy is a message with one. Repair is pull-based
+anti-entropy. A profile lists a node's interests as vectors. A grade is a peer's reputation class.
 """
 
 from __future__ import annotations
@@ -476,7 +476,7 @@ class PeerSession:
         )
 
     async def _apply(self, wires: Sequence[bytes]) -> bool:
-        """Apply pulled records; False when one must be pulled again."""
+        """Apply pulled deletion records, still encoded; False when one must be pulled again."""
         refused = await outbox_sync.apply_records(self.mesh, self.channel.peer_id, wires)
         return outbox_sync.UNDECIDED.isdisjoint(refused.values())
 

@@ -67,7 +67,7 @@ GIVE_UP_MS = 60_000
 """How long content exchange waits for the first tombstone pull from an unresponsive peer."""
 MAX_HLC = 2**63 - 1  # highest hybrid logical clock timestamp
 REPAIR_HOP = Hop(0, 0, 0, 0, 0, ())
-REVISE = "revise"
+REVISE = "revise"  # kind of a diff that updates an existing memory
 SEEN_FOR = timedelta(days=2)
 """How long an outdated diff is remembered, so that it is not fetched again."""
 DAY_MS = 86_400_000
@@ -140,6 +140,7 @@ async def pull_tombstones(
     `apply` returns False when a record could not be verified; the pull continues, but the saved
     sequence number does not advance past that record. Raises trio.TooSlowError.
     """
+    # skipped: the peer's records that were not applied, and where the next pull continues
     peer, skipped = channel.peer_id, mesh.skipped_of(channel.peer_id)
     saved = await mesh.db.read(peers.received_seq, peer, project)
     for _ in range(2):
@@ -175,7 +176,7 @@ async def serve_page(mesh: GossipContext, channel: PeerChannel, request: Pull) -
     ):
         return Busy(RETRY_MS)
     if request.full and not request.after:
-        await reannounce(mesh, request.project, profile)
+        await reannounce(mesh, request.project, profile)  # signs diffs for memories without one
     place = _place(request.after)
     wanted: list[bytes] = []
     revised: list[tuple[bytes, MemoryId]] = []
@@ -299,7 +300,7 @@ async def store_copy(
         # Remembered, so that it is not fetched again. G4 is the metric's label for repair.
         await mesh.db.transact(_refuse_permanently, mesh, inbound)
         if not await mesh.db.read(memories.by_ids, [inbound.record.memory]):
-            mesh.hooks.count("resurrection_blocked_total", "G4")  # withdrawn, not just revised
+            mesh.hooks.count("resurrection_blocked_total", "G4")  # unshared, not just revised
         return AckStatus.DUP, ""
     except (ScopeErased, Tombstoned) as error:  # its agent or project is erased, or it is deleted
         mesh.hooks.count("resurrection_blocked_total", "G4")
@@ -389,7 +390,7 @@ async def _note_served(tx: Tx, mesh: GossipContext, peer: NodeId, row: SignedDif
         peer,
         row.project_id,
         row.agent_id,
-        state="possible",
+        state="possible",  # the peer may have a copy; not acknowledged yet
     )
 
 

@@ -1,7 +1,7 @@
 """TLS 1.3 contexts that admit pinned, self-signed node certificates.
 
-There is no certificate authority; access lists pin the certificate of each node. OpenSSL would also
-accept a leaf issued by a pinned certificate that claims to be an authority, so
+There is no certificate authority; each project's signed member list pins its nodes' certificates.
+OpenSSL would also accept a leaf issued by a pinned certificate that claims to be an authority, so
 `PinnedCertificates.peer` must check the fingerprint after every handshake. Validity times are
 checked then too, with a day of tolerance, so that the peer receives the reason. Private keys are
 never written to a file system.

@@ -43,7 +43,7 @@ def cost_of(message: Message) -> tuple[Traffic, int, int]:
         case Tombs():
             traffic, n = Traffic.TOMBSTONE, len(message.records)
             size = sum(map(len, message.records))
-        # Chunks of a queued document, of a memory's text, of an answer to a data protection request
+        # Chunks of an erasure record, a memory's text, an answer to a data protection request
         case Deliver() | Content() | OfficerTell():
             size = len(message.chunk)
         case ProfileMsg():  # the sender's interests

@@ -1,7 +1,7 @@
 """Accepts and dials links: mutually authenticated TLS connections between peers.
 
-The number of unfinished handshakes is limited, and each has a deadline. A link that fails does not
-affect the listener or other links.
+Only nodes with a pinned certificate are admitted. The number of unfinished handshakes is limited,
+and each has a deadline. A link that fails does not affect the listener or other links.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Executes the effects of the walk state machine in order: commit, send, start retry timers.
 
 A lock per diff is held from reading its state to the commit. When a commit is refused the remaining
-effects are dropped, so no frame is sent without a delivery row.
+effects are dropped, so no copy is sent without a delivery row (who was sent which diff).
 
 A diff is one signed version of a memory; a walk forwards it from peer to peer. A holder is a peer
 with a copy.
@@ -86,24 +86,24 @@ class WalkDriver:
         return self._idle_at is not None
 
     async def receive_copy(
-        self, peer: NodeId, inbound: Inbound, hop: Hop, read_ms: int, content: str | None
+        self, peer: NodeId, inbound: Inbound, hop: Hop, arrived_ms: int, content: str | None
     ) -> None:
         """Handle a verified walk copy. `content` is its text, None when it is not wanted."""
         mesh = self.mesh
         diff = inbound.for_walk()
         async with self._locked(diff.diff_id):
             seen = await mesh.db.read(diffs.load_seen, diff.diff_id)  # its walk state here
-            facts = self._facts(
+            context = self._walk_context(
                 inbound.record.project, seen_from_row(seen, _expires_ms(diff.hlc, diff.ttl_ms))
             )
-            event = RecvCopy(peer, diff.diff_id, hop, diff, facts, read_ms)
+            event = RecvCopy(peer, diff.diff_id, hop, diff, context, arrived_ms)
             await self._run(mesh.walk.handle(event, mesh.now()), inbound, content)
 
     async def refuse_copy(self, peer: NodeId, diff_id: bytes, hop: Hop, refusal: Refusal) -> None:
-        """Ack, score and count a walk copy that failed a check."""
+        """Ack and count a walk copy that failed a check; it may lower the peer's reputation."""
         mesh = self.mesh
-        facts = WalkContext(None, None, View(), 1, 0, False, refusal)
-        event = RecvCopy(peer, diff_id, hop, None, facts)
+        context = WalkContext(None, None, View(), 1, 0, False, refusal)
+        event = RecvCopy(peer, diff_id, hop, None, context)
         await self._run(mesh.walk.handle(event, mesh.now()), None, None)
 
     async def receive_ack(self, event: RecvAck) -> None:
@@ -159,19 +159,19 @@ class WalkDriver:
         async with self._locked(inbound.diff_id):
             if inbound.record.kind == "revise":
                 holders = await mesh.db.read(deliveries.holders_of, [inbound.record.memory])
-            facts = self._facts(inbound.record.project, None)
+            context = self._walk_context(inbound.record.project, None)
             diff = replace(inbound.for_walk(), e0_milli=energy)
             event = StartWalk(
-                diff, facts, tuple(each.peer_id for each in holders if each.state != "none")
+                diff, context, tuple(each.peer_id for each in holders if each.state != "none")
             )
             return await self._run(mesh.walk.handle(event, mesh.now()), inbound, None)
 
-    def _facts(self, project: ProjectId, seen: SeenWalk | None) -> WalkContext:
+    def _walk_context(self, project: ProjectId, seen: SeenWalk | None) -> WalkContext:
         mesh = self.mesh
         return WalkContext(
             seen=seen,
             own=mesh.own_profile(project),  # this node's interests, as vectors
-            view=mesh.view(project),
+            view=mesh.view(project),  # the peers that the walk may choose
             members=mesh.live_members(project),
             stamp=mesh.node.clock.now(),
             may_send=mesh.quarantines.may_send_content(project),

@@ -4,7 +4,7 @@
 how long to wait. Each member answers from its own store and does not forward the question. The hits
 are kept in memory only until the question is finished.
 
-A digest is a compact summary of a member's memories.
+A digest is a compact summary of a member's memories. A link is a connection to a peer.
 """
 
 from __future__ import annotations
@@ -122,10 +122,10 @@ async def ask(
     """
     started = trio.current_time()
     project = question.project
-    half = started + DIGESTS_SHARE * deadline_s
+    digests_until = started + DIGESTS_SHARE * deadline_s
     members: list[NodeId] = []
     with trio.move_on_at(started + LINKS_SHARE * deadline_s):
-        members = await _await_links(mesh, project, half)
+        members = await _await_links(mesh, project, digests_until)
     live = len(mesh.peers_of(project) & mesh.liveness.live())
     if not mesh.peers_of(project):
         return MeshAnswer(
@@ -137,10 +137,10 @@ async def ask(
         )
     if not members:
         return MeshAnswer(live, True, reason="no member can answer now; `mnemesh status` says why")
-    await mesh.digests.refresh(mesh, project, members, half)
+    await mesh.digests.refresh(mesh, project, members, digests_until)
     choice = _choose(mesh, question, members)
     if choice.is_weak and await mesh.digests.refresh(
-        mesh, project, members, half, again_ms=RENEWED_MS * len(members)
+        mesh, project, members, digests_until, again_ms=RENEWED_MS * len(members)
     ):
         choice = _choose(mesh, question, members)
     is_partial = len(members) < live
@@ -152,8 +152,8 @@ async def ask(
         finish = await _run(mesh, question, choice, started + deadline_s - trio.current_time())
         if finish is None:
             return MeshAnswer(live, True, choice, reason="an erasure ended the question")
-        is_new = not finish.replies and any(each.status == QUARANTINED for each in finish.asked)
-        if not is_new or trio.current_time() + JOINING_S >= started + deadline_s:
+        is_joining = not finish.replies and any(each.status == QUARANTINED for each in finish.asked)
+        if not is_joining or trio.current_time() + JOINING_S >= started + deadline_s:
             break
         await trio.sleep(JOINING_S)
     return MeshAnswer(live, is_partial or finish.partial, choice, finish)
@@ -184,6 +184,7 @@ async def _run(
     mesh: GossipContext, question: MeshQuestion, choice: MemberChoice, left_s: float
 ) -> Finish | None:
     """Send the question and wait for the answers; None when an erasure ended it."""
+    # The state machine of one question; `ask_trips` are the round-trip times of earlier ones.
     wave = AskWave(choice, max(1, round(left_s * 1_000)), mesh.ask_trips)
     number = mesh.node.random_bytes(16)
     message = Ask(

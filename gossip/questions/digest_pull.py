@@ -1,6 +1,6 @@
 """A cache of the members' digests, pulled on demand when this node queries a project.
 
-A digest stays in memory until the link to its node closes or that node invalidates it.
+A digest stays in memory until the connection to its node closes or that node invalidates it.
 
 A digest is a compact summary of a member's memories.
 """
@@ -40,7 +40,7 @@ class MemberDigests:
     pulled_ms: dict[tuple[NodeId, ProjectId], int] = field(default_factory=dict)
     """When each digest was last requested; has an entry for every cached digest."""
     _waited_ms: dict[tuple[NodeId, ProjectId], int] = field(default_factory=dict)
-    """When a question last waited for a digest."""
+    """When a query last waited for a digest."""
     _unanswered: set[tuple[NodeId, ProjectId]] = field(default_factory=set)
     _arrived: Notifier = field(default_factory=Notifier)
 
@@ -107,7 +107,11 @@ class MemberDigests:
         self._arrived.notify()
 
     def after_fence(self, mesh: GossipContext, fence: FenceBody | SelectionFence) -> None:
-        """Drop the digests that a verified fence outdates; its `origin` alone proves nothing."""
+        """Drop the digests outdated by a verified fence, the signed record of an erasure.
+
+        It erases selected memories, a project, or an agent, whose `home` is the node that hosts it.
+        The node named as `origin` alone proves nothing.
+        """
         stamp = clock.from_bytes(fence.hlc)
         if isinstance(fence, SelectionFence):  # signed by its origin
             self.forget_older(mesh, fence.origin, stamp)
@@ -117,7 +121,10 @@ class MemberDigests:
             self.forget_older(mesh, home, stamp)
 
     def after_tombstone(self, mesh: GossipContext, body: TombstoneBody) -> None:
-        """Drop the older digests of a verified tombstone's home, if the agent's card names it."""
+        """Drop the older digests of the node that wrote the memory of a verified tombstone.
+
+        The agent's signed identity record (card) must name that node as its host.
+        """
         project = mesh.access.current.projects.get(body.project)
         card = project.cards_by_handle.get(body.agent) if project else None
         if card is not None and card.home_node == body.home:

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from gossip.gossip_context import GossipContext
 
 NEW_SHARE: Final = 0.05
-"""Share of new memories that triggers a rebuild of the digest."""
+"""Fraction of new memories that triggers a rebuild of the digest."""
 LATEST_MS: Final = 600_000
 """After this time a single new memory triggers a rebuild."""
 PAUSE: Final = 10
@@ -45,7 +45,7 @@ class _Built:
     """When the first of them expires."""
     built_ms: int
     new: int = 0
-    """Number of memories shared since the build began."""
+    """Number of memories published to peers since the build began."""
 
     def is_current(self, mono_ms: int) -> bool:
         late = mono_ms - self.built_ms >= LATEST_MS
@@ -89,7 +89,7 @@ class OwnDigests:
             if row.id in built.versions:
                 if built.versions[row.id] != version:
                     self._void(row.project_id)
-            elif version is not None and row.visibility is Visibility.GLOBAL:
+            elif version is not None and row.visibility is Visibility.GLOBAL:  # not private
                 built.new += 1
 
     def removed(self, ids: Collection[MemoryId]) -> None:

@@ -68,8 +68,8 @@ async def _search(mesh: GossipContext, asked: Ask) -> tuple[list[WireHit], int]:
 def access_of(mesh: GossipContext, channel: PeerChannel, project: ProjectId) -> TellStatus:
     """OK if the peer may now receive digests and answers of the project, else why not.
 
-    As in anti-entropy repair, the peer's score is ignored: it is also low for a peer whose
-    memories are of no interest to this node.
+    As in anti-entropy repair, the peer's reputation score is ignored: it is also low for a peer
+    whose memories are of no interest to this node.
     """
     peer = channel.peer_id
     # `tombstones_only`: the peer runs an outdated version, and is sent nothing but deletions.

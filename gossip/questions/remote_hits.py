@@ -53,13 +53,13 @@ async def run_inline_or_in_thread(
 
 
 class MeshQuestion(msgspec.Struct, frozen=True, eq=False):
-    """A question to the members of a project."""
+    """A search query to the members of a project."""
 
     project: ProjectId
     vector: NDArray[np.float32]
     """Shape (dim,), length 1."""
     words: tuple[tuple[str, ...], ...]
-    """See `storage.words.terms.query_words`."""
+    """Per word of the query, its exact form and stems; see `storage.words.terms.query_words`."""
     filters: tuple[tuple[str, str], ...]
     limit: int
     """Maximum number of hits per member, 1 to 50."""

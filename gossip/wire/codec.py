@@ -81,7 +81,7 @@ def encode(message: Message) -> bytes:
     """The frame body of a message.
 
     It is decoded again under the peer's limits, so a mistake raises Unsendable here and does not
-    close the link there.
+    close the connection there.
     """
     try:
         frame = _encoder.encode(message)

@@ -15,9 +15,9 @@ KIB = 1024
 MAX_FRAME = 64 * KIB
 MAX_BODY = 48 * KIB
 MAX_CHUNK = 48 * KIB
-MAX_OBJECT = 1024 * KIB
+MAX_OBJECT = 1024 * KIB  # a memory's text or a document, sent in chunks
 MAX_TOMB = 4 * KIB  # one signed tombstone
-MAX_CERTIFICATE = 2 * KIB
+MAX_CERTIFICATE = 2 * KIB  # a node's TLS certificate
 MAX_PROJECTS = 256
 CARDS_PER_PAGE = 64  # signed records of public keys
 TOMBS_PER_PAGE = 256
@@ -29,20 +29,20 @@ MAX_FORMS = 24
 """Maximum terms per query word: the word as written, and its stem in each language."""
 MAX_REPLY_HITS = 50
 MAX_CONDITIONS = 32
-"""Maximum number of conditions of each kind in a search for a person."""
+"""Maximum number of conditions of each kind in a search for a person's data (GDPR)."""
 MAX_FOUND = 1_000
 """Maximum number of memories in one answer to a search for a person."""
 
 Id16: TypeAlias = Annotated[bytes, Meta(min_length=16, max_length=16)]
 Digest: TypeAlias = Annotated[bytes, Meta(min_length=32, max_length=32)]
 Signature: TypeAlias = Annotated[bytes, Meta(min_length=64, max_length=64)]
-Prefix: TypeAlias = Annotated[bytes, Meta(min_length=4, max_length=4)]
+Prefix: TypeAlias = Annotated[bytes, Meta(min_length=4, max_length=4)]  # of a node id
 Cursor: TypeAlias = Annotated[bytes, Meta(max_length=40)]
 Chunk: TypeAlias = Annotated[bytes, Meta(max_length=MAX_CHUNK)]
 Count: TypeAlias = Annotated[int, Meta(ge=0, le=2**63 - 1)]
 Size: TypeAlias = Annotated[int, Meta(ge=0, le=MAX_OBJECT)]
 Millis: TypeAlias = Annotated[int, Meta(ge=0, le=2**47 - 1)]
-Pause: TypeAlias = Annotated[int, Meta(ge=0, le=3_600_000)]
+Pause: TypeAlias = Annotated[int, Meta(ge=0, le=3_600_000)]  # milliseconds before a retry
 Energy: TypeAlias = Annotated[int, Meta(ge=0, le=10**9)]  # a message's forwarding budget
 Ppm: TypeAlias = Annotated[int, Meta(ge=-1_000_000, le=1_000_000)]  # parts per million
 Name: TypeAlias = Annotated[str, Meta(min_length=1, max_length=64, pattern=r"\A[ -~]+\Z")]

@@ -74,7 +74,7 @@ class AckStatus(StrEnum):
 
 
 class DeliveredStatus(StrEnum):
-    """What the receiver did with a document."""
+    """What the receiver did with a document sent by `Deliver`."""
 
     STORED = "stored"
     DUP = "dup"  # received before
@@ -151,7 +151,7 @@ class Hop(_Fields, frozen=True):
 
 
 class Copy(_Fields, frozen=True, tag=10):
-    """A diff: by walk, in answer to `Fetch`, or a new version for a holder."""
+    """A diff: by walk, in answer to `Fetch`, or a new version for a peer with an older one."""
 
     body: Annotated[bytes, Meta(min_length=1, max_length=MAX_BODY)]  # signed bytes, msgpack
     sig: Signature  # Ed25519, by the agent
@@ -398,8 +398,8 @@ class SubjectAsk(_Fields, frozen=True, tag=70):
     """An officer's search for the peer's data about a person; the conditions are ORed."""
 
     number: Id16  # random, repeated by the answer
-    requester: Digest  # pseudonym of the officer, as in certificates
-    project: Annotated[bytes, Meta(max_length=16)]  # empty: all shared, and unassigned data
+    requester: Digest  # pseudonym of the officer, as in erasure certificates
+    project: Annotated[bytes, Meta(max_length=16)]  # empty: all common projects, and no project
     who: Texts  # speakers or authors of memories
     words: Texts  # names
     near: Annotated[
@@ -414,7 +414,7 @@ class SubjectAsk(_Fields, frozen=True, tag=70):
 
 
 class SelectionAsk(_Fields, frozen=True, tag=71):
-    """An officer asks the home of some memories to let this node erase them."""
+    """An officer asks the node that hosts some memories' agents to let this node erase them."""
 
     number: Id16  # random, repeated by the answer
     project: Annotated[bytes, Meta(max_length=16)]  # as in `SubjectAsk`

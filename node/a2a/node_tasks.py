@@ -203,7 +203,7 @@ class NodeTasks(RequestHandler):
                     artifact=answer_of(task.answer),
                     last_chunk=True,
                 )
-            if task.note != former.note:
+            if task.note != former.note:  # `note`: the progress, or the reason for a rejection
                 yield change_of(task)
 
     async def _follow_subscription(

@@ -179,7 +179,7 @@ def _answering(
     async def run(sender: Sender, given: Mapping[str, Any], context: str) -> ShownTask:
         call = sender.call(operation)
         parsed = parse(operation.input_type, given)
-        # A session key may name the agent: `agent:NAME:...`.
+        # The `session_key` field of a recall may name the agent: `agent:NAME:...`.
         named = parsed.agent_id or session_agent(getattr(parsed, "session_key", None))
         agent = call.agent(named)  # a read for an erased agent would only find nothing
         written = write(Exchange(sender.services, parsed, {}), await call.run(parsed))
@@ -203,7 +203,7 @@ def _found(answer: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _deleted(answer: Mapping[str, Any]) -> dict[str, Any]:
-    """The part of a forget answer to store: all of it, or only the ids of search candidates."""
+    """The part of a forget answer to store: all of it, or only the ids that its query found."""
     if "candidates" in answer:
         return {"memories": [each["id"] for each in answer["candidates"]]}
     return {"answer": answer}

@@ -129,8 +129,8 @@ SCRAPER: Final = Credential("scraper", "admin", frozenset({Permission.DIAGNOSTIC
 class RateLimiter:
     """Counts calls per actor and operation, from any thread.
 
-    `wall` is the wall clock. The class shares this module with `Authority` because a fast recall
-    uses both, and each further module on that hot path costs time.
+    `wall` is the wall clock. The class shares this module with `Authority` because an in-memory
+    recall uses both, and each further module on that hot path costs time.
     """
 
     def __init__(self, wall: Callable[[], datetime]) -> None:
@@ -152,14 +152,14 @@ class RateLimiter:
         key = (actor, operation)
         most = limit.bytes if isinstance(limit, VolumeLimit) else None
         with self._lock:
-            started, used, held = self._counts.get(key, (start, 0, 0))
+            started, used, used_bytes = self._counts.get(key, (start, 0, 0))
             if started != start:
-                used = held = 0
-            is_full = most is not None and held >= most
+                used = used_bytes = 0
+            is_full = most is not None and used_bytes >= most
             if not is_full and (used < limit.max or not calls):
                 if key not in self._counts and len(self._counts) >= MAX_COUNTERS:
                     self._counts.pop(next(iter(self._counts)))
-                self._counts[key] = (start, used + calls, held + size)
+                self._counts[key] = (start, used + calls, used_bytes + size)
                 return
         allowed = f"{most} bytes" if is_full else f"{limit.max} calls"
         window = format_duration(limit.window)

@@ -33,7 +33,7 @@ class TooManyRequests(MnemeshError):
 
 
 class TooManyConnections(MnemeshError):
-    """The token has half of all connections, or the node no further one for it."""
+    """The token has half of all connections, or the node is at its connection limit."""
 
     code = "too_many_connections"
     retryable = True

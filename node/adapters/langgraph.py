@@ -37,7 +37,7 @@ from langgraph.store.base import (
 from node.adapters.joined_calls import JoinedCalls
 from node.client import AsyncClient, BlockingClient, Client, ItemRecord, item_draft
 
-Place: TypeAlias = tuple[tuple[str, ...], str]
+Place: TypeAlias = tuple[tuple[str, ...], str]  # namespace and key
 Kinds: TypeAlias = frozenset[type[Op]]
 MINUTE: Final = 60.0  # seconds; LangGraph gives TTLs in minutes
 
@@ -46,7 +46,7 @@ class MnemeshStore(BaseStore):
     """A `BaseStore` for the items of an agent.
 
     Takes the arguments of `node.client.open_client`, and connects at the first call. `fields` are
-    the paths to index for search, as in `index` of `put`; None: all texts of the values. `ttl` is
+    the paths to index for search, as in `index` of `put`; None: all strings of the values. `ttl` is
     LangGraph's TTL configuration; expired items are never returned. Threads and event loops can
     share a store.
     """
@@ -83,7 +83,7 @@ class MnemeshStore(BaseStore):
         return blocking.run(lambda client: self._run(client, given))
 
     async def abatch(self, ops: Iterable[Op]) -> list[Result]:
-        """`batch` for asyncio. Concurrent calls of the same kind share requests."""
+        """`batch` for asyncio. Concurrent calls with the same operation types share requests."""
         given = [*ops]
         loop = asyncio.get_running_loop()
         if loop not in self._by_loop:

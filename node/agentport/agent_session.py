@@ -240,6 +240,7 @@ class AgentSession:
             elif isinstance(request, messages.Recall) and self._is_in_memory(agent, request):
                 hybrid.append(request)
             elif isinstance(request, messages.Remember) and request.facts is None:
+                # `facts`: entities, claims and links for the knowledge graph
                 group = await self._add_to_group(nursery, group, agent, request, len(body))
             else:
                 self._start_group(nursery, group)

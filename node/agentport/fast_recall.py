@@ -37,7 +37,7 @@ _HIT_HEADER: Final = struct.pack(">BH", 0xDC, len(values.Hit.__struct_fields__))
 _HIT: Final = _HIT_HEADER + _FLOAT
 """A hit is an array of more than 15 elements; the first is the score."""
 _SOURCE: Final = _encode(Source.VECTOR) + _encode("hot") + _FLOAT
-_NO_WORDS: Final = _encode(0.0)
+_NO_WORDS: Final = _encode(0.0)  # `Hit.words`, the full-text score
 _SCORES: Final = struct.Struct(f">{len(_HIT)}sd{len(_SOURCE)}sd{len(_NO_WORDS)}s")
 _TEMPLATE: Final = np.frombuffer(_SCORES.pack(_HIT, 0, _SOURCE, 0, _NO_WORDS), np.uint8)
 _SCORE: Final = slice(len(_HIT), len(_HIT) + 8)

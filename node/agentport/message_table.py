@@ -1,6 +1,7 @@
 """Maps each message of the agent port (binary protocol) to an operation and its conversions.
 
-Fields were validated when the message was decoded. `views` converts the results.
+Fields were validated when the message was decoded. `views` converts the results. An item is an
+entry of the key-value store.
 """
 
 from __future__ import annotations
@@ -107,7 +108,7 @@ def _cursor(text: str) -> SortKey:
 
 
 def memory_input(given: values.MemoryDraft) -> RememberInput:
-    """Convert a draft to the input of `remember`. Raises InvalidInput."""
+    """Convert a memory to be stored to the input of `remember`. Raises InvalidInput."""
     return RememberInput(
         content=given.content,
         project=given.project,
@@ -132,7 +133,7 @@ def memory_input(given: values.MemoryDraft) -> RememberInput:
 
 def _remember(services: Services, request: messages.Remember) -> RememberInput:
     given = memory_input(request.draft)
-    if request.facts is not None:
+    if request.facts is not None:  # entries for the knowledge graph
         try:
             given.facts = parse(FactsInput, parse_json(request.facts.encode()))
         except InvalidInput as error:
@@ -181,7 +182,7 @@ def _filters(given: values.RecallFilters | None) -> HitFilters:
     return HitFilters(
         agent=given.agent,
         project=given.project,
-        kind=given.kind,  # stored by an agent, or a level of summary
+        kind=given.kind,  # such as an original memory or a summary
         type=given.type,
         tags=given.tags,
         who=given.who,

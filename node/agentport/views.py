@@ -71,7 +71,8 @@ def memory(services: Services, row: Memory) -> values.MemoryRecord:
 
 def hit(services: Services, found: RecallHit) -> values.Hit:
     """One hit of a recall. Enumerations need no conversion: the codec encodes their text."""
-    # `tier` is where it was found: in RAM or in PostgreSQL.
+    # `source` is the search that found it, `tier` where: in RAM, in PostgreSQL or at a peer.
+    # `words` is its full-text score.
     scores = found.score, found.source, found.tier, found.cosine, found.words
     return values.Hit(*scores, *fields_of_hit(services, found.memory))
 
@@ -109,7 +110,8 @@ def fields_of_hit(services: Services, resident: Resident) -> tuple[Any, ...]:
 def answer(services: Services, request: messages.Recall, result: RecallResult) -> messages.Answer:
     """The hits of a recall, with claims (knowledge graph facts) and neighbours (`around`)."""
     hits = tuple([hit(services, each) for each in result.hits])
-    found = request.id, hits, result.degraded, result.weak  # weak: all matches score too low
+    # `degraded` lists the searches that failed or timed out; `weak`: all matches score too low.
+    found = request.id, hits, result.degraded, result.weak
     mesh = None if request.reach in (None, "local") else mesh_report(result)
     claims = tuple(each.claim for each in result.hits)
     rules = tuple(values.Constraint(each.entity, each.content or "") for each in result.constraints)
@@ -168,7 +170,7 @@ def remembered(
             for each in result.operations
         )
         result = result.stored
-    assert isinstance(result, RememberResult)  # a draft has a content
+    assert isinstance(result, RememberResult)  # the input is one memory, not a conversation
     # `merged` names the fields that the call changed in a stored duplicate.
     return messages.Remembered(
         request.id, memory(services, result.memory), result.deduped, result.merged, operations
@@ -191,7 +193,7 @@ def conversation(
 def outcomes(
     services: Services, request: messages.RememberBatch, results: Sequence[Outcome]
 ) -> messages.BatchRemembered:
-    """One outcome for each draft of a batch."""
+    """One outcome for each memory to store (draft) in a batch."""
     return messages.BatchRemembered(
         request.id,
         tuple(
@@ -209,7 +211,7 @@ def found(
     row: Memory | int,
 ) -> messages.Found:
     """The reply with one memory."""
-    assert isinstance(row, Memory)  # messages have no `filters`
+    assert isinstance(row, Memory)  # requests of this port have no `filters`
     return messages.Found(request.id, memory(services, row))
 
 
@@ -229,13 +231,13 @@ def listed(services: Services, request: messages.List, page: MemoryPage) -> mess
 
 def deleted(services: Services, request: messages.Delete, result: Deletion) -> messages.Deleted:
     """Ids soft-deleted by this request, and those deleted before."""
-    assert isinstance(result, DeletionResult)  # messages have only ids
+    assert isinstance(result, DeletionResult)  # requests of this port select only by id
     return messages.Deleted(request.id, result.done, result.already)
 
 
 def forgotten(services: Services, request: messages.Forget, result: Deletion) -> messages.Forgotten:
     """Ids forgotten (deleted for good) by this request, and those forgotten before."""
-    assert isinstance(result, DeletionResult)  # messages have only ids
+    assert isinstance(result, DeletionResult)  # requests of this port select only by id
     return messages.Forgotten(request.id, result.done, result.already)
 
 

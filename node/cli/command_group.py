@@ -1,7 +1,7 @@
 """Exit codes of the program, and the options that most commands share.
 
-Exit codes: 0 done, 1 error, 2 node not reachable. The commands about erasures need 2 for "pending";
-they use 4 for wrong arguments and 7 for a node that cannot be reached.
+Exit codes: 0 done, 1 error, 2 node not reachable. The commands about erasures need 2 for "pending"
+(not complete yet); they use 4 for wrong arguments and 7 for a node that cannot be reached.
 """
 
 from __future__ import annotations

@@ -127,7 +127,7 @@ def _erase(
     click.get_current_context().exit(code)
 
 
-def _remove(node: Node, command: str, key: str, given: dict[str, Any]) -> None:
+def _remove(node: Node, command: str, past_tense: str, given: dict[str, Any]) -> None:
     ids, like = given.pop("ids"), given.pop("like")
     dry_run, yes, as_json = given.pop("dry_run"), given.pop("yes"), given.pop("as_json")
     body = {"agent_id": given.pop("agent"), "reason": given.pop("reason")}
@@ -145,7 +145,7 @@ def _remove(node: Node, command: str, key: str, given: dict[str, Any]) -> None:
     else:
         body |= {"query": like} if like is not None else {"ids": list(ids)}
     answer = node.post(f"/api/memory/{command}", body, timeout=LONG_TIMEOUT_S)
-    print_json(answer) if as_json else _print_answer(answer, command, key)
+    print_json(answer) if as_json else _print_answer(answer, command, past_tense)
 
 
 def _confirm(node: Node, command: str, body: dict[str, Any], yes: bool) -> None:
@@ -158,18 +158,18 @@ def _confirm(node: Node, command: str, body: dict[str, Any], yes: bool) -> None:
         raise Failure("nothing was done")
 
 
-def _print_answer(answer: dict[str, Any], command: str, key: str) -> None:
+def _print_answer(answer: dict[str, Any], command: str, past_tense: str) -> None:
     if "candidates" in answer:
         table(MEMORY_HEADS, memory_rows(answer["candidates"]))
     elif answer.get("dry_run"):
         click.echo(safe(f"would {command} {answer['count']}"))
     elif "count" in answer:
-        click.echo(safe(f"{key}  {answer['count']}"))
+        click.echo(safe(f"{past_tense}  {answer['count']}"))
     else:
         held = answer.get("held", ())
-        for memory_id in answer[key]:
+        for memory_id in answer[past_tense]:
             note = "  (a legal hold keeps its text)" if memory_id in held else ""
-            click.echo(f"{key}  {memory_id}{note}")
+            click.echo(f"{past_tense}  {memory_id}{note}")
         for memory_id in answer["already"]:
             click.echo(f"was gone already  {memory_id}")
 

@@ -162,6 +162,7 @@ def stated_tiers(envelope: dict[str, Any]) -> dict[str, Any]:
 
 def _counts(tiers: dict[str, Any], removed_now: int) -> list[tuple[str, object]]:
     # Of the records `found`, `n` were deleted and `retained` are under a legal hold.
+    # `removed_now` counts the records that this request deleted.
     gone, held = (sum(one[key] for one in tiers.values()) for key in ("n", "retained"))
     again = [("removed again", removed_now)] if removed_now else []
     return [("unreachable now", f"{gone} records"), ("under a legal hold", held), *again]

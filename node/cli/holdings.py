@@ -27,6 +27,7 @@ WORDS: Final = {
     "expired": "past their end, deleted by the next retention run",
     "superseded": "replaced by newer ones",
 }
+"""Labels for memories, by visibility or state; a memory's "end" is its expiry time."""
 ENTRIES: Final = {
     "agent": "the mean of its vectors: its interests as numbers",
     "l1": "summaries of similar memories",
@@ -80,7 +81,7 @@ def _held(report: dict[str, Any], *, by_agent: bool = False) -> Iterator[str]:
     yield from _list("Who may read them on this node", readers)
     copies = [_copies(each) for each in report["copies"]]
     yield from _list("Copies at other nodes, as far as this node knows", copies)
-    holds = [
+    holds = [  # `ground` is the legal basis
         f"{each['hold']} on the {each['covers']}, by {each['placed_by']} since "
         f"{_day(each['placed_at'])}: {each['ground']}"
         for each in report["holds"]

@@ -27,7 +27,7 @@ class NodeLink:
         self, path: str | None, url: str | None, token: str | None, agent: str | None
     ) -> None:
         self._selected = path, url, token
-        self._place = "/mcp" if agent is None else f"/mcp?agent={quote(agent, safe='')}"
+        self._endpoint = "/mcp" if agent is None else f"/mcp?agent={quote(agent, safe='')}"
         self._node: Node | None = None
 
     def ask(self, request: dict[str, Any]) -> dict[str, Any]:
@@ -64,7 +64,7 @@ class NodeLink:
         return self._send(self._node, request)
 
     def _send(self, node: Node, request: dict[str, Any]) -> httpx.Response:
-        return node.request("POST", self._place, json=request, headers=HEADERS)
+        return node.request("POST", self._endpoint, json=request, headers=HEADERS)
 
 
 @click.command("mcp")
@@ -106,14 +106,14 @@ def mcp(
 
         stdio_server.serve(NodeLink(path, url, token, agent).ask, read_only=read_only)
         return
-    place, write = HOSTS[host]
+    destination, render = HOSTS[host]
     options = ["--agent", agent] if agent else []
     options += ["--read-only"] if read_only else []
     environment = {"MNEMESH_WORKSPACE": str(find_workspace(path).root)}
     environment |= {"MNEMESH_URL": url} if url else {}
     environment |= {"MNEMESH_TOKEN": token} if token else {}
-    click.echo(write([*program(), "mcp", *options], environment))
-    click.echo(f"for {host}: {place}", err=True)
+    click.echo(render([*program(), "mcp", *options], environment))
+    click.echo(f"for {host}: {destination}", err=True)
 
 
 def program() -> list[str]:

@@ -47,6 +47,7 @@ class Node:
     """HTTP client for one node. A response of 400 or above is raised as Failure.
 
     `certificate` pins the node's certificate (PEM); without it, normal HTTPS verification applies.
+    `unreachable` is the exit code for a node that does not answer.
     """
 
     def __init__(
@@ -240,7 +241,7 @@ def open_node(
 
     Waits up to `timeout_s` seconds for a starting node to publish its address in the workspace. The
     default port is used only if no option or environment variable names a workspace. Without a
-    token the local credential is sent, but only to the published address.
+    token the workspace's credential file is used, but only for the published address.
     """
     context = click.get_current_context(silent=True)
     unreachable = ERASURE_UNREACHABLE if is_erasure_command(context) else UNREACHABLE

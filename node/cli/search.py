@@ -55,7 +55,7 @@ ADVICE: Final = {
 )
 @click.option("--explain", is_flag=True, help="Show the parts of each score, and the stages.")
 @click.option("--full", is_flag=True, help="Show long texts completely instead of an excerpt.")
-# l1, l2: the level of a cluster of similar memories; beacon: an l2 that was unchanged for a day
+# l1 summarises similar memories, l2 similar l1 clusters; beacon: an l2 that was stable for a day
 @click.option(
     "--kind",
     "kinds",

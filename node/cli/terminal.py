@@ -157,7 +157,7 @@ def created(memory: Mapping[str, Any]) -> str:
 
 
 def writer(memory: Mapping[str, Any]) -> str:
-    """The label of a memory's agent; for another node's agent, its name and id prefix."""
+    """The name of a memory's agent; for another node's agent, its name and id prefix."""
     name, label = memory["agent"], str(memory["agent_id"])
     return label if name in (None, label) else f"{name} ({label[:8]})"
 

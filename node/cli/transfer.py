@@ -203,8 +203,8 @@ def _find_node(path: str | None, url: str | None, token: str | None) -> Node | N
     return node
 
 
-def _would_import(summary: Summary, is_asked: bool) -> str:
-    if not is_asked:
+def _would_import(summary: Summary, has_node: bool) -> str:
+    if not has_node:
         text = f"would import {summary.read - summary.failed}, {summary.failed} with errors"
         return f"{text}; no node was asked what it has"
     updated = f"update {summary.updated}, " if summary.updated else ""

@@ -182,8 +182,8 @@ class BlockingClient:
     ) -> Deliveries:
         """See `Client.watch`. Returns an iterator; close it to unsubscribe.
 
-        A delivery is another agent's memory that matches the interests of this one. `credit` is
-        the number of deliveries that the node may send ahead.
+        A delivery is another agent's memory that is similar to the interest vectors of this one.
+        `credit` is the number of deliveries that the node may send ahead.
 
         The iteration stops after `idle_s` seconds without a delivery; iterating again continues it.
         None: it never stops.

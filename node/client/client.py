@@ -176,7 +176,7 @@ class Client(ItemCalls):
         return Remembered(reply.memory, reply.deduped, reply.merged, reply.operations)
 
     async def remember_batch(self, drafts: Iterable[MemoryDraft | str]) -> Sequence[Outcome]:
-        """Store up to 500 memories in one commit; an invalid one has a fault in its outcome."""
+        """Store up to 500 memories in one commit; an invalid one has `fault` set in its outcome."""
         if isinstance(drafts, str):
             raise InvalidArgument("drafts: expected a list, not a text")
         given = tuple(MemoryDraft(each) if isinstance(each, str) else each for each in drafts)
@@ -242,8 +242,8 @@ class Client(ItemCalls):
         `limit`: 1 to 50 hits. `fast`: search only the in-memory vector index. `superseded`:
         include memories that newer ones replace. `filters`: from `node.client.filters`.
         `deadline_ms`: 1 to 60000; returns the hits found by then, and `Answer.degraded` names the
-        missing searches. `reach`: `local`; `mesh` asks members of the project, too; `auto` does so
-        when the local hits are weak; None uses the node's setting. `Answer.mesh` names them.
+        missing searches. `reach`: `local`; `mesh` also asks the project's other nodes, which
+        `Answer.mesh` names; `auto` does so when local hits score low; None uses the node's setting.
         `around`: 0 to 3 positions before and after each hit in its sequence, for `Answer.around`.
         """
         raw = vector_bytes(vector)
@@ -370,7 +370,9 @@ class Client(ItemCalls):
     async def watch(
         self, after: int | None = None, *, credit: int = 64
     ) -> AsyncIterator[Subscription]:
-        """Subscribe to memories of other agents that match this agent's interests.
+        """Subscribe to memories of other agents that are similar to this agent's newest memories.
+
+        While the agent has only a few memories, its description is compared instead.
 
         `after`: the `seq` of the last delivery that you processed; save it to resume after a
         restart without gaps and repeats. 0: all that the node keeps, None: only new ones.

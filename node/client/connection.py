@@ -56,7 +56,10 @@ _BROKEN: Final = (
 
 
 class SubscriptionState:
-    """A subscription's queued deliveries, position and flow-control credit; survives reconnects."""
+    """A subscription's queued deliveries, position and flow-control credit; survives reconnects.
+
+    A delivery is another agent's memory that matches the interests of this agent.
+    """
 
     def __init__(self, number: int, after: int | None, credit: int) -> None:
         self.number = number
@@ -145,7 +148,7 @@ class Connection:
         self._tasks: anyio.abc.TaskGroup | None = None
 
     async def run(self) -> None:
-        """Service: connect while requests or subscriptions exist. Cancelling it fails all calls."""
+        """Stay connected while requests or subscriptions exist. Cancelling it fails all calls."""
         try:
             while True:
                 while not (self._pending or self._subscriptions):

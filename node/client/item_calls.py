@@ -65,7 +65,7 @@ class ItemCalls:
         """Store a JSON object under a key, replacing any existing item.
 
         `index`: the fields that searches and recalls look at, such as `title` or `parts[*].text`;
-        None: all texts, []: none. `ttl_s`: seconds after the last write or read until it expires.
+        None: all strings, []: none. `ttl_s`: seconds after the last write or read until it expires.
         `visibility`: `global` lets other agents recall it as a memory, also on other nodes.
         """
         await self.put_items(
@@ -95,7 +95,7 @@ class ItemCalls:
     ) -> Sequence[ItemRecord]:
         """`get_item` for several, in the order of their keys; missing ones are left out."""
         found: list[ItemRecord] = []
-        wanted = _places(keys)
+        wanted = _unique_keys(keys)
         while wanted:
             part = tuple(wanted[: messages.MAX_BATCH])
             reply = await self._connection.request(
@@ -115,7 +115,7 @@ class ItemCalls:
 
         They are deleted as memories are, see `delete`.
         """
-        wanted, count = _places(keys), 0
+        wanted, count = _unique_keys(keys), 0
         for first in range(0, len(wanted), messages.MAX_BATCH):
             part = tuple(wanted[first : first + messages.MAX_BATCH])
             reply = await self._connection.request(
@@ -195,7 +195,7 @@ class ItemCalls:
         return found
 
 
-def _places(keys: Iterable[tuple[Labels, str]]) -> list[ItemKey]:
+def _unique_keys(keys: Iterable[tuple[Labels, str]]) -> list[ItemKey]:
     return list(dict.fromkeys(ItemKey(as_tuple(namespace), key) for namespace, key in keys))
 
 

@@ -16,7 +16,7 @@ def filters(
     since: datetime | None = None,
     until: datetime | None = None,
     importance_min: float | None = None,
-    pinned: bool | None = None,
+    pinned: bool | None = None,  # a flag set when a memory is stored or modified
     visibility: str | None = None,
     scope: str | None = None,  # a free-form label of memories
     source_type: str | None = None,
@@ -31,7 +31,8 @@ def filters(
     object such as `{"status": "open", "year": {"$gte": 2024}}`. Raises InvalidArgument for an
     unknown filter and a time without a time zone.
     """
-    # kind: stored memory or level of summary; type: a label such as "fact"; who: the speaker
+    # kind: `cell` (a memory as stored), or `l1`, `l2`, `beacon` (summaries of clusters of memories)
+    # type: a label such as "fact"; who: the speaker
     known = ("agent", "project", "kind", "type", "tags", "who")
     for name in lists:
         if name not in known:

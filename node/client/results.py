@@ -77,7 +77,7 @@ class FoundMany(msgspec.Struct, frozen=True):
 
 
 class Delivery(msgspec.Struct, frozen=True):
-    """A memory of another agent that matches the interests of this one."""
+    """A memory of another agent whose vector is similar to this agent's topics."""
 
     seq: int  # increases; `watch(after=seq)` resumes here
     memory: MemoryRecord

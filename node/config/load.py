@@ -164,6 +164,7 @@ class Config(Section):
 
 
 def _refused(text: str) -> PydanticCustomError:
+    """A validation error that is reported as it is, with no key prepended."""
     return keyed(InvalidInput(text))
 
 
@@ -192,11 +193,11 @@ def load_config(folder: Path, environ: Mapping[str, str]) -> LoadedConfig:
         if source is None or error.source != source.name:
             raise
         raise ConfigError(
-            source.name, tuple(_placed(source, each) for each in error.problems)
+            source.name, tuple(_with_line(source, each) for each in error.problems)
         ) from error
 
 
-def _placed(source: Path, problem: str) -> str:
+def _with_line(source: Path, problem: str) -> str:
     """Append the line number of its key to a problem message."""
     line = line_of(source, problem.partition(":")[0])
     return problem if line is None else f"{problem} (line {line})"
@@ -258,7 +259,7 @@ _WORDING = {
 
 
 def _problem(error: ErrorDetails) -> str:
-    if error["type"] == "keyed":
+    if error["type"] == "keyed":  # a complete message, which needs no key prepended
         return error["msg"]
     text = _WORDING.get(error["type"], error["msg"].removeprefix("Value error, "))
     return f"{_path(error['loc'])}: {text[:1].lower()}{text[1:]}"

@@ -31,13 +31,13 @@ HOT_KEYS: Final = frozenset(
         "erasure.content_suppression",
         "erasure.due",
         "erasure.graph",
-        "erasure.k_min",  # a summary of fewer memories is dropped
+        "erasure.k_min",  # fewest memories in a summary of similar ones
         "erasure.keep_names",
         "erasure.max_offline",
         "erasure.officer_nodes",  # nodes that may search and erase a person's data here
         "eviction",
         "gossip.ack",
-        "gossip.eps",  # share of copies sent to random peers
+        "gossip.eps",  # share of a diff's forwarding budget for exploring other peers
         "gossip.fanout",
         "gossip.fanout_cap",
         "gossip.hop_max",
@@ -49,13 +49,13 @@ HOT_KEYS: Final = frozenset(
         "gossip.relay_cache_mib",
         "gossip.relay_cache_s",
         "gossip.repair",
-        "gossip.skip",  # peers listed in a copy because they have it
-        "gossip.tau",  # lowest cosine of a wanted memory
+        "gossip.skip",  # most peers that a diff's header lists as having it already
+        "gossip.tau",  # lowest cosine between a memory and a peer's interests to count as wanted
         "gossip.tau_floor",
         "gossip.ttl_s",
         "knowledge",
         "log.level",
-        "pipeline",
+        "pipeline",  # compares new memories with earlier ones
         "quotas",
         "retention",
         "search",

@@ -2,7 +2,7 @@
 
 Unknown keys, wrong types and values out of range are errors that name the key. Durations are in
 milliseconds, sizes in bytes. `settings()` converts a section to the settings class of its layer;
-the section `gossip` is GossipSettings itself.
+the section `gossip` is GossipSettings itself. The workspace is the node's folder.
 
 A deleted memory can be recovered; a forgotten one is gone for good, at peers too. An erasure also
 issues a certificate.
@@ -138,7 +138,7 @@ class ErasureSection(Section):
 
     batch_rows: int = 500  # rows per transaction
     graph: Literal["rebuild", "overwrite"] = "overwrite"  # how vectors leave the hot graph
-    k_min: int = 5  # minimum memories in a cluster summary
+    k_min: int = 5  # minimum size of a cluster of similar memories that gets a summary
     backup_window: Duration | None = None  # how long your backups are kept; None: not stated
     max_offline: Duration = 30 * DAY_MS  # a peer that is silent for longer is reported absent
     due: Duration = 30 * DAY_MS  # deadline of an erasure, counted from its request
@@ -177,7 +177,7 @@ class ErasureSection(Section):
 
 
 class RateLimit(Section):
-    """A limit for each actor, in fixed windows."""
+    """A limit for each caller, in fixed windows."""
 
     window: PositiveDuration = MINUTE_MS
     max: Annotated[int, Field(ge=1, le=1_000_000_000)]  # calls per window
@@ -201,8 +201,9 @@ class RateLimits(Section):
     forget: RateLimit = RateLimit(max=30)  # one memory forgotten
     modify: RateLimit = RateLimit(max=60)  # a memory changed or recovered
     batchForget: RateLimit = RateLimit(max=5)  # several memories forgotten or deleted
-    forceDelete: RateLimit = RateLimit(max=3)  # self-erasure, physical erasure, agent purged
-    erase: RateLimit = RateLimit(max=120)  # erasures by an officer, and the register of requests
+    # an agent erases itself or is purged, or the database files are rewritten after an erasure
+    forceDelete: RateLimit = RateLimit(max=3)
+    erase: RateLimit = RateLimit(max=120)  # erasures by an officer, and data subject requests
     admin: RateLimit = RateLimit(max=10)  # agents, projects, tokens, reload, audits
 
     @model_validator(mode="before")
@@ -224,8 +225,8 @@ class RateLimits(Section):
 class AuthSection(Section):
     """Authentication of requests.
 
-    `local` and `hybrid` admit the user of the node by the local credential, and others by a token;
-    `local` binds only loopback addresses. `team` needs a token for every HTTP request.
+    `local` and `hybrid` admit the node's OS user by a secret that only it can read, and others by a
+    token; `local` binds only loopback addresses. `team` needs a token for every HTTP request.
     """
 
     mode: Literal["local", "team", "hybrid"] = "local"
@@ -238,7 +239,7 @@ class RosterEntry(Section):
     """An agent of this node. A malformed read policy becomes `isolated`, with a warning."""
 
     name: LocalName
-    description: Text = ""  # its interests, for gossip
+    description: Text = ""  # while it has few memories, it receives those similar to this text
     # reads only its own memories (`isolated`), or also those that all others or its group share
     read_policy: ReadPolicy = ReadPolicy.ISOLATED
     policy_group: Name | None = None  # required for the policy `group`
@@ -285,7 +286,7 @@ class AgentsSection(Section):
 class ContentSection(Section):
     """Contents of memories; neither key changes their hashes."""
 
-    collapse_storage_whitespace: bool = True  # for words and vectors; texts come back as given
+    collapse_storage_whitespace: bool = True  # for indexing only; texts come back as given
     max_bytes: Annotated[Size, Field(ge=1, le=MAX_BYTES)] = MAX_BYTES  # larger ones are refused
 
 
@@ -339,7 +340,7 @@ class SearchSection(Section):
     """Ranking of a recall."""
 
     alpha: Annotated[float, Field(ge=0, le=1)] | None = (
-        None  # weight of the cosine; words: 1 - alpha
+        None  # weight of the cosine; keyword score: 1 - alpha
     )
     top_k: Annotated[int, Field(ge=1, le=1000)] = 20  # minimum hits requested per search
     min_score: Annotated[float, Field(ge=0, le=1)] = 0.1  # hits below it are dropped
@@ -399,7 +400,8 @@ class RetentionSection(Section):
     """The retention worker: its schedule, and how long rows are kept."""
 
     interval: Annotated[int, _interval(HOUR_MS)] = HOUR_MS  # between runs
-    lifecycle_interval: Annotated[int, _interval(6 * HOUR_MS)] = 6 * HOUR_MS  # of slower steps
+    # between the less frequent steps, which purge expired and deleted memories, history and jobs
+    lifecycle_interval: Annotated[int, _interval(6 * HOUR_MS)] = 6 * HOUR_MS
     soft_deleted_ttl: Annotated[int, _ttl(30 * DAY_MS)] = 30 * DAY_MS  # deleted memories
     history_ttl: Annotated[int, _ttl(180 * DAY_MS)] = 180 * DAY_MS  # events of memories
     completed_job_ttl: Annotated[int, _ttl(14 * DAY_MS)] = 14 * DAY_MS

@@ -106,7 +106,7 @@ class AuditReport:
 class _Findings:
     by_kind: dict[str, set[MemoryId]] = field(default_factory=lambda: defaultdict(set))
     rows: int = 0
-    """Live rows with a vector."""
+    """Live rows (neither deleted nor erased) with a vector."""
     cold: int = 0
     orphaned_labels: int = 0
     evicted: int = 0
@@ -175,6 +175,7 @@ async def _compare_all(context: MemoryContext) -> _Findings:
     found.orphaned_labels = await _orphaned_labels(context, drop=False)
     await _check_tables(context, found)
     after = residency.graph.stats()
+    # `degraded`: the index is not filled yet
     same = after.changes_total == before.changes_total and not residency.degraded
     found.wrong_flag = same and (found.cold > 0) != residency.has_cold
     return found

@@ -115,13 +115,13 @@ def check_disk(workspace: Workspace) -> CheckResult:
 def check_snapshot(workspace: Workspace) -> CheckResult:
     """Check that the snapshot of the vector index is intact."""
     try:
-        residents = check_file(workspace.hot / NAME)  # the number of memories in it
+        memory_count = check_file(workspace.hot / NAME)
     except SnapshotRefused as error:
         todo = "nothing: the next start reads the database instead, which takes longer"
         return CheckResult("snapshot", "warning", f"{workspace.hot / NAME}: {error}", todo)
-    if residents is None:
+    if memory_count is None:
         return CheckResult("snapshot", "ok", "there is none yet")
-    return CheckResult("snapshot", "ok", f"{residents:,} memories, the file is whole")
+    return CheckResult("snapshot", "ok", f"{memory_count:,} memories, the file is whole")
 
 
 async def check_model(workspace: Workspace, config: Config) -> tuple[str | None, CheckResult]:

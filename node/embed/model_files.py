@@ -1,4 +1,4 @@
-"""Fetches sentence models from the Hugging Face Hub into folders that `load_onnx` reads."""
+"""Fetches embedding models from the Hugging Face Hub into folders that `load_onnx` reads."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ EXPORTS: Final = ("onnx/model_quantized.onnx", "onnx/model.onnx", MODEL)
 def fetch_model(name: str, folder: Path, hub: str | None = None) -> None:
     """Save the model `OWNER/NAME` in `folder`; blocks.
 
-    An interrupted download continues with the next call. `hub` is the address of another hub.
+    An interrupted download continues with the next call. `hub` is the URL of a Hub mirror.
     Raises InvalidInput for a name without a model in the ONNX format, and Unavailable when the hub
     does not answer.
     """

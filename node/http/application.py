@@ -97,7 +97,7 @@ CORS_HEADERS: Final = (
 CORS_EXPOSED: Final = "ETag, Location, Retry-After, X-Request-Id"
 """Headers that an allowed page may read."""
 OWN_PAGE: Final = ("same-origin", "none")
-"""Sec-Fetch-Site values of requests from this node's own page, and of user-initiated ones."""
+"""Sec-Fetch-Site values of requests from this node's web UI, and of user-initiated ones."""
 
 log = logging.getLogger(__name__)
 log.setLevel(logging.ERROR)  # a line for each broken request would fill the log
@@ -294,7 +294,7 @@ class Application:
         self._port = port
         self._static: dict[tuple[str, str], tuple[Route[Any, Any], Endpoint]] = {}
         """Routes without parameters by method and path, which need no router."""
-        fast = FastRecalls(services).answer
+        fast = FastRecalls(services).answer  # recalls by vector, from the in-memory index only
         self._in_flight = InFlightRequests(most_connections)
         routes: list[routing.BaseRoute] = []
         for route in ALL_ROUTES:

@@ -277,7 +277,7 @@ def _credential(route: Route[Any, Any], authority: Authority, request: Request) 
 
 
 def _input(route: Route[Any, Any], request: Request, raw: bytes) -> Any:
-    noun = "field" if route.has_body else "filter"
+    noun = "field" if route.has_body else "filter"  # in errors; a filter is a query parameter
     data: dict[str, Any]
     if not route.has_body:
         data = dict(parse_query(request.query_params.multi_items()))

@@ -1,7 +1,8 @@
 """Routes for erasures and their signed documents, with their response encoders.
 
 The certificate states what this node erased, a receipt what a peer erased, and the closure the
-final status of all peers. They are sent as DSSE (Dead Simple Signing Envelope).
+final status of all peers. They are sent as DSSE (Dead Simple Signing Envelope). The ledger is the
+node's append-only audit log.
 """
 
 from __future__ import annotations

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 def memory_copies_view(exchange: Exchange[CopiesInput], found: MemoryCopies) -> dict[str, Any]:
-    """Peers that hold a copy, and deliveries; a delivery has either `agent_id` or `node_id`."""
+    """Peers that hold a copy, and deliveries: records of sending one to an agent or a node."""
     label = exchange.services.agents.label
     return {
         "holders": [{"node_id": each.peer_id.hex(), "state": each.state} for each in found.holders],
@@ -54,7 +54,7 @@ def holdings_view(exchange: Exchange[AgentName], held: AgentHoldings) -> dict[st
         "at": iso_time(held.at),
         "since": iso_time(since),
         **held_view(services, found.memories, held.readers, services.agents.label),
-        "records": dict(found.records),
+        "records": dict(found.records),  # rows with the agent's id, counted by table
         "erasures": [
             {
                 "erasure_id": each.erasure_id,
@@ -105,7 +105,7 @@ def held_view(
         "holds": [
             {
                 "hold": each.hold_id,
-                "covers": each.covers,
+                "covers": each.covers,  # agent, project or memory
                 "ground": each.ground,  # the legal basis
                 "placed_by": each.placed_by,
                 "placed_at": iso_time(each.placed_at),

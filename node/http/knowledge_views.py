@@ -203,7 +203,7 @@ def values_view(exchange: Exchange[ClaimListInput], found: ClaimPage) -> dict[st
 
 
 def version_view(exchange: Exchange[Any], found: ClaimPage) -> dict[str, Any]:
-    """One value of a claim, the newest if a merge united several. Raises NotFound."""
+    """A value of a claim, the newest if an entity or aspect merge left several. Raises NotFound."""
     if not found.claims:
         raise NotFound("Claim version not found")
     claim = found.claims[0]
@@ -376,7 +376,7 @@ def expansion_fields(found: Expansion) -> dict[str, Any]:
 
 
 def hygiene_view(exchange: Exchange[HygieneInput], found: HygieneReport) -> dict[str, Any]:
-    """Suspicious entities with the reason, and duplicate names."""
+    """Entities that are empty or have invalid names, with the reason, and duplicate names."""
     return {
         "suspiciousEntities": [
             entity_view(each.entity) | {"reason": reason} for each, reason in found.suspicious

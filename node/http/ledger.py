@@ -45,7 +45,7 @@ def report_view(exchange: Exchange[Nothing], found: LedgerReport) -> dict[str, A
         "log_id": found.log_id,
         "size": found.size,
         "root": found.root.hex(),
-        "fault": found.fault,
+        "fault": found.fault,  # why the integrity check failed, or None
         "witnesses": [
             {"node_id": node_id.hex(), "size": size} for node_id, size in found.witnesses.items()
         ],
@@ -56,7 +56,7 @@ def report_view(exchange: Exchange[Nothing], found: LedgerReport) -> dict[str, A
                 "seen_at": iso_time(one.seen_at),
                 "settled_at": iso_time(one.settled_at),
                 "head": json.loads(one.head),
-                "rival": json.loads(one.rival),
+                "rival": json.loads(one.rival),  # a signed head inconsistent with `head`
             }
             for one in found.forks
         ],

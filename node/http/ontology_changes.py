@@ -1,4 +1,4 @@
-"""Routes for one knowledge graph operation each; the request fields become its payload."""
+"""Routes for one knowledge graph (ontology) operation each; request fields become its payload."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ class AssertionInput(EntityInput):
         ]
     }
 
-    predicate: PredicateName
+    predicate: PredicateName  # the speaker's attitude, such as `believes` or `denies`
     content: Annotated[str, Field(min_length=1)]
     speaker: Name | None = None
     asserted_at: Name | None = None

@@ -39,7 +39,7 @@ def state_view(exchange: Exchange[Any], state: PipelineState) -> dict[str, Any]:
 
 
 def decision_view(exchange: Exchange[Any], decided: DecisionWithMemories) -> dict[str, Any]:
-    """A decision with both memories."""
+    """The pipeline's decision on whether a memory supersedes an earlier one, with both."""
     note = decided.row.payload
     return {
         "id": id_text(decided.memory.id),

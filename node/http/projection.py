@@ -1,4 +1,4 @@
-"""The route for maps: memory vectors projected to 2 or 3 dimensions."""
+"""The route for maps: scatter plots of memory vectors projected to 2 or 3 dimensions."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ def map_reply(exchange: Exchange[MapInput], page: MapPage | None) -> Reply:
     if page is None:
         body = {"status": "computing", "dimensions": given.dimensions}
         return Reply(body, status=202, headers={"Retry-After": "1"})
-    made = page.made
-    coordinates = made.coordinates[list(page.numbers)].astype(float).round(3).tolist()
+    projection = page.made
+    coordinates = projection.coordinates[list(page.numbers)].astype(float).round(3).tolist()
     nodes: list[dict[str, Any]] = []
     shown: dict[int, int] = {}
-    for number, place in zip(page.numbers, coordinates, strict=True):
-        label = page.labels.get(made.ids[number])
+    for index, place in zip(page.numbers, coordinates, strict=True):
+        label = page.labels.get(projection.ids[index])
         if label is None:  # deleted or expired since the map was computed
             continue
-        shown[number] = len(nodes)
+        shown[index] = len(nodes)
         nodes.append(
             {
                 "id": id_text(label.id),
@@ -48,8 +48,8 @@ def map_reply(exchange: Exchange[MapInput], page: MapPage | None) -> Reply:
         {
             "status": "ready",
             "dimensions": given.dimensions,
-            "method": made.method,
-            "cachedAt": iso_time(made.read_at),
+            "method": projection.method,
+            "cachedAt": iso_time(projection.read_at),
             "count": len(nodes),
             "total": page.total,
             "limit": given.limit,
@@ -58,7 +58,7 @@ def map_reply(exchange: Exchange[MapInput], page: MapPage | None) -> Reply:
             "nodes": nodes,
             "edges": [
                 [shown[one], shown[other]]
-                for one, other in made.edges.tolist()
+                for one, other in projection.edges.tolist()
                 if one in shown and other in shown
             ],
         }

@@ -20,7 +20,7 @@ from storage.rows.knowledge.proposals import Proposal
 
 
 def extracted_view(exchange: Exchange[ExtractInput], found: Extracted) -> dict[str, Any]:
-    """Extracted facts as operations, each with its supporting quote."""
+    """Extracted facts as changes to the graph, each with its supporting quote."""
     return {
         "items": [
             {

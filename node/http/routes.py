@@ -198,7 +198,7 @@ def whoami_view(exchange: Exchange[Nothing], caller: Caller) -> dict[str, Any]:
         "trustedLocal": claims is None and credential.is_admin,
         "effectiveAccess": access,
         "claims": claims.as_dict() if claims else None,
-        "mode": caller.mode,
+        "mode": caller.mode,  # the setting `auth.mode`
         "node_id": exchange.services.local.node_id.hex() if credential.permissions else None,
     }
 
@@ -243,7 +243,7 @@ def members_view(exchange: Exchange[Nothing], mesh: MeshMembers) -> dict[str, An
             "address": member.address,
             "status": member.status,
             "projects": list(member.projects),
-            "linked": member.linked,
+            "linked": member.linked,  # whether a connection to it is open
             "connection": member.connection,
             "last_contact": iso_time(member.last_contact),
             "score": member.score,  # reputation; a low one disconnects the peer
@@ -272,7 +272,7 @@ def issued_view(exchange: Exchange[Any], issued: tuple[Claims, str]) -> dict[str
 def retention_view(
     exchange: Exchange[Nothing], found: Sequence[tuple[dict[str, str], StepState | None]]
 ) -> dict[str, Any]:
-    """Retention per category of data; the step fields are null if no step deletes it."""
+    """Retention per category of data; only the period is set if no cleanup job (step) applies."""
     return {
         "retention": [
             {
@@ -328,7 +328,7 @@ def reload_reply(exchange: Exchange[Nothing], result: ReloadResult) -> Reply:
 def removed_view(
     exchange: Exchange[Any], removed: tuple[AgentProfile, RemovedAgent]
 ) -> dict[str, Any]:
-    """The removed agent, and the numbers of its archived and forgotten (purged) memories."""
+    """The removed agent, and how many memories were archived (hidden) or forgotten (purged)."""
     agent, counts = removed
     return {
         "removed": agent.name,
@@ -424,7 +424,7 @@ ROUTES: Final[tuple[Route[Any, Any], ...]] = (
     Route("GET", "/api/agents/{name}", GET_AGENT, lambda x, agent: agent_view(x.services, agent)),
     Route("DELETE", "/api/agents/{name}", REMOVE_AGENT, removed_view),
     Route("POST", "/api/agents/{name}/move", MOVE_AGENT, move_reply, answers=(NDJSON,)),
-    # The receiving side of a move.
+    # The receiving side of an agent's move to another node.
     Route("POST", "/api/agents/adopt", ADOPT_AGENT, adopted_view, max_body=MAX_IMPORT),
     # The text files that describe an agent and its user.
     Route("GET", "/api/identity", AGENT_IDENTITY, lambda _, files: {"files": dict(files)}),

@@ -140,8 +140,8 @@ async def serve(
     """Serve HTTP until cancelled; passes the URL to `task_status` once it listens.
 
     While the server runs, `.daemon` in the workspace (the node's data folder) has its URL in
-    `http`, its certificate in `http.crt` if it has one, and the local credential, which is new at
-    each start, in `credential`.
+    `http`, its certificate in `http.crt` if it has one, and in `credential` the secret that the
+    node's OS user sends instead of a token, which is new at each start.
     A stop refuses new requests, answers running ones with 503, and takes about 0.2 s. Raises
     StartRefused when the address cannot be bound or the certificate cannot be used.
     """
@@ -192,7 +192,7 @@ async def serve(
             try:
                 await server.listening.wait()
                 for file, text in announced.items():
-                    _announce(file, text)
+                    _write_atomically(file, text)
                 task_status.started(url)
                 await trio.sleep_forever()
             finally:
@@ -242,7 +242,7 @@ def load_tls(section: TlsSection, folder: Path) -> tuple[ssl.SSLContext | None, 
     return context, first + end
 
 
-def _announce(path: Path, text: str) -> None:
+def _write_atomically(path: Path, text: str) -> None:
     fresh = path.with_name(f".{path.name}.{secrets.token_hex(4)}")
     descriptor = os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600)
     with os.fdopen(descriptor, "w", encoding="ascii") as file:

@@ -63,12 +63,12 @@ class TlsAcceptor:
         loop = asyncio.get_running_loop()
         while True:
             try:
-                connection, place = await loop.sock_accept(self._listener)
+                connection, peer = await loop.sock_accept(self._listener)
             except OSError as error:
                 log.warning("a connection cannot be accepted: %s", error.strerror)
                 await asyncio.sleep(PAUSE_S)
                 continue
-            address = str(place[0])
+            address = str(peer[0])
             if self._by_address and self._open[address] >= MAX_OF_ADDRESS:
                 connection.close()
                 continue

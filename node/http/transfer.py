@@ -1,6 +1,6 @@
 """Export, import and watch over HTTP: one JSON object a line, or server-sent events.
 
-A watch streams deliveries: memories of other agents that match an agent's interests.
+A watch streams deliveries: memories of other agents that are similar to an agent's topics.
 """
 
 from __future__ import annotations
@@ -102,7 +102,7 @@ def move_reply(
 
 
 def adopted_view(exchange: Exchange[AdoptInput], taken: TakenAgent) -> dict[str, Any]:
-    """Counts of stored and refused memories, and the agent: null until it is adopted."""
+    """Counts of stored and refused memories, and the agent: null until it has moved here."""
     agent = None if taken.agent is None else agent_view(exchange.services, taken.agent)
     return {"agent": agent, "stored": taken.stored, "refused": taken.refused}
 
@@ -130,7 +130,7 @@ def import_view(exchange: Exchange[ImportInput], outcomes: Mapping[int, Outcome]
 
 
 def check_view(exchange: Exchange[CheckImportInput], checked: CheckedImport) -> dict[str, Any]:
-    """One result for each line, and the quota usage that the next check starts from."""
+    """A dry-run import: one result per line, and the quota usage that the next starts from."""
     results: list[dict[str, Any]] = []
     for outcome in checked.outcomes:
         if isinstance(outcome, RememberResult):

@@ -69,7 +69,7 @@ def memory_view(services: Services, memory: Memory) -> dict[str, Any]:
     """The fields of a stored memory, without its vector."""
     return {
         "id": id_text(memory.id),
-        "kind": memory.kind.value,
+        "kind": memory.kind.value,  # an ordinary memory, a summary or an agent's description
         "agent_id": services.agents.label(memory.agent_id),
         "agent": services.agents.display_name(memory.agent_id),
         "project": project_label(services, memory.project_id),
@@ -79,7 +79,7 @@ def memory_view(services: Services, memory: Memory) -> dict[str, Any]:
         "tags": list(memory.tags),
         "who": memory.who,  # the speaker
         "importance": round(memory.importance, 6),
-        "pinned": memory.pinned,
+        "pinned": memory.pinned,  # a flag for filters; also prevents automatic superseding
         "visibility": memory.visibility.value,
         "source_type": memory.source_type,
         "source_id": memory.source_id,
@@ -101,7 +101,7 @@ def memory_view(services: Services, memory: Memory) -> dict[str, Any]:
 
 def remembered_view(exchange: Exchange[RememberInput], result: Stored) -> dict[str, Any]:
     """The stored memory, the chunks of a long text, or the messages of a conversation."""
-    if isinstance(result, WithFacts):
+    if isinstance(result, WithFacts):  # with proposed changes of the knowledge graph
         operations = [
             {"id": id_text(each.id), "operation": each.operation, "status": each.status}
             | ({"result": each.result} if each.result else {})
@@ -241,14 +241,14 @@ def hit_view(services: Services, hit: RecallHit) -> dict[str, Any]:
         "cosine": round(hit.cosine, 6),
         "words": round(hit.words, 6),  # full-text score
     }
-    if hit.claim:  # the path of a fact in the knowledge graph
+    if hit.claim:  # the entity, topic, group and key of a fact in the knowledge graph
         scores["claim"] = hit.claim
     if hit.around:  # its neighbours in its sequence
         scores["around"] = [memory_view(services, row) for row in hit.around]
     if origin is not None:
         scores["home"] = origin.home.hex()  # the node of its agent
-        scores["via"] = [each.hex() for each in origin.via]
-        scores["verified"] = origin.verified
+        scores["via"] = [each.hex() for each in origin.via]  # the peers that returned it
+        scores["verified"] = origin.verified  # its agent's signature was checked
     return shown | scores
 
 
@@ -394,7 +394,7 @@ def agent_view(services: Services, agent: AgentProfile) -> dict[str, Any]:
         "name": agent.name,
         "description": agent.description,
         "read_policy": agent.read_policy.value,
-        "policy_group": agent.policy_group,
+        "policy_group": agent.policy_group,  # the group of the read policy `group`
         "project": project_label(services, agent.project_id),
     }
 

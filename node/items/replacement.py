@@ -50,6 +50,7 @@ async def _replace_private(
         if Visibility.GLOBAL in (old.visibility, draft.draft.visibility) or old.announced_at:
             continue
         new = _new_version(context, old, draft, epochs)
+        # RECORDED: the fields whose changes are named in a memory's history.
         changed = [name for name in RECORDED if getattr(old, name) != getattr(new, name)]
         if not changed:
             unchanged.add(old.id)
@@ -81,7 +82,7 @@ def _new_version(
     return replace(
         old,
         content=text.given,
-        storage_form=text.storage_form,
+        storage_form=text.storage_form,  # with whitespace collapsed
         normalized_content=text.normalized,
         content_hash=text.content_hash,
         hash_version=text.hash_version,

@@ -1,4 +1,4 @@
-"""Ontology operations on aspects, the topics that group an entity's claims (statements).
+"""Knowledge graph changes to aspects, the topics that group an entity's claims (statements).
 
 A constraint is a claim that states a rule.
 """
@@ -89,7 +89,7 @@ async def merge_aspects(change: OntologyChange, given: MergeAspects) -> dict[str
         raise InvalidInput("No distinct source aspects to merge")
     merged = []
     for aspect in chosen.values():
-        moved = await claims.move(change.tx, aspect.id, target.id)
+        moved = await claims.move(change.tx, aspect.id, target.id)  # superseded and deleted too
         await change.save_aspect(change.archived(aspect, f"Merged into aspect '{target.name}'"))
         merged.append({"aspect": aspect.name, "attributes": len(moved)})  # attributes: claims
     if given.new_name is not None:

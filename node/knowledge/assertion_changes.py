@@ -1,4 +1,4 @@
-"""Ontology operations on assertions: attributed statements, which never change a claim.
+"""Knowledge graph operations on assertions: attributed statements, which never change a claim.
 
 A claim is what the knowledge graph itself states about an entity.
 """
@@ -24,7 +24,7 @@ Predicate: TypeAlias = Literal[
 class CreateAssertion(Payload, kw_only=True):
     """What `speaker` said about an entity at a time; `attribute` is the claim that it is about.
 
-    Needs evidence or a source.
+    The request must also give its provenance: `evidence`, `source_id` or `source_path`.
     """
 
     entity: str
@@ -92,7 +92,7 @@ async def supersede_assertion(change: OntologyChange, given: SupersedeAssertion)
 
 
 async def archive_assertion(change: OntologyChange, given: ArchiveAssertion) -> dict[str, Any]:
-    """Delete an assertion; `recover` on its memory brings it back."""
+    """Delete an assertion; `recover` on the memory that stores its text brings it back."""
     old = await _assertion(change, given.assertion)
     if old.status != "archived":
         await change.delete([old.id], given.reason)

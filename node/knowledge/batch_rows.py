@@ -1,8 +1,9 @@
 """A write-back cache of knowledge graph rows for a batch of operations.
 
-Rows that the payloads name are read on first use, with one statement per table. New and changed
-rows are visible to later operations and are stored by `write`. A slot holds the values of one
-claim (a statement about an entity): those with the same aspect (topic), kind, group and claim key.
+Rows that the payloads (the operations' arguments) name are read on first use, with one statement
+per table. New and changed rows are visible to later operations and are stored by `write`. A slot
+holds the values of one claim (a statement about an entity): those with the same aspect (topic),
+kind (fact or rule), group (subtopic) and claim key (the statement's name).
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Dispatch table of ontology operations, the changes of a knowledge graph.
 
 To add one, write its payload type and its handler, and list the handler here. An entity has aspects
-(topics), which hold claims (facts); an assertion is a statement with its speaker.
+(topics), which hold claims (facts); an assertion records who said what.
 """
 
 from __future__ import annotations
@@ -104,8 +104,8 @@ BATCHABLE: Final = frozenset(
         attach_interface,
     )
 )
-"""Operations that use only `OntologyChange.rows` and change no names. Consecutive ones in a batch
-share their SQL statements."""
+"""Operations that use only the row cache `OntologyChange.rows` and rename nothing. Consecutive ones
+in a batch share their SQL statements."""
 PAYLOADS: Final[Mapping[str, type[Payload]]] = MappingProxyType(
     {name: get_type_hints(each)["given"] for name, each in CHANGES.items()}
 )

@@ -1,8 +1,8 @@
 """Knowledge graph (ontology) operations on claims, the statements about an entity.
 
-A claim is one value in a slot: entity, aspect (topic), group, claim key and kind, which is
-attribute (a fact) or constraint (a rule). Its text is a memory. In payloads and results,
-`attribute` names the id of a claim of either kind.
+A claim is one value in a slot: entity, aspect (topic), group (subtopic), claim key (name) and kind,
+which is attribute (a fact) or constraint (a rule). Its text (`statement`) is a memory. In payloads
+and results, `attribute` names the id of a claim of either kind.
 """
 
 from __future__ import annotations

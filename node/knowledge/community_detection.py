@@ -32,12 +32,14 @@ async def list_communities(
 ) -> list[Community]:
     """The communities of an agent's graphs, the largest first."""
     async with context.detections:  # one process at a time
-        for graph, state in (await read_graph(context, agent, communities.changed)).items():
-            await _detect(context, agent, graph, state)
+        for graph, fingerprint in (await read_graph(context, agent, communities.changed)).items():
+            await _detect(context, agent, graph, fingerprint)
     return await read_graph(context, agent, communities.page, limit, offset)
 
 
-async def _detect(context: MemoryContext, agent: AgentProfile, graph: int, state: str) -> None:
+async def _detect(
+    context: MemoryContext, agent: AgentProfile, graph: int, fingerprint: str
+) -> None:
     pairs = await context.db.read(communities.pairs, graph)
     found = await _louvain(pairs) if pairs else {}
     if found is None:
@@ -46,8 +48,9 @@ async def _detect(context: MemoryContext, agent: AgentProfile, graph: int, state
     async def store(tx: Tx) -> None:
         await graphs.lock_all(tx, agent.id)
         readable = await graphs.readable(tx, context.agents.reader(agent))
-        if (await communities.changed(tx, readable)).get(graph) == state:  # still the same links
-            await communities.replace(tx, graph, state, found, context.now())
+        # Only if the links are still the same.
+        if (await communities.changed(tx, readable)).get(graph) == fingerprint:
+            await communities.replace(tx, graph, fingerprint, found, context.now())
 
     await context.db.transact(store)
 

@@ -33,8 +33,8 @@ from storage.rows.knowledge.proposals import PENDING, Proposal
 from storage.rows.memories import reader_arguments
 
 RECENT: Final = timedelta(days=7)
-MAX_NOTES: Final = 80
-"""Maximum proposals, and maximum assertions."""
+MAX_LISTED: Final = 80
+"""Maximum proposals (suggested changes to the graph), and maximum assertions."""
 
 
 class SubgraphLimits(msgspec.Struct, frozen=True, kw_only=True):
@@ -49,7 +49,7 @@ class SubgraphLimits(msgspec.Struct, frozen=True, kw_only=True):
     types: Sequence[str] = ()
     """Entity types; empty means all."""
     min_mentions: int = 0
-    """Minimum number of texts that mention an entity, unless it is pinned."""
+    """Minimum number of texts that mention an entity, unless it is pinned (always listed first)."""
     entity: bytes | None = None
     """If set, the id of the only entity to draw."""
 
@@ -97,39 +97,39 @@ class GraphViewer(msgspec.Struct, frozen=True):
 
 
 async def draw(
-    context: MemoryContext, agent: AgentProfile, frame: SubgraphLimits, *, is_operator: bool
+    context: MemoryContext, agent: AgentProfile, limits: SubgraphLimits, *, is_operator: bool
 ) -> Constellation:
     """Read a subgraph of the agent's own and shared graphs; an operator sees all shared graphs.
 
-    Raises NotFound if `frame.entity` is in none of them.
+    Raises NotFound if `limits.entity` is in none of them.
     """
     viewer = GraphViewer.of(context, agent, is_operator=is_operator)
     seen = reader_arguments(viewer.reader, context.now(), superseded=False)
 
     async def snapshot(tx: Tx) -> Constellation:
         own, others = await viewer.graphs(tx)
-        if frame.entity is None:
+        if limits.entity is None:
             ids = await outlines.ranked(
                 tx,
                 [*own, *others],
-                types=frame.types,
-                min_mentions=frame.min_mentions,
-                limit=frame.entities,
+                types=limits.types,
+                min_mentions=limits.min_mentions,
+                limit=limits.entities,
             )
         else:
-            ids = await drawn_rows.one_entity(tx, [*own, *others], frame.entity)
+            ids = await drawn_rows.one_entity(tx, [*own, *others], limits.entity)
             if not ids:
                 raise NotFound("Entity not found")
-        aspects = await drawn_rows.aspects(tx, ids, frame.aspects)
+        aspects = await drawn_rows.aspects(tx, ids, limits.aspects)
         return Constellation(
             await drawn_rows.entities(tx, ids),
             aspects,
-            await drawn_rows.claims(tx, [each.id for each in aspects], seen, frame.claims),
-            await drawn_rows.links(tx, ids, frame.links),
+            await drawn_rows.claims(tx, [each.id for each in aspects], seen, limits.claims),
+            await drawn_rows.links(tx, ids, limits.links),
             await proposals.page(
-                tx, own, status=PENDING, operation=None, limit=MAX_NOTES, offset=0
+                tx, own, status=PENDING, operation=None, limit=MAX_LISTED, offset=0
             ),
-            await drawn_rows.assertions(tx, ids, seen, MAX_NOTES),
+            await drawn_rows.assertions(tx, ids, seen, MAX_LISTED),
             await drawn_rows.count_proposals(tx, own, context.now() - RECENT),
         )
 

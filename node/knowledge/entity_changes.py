@@ -1,4 +1,4 @@
-"""Ontology operations on entities and their aliases.
+"""Knowledge graph (ontology) operations on entities and their aliases.
 
 A claim is a stored statement about an entity; an aspect groups claims by topic. A proposal is the
 log entry of an operation.
@@ -76,7 +76,7 @@ async def create_action_type(change: OntologyChange, given: CreateNamed) -> dict
 
 
 async def create_interface(change: OntologyChange, given: CreateNamed) -> dict[str, Any]:
-    """Create an entity of type `interface`."""
+    """Create an entity of type `interface`, which other entities implement."""
     return _entity_result(await change.entity_or_new(given.name, "interface", field="name"))
 
 

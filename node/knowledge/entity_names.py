@@ -97,7 +97,7 @@ LINK_TYPES: Final = (
     "consumes",
 )
 SHORTEST: Final = 4
-"""Minimum characters of a Latin-script name without a concrete type."""
+"""Minimum characters of a Latin-script name whose type is not in `CONCRETE`."""
 MIN_STRICT_KEY: Final = 3
 MAX_STRICT_KEY: Final = 120
 """Maximum characters of a key derived from a text."""
@@ -198,7 +198,8 @@ def refusal_of_name(name: str, entity_type: str = UNKNOWN) -> str | None:
 def names_in(text: str, *, is_statement: bool = False) -> list[str]:
     """Candidate names: canonical n-grams of up to 4 words from a text's first 2,048 characters.
 
-    In a statement, lowercase words of up to 3 letters, such as `go` and `c`, are skipped.
+    `is_statement` marks a stored text, not a query: its lowercase words of up to 3 letters, such as
+    `go` and `c`, are skipped.
     """
     part = text[:SEARCHED]
     if len(text) > SEARCHED:

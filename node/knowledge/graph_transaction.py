@@ -33,18 +33,19 @@ MEMORY: Final = "memory"
 
 @dataclass(frozen=True, slots=True)
 class PreparedChange:
-    """An operation with its typed payload, and its statement's text with a vector."""
+    """An operation with its typed payload."""
 
     proposal: Proposal
     payload: Payload
     statement: PreparedDraft | None
+    """The text of the fact or assertion that the operation stores, with its vector."""
     is_new: bool
     """False for a proposal that is already in the log."""
 
 
 @dataclass(frozen=True, slots=True)
 class GraphTransaction:
-    """A transaction that holds the write lock on an agent's knowledge graphs."""
+    """A transaction that holds the write lock on an agent's graphs, one per project and epoch."""
 
     tx: Tx
     context: MemoryContext

@@ -122,7 +122,7 @@ async def update_link(change: OntologyChange, given: UpdateLink) -> dict[str, An
         strength=link.strength if given.strength is None else given.strength,
         confidence=link.confidence if given.confidence is None else given.confidence,
     )
-    if given.reason and change.source is not None:  # the reason may quote the source
+    if given.reason and change.source is not None:  # the reason may quote this source memory
         changed = replace(changed, memory_id=change.source.id)
     await entity_links.update(change.tx, change.stamped(changed))
     return {"dependencyId": id_text(link.id), "updated": True}

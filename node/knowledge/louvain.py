@@ -11,7 +11,7 @@ import sys
 
 import networkx
 
-SEED = 1  # equal links give equal communities
+SEED = 1  # the same edges give the same communities
 
 
 def main() -> None:

@@ -148,6 +148,8 @@ async def _pending(context: MemoryContext, agent: AgentProfile, proposal_id: byt
 
 
 async def _settle(context: MemoryContext, agent: AgentProfile, proposal: Proposal) -> None:
+    """Store the final status and the result of a pending proposal."""
+
     async def work(tx: Tx) -> None:
         open_graphs = (await GraphTransaction.begin(tx, context, agent)).graphs
         check_pending(await proposals.by_id(tx, open_graphs.readable, proposal.id))
@@ -215,7 +217,7 @@ async def prepare_changes(
     *,
     is_new: bool = True,
 ) -> list[PreparedChange | MnemeshError]:
-    """Parse each payload and embed its statement; an invalid one yields its error instead."""
+    """Parse each payload and embed any text that it stores; an invalid one yields its error."""
     payloads: dict[int, Payload] = {}
     found: dict[int, PreparedChange | MnemeshError] = {}
     drafts: dict[int, Draft] = {}

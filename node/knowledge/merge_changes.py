@@ -112,18 +112,18 @@ async def _merge(change: OntologyChange, target: Entity, source: Entity) -> dict
     await change.save(
         change.archived(source, f"{MERGED} {id_text(target.id)}"),
     )
-    own_name = change.context.node.new_id()
+    alias_id = change.context.node.new_id()
     if source.canonical_name != target.canonical_name and await entities.add_alias(
         tx,
         change.graphs.current,
-        id=own_name,
+        id=alias_id,
         entity_id=target.id,
         alias=source.name,
         canonical_alias=source.canonical_name,
         proposal_id=change.proposal_id,
         now=change.now,
     ):
-        aliases.append(own_name)
+        aliases.append(alias_id)
     return {
         "name": source.name,
         "entityId": id_text(source.id),

@@ -36,5 +36,5 @@ async def link_names(tx: Tx, context: MemoryContext, stored: Sequence[Memory]) -
 
 
 def _names(batch: Sequence[Memory]) -> dict[MemoryId, list[str]]:
-    # `is_statement` skips lowercase words of up to 3 letters.
+    # `is_statement`: stored text, not a query; lowercase words of up to 3 letters are skipped.
     return {each.id: names_in(each.searched_text, is_statement=True) for each in batch}

@@ -1,7 +1,8 @@
 """Reads of the knowledge graph: an entity by name, and what belongs to it.
 
 An entity has aspects (topics), which hold claims (facts); a slot holds the values of one claim,
-and a group is a subtopic. All functions read the graphs of one agent in one snapshot.
+and a group is a subtopic. All functions read the graphs of one agent (one per project) in one
+snapshot.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ class Outline(msgspec.Struct, frozen=True):
 
 
 class ClaimPage(msgspec.Struct, frozen=True):
-    """Claims of an aspect, and the operations that made them."""
+    """Claims of an aspect, and the proposals (requests to change the graph) that made them."""
 
     entity: Entity
     aspect: Aspect
@@ -85,7 +86,7 @@ class HygieneReport(msgspec.Struct, frozen=True):
 
 
 class LinkRecord(msgspec.Struct, frozen=True):
-    """A link, its changes, and the operations that made them."""
+    """A link, its changes, and the proposals that made them."""
 
     link: EntityLink
     events: Sequence[LinkEvent]

@@ -1,8 +1,8 @@
 """The context of one ontology operation: lookups and writes for its handler, in a transaction.
 
-All changes of an agent's graph run one after the other, since the transaction has locked its rows
-of `graphs`. After the commit `TouchedMemories.publish` updates the hot graph (in-memory vector
-index), the mesh and subscribers.
+An ontology operation is a change of an agent's knowledge graph. These run one after the other,
+since the transaction has locked the agent's rows of `graphs`. After the commit
+`TouchedMemories.publish` updates the hot graph (in-memory vector index), peers and subscribers.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ class TouchedMemories:
         return new | self.replaced | self.deleted | self.restored
 
     async def deliver(self, tx: Tx, context: MemoryContext) -> None:
-        """Deliver new current memories to interested agents. Call it last in the transaction."""
+        """Deliver new current memories to local agents, by topic. Call last in the transaction."""
         gone = self.replaced | self.deleted
         new = [each for key, each in self.announced.items() if key not in gone]
         self.recipients |= await context.deliveries.deliver(tx, new)
@@ -239,7 +239,7 @@ class OntologyChange:
     def archived(self, row: R, reason: str | None = None) -> R:
         """A copy of the row, marked as archived.
 
-        User-supplied reasons are kept only in the log, since they may quote deleted texts.
+        User-supplied reasons are kept only in the change log, as they may quote deleted texts.
         """
         return replace(row, archived_at=self.now, archived_by=self.actor, archive_reason=reason)
 

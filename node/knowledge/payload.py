@@ -1,7 +1,7 @@
-"""Payloads of ontology operations: typed structs, and their parser.
+"""Payloads of ontology operations (changes of the knowledge graph): typed structs and parser.
 
 Text is trimmed, and blank text counts as missing. Errors name the field.
-A claim is a stored statement about an entity.
+A claim is a stored statement about an entity, an assertion one with its speaker.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ Names: TypeAlias = Annotated[list[str], Meta(min_length=1, max_length=100)]
 
 SPELLINGS: Final[Mapping[str, tuple[str, ...]]] = {
     "selector": ("aspect", "entity"),  # aspect: a topic that groups an entity's claims
-    "name": ("aspect", "interface", "entity"),
+    "name": ("aspect", "interface", "entity"),  # interface: an entity that others implement
     "id": ("assertion", "link", "attribute", "entity"),
     "entity_id": ("entity",),
     "aspect_id": ("aspect",),
@@ -49,7 +49,7 @@ SPELLINGS: Final[Mapping[str, tuple[str, ...]]] = {
     "dependency_id": ("link",),
     "dependency_type": ("link_type",),
     "claim": ("claim_key",),
-    "group": ("group_key",),
+    "group": ("group_key",),  # a subtopic of an aspect
     "source_entity": ("entity",),
     "source_entity_id": ("source_entity",),
     "target": ("entity",),

@@ -1,7 +1,7 @@
 """Stores a text with its entities, claims (facts about them) and links for the knowledge graph.
 
-Text and operations are stored in one transaction. The operations have the text as their source, and
-what they store is forgotten with it.
+Each of these is one operation (a change of the graph), stored in one transaction with the text. The
+operations have the text as their source, and what they store is deleted with it.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "claims": "add_claim_value",
     "links": "create_link",
 }
-"""The ontology operation of each kind of facts, in the order in which they are applied."""
+"""The operation of each kind of facts, in the order in which they are applied."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,23 +57,23 @@ async def remember_facts(
     *,
     apply: bool,
 ) -> WithFacts:
-    """Store a memory, and propose or apply the operations with these payloads.
+    """Store a memory, and apply or propose (queue for review) the operations with these payloads.
 
     `facts` maps keys of OPERATIONS to payloads. Equal texts, and equal proposals for one text, are
     deduplicated. Raises as `remember` and `apply_all`, with nothing stored; the error names the
     list and the index in it.
     """
-    requests, places = [], []
+    requests, prefixes = [], []
     for name, operation in OPERATIONS.items():
         for number, payload in enumerate(facts.get(name, ())):
-            places.append(f"{name}[{number}]: ")
+            prefixes.append(f"{name}[{number}]: ")
             requests.append(_request(operation, payload, draft))
     pending = new_proposals(context, requests)
     ready: list[PreparedChange] = []
     if apply:
-        ready = all_ready(await prepare_changes(context, agent, pending), places)
+        ready = all_ready(await prepare_changes(context, agent, pending), prefixes)
     else:
-        _check(context, pending, places)
+        _check(context, pending, prefixes)
 
     async with long_text_lock(context, [draft]):
         prepared, refused = await prepare(context, [draft])
@@ -89,7 +89,7 @@ async def remember_facts(
             graph.changes.announced |= {each.memory.id: each for each in announced}
             if apply:
                 given = [replace(one, proposal=_with_source(one.proposal, stored)) for one in ready]
-                return WithFacts(stored, await graph.apply(given, places))
+                return WithFacts(stored, await graph.apply(given, prefixes))
             proposed = [_with_source(one, stored) for one in pending]
             return WithFacts(stored, await graph.propose_from_texts(proposed))
 
@@ -108,15 +108,15 @@ def _request(operation: str, payload: Mapping[str, Any], draft: Draft) -> Change
     )
 
 
-def _check(context: MemoryContext, pending: Sequence[Proposal], places: Sequence[str]) -> None:
+def _check(context: MemoryContext, pending: Sequence[Proposal], prefixes: Sequence[str]) -> None:
     """Raises InvalidInput for a payload that can never be applied."""
-    for each, place in zip(pending, places, strict=True):
+    for each, prefix in zip(pending, prefixes, strict=True):
         try:
             text = parse_payload(PAYLOADS[each.operation], each.payload).statement
             if text is not None:
                 normal_content(context, text)
         except InvalidInput as error:
-            raise with_position(error, place) from None
+            raise with_position(error, prefix) from None
 
 
 def _with_source(proposal: Proposal, stored: RememberResult) -> Proposal:

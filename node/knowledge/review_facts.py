@@ -1,6 +1,7 @@
 """Rule-based proposals: facts extracted from stored texts, and merges of duplicate entities.
 
-Nothing here changes the graph; proposals await approval.
+Nothing here changes the graph; proposals await approval. A source names the memories to read: by
+memory id, by id in the system that they came from, or by their conversation or file.
 """
 
 from __future__ import annotations
@@ -202,19 +203,19 @@ def _merge(same: outlines.SameName, actor: str) -> ChangeRequest | None:
 
 def conflicts(pending: Sequence[Proposal]) -> list[ClaimConflict]:
     """Claims for which proposals give several values."""
-    slots: defaultdict[tuple[str, str, str, str], list[tuple[Proposal, str]]] = defaultdict(list)
+    claims: defaultdict[tuple[str, str, str, str], list[tuple[Proposal, str]]] = defaultdict(list)
     for each in pending:
         given = each.payload
         if each.operation in CLAIMS and isinstance(given.get("value"), str):
-            slots[_slot(given)].append((each, given["value"]))
+            claims[_claim_path(given)].append((each, given["value"]))
     return [
-        ClaimConflict(*slot, values)
-        for slot, values in slots.items()
+        ClaimConflict(*path, values)
+        for path, values in claims.items()
         if len({canonical(value) for _, value in values}) > 1
     ]
 
 
-def _slot(given: Mapping[str, Any]) -> tuple[str, str, str, str]:
+def _claim_path(given: Mapping[str, Any]) -> tuple[str, str, str, str]:
     entity, aspect = (canonical(str(given.get(name, ""))) for name in ("entity", "aspect"))
     group = given.get("group_key") or given.get("group") or GENERAL
     claim = given.get("claim_key") or given.get("claim") or ""

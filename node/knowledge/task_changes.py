@@ -1,4 +1,4 @@
-"""Ontology operations on tasks, which are entities with a status."""
+"""Knowledge graph operations on tasks, which are entities with a status."""
 
 from __future__ import annotations
 

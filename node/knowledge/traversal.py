@@ -32,7 +32,7 @@ from storage.words.terms import query_words
 
 FOLDERS: Final = 2
 """Number of trailing path components that are matched against project names."""
-SHORTEST: Final = 2
+MIN_FOLDER_CHARS: Final = 2
 _SEPARATOR: Final = re.compile(r"[/\\]+")
 
 
@@ -93,7 +93,7 @@ def walk_from(
 def folder_names(path: str) -> list[str]:
     """The names of the last two folders of a path, in the form in which names are compared."""
     parts = [canonical(each) for each in _SEPARATOR.split(path) if each]
-    return [*dict.fromkeys(part for part in parts[-FOLDERS:] if len(part) >= SHORTEST)]
+    return [*dict.fromkeys(part for part in parts[-FOLDERS:] if len(part) >= MIN_FOLDER_CHARS)]
 
 
 def walk_of(query: RecallQuery) -> GraphWalk | None:

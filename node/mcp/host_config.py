@@ -15,12 +15,12 @@ def _claude_code(command: Command, environment: Mapping[str, str]) -> str:
     return f"claude mcp add mnemesh {named} -- {shlex.join(command)}"
 
 
-def _json(place: str, *, is_typed: bool = False) -> Callable[[Command, Mapping[str, str]], str]:
+def _json(key: str, *, is_typed: bool = False) -> Callable[[Command, Mapping[str, str]], str]:
     def write(command: Command, environment: Mapping[str, str]) -> str:
         program, *arguments = command
         entry: dict[str, Any] = {"type": "stdio"} if is_typed else {}
         entry |= {"command": program, "args": arguments, "env": dict(environment)}
-        return json.dumps({place: {"mnemesh": entry}}, indent=2, ensure_ascii=False)
+        return json.dumps({key: {"mnemesh": entry}}, indent=2, ensure_ascii=False)
 
     return write
 

@@ -58,8 +58,8 @@ def mcp_endpoint(
             # Wait until the budget for request bodies has room for this Content-Length.
             async with in_flight.room(credential, announced_size(request, MAX_BODY)):
                 raw = await read_body(request, JSON, MAX_BODY)
-                plain = all(request.headers.get(name) == each for name, each in HEADERS.items())
-                if plain and (given := read_call(raw)) is not None:
+                from_cli = all(request.headers.get(name) == each for name, each in HEADERS.items())
+                if from_cli and (given := read_call(raw)) is not None:
                     call = ToolCall(services, authority, credential, agent, len(raw))
                     work = services.asyncio_thread.to_trio(
                         answer_call, call, given, request.state.request_id

@@ -47,7 +47,7 @@ async def show_knowledge(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
 
 
 async def propose_fact(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
-    """Store an operation as a proposal for human review."""
+    """Store a new value of a claim as a proposal for human review."""
     quote = given.pop("evidence", None)
     for name in ("entity", "aspect", "claim", "value"):
         if not isinstance(given.get(name), str) or not given[name].strip():

@@ -131,7 +131,7 @@ def named_host(
 ) -> dict[str, Any]:
     """Return the arguments with the host's name added to the metadata of new memories.
 
-    Hosts on one machine share a credential, so the history cannot distinguish them.
+    Hosts on one machine share a credential, so a memory's change log cannot distinguish them.
     """
     client = context.session.client_params
     if client is None:

@@ -46,8 +46,8 @@ class ToolCall(msgspec.Struct, frozen=True):
         return await call.run(parse(operation.input_type, {**given, **named}))
 
     def _check_agent(self) -> None:
-        """Raises InvalidInput when neither the host nor the credential names an agent."""
-        bound = self.credential.bound
+        """Raises InvalidInput when neither the URL nor the credential names an agent."""
+        bound = self.credential.bound  # the agent or project that it is restricted to
         has_agent = self.agent is not None or (bound is not None and bound.agent_id is not None)
         if not has_agent and not self.credential.is_admin:
             raise InvalidInput(

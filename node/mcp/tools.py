@@ -45,7 +45,7 @@ SHOWN: Final = (
         "id",
         "score",
         "content",
-        "claim",  # its path in the knowledge graph
+        "claim",  # for a fact of the knowledge graph, its path there
         "agent",
         "project",
         "type",
@@ -204,7 +204,10 @@ def _draft(given: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _stored(call: ToolCall, result: RememberResult) -> dict[str, Any]:
-    """A stored memory without its content, which the caller has."""
+    """A stored memory without its content, which the caller has.
+
+    `merged` lists the fields that the call changed in a memory that already existed.
+    """
     found = views.stored_view(call.services, result)
     names = ("id", "deduped", "merged", "type", "tags", "version")
     return {name: found[name] for name in names if name in found}
@@ -234,7 +237,7 @@ async def _recall(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
         "weak": found.weak,  # all matches scored below the minimum
         "omitted": len(hits) - len(kept),
     }
-    if found.mesh is not None:
+    if found.mesh is not None:  # peers were queried too
         fields["mesh"] = views.mesh_view(found, found.mesh, explain=False)
     if found.constraints:
         fields["constraints"] = [f"{each.entity}: {each.content}" for each in found.constraints]

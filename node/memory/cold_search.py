@@ -1,8 +1,9 @@
 """Vector search in PostgreSQL, for cold memories: those not in the in-memory index (hot graph).
 
-The search is exact up to 8,000 rows that a reader may see. Above that it uses an inverted file
-(IVF): it reads the nearest clusters up to a row budget, and all rows that are in no known cluster
-yet. The budget adapts to recall@10, which self-tests measure against an exact search.
+The search is exact up to 8,000 rows that the reader (the searching agent) may see. Above that it
+uses an inverted file (IVF): it reads the nearest clusters up to a row budget, and all rows that are
+in no known cluster yet. The budget adapts to recall@10, which self-tests measure against an exact
+search.
 """
 
 from __future__ import annotations
@@ -56,7 +57,7 @@ AVERAGED_TESTS: Final = 32
 TEST_HITS: Final = 10
 """The k of a self-test's recall@k."""
 MANY_CLUSTERS: Final = 2_048
-"""`ClusterRoutes.nearest` uses pivots for groups with at least this many clusters."""
+"""Clusters in a group from which `ClusterRoutes.nearest` uses pivots (second-level centroids)."""
 PROBED: Final = 16
 """Number of nearest pivots whose clusters `ClusterRoutes.nearest` compares (nprobe)."""
 PIVOT_ROUNDS: Final = 2
@@ -280,10 +281,10 @@ class ColdTier:
         superseded: bool = False,
         known: Collection[MemoryId] = (),
     ) -> list[FoundRow]:
-        """Up to `limit` visible rows by descending cosine, without those in `known`.
+        """Up to `limit` visible rows by descending cosine, without `known`, the caller's hits.
 
         Falls back to an exact search for filters other than `agents`, and when too few of the
-        nearest rows are visible.
+        nearest rows are visible. `superseded` includes memories that another one has replaced.
         """
         if not filters.has_other_filters:
             found = await self._nearest(

@@ -1,7 +1,7 @@
 """Feeds of the memories delivered to an agent, ordered by sequence number.
 
 An agent is delivered the memories that others share and that match its interests. A feed's only
-state is the number of its last delivery, so after a restart a reader can resume from any number and
+state is the number of its last delivery, so after a restart a client can resume from any number and
 gets each memory once.
 """
 
@@ -26,7 +26,7 @@ PAGE_BYTES: Final = 1 << 20
 POLL_S: Final = 5.0
 """Mean polling interval in seconds when no notification arrives."""
 CHECK_S: Final = 2.0
-"""Maximum seconds between checks that the reader of a waiting feed still has access."""
+"""Maximum seconds between checks that the client of a waiting feed still has access."""
 
 
 class DeliveredMemory(msgspec.Struct, frozen=True):
@@ -57,9 +57,9 @@ async def follow(
 
 
 class Feed:
-    """Deliveries to one agent, for one reader.
+    """Deliveries to one agent, for one client.
 
-    `agent` returns the agent's current settings, and raises when the reader lost its access.
+    `agent` returns the agent's current settings, and raises when the client lost its access.
     """
 
     def __init__(
@@ -89,7 +89,7 @@ class Feed:
         return []
 
     async def _wait(self, notified: trio.Event) -> None:
-        """Wait for a notification, up to 1.5 POLL_S. Raises when the reader lost its access.
+        """Wait for a notification, up to 1.5 POLL_S. Raises when the client lost its access.
 
         Timeouts are jittered, so that feeds opened together do not poll at the same time.
         """

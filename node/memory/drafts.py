@@ -59,7 +59,7 @@ _LABELS: Final = {
 """Labels of a draft with their names in requests."""
 _DRAFT_FIELDS: Final = ("type", "tags", "importance", "pinned", "metadata")
 SOURCE_FIELDS: Final = ("content", *_DRAFT_FIELDS)
-"""Fields that a draft with a known source updates only if they changed in that source."""
+"""Fields that a draft with a stored `source_id` updates only if they changed in that source."""
 FIELD_DIGEST: Final = 8
 """Bytes of each field in `source_digest`."""
 
@@ -80,7 +80,7 @@ class Draft:
     visibility: Visibility = Visibility.GLOBAL
     scope_label: str | None = None  # free text; duplicates are detected within one label
     source_type: str | None = None
-    source_id: str | None = None
+    source_id: str | None = None  # id in the system or file that it comes from
     metadata: str | None = None
     sequence: str | None = None  # the conversation or file that it is a part of
     position: int | None = None  # index in `sequence`
@@ -143,7 +143,10 @@ class PreparedDraft:
 
     @property
     def source_digest(self) -> bytes | None:
-        """8 bytes of SHA-256 for each of SOURCE_FIELDS; None for chunks, items or no source."""
+        """8 bytes of SHA-256 for each of SOURCE_FIELDS.
+
+        None without a `source_id`, for chunks of a split text, and for key-value items.
+        """
         draft = self.draft
         if draft.source_id is None or draft.source_type in (CHUNK, ITEM):
             return None

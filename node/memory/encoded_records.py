@@ -1,8 +1,8 @@
 """A cache of encoded hit records, for answers from the hot graph (in-memory vector index).
 
-A resident is a memory in the hot graph; its record is cached by graph row. A record is dropped when
-the resident changes or is evicted; all are dropped when an agent or a project may have a new name.
-Answers are not cached.
+A resident is a memory in the hot graph; its record (its fields in a search response, without the
+scores) is cached by graph row. A record is dropped when the resident changes or is evicted; all are
+dropped when an agent or a project may have a new name. Answers are not cached.
 """
 
 from __future__ import annotations
@@ -96,8 +96,8 @@ class EncodedRecords:
 
     def _answer(self, group: Sequence[PreparedQuery]) -> list[EncodedAnswer]:
         query = self._query(group[0])
-        units = np.concatenate([search.vector for search in group]).reshape(len(group), -1)
-        found = self._searcher.search(units, query)
+        vectors = np.concatenate([search.vector for search in group]).reshape(len(group), -1)
+        found = self._searcher.search(vectors, query)
         self._uncounted.append(found.labels)
         records = self._records(found)
         answers = [

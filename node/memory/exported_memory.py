@@ -30,7 +30,7 @@ from storage.rows import history, memories, tombstones
 from storage.rows.new_memories import SourceState
 from storage.rows.scopes import ScopeKey
 
-_PERSON: Final = b"mnemesh/copy/v1"
+_HASH_DOMAIN: Final = b"mnemesh/copy/v1"
 
 
 class ExportedMemory(msgspec.Struct, frozen=True):
@@ -47,7 +47,7 @@ class ExportedMemory(msgspec.Struct, frozen=True):
     def copy_id(self, agent_id: AgentId, project_id: ProjectId | None) -> MemoryId:
         """The id of an agent's copy in a project."""
         whose = self.id + agent_id + (project_id or b"")
-        digest = blake2b(whose, digest_size=8, person=_PERSON).digest()
+        digest = blake2b(whose, digest_size=8, person=_HASH_DOMAIN).digest()
         return make_memory_id(agent_id, digest)
 
     def is_same(self, memory: Memory) -> bool:
@@ -76,7 +76,7 @@ async def find_copies(
         one: whose for one, whose in (await history.deleted(tx, every)).items() if one not in live
     }
     scopes = {scope for copy, _ in copies.values() for scope, _ in copy.epochs}
-    closed = await node.scopes.closed_epochs(tx, scopes)
+    closed = await node.scopes.closed_epochs(tx, scopes)  # the last erased epoch of each
     found: dict[int, Memory | MnemeshError] = {}
     for position, (copy, whose) in copies.items():
         if any(scope in closed and epoch <= closed[scope] for scope, epoch in copy.epochs):

@@ -68,7 +68,8 @@ async def soft_delete(
 ) -> list[MemoryId]:
     """Soft-delete 1 to 500 memories, which `recover` undoes; returns the ids that were live.
 
-    Peers purge their copies at once. Raises NotFound as `forget` does, and NotHome.
+    Peers purge their copies at once. Raises NotFound as `forget` does, and NotHome for a memory of
+    an agent on another node.
     """
     _check_count(ids)
     return await _soft_delete_ids(context, agent, sorted(set(ids)), actor, reason)
@@ -77,7 +78,7 @@ async def soft_delete(
 async def recover(
     context: MemoryContext, agent: AgentProfile, memory_id: MemoryId, *, actor: str = "api"
 ) -> Memory:
-    """Undo a soft delete within its window; peers that had a copy get it again.
+    """Undo a soft delete within its retention period; peers that had a copy get it again.
 
     Raises NotFound, StateConflict.
     """
@@ -206,23 +207,25 @@ async def _forget_ids(
     touched = [*ids]
 
     async def work(tx: Tx) -> ForgetResult:
-        is_known = agent.id in context.graph_owners
-        if is_known:  # it has a graph; lock order: knowledge graph first, then memory rows
+        has_graph = agent.id in context.graph_owners
+        if has_graph:  # lock order: knowledge graph first, then memory rows
             await graphs.lock_all(tx, agent.id)
         rows = await _own_rows(tx, agent, ids)
         missing = [] if skip_missing else sorted(set(ids) - {row.id for row in rows})
-        if is_known:
-            # Memories derived from these, and graph rows that may be orphaned.
-            made, left = await derived_memories.prepare_deletion(tx, [row.id for row in rows])
-            rows += await _own_rows(tx, agent, made)
-            await restrictions.keep_deleted(tx, made)
-            touched.extend(made)
+        if has_graph:
+            # `candidates`: graph rows that may be orphaned.
+            derived, candidates = await derived_memories.prepare_deletion(
+                tx, [row.id for row in rows]
+            )
+            rows += await _own_rows(tx, agent, derived)
+            await restrictions.keep_deleted(tx, derived)
+            touched.extend(derived)
         await _check_forgotten(tx, agent, missing)
         done = await tombstone.forget(
             tx, context.node, context.access.current, rows, actor=actor, reason=reason
         )
-        if is_known:
-            await derived_memories.erase(tx, left)
+        if has_graph:
+            await derived_memories.erase(tx, candidates)
         return replace(done, already=tuple(sorted({*done.already, *missing})))
 
     done = await context.residency.change(context.db, touched, work)
@@ -306,7 +309,7 @@ async def _recover(
     await _check_recoverable(tx, context, old)
     vector = await memories.vector_if_any(tx, old.id, context.embedder.model_id)
     # A forgotten memory whose row was kept by a legal hold has no vector, and is not found.
-    # An item without indexed fields never had one.
+    # A key-value item (a JSON memory) without indexed fields never had one.
     if vector is None and (stone is not None or old.searched_text):
         raise NotFound("the memory has no vector of this model")
     if vector is not None and stone is not None:

@@ -1,8 +1,9 @@
 """Delivery of memories to the agents of this node.
 
 A memory shared by another agent, local or remote, is delivered to each local agent that may read it
-and whose interest vector is similar enough. Its delivery row is part of the commit that stores
-the memory; subscribers are notified afterwards and read the rows.
+and whose interest vector (computed from its memories or description) is similar enough. The
+delivery row is part of the commit that stores the memory; subscribers are notified afterwards and
+read the rows.
 """
 
 from __future__ import annotations

@@ -52,7 +52,7 @@ class MemoryContext:
     registry: AgentRegistry
     access: LiveAccess
     deliveries: LocalDelivery
-    """Passes shared memories to the interested agents of this node."""
+    """Passes shared memories to the agents of this node whose interest vector is similar."""
     settings: MemorySettings
     """A reload replaces the object."""
     walk_energy: Callable[[ProjectId, bytes], int]

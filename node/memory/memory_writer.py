@@ -2,7 +2,7 @@
 
 There are two paths. Independent drafts (unsaved memories) are inserted by one autocommit statement,
 and conflicts fall back to a multi-statement transaction. A batch always uses that transaction.
-`publish` then updates the in-memory index (`residency`), the mesh and subscribers; a crash before
+`publish` then updates the in-memory index (`residency`), peers and subscribers; a crash before
 it loses nothing, since all three recover from the rows.
 
 An announcement (diff) is the signed version of a shared memory for peers, with its int8 vector
@@ -44,7 +44,7 @@ from storage.rows.new_memories import NewMemory
 from storage.rows.scopes import Epochs, ExpectedEpoch, OpenEpochs, ScopeKey
 
 MAX_CONFLICTS = 4
-"""Maximum insert attempts per draft: it can conflict by source, by idempotency key and by text."""
+"""Maximum insert attempts per draft: it can conflict by source id, idempotency key and text."""
 
 
 class RememberResult(msgspec.Struct, frozen=True):
@@ -130,10 +130,10 @@ async def write_batch(
 
 
 async def publish(context: MemoryContext, written: CommittedBatch) -> list[Outcome]:
-    """Update the in-memory index, the mesh and subscribers after a commit; returns its outcomes."""
+    """Update the in-memory index, peers and subscribers after a commit; returns its outcomes."""
     if written.expired:
         await context.residency.hide(written.expired)
-    await context.residency.add(written.inserted, only_absent=True)  # a resident may be newer
+    await context.residency.add(written.inserted, only_absent=True)  # a loaded one may be newer
     if any(memory.announced_at for memory, _ in written.inserted):
         context.notify_mesh()
     if written.recipients:
@@ -331,7 +331,7 @@ async def _find_imported(
 ) -> dict[int, Outcome]:
     """Outcomes, by position, of imported memories that exist or were deleted on this node.
 
-    Blocks new tombstones and erasure fences until the commit, so that none is missed.
+    Blocks new tombstones and erasures of agents or projects until the commit, so none is missed.
     """
     copies = {
         position: (draft.draft.exported, draft.scope)
@@ -405,7 +405,7 @@ def _with_announcements(
     admitted: Mapping[int, Memory],
     now: datetime,
 ) -> dict[int, NewMemory]:
-    """The memories with their vectors, clusters, and signed diffs if shared, by position."""
+    """The memories with their vectors, IVF clusters, and signed diffs if shared, by position."""
     new: dict[int, NewMemory] = {}
     alike: dict[tuple[ProjectId | None, AgentId], dict[int, NDArray[np.float32]]] = {}
     for at, memory in admitted.items():

@@ -1,7 +1,7 @@
 """Modify: text, type, tags, importance, pin, visibility and metadata of an agent's own memories.
 
 A memory keeps its id. Peers with a copy get each new version, or delete the copy when the memory is
-no longer shared.
+no longer shared. A draft is a memory submitted for storing; its source is its external `source_id`.
 """
 
 from __future__ import annotations
@@ -160,7 +160,7 @@ async def _commit(
     touched, private = [*ids], Changes(visibility=Visibility.PRIVATE)
 
     async def with_claims(tx: Tx) -> tuple[list[Changed], list[Changed]]:
-        if not hides or agent_id not in context.graph_owners:
+        if not hides or agent_id not in context.graph_owners:  # agents with a knowledge graph
             return await work(tx), []
         await graphs.lock_all(tx, agent_id)  # before any memory
         texts, claims = await work(tx), []
@@ -367,7 +367,7 @@ async def _embed(context: MemoryContext, text: str) -> _Text:
 
 
 async def publish_changes(context: MemoryContext, batch: Sequence[Changed]) -> None:
-    """Update the hot graph, the mesh and subscribers after a commit."""
+    """Update the hot graph, peers (the mesh) and subscribers after a commit."""
     written = CommittedBatch([])
     graph = context.residency.graph  # residency: the manager of the hot graph
     if gone := [
@@ -398,7 +398,7 @@ async def _modifiable(
         row.kind is not MemoryKind.CELL  # not stored by an agent: a summary, for example
         or row.deleted_at is not None
         or (row.expires_at is not None and row.expires_at <= context.now())
-        or await tombstones.existing(tx, [row.id])  # erased; the row is held or not yet removed
+        or await tombstones.existing(tx, [row.id])  # erased; under legal hold or not yet removed
     ):
         raise NotFound("memory not found")
     if row.superseded_by is not None:

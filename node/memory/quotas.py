@@ -1,6 +1,6 @@
 """Quotas: how many memories, and how many bytes, an agent or a project may have here.
 
-Bytes are those of texts with their earlier versions, tags, metadata and labels.
+Bytes are those of texts with their earlier versions, tags, metadata and other text fields.
 
 Usage is cached and incremented by each write. Rows are counted at the first write of an agent or
 project, and again when a write would exceed the quota: at most once a second, and for at most 5 %

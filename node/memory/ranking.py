@@ -49,7 +49,7 @@ class Source(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class HitOrigin:
-    """Where a hit of a recall over the mesh comes from."""
+    """Where a hit comes from, in a recall that also queried peers."""
 
     home: NodeId
     """The node of its agent."""
@@ -176,8 +176,8 @@ def path_matcher(
 ) -> Callable[[str], float]:
     """A function that returns the weighted fraction of the query's words in a claim's path.
 
-    `words` has the forms of each word, and `weights` the inverse document frequency of each form.
-    The fraction is 0 for a memory that is not a claim, since its path is empty.
+    `words` has the forms (exact and stemmed) of each word, and `weights` their inverse document
+    frequencies. The fraction is 0 for a memory that is not a claim, since its path is empty.
     """
     rarity = [max(weights.get(term, 0.0) for term in forms) for forms in words]
     total = sum(rarity)

@@ -52,7 +52,7 @@ from storage.rows.memories import FoundRow
 OVERFETCH: Final = 3
 """Candidates that each search returns per requested hit."""
 SAME_TEXT: Final = 0.9999
-"""Cosine from which a memory's text is taken to equal the query; it gets the best word score."""
+"""Cosine from which a text is taken to equal the query; it gets the best full-text score."""
 
 _Work: TypeAlias = Callable[[], Awaitable[None]]
 
@@ -80,7 +80,7 @@ class RecallResult:
     walk: tuple[WalkedClaim, ...] = ()
     """The knowledge graph traversal, if recalls read the graph."""
     mesh: MeshAnswer | None = None
-    """The members queried, for a recall over the mesh."""
+    """The peers queried, for a recall that also searches other nodes."""
     stages: tuple[Stage, ...] = field(default=(), compare=False)
 
     @property
@@ -217,7 +217,7 @@ def _widened(context: MemoryContext, search: PreparedQuery) -> PreparedQuery:
 
 
 def _vector_hit(alpha: float, hit: HotHit) -> RecallHit:
-    """The hit that `fuse` makes of a cosine alone."""
+    """The hit that `fuse` makes of a cosine alone; `alpha` is its weight in the score."""
     cosine = max(hit.score, 0.0)
     return RecallHit(hit.resident, alpha * cosine, Source.VECTOR, "hot", cosine, 0.0)
 
@@ -241,18 +241,18 @@ class _Searches:
     found: _Found
 
     def needed(self) -> tuple[dict[str, _Work], dict[str, _Work]]:
-        """The searches that can find anything, by name: those in memory, and those in rows."""
+        """The searches that can find anything, by name: those in memory, and those in SQL."""
         search, residency = self.search, self.context.residency
         by_vector = bool(search.vector.any())  # all zeros in a query of a peer with another model
         in_memory: dict[str, _Work] = {"hot": self.hot} if by_vector else {}
-        in_rows: dict[str, _Work] = {}
+        in_sql: dict[str, _Work] = {}
         if search.text or search.words:
             in_memory["words"] = self.words
             if not residency.is_complete:
-                in_rows["text"] = self.text
+                in_sql["text"] = self.text
         if by_vector and residency.has_cold:
-            in_rows["cold"] = self.cold
-        return in_memory, in_rows
+            in_sql["cold"] = self.cold
+        return in_memory, in_sql
 
     async def hot(self) -> None:
         self.found.hot = await search_vectors(self.context, self.search)
@@ -263,7 +263,7 @@ class _Searches:
     async def cold(self) -> None:
         context, search, found = self.context, self.search, self.found
         lookup = context.residency.graph.lookup
-        # A row that the word search does not find is a hit only if it is among the `limit` nearest.
+        # A row that full-text search does not find is a hit only if among the `limit` nearest.
         found.cold = await context.db.read(
             context.cold.search,
             search.vector,
@@ -316,9 +316,9 @@ async def _search(
     """
     found = _Found()
     searches = _Searches(context, search, limit, found)
-    in_memory, in_rows = searches.needed()
+    in_memory, in_sql = searches.needed()
     walks: dict[str, _Work] = {} if walk is None else {"graph": partial(searches.graph, walk)}
-    missing = dict.fromkeys((*in_memory, *in_rows, *walks), "deadline")
+    missing = dict.fromkeys((*in_memory, *in_sql, *walks), "deadline")
     errors: list[MnemeshError] = []
 
     async def run(name: str, work: _Work) -> None:
@@ -341,7 +341,7 @@ async def _search(
                 nursery.start_soon(run, name, work)
             for name, work in in_memory.items():
                 await run(name, work)
-            for name, work in in_rows.items():
+            for name, work in in_sql.items():
                 nursery.start_soon(run, name, work)
     if errors:
         raise errors[0]
@@ -408,7 +408,7 @@ class _Candidates(NamedTuple):
 
 
 def _candidates(context: MemoryContext, search: PreparedQuery, found: _Found) -> _Candidates:
-    """All candidates with cosine and word score, both 0 to 1."""
+    """All candidates with cosine and full-text score, both 0 to 1."""
     lookup, index = context.residency.graph.lookup, context.residency.words
     near = found.hot.labels.tolist()
     ranks = dict(zip(found.words.labels.tolist(), found.words.ranks.tolist(), strict=True))

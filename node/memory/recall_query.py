@@ -1,7 +1,7 @@
 """Recall queries: validated, embedded, and searched in the hot graph (in-memory vector index).
 
 Nothing here reads the database. A resident is a memory in the hot graph; an access mask caches
-which residents one reader may see.
+which residents one reader (the querying agent) may see.
 """
 
 from __future__ import annotations
@@ -193,7 +193,7 @@ def search_hot_blocking(
 
 
 def visible_hits(context: MemoryContext, found: Iterable[Sequence[HotHit]]) -> list[GoodHits]:
-    """Hits whose cosine alone reaches `min_score`, without memories removed meanwhile.
+    """Hits whose cosine times its weight `alpha` reaches `min_score`, except those removed since.
 
     Counts an access for each.
     """

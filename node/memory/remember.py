@@ -1,6 +1,6 @@
 """Remember: store new memories, which are durable and indexed when the call returns.
 
-A draft (a memory to store) is prepared, waits for its group's commit, and is published to the
+A draft (a memory to store) is prepared, waits for a group commit, and is published to the
 index, peers and subscribers; see `drafts`, `group_commit` and `memory_writer`. When its text is
 stored already, `merge` adds its other fields to that memory.
 """
@@ -364,7 +364,7 @@ async def _to_merge(
 ) -> tuple[dict[int, Memory], dict[MemoryId, bytes]]:
     """The memories that drafts may add to, by position, and hashes of their last imported fields.
 
-    A repeated request, and a copy of the memory itself, add nothing to it.
+    A repeated request, and an import of an export of the same memory, add nothing to it.
     """
     equal: dict[int, Memory] = {}
     for position, found in results.items():

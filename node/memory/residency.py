@@ -93,7 +93,7 @@ class Residency:
         self._few_limiter = trio.CapacityLimiter(1)
         """A second thread for small inserts, which run between the slices of a large batch."""
         self._removed: dict[MemoryId, None] = {}
-        self._in_doubt: set[MemoryId] = set()  # removed, and possibly restored by a lost commit
+        self._in_doubt: set[MemoryId] = set()  # removed; a commit of unknown outcome may undo it
         self._wanted: dict[MemoryId, None] = {}
         self._fences: dict[Scope, Hlc] = {}
         self._accesses: Counter[MemoryId] = Counter()
@@ -240,7 +240,7 @@ class Residency:
             await self.make_cold(known)
             log.warning("%d new versions stay cold: %s", len(known), error)
             return
-        except trio.Cancelled:  # the link ended; the graph must not keep the old versions
+        except trio.Cancelled:  # the peer disconnected; the graph must not keep the old versions
             await self.make_cold(known)
             raise
         present = {row.memory.id for row in live}
@@ -294,7 +294,7 @@ class Residency:
             log.warning("%d memories stay cold: %s", len(ids), error)
 
     async def readmit(self, db: Database, memory_id: MemoryId, deadline_s: float) -> None:
-        """`warm` for a recovered memory, which may have been removed before."""
+        """`warm` for an undeleted memory, which may have been removed before."""
         self._removed.pop(memory_id, None)
         self.has_cold = True
         await self.warm(db, [memory_id], deadline_s)

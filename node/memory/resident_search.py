@@ -1,7 +1,7 @@
 """Vector and full-text search of the hot graph (in-memory index), without the database.
 
-A resident is a memory in the graph. Searches work on the graph's integer labels, and read the
-records of residents only for filters that need them.
+A resident is a memory in the graph; the reader is the agent that searches. Searches work on the
+graph's integer labels, and read the metadata (records) of residents only for filters that need it.
 """
 
 from __future__ import annotations
@@ -58,6 +58,7 @@ class Matches(NamedTuple):
     ranks: Scores = np.empty(0, np.float32)
     weights: Mapping[str, float] = {}
     words: Sequence[tuple[str, ...]] = ()
+    """The terms of each query word: its exact form, then its stems."""
     shares: Sequence[float] = ()
     """For each term of `words`, the fraction of the reader's residents that contain it."""
 

@@ -26,7 +26,7 @@ async def soft_delete_rows(
 ) -> list[MemoryId]:
     """Soft-delete live rows of this node that this transaction has locked; returns their ids.
 
-    Raises NotHome when this node has no key to sign the withdrawal of a shared memory.
+    Raises NotHome when this node has no key to sign the withdrawal of a memory that peers may have.
     """
     version = node.clock.now()
     shared = [replace(row, hlc=version) for row in rows if row.is_shared]
@@ -54,8 +54,8 @@ async def expire_rows(
 def is_duplicate(equal: Memory | None, new: Memory, now: datetime) -> bool:
     """Whether `new` is deduplicated into `equal`, its conflict in a unique index.
 
-    Never into an expired row. Into a superseded one only if `new` is a retry or has a source id,
-    since neither states the text anew.
+    Never into an expired row. Into a superseded one only if `new` is a retry or an import (it has
+    an id from another system), since neither states the text anew.
     """
     if equal is None or (equal.expires_at is not None and equal.expires_at <= now):
         return False

@@ -109,8 +109,8 @@ def _is_readable(call: Call, task: StoredTask) -> bool:
 def check_control(call: Call, task: StoredTask) -> None:
     """Raise AccessDenied unless the caller made the task, or may modify its agent's data.
 
-    Reading a subscription, a task that streams delivered memories, advances its cursor, also for
-    its creator.
+    Reading a subscription, a task that streams the memories shared with its agent, advances its
+    cursor, also for its creator.
     """
     is_maker = task.payload.get("made_by") == call.credential.actor
     if not is_maker and Permission.MODIFY not in call.credential.permissions:

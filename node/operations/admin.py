@@ -114,7 +114,7 @@ class MeshMembers(msgspec.Struct, frozen=True):
     """The other nodes, and why memories are not exchanged with some."""
 
     members: list[MemberView]
-    nearness: dict[NodeId, dict[str, float]]  # how similar their interests are to this node's
+    nearness: dict[NodeId, dict[str, float]]  # cosine of their topics to ours, by project
     quarantines: list[NodeProblem]  # pauses of sharing while deletions may have been missed
 
 

@@ -1,7 +1,8 @@
 """The agents of this node, and their identity files, in which a person describes them.
 
 An agent's home is the node that owns it and accepts its writes. Archived memories are hidden
-but kept; forgotten ones are deleted.
+but kept; forgotten ones are deleted. The node's own agent is the configured one, used for local
+requests that name none.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ GROUPED: Final[Mapping[str, Any]] = {
         {"properties": {"read_policy": {"enum": ["isolated", "shared"]}}},
     ]
 }
-"""JSON Schema rule: the read policy `group` requires `policy_group`."""
+"""JSON Schema rule: reading the memories of a group of agents requires its name, `policy_group`."""
 MAX_MOVED: Final = 1_000
 """Maximum memories of a moving agent per request."""
 

@@ -3,7 +3,8 @@
 They cover the agents that the caller may erase. A compliance officer queries each node through this
 one, then erases a reviewed list everywhere. A memory's home is the node of its agent.
 A selection is the list of ids to erase; a home signs its consent before another node erases them.
-A logged question is the stored query of a recall.
+A logged question is the stored query of a recall. Labels are a memory's `who`, scope, source id,
+sequence, tags and metadata.
 """
 
 from __future__ import annotations
@@ -161,7 +162,7 @@ async def erase_selection(call: Call, given: EraseSelectionInput) -> ErasureStat
     ids = tuple(sorted({*given.memories, *elsewhere}))
     if not 0 < len(ids) <= MAX_SELECTED:
         raise InvalidInput(f"memories and elsewhere must have 1 to {MAX_SELECTED} ids together")
-    scope = selection_of(ids)
+    scope = selection_of(ids)  # what the erasure covers, identified by a hash of the ids
     own = call.services.local.node_id
     foreign = {one for each in given.elsewhere if each.node_id != own for one in each.memories}
     is_known = await call.services.db.read(_check_selected, call, scope, ids, foreign)
@@ -280,8 +281,8 @@ async def _check_selected(
 ) -> bool:
     """Whether the selection was erased before.
 
-    Raises NotFound unless each memory is or was in the credential's scope. Memories that exist only
-    `elsewhere` are checked by their home node, and only for a new erasure.
+    Raises NotFound unless each memory is or was in the credential's agent or project. Memories that
+    exist only `elsewhere` are checked by their home node, and only for a new erasure.
     """
     known = await erasures.get(tx, erasure_of(call.services.erasure, scope))
     bound = call.credential.bound

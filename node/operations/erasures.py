@@ -1,7 +1,8 @@
 """Certified erasure of an agent or project: start it, read its status and documents.
 
 A scope is an agent or a project. A credential bound to a scope lists and reads only its erasures.
-An epoch is one generation of a scope; each erasure closes one.
+An epoch is one generation of a scope; each erasure closes one. The documents are the certificate,
+the peers' receipts and the other files that the offline verifier reads.
 """
 
 from __future__ import annotations

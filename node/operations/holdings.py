@@ -1,4 +1,4 @@
-"""What this node holds about an agent: counts, readers, copies and rules, without any content."""
+"""What this node holds about an agent: counts, readers, replicas and retention, but no content."""
 
 from __future__ import annotations
 
@@ -100,7 +100,7 @@ async def _read(tx: Tx, call: Call, scope: Scope, now: datetime) -> HeldRecords:
         counted[f"pg.{table}"] = number
     return HeldRecords(
         memories=await holdings.inventory(tx, scope.id, (), now),
-        records=tuple((tier, n) for tier, n in counted.items() if n),
+        records=tuple((table, n) for table, n in counted.items() if n),
         erasures=await _erasures(tx, call.services.local.handle(scope)),
     )
 

@@ -291,8 +291,8 @@ Tags: TypeAlias = Annotated[tuple[Tag, ...], BeforeValidator(_split), described(
 """A list, or comma-separated text."""
 NewName: TypeAlias = Annotated[str, Field(min_length=1), described(pattern=NAME_FORM)]
 """The name of an agent or project to create."""
-Label: TypeAlias = Annotated[str, described(maxLength=MAX_LABEL)]
-TypeLabel: TypeAlias = Annotated[str, described(minLength=1, maxLength=64)]
+Label: TypeAlias = Annotated[str, described(maxLength=MAX_LABEL)]  # short free text
+TypeLabel: TypeAlias = Annotated[str, described(minLength=1, maxLength=64)]  # such as "fact"
 Importance: TypeAlias = Annotated[float, described(minimum=0, maximum=1)]
 NON_BLANK: Final = {"type": "string", "pattern": "^[^\x00]*[^\\s\ufeff\x00][^\x00]*$"}
 NonBlank: TypeAlias = Annotated[str, described(**NON_BLANK)]
@@ -308,7 +308,7 @@ DeadlineMs: TypeAlias = Annotated[
 """Milliseconds."""
 SequenceNumber: TypeAlias = Annotated[
     Annotated[int, Field(ge=0, le=(1 << 63) - 1)] | None, BeforeValidator(_read_digits)
-]
+]  # a serial row id or version number
 VisibilityField: TypeAlias = Annotated[Visibility, BeforeValidator(_read_visibility)]
 StorableText: TypeAlias = Annotated[str, Field(pattern=r"^[^\x00]*$")]
 """Text without U+0000, which PostgreSQL cannot store."""
@@ -351,6 +351,7 @@ MetadataFilter: TypeAlias = Annotated[
 Quotation: TypeAlias = Annotated[dict[StorableText, StorableText], described(**_KEYS)]
 """A source location and its quoted text, as string fields."""
 Position: TypeAlias = Annotated[int, WHOLE, described(minimum=0, maximum=LAST_POSITION)]
+"""The index of a memory in its conversation or file."""
 Name: TypeAlias = Annotated[str, Field(min_length=1, max_length=MAX_NAME)]
 _Listed: TypeAlias = Annotated[Name, described(pattern="^[^,\x00]*[^, \x00][^,\x00]*$")]
 Names: TypeAlias = Annotated[
@@ -371,7 +372,7 @@ NodeText: TypeAlias = Annotated[
 Version: TypeAlias = Annotated[
     Hlc, converted(Annotated[str, Field(pattern="^[0-9a-f]{16}$")], _read_version)
 ]
-"""The version of a memory as answers contain it: 16 hex digits."""
+"""The version of a memory as responses contain it: 16 hex digits."""
 Vector: TypeAlias = Annotated[
     NDArray[np.float32],
     converted(

@@ -47,7 +47,7 @@ Label: TypeAlias = Annotated[
     str, Field(min_length=1, max_length=MAX_NAMESPACE), described(pattern="^[^.\x00]+$")
 ]
 Labels: TypeAlias = Annotated[list[Label], Field(max_length=MAX_LABELS)]
-"""A namespace prefix or suffix."""
+"""A namespace prefix or suffix; a namespace is a path, and a label is one of its segments."""
 Namespace: TypeAlias = Annotated[list[Label], Field(min_length=1, max_length=MAX_LABELS)]
 ItemKey: TypeAlias = Annotated[
     str, Field(min_length=1, max_length=MAX_NAMESPACE), described(pattern="^[^\x00]+$")
@@ -66,6 +66,7 @@ class KeyInput(Input):
 
     @property
     def place(self) -> Key:
+        """The item's full key, including its namespace."""
         return tuple(self.namespace), self.key
 
 
@@ -206,6 +207,7 @@ def _may_write(call: Call) -> bool:
 
 
 # reach "within": a token restricted to one agent or project may call it for that one's data
+# rate: the rate limit that its calls count against
 # counted: its calls are counted in the metric of memory operations
 PUT_ITEMS: Final = Operation(
     "put_items",

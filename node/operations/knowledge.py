@@ -2,7 +2,8 @@
 
 An entity has aspects (topics), which hold groups of claims: attributes (facts) and constraints
 (rules). Links connect entities. An assertion is a statement attributed to a speaker. A
-constellation is the part of a graph that is drawn.
+constellation is the part of a graph that is drawn. Hygiene is the check for duplicate, empty and
+badly named entities.
 """
 
 from __future__ import annotations
@@ -372,7 +373,7 @@ async def draw_graph(call: Call, given: ConstellationInput) -> Constellation:
     """The knowledge graph for a drawing, with the graphs that other agents share."""
     if not set(given.types) <= set(ENTITY_TYPES):
         raise InvalidInput("types is invalid")
-    frame = SubgraphLimits(
+    limits = SubgraphLimits(
         entities=given.limit,
         aspects=given.max_aspects_per_entity,
         claims=given.max_attributes_per_aspect,
@@ -383,7 +384,7 @@ async def draw_graph(call: Call, given: ConstellationInput) -> Constellation:
     )
     is_operator = call.credential.bound is None  # not restricted to one agent or project
     return await draw(
-        call.services.memory, call.reader(given.agent_id), frame, is_operator=is_operator
+        call.services.memory, call.reader(given.agent_id), limits, is_operator=is_operator
     )
 
 

@@ -1,6 +1,7 @@
 """The ledger, an append-only Merkle log of erasures: head, entries, proofs, checks and forks.
 
-Entries have keyed hashes, digests and ids of nodes, no names and no texts.
+Entries have keyed hashes, digests and ids of nodes, no names and no texts. An erasure's documents
+are its signed records, such as the certificate and the receipts, in which peers confirm it.
 """
 
 from __future__ import annotations
@@ -69,8 +70,8 @@ class LedgerReport(msgspec.Struct, frozen=True):
     size: int
     root: bytes
     fault: str | None  # description of the fault; None if the ledger is intact
-    witnesses: dict[NodeId, int]  # size of the largest head that each node signed
-    forks: list[ForkRow]
+    witnesses: dict[NodeId, int]  # size of the largest tree head that each peer cosigned
+    forks: list[ForkRow]  # pairs of signed tree heads that contradict each other
 
 
 async def ledger_head(call: Call, given: Nothing) -> bytes:

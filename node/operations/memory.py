@@ -59,7 +59,7 @@ from storage.model import AgentProfile, Memory, ProjectId, Visibility
 T = TypeVar("T")
 
 MAX_FACTS: Final = 100
-"""Maximum entities, claims (statements about an entity) or links sent with a text."""
+"""Maximum entities, claims (statements about an entity) or links (edges) sent with a text."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -75,7 +75,7 @@ class MemoryInput(Input):
     tags: Tags = ()
     who: Label | None = None  # the speaker
     importance: Importance = 0.5
-    pinned: bool = False
+    pinned: bool = False  # a flag for filters; also prevents automatic superseding
     # `global`: other agents and peers may read it.
     visibility: Annotated[VisibilityField, described(enum=["global", "private"])] = (
         Visibility.GLOBAL
@@ -351,7 +351,7 @@ async def remember_items(call: Call, given: BatchInput) -> list[Outcome]:
 async def store_items(
     call: Call, items: Sequence[T | MnemeshError], make: Callable[[T], Draft]
 ) -> list[Outcome]:
-    """Store the drafts that `make` returns in one commit; one outcome for each item, in order."""
+    """Store the unsaved memories from `make` in one commit; one outcome for each item, in order."""
     outcomes = await outcomes_of(items, make, partial(remember_batch, call.services.memory))
     count_deduped(call, outcomes)
     return outcomes
@@ -465,6 +465,7 @@ async def modify_memories(call: Call, given: ModifyInput) -> Memory | int:
     )
 
 
+# rate: the key of its rate limit. counted: its calls are counted in the metrics.
 # reach="within": a credential bound to an agent or project may call it for what belongs to that.
 REMEMBER: Final = Operation(
     "remember",

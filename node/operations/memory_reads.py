@@ -43,13 +43,13 @@ MAX_DELIVERIES: Final = 200
 _CURSOR: Final = re.compile("[A-Za-z0-9_-]{43}")
 """A memory cursor: 32 bytes in unpadded base64url."""
 _EVENT_CURSOR: Final = re.compile("([0-9]{1,17})-([0-9]{1,9})")
-_PLACE: Final = struct.Struct(">qq16s")
+_SORT_KEY: Final = struct.Struct(">qq16s")
 
 
-def write_cursor(place: SortKey) -> str:
+def write_cursor(key: SortKey) -> str:
     """The cursor after a memory, opaque to clients."""
-    micros = (place.created_at - EARLIEST) // timedelta(microseconds=1)
-    raw = _PLACE.pack(micros, place.first_hlc, place.id)
+    micros = (key.created_at - EARLIEST) // timedelta(microseconds=1)
+    raw = _SORT_KEY.pack(micros, key.first_hlc, key.id)
     return base64.urlsafe_b64encode(raw).rstrip(b"=").decode("ascii")
 
 
@@ -57,13 +57,13 @@ def read_cursor(text: str) -> SortKey:
     """The sort key in a cursor from `write_cursor`. Raises PydanticCustomError."""
     if _CURSOR.fullmatch(text) is None:
         raise field_error("is invalid")
-    micros, stamp, memory_id = _PLACE.unpack(base64.urlsafe_b64decode(f"{text}="))
+    micros, stamp, memory_id = _SORT_KEY.unpack(base64.urlsafe_b64decode(f"{text}="))
     return SortKey(cursor_time(micros), stamp, memory_id)
 
 
-def write_event_cursor(place: EventSortKey) -> str:
+def write_event_cursor(key: EventSortKey) -> str:
     """The cursor after an event of a memory."""
-    moment, number = place
+    moment, number = key
     return f"{(moment - EARLIEST) // timedelta(microseconds=1)}-{number}"
 
 
@@ -205,7 +205,7 @@ class CopiesInput(Input):
 
 
 class MemoryCopies(msgspec.Struct, frozen=True):
-    """The holders of a memory and its newest 200 deliveries; `more` when older ones exist."""
+    """The peers with a copy, and the newest 200 records of sending one; `more` if older exist."""
 
     holders: list[Holder]
     deliveries: list[RecordedDelivery]

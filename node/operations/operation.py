@@ -43,6 +43,7 @@ class Operation(msgspec.Struct, Generic[I, R], frozen=True):
 
     name: str
     need: Need
+    """The access that a caller must have: none, any credential, or a permission."""
     input_type: type[I]
     """The class of its input; `inputs.adapter` validates and describes it."""
     handler: Callable[[Call, I], Awaitable[R]]

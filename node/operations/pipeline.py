@@ -1,4 +1,7 @@
-"""Jobs and decisions of the pipeline, which detects when a memory supersedes an earlier one."""
+"""Jobs and decisions of the pipeline, which compares each new memory with earlier ones.
+
+A decision is the result: whether the new memory repeats, contradicts or supersedes an earlier one.
+"""
 
 from __future__ import annotations
 

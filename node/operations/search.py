@@ -40,6 +40,7 @@ from storage.model import AgentProfile, MemoryKind, Visibility
 from storage.rows.knowledge.graph_walk import MAX_FOCAL
 
 KINDS: Final = frozenset(MemoryKind) - {MemoryKind.AGENT}  # AGENT: an agent's description
+"""The kinds of hits: a memory as an agent stored it, or a summary of similar memories."""
 
 Around = Annotated[int, clamped(0, 0, 3)]
 
@@ -49,7 +50,7 @@ class OwnFilters(Input):
     """Filters for memories of the agent; lists may be comma-separated. See `storage/filters.py`."""
 
     project: Names = ()
-    type: Names = ()
+    type: Names = ()  # such as "fact"
     tags: Names = ()
     who: Names = ()  # speakers
     since: Timestamp = None

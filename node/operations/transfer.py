@@ -101,7 +101,7 @@ class ImportLine(MemoryInput):
     id: Id | None = None
     epochs: Annotated[list[Epoch], Field(min_length=2, max_length=2)] | None = None
     source_digest: SourceDigest | None = None
-    source_visibility: VisibilityField = Visibility.GLOBAL
+    source_visibility: VisibilityField = Visibility.GLOBAL  # at the last import from its source
     to_agent: Name | None = None
     to_project: Name | None = None
     adopt: bool = False
@@ -291,7 +291,7 @@ def _check_owner(call: Call, line: ImportLine) -> None:
 
 
 async def watch(call: Call, given: WatchInput) -> Feed:
-    """Subscribe to the deliveries to an agent."""
+    """Subscribe to an agent's deliveries: memories that others share, matching its interests."""
     agent_id = call.agent(given.agent_id).id
     call.authority.check_watches(call.credential)
     feed = await follow(call.services.memory, lambda: call.current(agent_id), given.after)

@@ -1,4 +1,4 @@
-"""Human review of the decisions of the pipeline, which compares new memories with earlier ones.
+"""Human review of automatic decisions on whether a new memory repeats or supersedes an earlier one.
 
 A reviewer lists them, then supersedes or keeps the earlier memory.
 """
@@ -27,13 +27,13 @@ class DecisionWithMemories(msgspec.Struct, frozen=True):
 
     row: DecisionRow
     memory: Memory
-    target: Memory
+    target: Memory  # the earlier one
 
 
 async def list_decisions(
     context: MemoryContext, agent: AgentProfile, *, review: bool, limit: int, offset: int
 ) -> list[DecisionWithMemories]:
-    """Decisions about memories of the agent, newest first; with `review`, open ones only."""
+    """Decisions about the agent's memories, newest first; with `review`, those awaiting review."""
 
     async def look(tx: Tx) -> list[DecisionWithMemories]:
         rows = await memory_jobs.decisions(tx, agent, review=review, limit=limit, offset=offset)
@@ -86,7 +86,7 @@ async def resolve(
                 deadline_s = context.settings.recall_deadline_s
                 await context.residency.readmit(context.db, targets[0], deadline_s)
             await context.residency.refresh(context.db, targets)
-    context.deliveries.notify(recipients)  # the agents whose feeds got the restored memory
+    context.deliveries.notify(recipients)  # the agents to which the restored memory is delivered
     context.notify_mesh()
     return decided
 

@@ -60,7 +60,7 @@ class Pipeline:
         self._settings = settings
         self._since: datetime | None = None
         """All memories stored before this time have a job; None while the pipeline is off."""
-        self._last_pass = context.now()
+        self._last_tick = context.now()
         self._interval_s = INTERVAL_S
 
     async def run(self) -> None:
@@ -97,19 +97,19 @@ class Pipeline:
         db, now = self._context.db, self._context.now()
         if self._since is None:
             last = await db.read(memory_jobs.newest)
-            self._since = self._last_pass = now if last is None else last - FULL_LOOKBACK
-        is_whole = now - self._since > FULL_LOOKBACK + FULL_SCAN_INTERVAL
-        since = self._since if is_whole else max(self._since, self._last_pass - RECENT)
+            self._since = self._last_tick = now if last is None else last - FULL_LOOKBACK
+        is_full_scan = now - self._since > FULL_LOOKBACK + FULL_SCAN_INTERVAL
+        since = self._since if is_full_scan else max(self._since, self._last_tick - RECENT)
         agents = [agent.id for agent in self._context.agents.all()]  # none that is being erased
         new, is_behind = 0, True
         while is_behind:
             stored = await db.transact(memory_jobs.enqueue, since, agents, ENQUEUED)
-            new += sum(at > self._last_pass for at in stored)
+            new += sum(at > self._last_tick for at in stored)
             is_behind = len(stored) == ENQUEUED
             since = stored[-1] if is_behind else now
-        if is_whole:
+        if is_full_scan:
             self._since = max(self._since, now - FULL_LOOKBACK)
-        self._last_pass = now
+        self._last_tick = now
         return new
 
     async def _judge_all(self, leased: Sequence[LeasedJob]) -> bool:
@@ -160,13 +160,14 @@ class Pipeline:
         hits = await search_only(context, search, context.settings.recall_deadline_s)
         ids = [hit.memory.id for hit in hits if hit.memory.id != new.id]
         if not ids:
-            return ADD
+            return ADD  # unrelated to earlier memories
         found = {each.id: each for each in await context.db.read(memories.by_ids, ids)}
         near = [found[one] for one in ids if one in found]
         return judge(new, [old for old in near if is_earlier(old, new)])
 
     async def _decide(self, job: LeasedJob, new: Memory, old: Memory, judgement: Judgement) -> None:
         context = self._context
+        # `destructive` allows superseding a memory without human review.
         is_allowed = self._settings().destructive and judgement.is_certain and not old.pinned
         # `update`: the new memory corrects the old one; `none`: it repeats it.
         replaces = judgement.action == "update" and is_allowed

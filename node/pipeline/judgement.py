@@ -43,7 +43,7 @@ ADD: Final = Judgement("add")
 
 
 def is_judged(memory: Memory) -> bool:
-    """Whether a memory is a live standalone statement, not part of a conversation, file or item."""
+    """Whether a memory is live and standalone: not a summary, nor in a conversation or file."""
     return (
         memory.kind is MemoryKind.CELL  # as an agent stored it, not a summary
         and memory.deleted_at is None
@@ -77,7 +77,7 @@ def judge(new: Memory, near: Sequence[Memory]) -> Judgement:
         if other_numbers(new.content, old.content) < 2 and is_likely_supersession(
             new.content, old.content
         ):
-            is_certain = _statement(new.content) == _statement(old.content)
+            is_certain = _content_words(new.content) == _content_words(old.content)
             return Judgement("update", old, "it says the same with another value", is_certain)
     for old in alike[:COMPARED]:
         if contradiction_risk(new.content, old.content).reason is not None:
@@ -93,6 +93,6 @@ def other_numbers(new: str, old: str) -> int:
     return sum(one != other for one, other in zip(ours, theirs, strict=True))
 
 
-def _statement(text: str) -> list[str]:
+def _content_words(text: str) -> list[str]:
     """The words of a text without numbers and FILLER_WORDS."""
     return [word for word in _WORD.findall(text.lower()) if word not in FILLER_WORDS]

@@ -152,6 +152,7 @@ class MapMaker:
         answer = json.loads(line)
         size = len(vectors) * dimensions * 4
         coordinates = np.frombuffer(numbers[:size], np.float32).reshape(-1, dimensions)
+        # Index pairs of neighbouring memories.
         edges = np.frombuffer(numbers[size:], np.int32).reshape(-1, 2)
         return coordinates, edges, answer["method"]
 

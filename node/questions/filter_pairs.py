@@ -1,4 +1,4 @@
-"""Encodes the filters of a mesh query as name and value pairs."""
+"""Encodes the filters of a recall that is sent to other nodes as name and value pairs."""
 
 from __future__ import annotations
 

@@ -24,7 +24,7 @@ from storage.model import MemoryId, NodeId, Resident
 
 
 class MeshRanking(msgspec.Struct, frozen=True, eq=False):
-    """The local and remote hits of one mesh recall, merged and scored."""
+    """The local and remote hits of one recall that also queried peers, merged and scored."""
 
     own: Mapping[MemoryId, RecallHit]
     """The hits of this node."""
@@ -40,7 +40,7 @@ class MeshRanking(msgspec.Struct, frozen=True, eq=False):
         """The remote hits among the first `limit`, and those on which their scores depend.
 
         These are the best one by BM25, others of the same document or conversation, those that
-        replace another version, and the best hit of each member, by which the member is rated.
+        replace another version, and each member's best hit, which corrects its predicted score.
         """
         first = [each.place for each in self.scored[:limit]]
         positions = sequence_positions(self.memories)
@@ -91,8 +91,9 @@ async def rank_checked(
 ) -> MeshRanking:
     """`rank`, with no outdated or forged hit among or affecting the first `limit`.
 
-    `outdated` checks all remote hits, concurrently with the ranking. `forged` checks the deciding
-    ones, and the others only if one of these is dropped. Raises what `outdated` raises.
+    `outdated` checks all remote hits for deletion or change, concurrently with the ranking.
+    `forged` checks the deciding ones, and the others only if one of these is dropped. Raises what
+    `outdated` raises.
     """
     every = records_of(replies)
     ranked: list[tuple[MeshRanking, set[RemoteRecord], set[RemoteRecord]]] = []
@@ -151,6 +152,7 @@ def rank(
         limit=len(memories),
         positions=sequence_positions(memories),
     )
+    # A hit from the knowledge graph keeps at least its local score.
     least = {hit.memory.id: hit.score for hit in here.values() if hit.source is Source.GRAPH}
     if least:
         scored = [
@@ -161,8 +163,8 @@ def rank(
     versions = {memory_id: hit.memory.version for memory_id, hit in here.items()}
     records = records_of(replies)
     # `diff_id` identifies the signed version that a member sent.
-    forms = {(each.resident.id, each.inbound.diff_id) for each in records}
-    counts = Counter(memory_id for memory_id, _ in forms)
+    sent = {(each.resident.id, each.inbound.diff_id) for each in records}
+    counts = Counter(memory_id for memory_id, _ in sent)
     contested = {
         each
         for each in records

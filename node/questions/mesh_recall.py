@@ -57,7 +57,7 @@ async def recall_mesh(
 ) -> RecallResult:
     """`recall` plus the hits of the project's members; `RecallResult.mesh` lists those queried.
 
-    With `auto`, members are queried only if the third local hit is weak. Raises as `recall`; a
+    With `auto`, members are queried only if the third local hit scores low. Raises as `recall`; a
     member or network failure gives a partial answer, reported in `degraded`.
     """
     if query.fast:  # `fast` searches only the in-memory index; `reach` asks for other nodes
@@ -209,7 +209,7 @@ def _result(
 
 def _home_of(context: MemoryContext, memory: Resident) -> NodeId:
     """The node that owns the agent of a local hit, as its card (signed key record) states."""
-    # A `Resident` is a memory in the compact form of the in-memory index.
+    # A `Resident` is a memory in its compact in-memory form; `foreign` if from another node.
     project = context.access.current.projects.get(memory.project_id or b"")
     if memory.foreign and project is not None and memory.agent_id in project.cards:
         return project.cards[memory.agent_id].home_node
@@ -218,7 +218,7 @@ def _home_of(context: MemoryContext, memory: Resident) -> NodeId:
 
 def _judge(mesh: GossipContext, query: RecallQuery, finish: Finish, ranking: MeshRanking) -> None:
     """Compare each member's hits with the score predicted by its digest, which ignores filters."""
-    for member, bound, status, _ in finish.asked:
+    for member, predicted, status, _ in finish.asked:
         mesh.hooks.count("questions_total", status)
         if query.filters == NO_FILTERS:
-            mesh.digests.known.learn(member, bound, ranking.best_of(member), mesh.now())
+            mesh.digests.known.learn(member, predicted, ranking.best_of(member), mesh.now())

@@ -26,7 +26,7 @@ def member_of(project: ProjectId) -> Reader:
 async def search_shared(context: MemoryContext, asked: Ask) -> list[MemoryId]:
     """The ids of the best hits that members of the query's project may read, best first.
 
-    Changes nothing: no access is counted, nothing is loaded. Raises InvalidInput.
+    Changes neither the access counts of memories nor the in-memory index. Raises InvalidInput.
     """
     embedder = context.embedder
     vector = np.zeros(embedder.dimension, np.float32)

@@ -50,7 +50,7 @@ td.n, th.n { text-align: right } code { font-size: .9em }
 
 
 def verified_page(files: Mapping[str, bytes]) -> bytes:
-    """The page for the files of an evidence folder, with the verifier's result. Blocks."""
+    """The page for the exported files of an erasure, with the verifier's result. Blocks."""
     with TemporaryDirectory() as path:
         folder = Path(path)
         for name, data in files.items():
@@ -101,6 +101,7 @@ def certificate_page(
 
 
 def _statement(envelope: bytes) -> Any:
+    """The in-toto statement in a DSSE envelope."""
     return json.loads(base64.b64decode(json.loads(envelope)["payload"]))
 
 
@@ -140,7 +141,10 @@ def _facts(pairs: Iterable[tuple[str, object]]) -> str:
 
 
 def _tiers(tiers: Mapping[str, Mapping[str, Any]]) -> str:
-    """The counts for each tier: a table, cache or file that was searched."""
+    """The counts for each tier: a table, cache or file that was searched.
+
+    Its `level` says how thoroughly records were removed, from hidden to destroyed with their key.
+    """
     found = {name: tier for name, tier in tiers.items() if tier["found"]}
     head = "".join(
         f"<th{' class=n' if number else ''}>{name}</th>"
@@ -160,7 +164,7 @@ def _tiers(tiers: Mapping[str, Mapping[str, Any]]) -> str:
             for n in (
                 tier["found"],
                 tier["removed"] + tier["dropped"],  # dropped: summaries left with too few inputs
-                tier["recomputed"],
+                tier["recomputed"],  # summaries rebuilt without the erased inputs
                 tier["retained"],
             )
         )

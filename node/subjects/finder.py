@@ -1,8 +1,8 @@
 """Finds this node's data about a person, for local and remote compliance officers.
 
-A person has no id, so memories are matched by names, texts and labels, and a reviewer decides which
-to erase. A remote officer gets only the memories and logged queries of this node's agents, not its
-replicas: each memory is reported by the node that owns it.
+A person has no id, so memories are matched by names, texts and fields such as tags, and a reviewer
+decides which to erase. A remote officer gets only the memories and logged queries of this node's
+agents, not its replicas: each memory is reported by the node that owns it.
 """
 
 from __future__ import annotations
@@ -89,13 +89,14 @@ class SubjectFinder(msgspec.Struct, frozen=True):
     ) -> SubjectPage:
         """The memories after an id that may be about the person, at most 50 with `whole` texts.
 
+        `part` restricts the search to certain agents or projects.
         Raises InvalidInput for unusable conditions, and what the embedder raises.
         """
         await self.recall_log.store()
         limit = min(limit, MAX_WHOLE) if whole else limit
         found = await self.memory.db.read(
             data_subjects.search,
-            await self._traces(given),
+            await self._prepare_conditions(given),
             self.memory.embedder.model_id,
             part,
             after=after or b"",
@@ -110,9 +111,9 @@ class SubjectFinder(msgspec.Struct, frozen=True):
     async def report(self, given: Conditions, part: SearchedPart) -> SubjectHoldings:
         """How much this node has about the person, where, since when, and who may read it."""
         await self.recall_log.store()
-        traces, now = await self._traces(given), self.memory.now()
+        conditions, now = await self._prepare_conditions(given), self.memory.now()
         found, reasons = await self.memory.db.read(
-            _read, traces, self.memory.embedder.model_id, part, now
+            _read, conditions, self.memory.embedder.model_id, part, now
         )
         agents = self.memory.agents
         return SubjectHoldings(
@@ -148,7 +149,7 @@ class SubjectFinder(msgspec.Struct, frozen=True):
             )
         return msgspec.msgpack.encode(replace(found, other_projects=others))
 
-    async def _traces(self, given: Conditions) -> SubjectTraces:
+    async def _prepare_conditions(self, given: Conditions) -> SubjectTraces:
         if not (given.who or given.words or given.near or given.entity or given.metadata):
             raise InvalidInput("who, words, near, entity or metadata is required")
         texts = _checked(given.near, "near")
@@ -163,9 +164,9 @@ class SubjectFinder(msgspec.Struct, frozen=True):
 
 
 async def _read(
-    tx: Tx, traces: SubjectTraces, model: str, part: SearchedPart, now: datetime
+    tx: Tx, conditions: SubjectTraces, model: str, part: SearchedPart, now: datetime
 ) -> tuple[Inventory, dict[str, int]]:
-    rows = await data_subjects.search(tx, traces, model, part, limit=MAX_REPORTED + 1)
+    rows = await data_subjects.search(tx, conditions, model, part, limit=MAX_REPORTED + 1)
     if len(rows) > MAX_REPORTED:
         raise InvalidInput(f"more than {MAX_REPORTED} memories match; give longer names or texts")
     found = await holdings.inventory(tx, None, [row.id for row in rows], now)

@@ -72,7 +72,8 @@ class Officer(msgspec.Struct, frozen=True):
     ) -> dict[NodeId, Consent | NotAnswered]:
         """Ask the selected memories' owner nodes (`homes`) for consent to erase, concurrently.
 
-        `scope` identifies the selection as a whole.
+        `scope` identifies the selection as a whole. With `only_count`, the owners only count the
+        memories and give no consent.
         """
         answers: dict[NodeId, Consent | NotAnswered] = {}
 
@@ -109,7 +110,7 @@ class Officer(msgspec.Struct, frozen=True):
         whole: bool = False,
     ) -> SubjectAsk:
         return SubjectAsk(
-            number=self.mesh.node.random_bytes(16),
+            number=self.mesh.node.random_bytes(16),  # request id
             requester=self.requester,
             project=self.project or b"",
             who=tuple(given.who),  # speakers
@@ -117,7 +118,7 @@ class Officer(msgspec.Struct, frozen=True):
             near=tuple(given.near),  # texts for a similarity search
             entity=tuple(given.entity),
             metadata=conditions_object(given.metadata) if given.metadata else "",
-            counted=counted,
+            counted=counted,  # counts instead of a list
             after=after,
             limit=limit,
             whole=whole,

@@ -17,7 +17,8 @@ def find_readers(
 ) -> tuple[tuple[str, int], ...]:
     """Agents of this node with the number of these memories that each may read.
 
-    Decided by `filters.visible`, the rule of every recall, for one memory of each group.
+    Decided by `filters.visible`, the rule of every recall, once for each group of memories with the
+    same agent, project and visibility.
     """
     # CELL: a memory as an agent stored it, not a summary.
     live = [each for each in memories if each.state == "live" and each.kind == MemoryKind.CELL]

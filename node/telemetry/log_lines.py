@@ -37,7 +37,7 @@ DATA_KEYS: Final = frozenset(
     }
 )
 """Keys whose string values are logged. They may hold ids of peers and requests, never of agents."""
-_SENTENCES = frozenset({"path", "problem", "reason", "todo", "warning"})
+_FREE_TEXT_KEYS = frozenset({"path", "problem", "reason", "todo", "warning"})
 _TOKEN = re.compile(r"[\w.:/@#+\-\[\]]{1,128}", re.ASCII)
 _RAISED = re.compile(rb"^([\w.]{1,128}(?:Error|Exception))(?::|$)", re.MULTILINE)
 _PLACEHOLDER = re.compile(r"%(?:\((\w+)\))?([-+ #0]*\d*(?:\.\d+)?[a-zA-Z])|%%")
@@ -68,7 +68,7 @@ def identity(record: logging.LogRecord) -> Hashable:
     """A deduplication key, equal for lines that differ only in numbers and time."""
     arguments = record.args if isinstance(record.args, tuple) else ()
     data = _data(getattr(record, "data", None))
-    shown = [*map(_filling, arguments), *data.values()]
+    shown = [*map(_redacted, arguments), *data.values()]
     texts = [str(each) for each in shown if not isinstance(each, int | float)]
     error = record.exc_info[1] if record.exc_info else None
     return record.name, record.lineno, *texts, "" if error is None else reason(error)
@@ -138,14 +138,14 @@ def _message(record: logging.LogRecord) -> str:
     def fill(match: re.Match[str]) -> str:
         if match[0] == "%%":
             return "%"
-        value = _filling(named.get(match[1]) if match[1] else next(rest, None))
+        value = _redacted(named.get(match[1]) if match[1] else next(rest, None))
         exact = isinstance(value, float) and match[2][-1] in "efg"
         return f"%{match[2]}" % value if exact else str(value)
 
     return _PLACEHOLDER.sub(fill, template)[:MAX_TEXT]
 
 
-def _filling(value: object) -> object:
+def _redacted(value: object) -> object:
     if isinstance(value, Enum):
         return value.value
     if value is None or isinstance(value, bool | int | float):
@@ -166,13 +166,13 @@ def _data(values: object) -> dict[str, Any]:
 
 def _value(key: str, value: object) -> object:
     """The loggable form of a field's value; strings are withheld unless the key is in DATA_KEYS."""
-    shown = _filling(value)
+    shown = _redacted(value)
     if shown != WITHHELD or key not in DATA_KEYS:
         return shown
     if isinstance(value, Path):
         value = str(value)
     if isinstance(value, str):
-        if key in _SENTENCES and len(value) <= MAX_TEXT and value.isprintable():
+        if key in _FREE_TEXT_KEYS and len(value) <= MAX_TEXT and value.isprintable():
             return value
         return value if _TOKEN.fullmatch(value) else WITHHELD
     if isinstance(value, list | tuple) and len(value) <= 64:

@@ -1,7 +1,7 @@
 """What is wrong between this node and its peers: quarantine, addresses, clocks, refused records.
 
 A quarantined node exchanges no memories until it has received the deletions that it missed. The
-text of a problem with a `peer` is a predicate with that peer as its subject.
+text of a problem with a `peer` is a sentence without its subject, which is that peer.
 """
 
 from __future__ import annotations

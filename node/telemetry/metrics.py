@@ -74,6 +74,7 @@ class GossipMetrics:
     energy_spent_total: Annotated[Counter, "Energy spent, in thousandths of a unit"]
     energy_residual_total: Annotated[Counter, "Energy left at the end of walks, in thousandths"]
     energy_violation_total: Annotated[Counter, "Copies with more energy than allowed"]
+    # e0 is the initial energy, which the origin signs.
     e0_clamped_total: Annotated[Counter, "Copies whose signed budget was reduced"]
     fanout: Annotated[Histogram, "Copies of a diff sent at once", SMALL_COUNTS]
     hops: Annotated[Histogram, "Hops of a new diff from its origin", SMALL_COUNTS]
@@ -96,11 +97,12 @@ class GossipMetrics:
     tombstones_refused_total: Annotated[Counter, "Tombstones that a peer refused"]
     # Documents are signed messages about erasures; `topic` is their kind.
     documents_refused_total: Annotated[Counter, "Documents that a peer refused", "topic"]
+    # An old peer does not promise to check memories against tombstones.
     old_peer_refused_total: Annotated[Counter, "Links to peers that get no content"]
     outbox_rows: Annotated[Gauge, "Frames waiting for peers", "topic", "state"]
     outbox_oldest_seconds: Annotated[Gauge, "Age of the oldest waiting frame", "topic"]
     relay_cache_bytes: Annotated[Gauge, "Contents in transit, in bytes"]
-    # A question is a search query sent to another node.
+    # A question is a search query sent to another node; "told" refers to the hits in its answer.
     questions_total: Annotated[Counter, "Members that were asked, by their answer", "status"]
     questions_served_total: Annotated[Counter, "Questions of members, by the answer", "status"]
     told_refused_total: Annotated[Counter, "Hits of members that did not verify", "reason"]
@@ -118,7 +120,7 @@ class ErasureMetrics:
     residues_total: Annotated[Counter, "Records found by the verification after a removal", "place"]
     # A receipt is a peer's signed report of what it erased.
     receipts_total: Annotated[Counter, "Receipts of peers", "status"]
-    requests: Annotated[Gauge, "Unanswered requests of persons", "state"]
+    requests: Annotated[Gauge, "Unanswered requests of persons", "state"]  # GDPR data subjects
     ledger_size: Annotated[Gauge, "Entries in the ledger"]  # the append-only log of erasures
 
 

@@ -1,4 +1,4 @@
-"""What is wrong on this machine: disk, database, snapshot, certificates, configuration.
+"""What is wrong on this machine: disk, database, index snapshot, TLS certificates, configuration.
 
 Each check yields one problem for each cause, and none while all is well. Texts name no agents and
 no projects, since they are logged, too.
@@ -90,7 +90,7 @@ async def database_problems(services: Services) -> AsyncIterator[NodeProblem]:
 
 
 async def ledger_problems(services: Services) -> AsyncIterator[NodeProblem]:
-    """Forks: erasure ledgers that contradict a tree head that their node signed earlier."""
+    """Unresolved forks: Merkle logs of erasures that contradict a tree head their node signed."""
     forks = [one for one in await services.db.read(ledger.forks) if one.settled_at is None]
     known = await services.db.read(peers.all_peers) if forks else []
     nodes = {keyid(one.ledger_key): one.peer_id.hex() for one in known if one.ledger_key}
@@ -109,7 +109,7 @@ async def ledger_problems(services: Services) -> AsyncIterator[NodeProblem]:
 
 
 async def register_problems(services: Services) -> AsyncIterator[NodeProblem]:
-    """Data subject requests past 80 % of their deadline, and legal holds due for review."""
+    """Registered data subject requests past 80 % of their deadline; legal holds due for review."""
     now = services.local.wall()
     waiting = await services.db.read(subject_requests.waiting, now, MAX_LISTED)
     for state, text in REQUEST_TEXTS.items():

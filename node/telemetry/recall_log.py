@@ -42,7 +42,7 @@ class RecallLog:
         self._db = db
         self._agents = agents
         self.is_on = is_on
-        """Whether recalls are logged; those answered by vector alone never are."""
+        """Whether recalls are logged; those with a vector but no query text never are."""
         self._waiting: deque[LoggedRecall] = deque(maxlen=MAX_WAITING)
 
     def add(self, agent: AgentProfile, query: str, found: RecallResult, seconds: float) -> None:
@@ -66,7 +66,7 @@ class RecallLog:
         await every(lambda: 1.0, self.store, name="log of recalls")
 
     async def store(self) -> None:
-        """Store what was collected, except for erased agents and projects, and moved agents."""
+        """Store the buffer, except for erased agents or projects and agents now on other nodes."""
         if not self._waiting:
             return
         waiting, self._waiting = self._waiting, deque(maxlen=MAX_WAITING)

@@ -15,6 +15,7 @@ from numpy.typing import NDArray
 
 Floats = NDArray[np.float32]
 Places = NDArray[np.intp]
+"""A cluster index for each vector."""
 
 CLUSTER_SIZE: Final = 64
 """Target number of members of a new cluster."""
@@ -90,7 +91,7 @@ def plan_splitting(vectors: Floats) -> Places:
 
 def plan_moves(
     vectors: Floats,
-    own: Sequence[int],
+    own: Sequence[int],  # the id of each vector's current cluster
     centroids: dict[int, Floats],
     *,
     gain: float = 0.0,
@@ -99,18 +100,18 @@ def plan_moves(
     """The new cluster of each vector that should move, by index of the vector.
 
     A vector moves when its cosine grows by more than `gain` and at least `fewest` vectors leave its
-    cluster, so that repeated refining ends.
+    cluster, so that repeated reassignment ends.
     """
     ids = list(centroids)
-    places = {each: place for place, each in enumerate(ids)}
+    columns = {each: column for column, each in enumerate(ids)}
     scores = vectors @ normalize_rows(np.stack([centroids[each] for each in ids])).T
-    mine = np.array([places[each] for each in own])
+    mine = np.array([columns[each] for each in own])
     rows = np.arange(len(vectors))
     best = np.argmax(scores, axis=1)
     leaving = scores[rows, best] - scores[rows, mine] > gain
     counts = np.bincount(mine[leaving], minlength=len(ids))
     leaving &= counts[mine] >= fewest
-    return {int(place): ids[best[place]] for place in np.flatnonzero(leaving)}
+    return {int(row): ids[best[row]] for row in np.flatnonzero(leaving)}
 
 
 def plan_parents(centroids: Floats) -> list[list[int]]:

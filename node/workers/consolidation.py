@@ -146,7 +146,7 @@ class Consolidation:
             has_changed = any((recomputed, placed, split, moved))
             if has_changed or not self._cold.is_measured:
                 await self._cold.refresh(self._db, self._model)
-                most = MAX_TESTS if has_changed else MIN_TESTS
+                most = MAX_TESTS if has_changed else MIN_TESTS  # queries that measure recall
                 recall = await self._cold.measure(self._db, self._model, self._rng, most=most)
             if self._metrics is not None:
                 self._metrics.measured_recall.set(math.nan if recall is None else recall)
@@ -309,6 +309,7 @@ class Consolidation:
         return made
 
     async def _write_text(self, tx: Tx, cluster: Cluster, level: int) -> bool:
+        """Write a summary; `level` is 1 for a cluster of memories, higher for one of clusters."""
         if cluster.project_id is None:
             return False
         epochs = await self._node.scopes.epochs_for_write(tx, self._owner(), cluster.project_id)

@@ -77,8 +77,8 @@ class Step(msgspec.Struct, frozen=True):
 async def estimate(db: Database, embedder: Embedder, folder: Path | None) -> Estimate | None:
     """The cost, measured on up to 256 memories; None when all have a vector of the model.
 
-    `folder` is the embedded server's data folder, if any. Raises Conflict when vectors of more than
-    two models are stored.
+    `folder` is the data folder of the node's own PostgreSQL server, if any. Raises Conflict when
+    vectors of more than two models are stored.
     """
     old = await _old_model(db, embedder.model_id)
     if old is None:

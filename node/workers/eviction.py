@@ -1,8 +1,8 @@
 """Eviction of idle memories from the hot graph (in-memory vector index); their rows stay.
 
 Each tick also removes expired memories, which searches would have to skip until retention deletes
-them, rebuilds an index with too many dead slots, and flushes access counts to the rows, so that a
-restart loads the most recalled memories first. The ceiling is the graph's maximum size.
+them, rebuilds an index with too many deleted entries, and flushes access counts to the rows, so
+that a restart loads the most recalled memories first. The ceiling is the graph's maximum size.
 """
 
 from __future__ import annotations

@@ -24,13 +24,13 @@ async def measure(services: Services) -> None:
     metrics.hot.exempt.set(stats.exempt)  # entries that are never evicted
     metrics.hot.dead_slots.set(stats.dead)
     metrics.hot.ceiling.set(stats.ceiling)  # maximum entries
-    _raise(metrics.hot.searches_total, stats.searches_total)
-    _raise(metrics.hot.rebuilds_total, stats.rebuilds_total)
-    _raise(metrics.eviction.reloaded_total, residency.reloaded_total)  # back into the index
+    _advance_to(metrics.hot.searches_total, stats.searches_total)
+    _advance_to(metrics.hot.rebuilds_total, stats.rebuilds_total)
+    _advance_to(metrics.eviction.reloaded_total, residency.reloaded_total)  # back into the index
     size, idle = services.db.connections
     metrics.database.connections.labels("open").set(size)
     metrics.database.connections.labels("idle").set(idle)
-    metrics.gossip.quarantined.set(mesh.quarantined())  # may have missed deletions
+    metrics.gossip.quarantined.set(mesh.quarantined())  # 1: a project may have missed deletions
     metrics.gossip.relay_cache_bytes.set(mesh.relay.size_bytes)  # texts in transit between peers
     metrics.gossip.members.clear()
     for status, n in Counter(member.status for member in mesh.members()).items():
@@ -71,7 +71,7 @@ async def _measure_erasures(services: Services) -> None:
     metrics.ledger_size.set(head.size if head else 0)  # entries of the erasure audit log
 
 
-def _raise(counter: Total, total: int) -> None:
+def _advance_to(counter: Total, total: int) -> None:
     """Bring a counter without labels up to a total that is counted elsewhere."""
     (metric,) = counter.collect()
     counter.inc(total - metric.samples[0].value)

@@ -1,4 +1,4 @@
-"""Writes `MEMORY.md`, a summary of the top memories of the node's own agent.
+"""Writes `MEMORY.md`, a list of the top memories of the agent named in the node's settings.
 
 Pinned memories come first, then important and often recalled ones. When one is soft-deleted or
 forgotten (deleted permanently), the file is removed at once and then rewritten without it.
@@ -42,7 +42,7 @@ class SummaryFile:
         self.named: frozenset[MemoryId] = frozenset()
         """Memories that the file may contain."""
 
-    def write(self, named: Sequence[MapLabel]) -> None:
+    def write(self, memories: Sequence[MapLabel]) -> None:
         """Write these memories, up to 16 KiB, or delete the file if there are none.
 
         Blocking.
@@ -50,14 +50,14 @@ class SummaryFile:
         if not self.is_ours:
             return
         lines, size = [HEAD, "# Working memory\n\n"], 0
-        for each in named:
+        for each in memories:
             line = f"- {' '.join(each.content.split())} <!-- {id_text(each.id)} -->\n"
             size += len(line.encode())
             if size > MAX_BYTES - 256:
                 break
             lines.append(line)
         text = "".join(lines).encode()
-        if not named:
+        if not memories:
             self.path.unlink(missing_ok=True)
         elif not self.path.exists() or self.path.read_bytes() != text:
             write_file(self.path, text)
@@ -86,7 +86,7 @@ class SummaryFile:
     def holds(self, ids: Collection[MemoryId]) -> bool:
         """Whether a line of the file is about one of these memories, regardless of its author.
 
-        False for an unreadable file, so that an erasure clears the other tiers; `count` raises.
+        False for an unreadable file, so that an erasure clears the other copies; `count` raises.
         """
         try:
             if not self.path.exists() or not self.is_ours:
@@ -139,8 +139,8 @@ class MemorySummary:
                 memory_lists.for_summary, agent.id, reader, context.now(), MAX_LINES
             )
         removed = context.residency.was_removed  # the in-memory index knows recent deletions
-        file, named = self._file, [each for each in found if not removed(each.id)]
-        file.named = frozenset(each.id for each in named)
-        await trio.to_thread.run_sync(file.write, named)
+        file, memories = self._file, [each for each in found if not removed(each.id)]
+        file.named = frozenset(each.id for each in memories)
+        await trio.to_thread.run_sync(file.write, memories)
         if file.due.is_set():  # one was removed while the thread wrote
             file.drop()

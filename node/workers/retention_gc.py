@@ -38,7 +38,7 @@ EXPIRED: Final = "expired_memories"
 EMBEDDINGS: Final = "embeddings"
 SOFT_DELETED: Final = "soft_deleted"
 GRAPH_LINKS: Final = "graph_links"
-TASKS: Final = "tasks"
+TASKS: Final = "tasks"  # entities of the knowledge graph that are tasks
 OF_DELETED: Final = (GRAPH_LINKS, EMBEDDINGS, SOFT_DELETED)
 """Steps about soft-deleted memories; each depends on the preceding ones."""
 LIFECYCLE: Final = (
@@ -56,6 +56,7 @@ LIFECYCLE: Final = (
     "erasure_leaves",  # hashes of erased ids, the leaves of a Merkle tree
     "registers",  # answered data subject requests and released legal holds
 )
+"""Steps that run once per `lifecycle_interval_ms`."""
 MESH: Final = (
     "diffs",  # signed versions of memories, as sent to peers
     "deliveries",  # records of the memories sent to peers and agents
@@ -65,6 +66,7 @@ MESH: Final = (
     "outbox",
     "suppressed_texts",  # hashes of erased texts, which block storing them again
 )
+"""Steps that run on every tick."""
 ALL: Final = (*LIFECYCLE, *MESH)
 RESULT_NAMES: Final = {
     GRAPH_LINKS: "graphLinksPurged",
@@ -402,7 +404,7 @@ class Retention:
         return await expire_rows(tx, self._node, expired, actor="retention")
 
     async def _drop_tasks(self, at: Cutoffs) -> int:
-        """Delete finished tasks from the graph; their statements are soft-deleted like memories."""
+        """Delete finished tasks from the graph; the facts stored about them are soft-deleted."""
         count, hidden = await self._db.transact(self._delete_tasks, at.now, self._limit)
         with trio.CancelScope(shield=True):
             await self._residency.hide(hidden)
@@ -426,7 +428,7 @@ class Retention:
         return await self._run(retention.drop_a2a_tasks, at.a2a_tasks)
 
     async def _drop_leaves(self, at: Cutoffs) -> int:
-        """Destroy Merkle leaves and leaf keys of old erasures; returns the number of erasures.
+        """Destroy Merkle leaves of old erasures and their hash keys; returns how many erasures.
 
         A key without leaves, as after a crash or a repeated request, is found by its file.
         """

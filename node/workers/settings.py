@@ -1,4 +1,4 @@
-"""Settings of retention."""
+"""Settings of retention, the periodic cleanup that removes each kind of old rows in one step."""
 
 from __future__ import annotations
 

@@ -188,7 +188,7 @@ class Snapshots:
         check: Callable[[], object] | None = None,
         stamp: SnapshotStamp | None = None,
     ) -> SnapshotReport:
-        """Write a snapshot; for a worker thread.
+        """Write a snapshot of the graph and its full-text index (`words`); for a worker thread.
 
         `stamp` defaults to the newest that is at least 25 s old. `check` is called while the child
         writes. Raises SnapshotFailed, and what `check` raises.
@@ -221,7 +221,10 @@ class Snapshots:
         self._is_missing = True
 
     def status(self) -> dict[str, object]:
-        """How the graph was loaded, and the newest snapshot, for the status page."""
+        """How the graph was loaded, and the newest snapshot, for the status page.
+
+        `degraded` says why the graph is not filled yet; None when it is.
+        """
         return {
             "degraded": self._residency.degraded,
             "started_from": self.start.source if self.start else None,

@@ -29,7 +29,7 @@ from numpy.typing import NDArray
 
 from storage.hot.settings import MAX_CEILING
 
-ROW_BITS: Final = (MAX_CEILING - 1).bit_length()
+ROW_BITS: Final = (MAX_CEILING - 1).bit_length()  # ceiling: the limit on residents
 ROW_MASK: Final = (1 << ROW_BITS) - 1
 FREE: Final = 0
 """Label of a free row; serial numbers start at 1."""
@@ -74,7 +74,7 @@ class Rows:
     A resident keeps its row when the table grows. `Residents` owns the columns `places` (position
     in the list of its agent's rows) and `classes` (number of the access class: residents with the
     same readers); `accesses` counts accesses since the last `take_accesses`. Not thread-safe:
-    guarded by the graph's lock.
+    guarded by the lock of the HNSW index.
     """
 
     def __init__(self, dim: int, capacity: int) -> None:
@@ -179,7 +179,7 @@ class Rows:
 class Int8Codes:
     """Codes and scales by row; a freed row is zeroed at once.
 
-    Not thread-safe: guarded by the graph's lock.
+    Not thread-safe: guarded by the lock of the HNSW index.
     """
 
     def __init__(self, dim: int, capacity: int) -> None:

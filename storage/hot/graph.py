@@ -42,7 +42,7 @@ class HotGraph:
 
     Thread-safe. `search`, `search_many` and `touch` are those of `Searcher`; the writes are those
     of `Writer` and `Purger`, `rebuild` and `needs_rebuild` those of `Rebuilder`. Does no IO, checks
-    no rights.
+    no permissions.
     """
 
     def __init__(self, dim: int, settings: HotSettings, now_ms: Callable[[], int]) -> None:
@@ -119,7 +119,7 @@ class HotGraph:
         return found
 
     def stats(self) -> HotStats:
-        """Counts and sizes, read without the lock: they may disagree by one slice of a write."""
+        """Counts and sizes, read without the lock: a write in progress may make them disagree."""
         state = self._state
         live = len(state.residents)
         return HotStats(

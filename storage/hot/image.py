@@ -87,7 +87,7 @@ class Image:
     last_ms: NDArray[np.int64]
     """Last access, milliseconds since 1970."""
     next_serial: int
-    """Number of the next write; a label is such a serial number and a row."""
+    """Number of the next write; a label is such a serial number and a resident's table row."""
     index: dict[str, Any]
     """The state that hnswlib pickles: scalars by name, and the arrays of INDEX_COLUMNS."""
     words: SavedWords = field(default_factory=SavedWords)

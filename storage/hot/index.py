@@ -51,9 +51,9 @@ class LabelIndex:
     A deleted vector leaves a dead slot. `mark_deleted` keeps the bytes of its vector, `erase`
     overwrites them with zeros. An insert takes new slots; it reuses dead ones only at the limit,
     which costs ten times as much, because hnswlib links the neighbours of the old vector again.
-    hnswlib does not report which dead slot an insert reused, so a remembered label is checked
+    hnswlib does not report which dead slot an insert reused, so a recorded dead label is checked
     against the index when it is read. Labels rise and are never used twice. hnswlib crashes when it
-    is resized during a search. Not thread-safe: guarded by the graph's lock.
+    is resized during a search. Not thread-safe: the caller holds a lock.
     """
 
     def __init__(self, dim: int, capacity: int, settings: HotSettings) -> None:
@@ -325,9 +325,9 @@ class LabelIndex:
             del self._dead_labels[memory_id]
 
     def _drop_reused(self, count: int) -> None:
-        """Drop remembered labels whose slots were reused.
+        """Drop recorded dead labels whose slots were reused.
 
-        Checks two labels for each inserted one, in rotation: at most twice as many are remembered
+        Checks two labels for each inserted one, in rotation: at most twice as many are recorded
         as there are dead slots, and no insert checks them all.
         """
         if self.dead == 0:

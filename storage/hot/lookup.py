@@ -3,8 +3,8 @@
 Such an index stores the label of each memory. Labels are never reused: a removed memory has none,
 and a changed vector gets a new one.
 
-A resident is a memory loaded into the in-memory index. A class groups residents that the
-same readers may see.
+A resident is a memory loaded into the in-memory HNSW index (the graph). A class groups residents
+that the same readers may see.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ BLOCK: Final = 1 << 16
 """Labels compared per lock acquisition."""
 
 EF_FACTOR: Final = 1.5
-"""Factor on `ef` for a full memory query, whose other steps take longer anyway. It finds 97 instead
+"""Factor on `ef` for a recall, whose other steps take longer anyway. It finds 97 instead
 of 95 of 100 neighbours of queries that are far from all texts."""
 
 Labels = NDArray[np.int64]
@@ -123,8 +123,8 @@ class ResidentLookup:
     ) -> list[tuple[Labels, NDArray[np.float32]] | None]:
         """Labels and cosines of the visible neighbours of each unit vector, of shape (n, dim).
 
-        None for a vector with less than half of its `count` neighbours visible, which needs
-        `Searcher`.
+        None for a vector with less than half of its `count` neighbours visible, which needs the
+        wider or exact search of `Searcher`.
         """
         state = self._state
         with state.lock:
@@ -141,7 +141,7 @@ class ResidentLookup:
         ]
 
     def near_cosines(self, labels: Labels, unit: NDArray[np.float32]) -> NDArray[np.float32]:
-        """Cosines to a unit vector by int8 codes, within 0.01; undefined for removed labels."""
+        """Cosines to a unit vector by int8 quantisation, within 0.01; undefined if removed."""
         rows = self._state.rows
         with self._state.lock:
             found, _ = rows.codes.cosines(unit, np.minimum(labels & ROW_MASK, rows.capacity - 1))

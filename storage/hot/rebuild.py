@@ -1,6 +1,7 @@
 """Rebuilds of the in-memory HNSW index: after many deletions, and for an erasure.
 
 Searches and writes continue meanwhile. The last writes are replayed with the locks held.
+A slot is a vector's place in the index; a row is a memory's entry in a table beside the index.
 """
 
 from __future__ import annotations
@@ -22,14 +23,15 @@ from storage.hot.state import START_CAPACITY, GraphState
 ERASED_SHARE: Final = 0.05
 """Share of dead (deleted) slots that triggers a rebuild after a snapshot was loaded.
 
-Searches do not pass through the zeroed slots of a snapshot: with many of them recall falls.
+A snapshot has its dead slots erased (zeroed). Searches do not pass through those, so with many of
+them recall falls.
 """
 RELEASED_ROWS: Final = 512
 """Adjacent free rows whose memory is returned together: five pages of their table."""
 
 
 class Rebuilder:
-    """Replaces the index of a graph by a new one; one rebuild at a time.
+    """Replaces the HNSW index of a `GraphState` by a new one; one rebuild at a time.
 
     For worker threads.
     """

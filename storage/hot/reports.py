@@ -39,7 +39,7 @@ class PurgeReport(msgspec.Struct, frozen=True):
     mode: str
     """`rebuilt`, `overwritten`, or `untouched` when nothing was found."""
     slots: dict[bytes, int]
-    """Live and dead slots by id."""
+    """Index slots by id, including those marked deleted."""
     vectors: dict[bytes, int]
     """Int8-quantized copies of the vector by id, 0 or 1."""
 
@@ -71,3 +71,4 @@ class HotStats(msgspec.Struct, frozen=True):
     rebuilds_total: int
     searches_total: int
     changes_total: int = 0
+    """Residents written or removed."""

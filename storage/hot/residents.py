@@ -4,7 +4,8 @@ An access class groups the memories that `storage.filters.visible` treats alike:
 each combination of agent, project, kind and visibility, far fewer than memories.
 
 A resident is a memory loaded into the in-memory index (the graph). Its heat scores how recent and
-frequent its accesses are; the coldest is evicted first.
+frequent its accesses are; the coldest is evicted first. Its row is its position in the table
+`Rows`, and the low bits of its hnswlib label.
 """
 
 from __future__ import annotations
@@ -178,7 +179,7 @@ class Residents:
     def __init__(self, rows: Rows) -> None:
         self.rows = rows
         self.exempt = 0
-        """Residents of EXEMPT_KINDS (top summaries, agent descriptions), never evicted."""
+        """Residents of EXEMPT_KINDS (summaries of summaries, agent descriptions), never evicted."""
         self.classes = AccessClasses()
         self.long_characters = 0
         """Characters of all long texts."""

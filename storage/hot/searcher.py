@@ -1,8 +1,9 @@
 """Searches of the hot graph that return records: one query, or many in one call of hnswlib.
 
 Searches over many rows use the graph, which fetches more neighbours than wanted when a filter
-removes some. Over few rows, or when too few neighbours pass, a search compares exactly: by the
-int8 codes of all these rows, then by the vectors of the best.
+removes some; the fetch counts are how many, attempt by attempt. Over few rows, or when too few
+neighbours pass, a search compares exactly: by the int8 codes of all these rows, which give cosines
+with error bounds, then by the vectors of the best.
 
 The hot graph is the in-memory HNSW index; a resident is a memory in it.
 """

@@ -11,7 +11,7 @@ from storage.errors import InvalidInput
 
 DAY_MS = 86_400_000
 MAX_CEILING = 1 << 27
-"""An hnswlib label has 27 bits for its row and 36 for its serial number."""
+"""An hnswlib label has 27 bits for the resident's table row and 36 for a write counter."""
 RELOADABLE = frozenset(
     {"ceiling", "idle_ms", "half_life_ms", "ef", "batch", "exact_limit", "dead_share", "threads"}
 )
@@ -35,7 +35,7 @@ class HotSettings:
     ef: int = 60
     """Size of the HNSW candidate list of a search; scaled up above 40,000 residents."""
     batch: int = 500
-    """Maximum residents in one eviction plan."""
+    """Maximum residents chosen for eviction at a time."""
     exact_limit: int = 4_000
     """A search over at most this many residents compares them all."""
     dead_share: float = 1 / 3

@@ -40,7 +40,7 @@ class ShadowIndex:
         self.index = index
         self._threads = threads
         self._built = np.zeros(index.capacity, np.int64)
-        """The label that the new index has for each row."""
+        """The labels in the new index by row, the array position in a label's low bits."""
         self._added: list[int] = []
         self._removed: dict[int, bytes] = {}
         self._removed_ids: dict[bytes, int] = {}

@@ -2,7 +2,7 @@
 
     magic (8) | length of the header (4) | header | columns | SHA-256 of all before (32)
 
-The header is a canonical map with the owner, the stamp, and names and sizes in bytes of the
+The header is a MessagePack map with the owner, the stamp, and names and sizes in bytes of the
 columns. The file is replaced atomically. It is a cache: a file with any defect is refused, and the
 graph is filled from PostgreSQL.
 
@@ -101,14 +101,14 @@ class SnapshotStamp:
     recv_seq: int
     """Sequence number of the newest tombstone or fence (erasure of an agent or project)."""
     ledger_seq: int
-    """Sequence number of the newest entry of the erasure ledger."""
+    """Sequence number of the newest entry of the audit log of erasures."""
     hlc: int
     """The newest timestamp of the hybrid logical clock."""
 
 
 @dataclass(frozen=True, slots=True)
 class SnapshotOwner:
-    """The node, embedding model and schema of a snapshot; a file of another owner is refused."""
+    """The node, embedding model and database schema of a snapshot; other owners are refused."""
 
     node_id: NodeId
     model: str
@@ -141,7 +141,7 @@ class SnapshotFolder:
         check: Callable[[], object] | None = None,
         words: WordIndex | None = None,
     ) -> SnapshotReport:
-        """Replace the snapshot by the current graph and its word index. For a worker thread.
+        """Replace the snapshot by the current graph and its BM25 index. For a worker thread.
 
         A forked child encodes and writes, this process renames: a child that outlives the node
         never replaces the file. Afterwards the folder has no other file. `check` is called every

@@ -3,7 +3,8 @@
 Lock order: `Rebuilder` (one rebuild at a time), `write_lock`, `lock`. A writer holds `lock` for a
 few rows at a time, so that a search never waits long.
 
-The hot graph is the in-memory HNSW index; a resident is a memory in it.
+The hot graph is the in-memory HNSW index; a resident is a memory in it. Each resident has a row in
+the arrays of `Rows` and a slot in the index; a dead slot is one that is marked deleted.
 """
 
 from __future__ import annotations
@@ -92,7 +93,7 @@ class GraphState:
         self.has_erased_slots = False
         """Whether the dead slots came zeroed from a snapshot."""
         self.row_listeners: list[Callable[[int], None]] = []
-        """Called with the row of each removed record, under the lock."""
+        """Called with the row of each removed resident, under the lock."""
         self.searches = self.changes = self.inserted = self.evicted = self.rebuilds = 0
         self.next_serial = 1
         """Serial number of the next label."""

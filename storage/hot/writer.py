@@ -129,7 +129,7 @@ class Writer:
         return not self._state.index.has_slots(1)
 
     def plan_eviction(self, now_ms: int) -> list[bytes]:
-        """Ids to evict now, coldest first: above the ceiling or idle, at most one `batch`."""
+        """Ids to evict now, coldest first: above the ceiling or idle, at most `settings.batch`."""
         state = self._state
         with state.lock:
             used, settings = state.rows.used, state.settings
@@ -197,7 +197,7 @@ class Writer:
         """`hide` the memories and overwrite their vectors, including those in dead slots.
 
         Returns the number of memories that had a vector. A running rebuild overwrites its copies
-        before it serves. Raises IndexFault; idempotent, so the caller can retry.
+        before the new index is searched. Raises IndexFault; idempotent, so the caller can retry.
         """
         state = self._state
         chosen = list(dict.fromkeys(ids))
@@ -215,7 +215,7 @@ class Writer:
         return forgotten
 
     def set_limits(self, settings: HotSettings) -> LimitsReport:
-        """Apply the RELOADABLE settings, and evict up to one `batch` for a lower ceiling.
+        """Apply the RELOADABLE settings, and evict up to `settings.batch` for a lower ceiling.
 
         The others are refused. Raises InvalidInput, with nothing changed, when residents of
         EXEMPT_KINDS fill more than half of the new ceiling.

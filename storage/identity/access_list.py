@@ -38,7 +38,7 @@ class AclBody(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
     v: Literal[1] = 1
     kind: Literal["acl"] = "acl"
-    mesh: Annotated[str, Meta(min_length=1, max_length=64)]
+    mesh: Annotated[str, Meta(min_length=1, max_length=64)]  # id of the cluster
     project: Id16
     name: Annotated[str, Meta(min_length=1, max_length=64)]
     version: Annotated[int, Meta(ge=1, le=2**31 - 1)]

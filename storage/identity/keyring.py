@@ -1,7 +1,7 @@
 """The key store: one folder with one file for each key, mode 0600.
 
 Every read checks owner and mode. Writes go to a temporary file, which is synced and renamed, so
-that a crash leaves the old key or the new one. Keys are in no database backup, log or frame.
+that a crash leaves the old key or the new one. Keys are in no database backup, log or wire frame.
 
 A scope is an agent or a project; its handle is a keyed hash of its id. The ledger is the node's
 append-only Merkle log of erasures. A leaf key is the HMAC key of the record hashes in one erasure
@@ -206,7 +206,7 @@ class KeyStore:
         return self._signing_key(self.folder / "witness.key", create=True)
 
     def operator_key(self) -> Ed25519PrivateKey:
-        """Signs deletions as an operator that the access list of a project names."""
+        """Signs deletions in a project whose access list names this key as allowed to erase."""
         return self._signing_key(self.folder / "operator.key", create=True)
 
     def create_agent(self) -> AgentId:
@@ -217,7 +217,7 @@ class KeyStore:
         """Store the key of an agent; returns the agent's id. Idempotent."""
         agent_id = agent_id_of(public_bytes(key))
         write_file(self._agent_path(agent_id), _pem(key))
-        _unlink(self._left_path(agent_id))
+        _unlink(self._moving_path(agent_id))
         return agent_id
 
     def mark_agent_moving(self, agent_id: AgentId) -> None:
@@ -226,12 +226,12 @@ class KeyStore:
         Idempotent.
         """
         if self.has_agent(agent_id):
-            self._agent_path(agent_id).rename(self._left_path(agent_id))
+            self._agent_path(agent_id).rename(self._moving_path(agent_id))
             sync_folder(self.folder / "agents")
 
     def moving_agent_key(self, agent_id: AgentId) -> Ed25519PrivateKey | None:
         """The key of an agent that is moving; None after it has arrived."""
-        path = self._left_path(agent_id)
+        path = self._moving_path(agent_id)
         return self._signing_key(path, create=False) if path.exists() else None
 
     def agent(self, agent_id: AgentId) -> Ed25519PrivateKey | None:
@@ -289,7 +289,7 @@ class KeyStore:
         write_file(self.folder / "handle.key", key)
 
     def invitation(self) -> bytes | None:
-        """The invitation that the next start will use."""
+        """The invitation (the data needed to join a project) that the next start will use."""
         path = self.folder / "invitation.json"
         return _read(path, MAX_INVITATION) if path.exists() else None
 
@@ -326,7 +326,7 @@ class KeyStore:
     def _agent_path(self, agent_id: AgentId) -> Path:
         return self.folder / "agents" / f"{agent_id.hex()}.key"
 
-    def _left_path(self, agent_id: AgentId) -> Path:
+    def _moving_path(self, agent_id: AgentId) -> Path:
         return self._agent_path(agent_id).with_suffix(".left")
 
     def _project_path(self, project_id: ProjectId) -> Path:

@@ -1,6 +1,6 @@
 """Verifies that the right key signed a record of a peer; no IO.
 
-`verify_record` checks every record that announces or deletes memories, however it arrived. An
+`verify_record` checks every record that shares or deletes memories, however it arrived. An
 agent's id is the hash of its key, so that key signs for the agent in each project. The keys of a
 project sign for the memories in it, but cannot erase an agent.
 
@@ -81,7 +81,7 @@ def open_card(wire: bytes, access: AccessList, handle_key: bytes) -> Card:
     card = records.decode(by_agent.b, AgentCard)
     project = access.projects.get(card.project)
     home = project.nodes.get(card.home) if project else None
-    if home is None and (project is None or card.home not in project.acl.retired):
+    if home is None and (project is None or card.home not in project.acl.retired):  # removed nodes
         raise Unverifiable("the card's home node is not a member of its project")
     if home is not None and not _signed_by([home.public_key], records.DOMAIN_CARD, by_home):
         raise BadSignature()

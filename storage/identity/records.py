@@ -1,4 +1,4 @@
-"""Signed records that peers exchange: diffs, tombstones, fences and cards.
+"""Signed records that peers exchange: diffs, tombstones, erasure fences and identity cards.
 
 A record is one map in canonical msgpack: keys are sorted bytewise, integers and lengths have their
 shortest form, floats and extension types are refused, so every value has exactly one encoding. Its
@@ -237,8 +237,8 @@ class SelectionMessage(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
 class SelectionConsent(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A node's permission for another node to erase memories of its agents.
 
-    `found` is the number of memories and logged questions; those that members have copies of come
-    with their signed tombstones.
+    `found` is the number of memories and logged recall queries; those that members have copies of
+    come with their signed tombstones.
     """
 
     found: Annotated[int, Meta(ge=0, le=MAX_SELECTED)]
@@ -369,7 +369,7 @@ def open_fence(
 
 
 def vector(diff: DiffBody) -> NDArray[np.float32]:
-    """The vector of a diff, float32 of shape (dim,), scaled to length 1 as row searches assume.
+    """The vector of a diff, float32 of shape (dim,), scaled to length 1 as SQL searches assume.
 
     Raises InvalidRecord unless it is finite and not zero in half precision, as it is stored.
     """

@@ -5,9 +5,9 @@ interrupted build is not taken for a database. The node connects as the role `mn
 superuser and owns the database only until `owner_role.py` transfers it. pg_hba.conf admits one
 operating-system user, that of the node, by peer authentication; it is rewritten at each start.
 
-A server that runs as another account must reach the data folder although that account may not enter
-the parent folders. The node opens the data folder and the server inherits the descriptor, as
-/proc/self/fd/N.
+A server that runs as another account (`account.foreign`) must reach the data folder although that
+account may not enter the parent folders. The node opens the data folder and the server inherits the
+descriptor, as /proc/self/fd/N.
 """
 
 from __future__ import annotations

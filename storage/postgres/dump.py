@@ -23,7 +23,7 @@ from storage.postgres.install import find_programs
 
 TICK_S: Final = 0.5
 OWN_OBJECTS: Final = ("--no-owner", "--no-privileges", "--no-comments")
-"""The restoring role owns all objects, and need not own the extension."""
+"""The restoring role owns all objects, and need not own the pgvector extension."""
 
 
 class DumpFailed(MnemeshError):

@@ -227,8 +227,8 @@ async def open_embedded(
 ) -> AsyncIterator[EmbeddedServer]:
     """Run the server for the body; the first start creates the data folder, about 1 s.
 
-    Raises StartRefused with one line: programs missing, folder locked, damaged or of another major
-    version, no account to run as, or the server's own error.
+    Raises StartRefused with one line: binaries missing, folder locked, damaged or of another major
+    version, no OS account to run as, or the server's own error.
     """
     manager = run_embedded(data_dir, log_file, settings or EmbeddedSettings())
     server = await trio.to_thread.run_sync(manager.__enter__)

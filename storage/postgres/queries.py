@@ -122,7 +122,7 @@ def parse(source: str, text: str) -> Queries:
 
 
 @cache
-def load(subject: str) -> Queries:
-    """The queries of `storage/rows/sql/<subject>.sql`."""
-    path = SQL_DIR / f"{subject}.sql"
-    return parse(f"{subject}.sql", path.read_text(encoding="utf-8"))
+def load(stem: str) -> Queries:
+    """The queries of `storage/rows/sql/<stem>.sql`."""
+    path = SQL_DIR / f"{stem}.sql"
+    return parse(f"{stem}.sql", path.read_text(encoding="utf-8"))

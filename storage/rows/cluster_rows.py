@@ -1,9 +1,10 @@
 """Rows of `clusters`: groups of similar vectors, and their summaries.
 
-Clusters of level 1 route the search of rows that are not in the hot graph. A cluster whose members
-all belong to one project and are visible there may have a summary: a memory of kind l1, l2 (its
-level) or beacon (a stable l2) with the text of the medoid. Members refer to their cluster by
-`embeddings.cluster_id`, clusters to their parent by `parent_id`.
+Clusters form a tree: level 1 groups memories, level 2 groups clusters of level 1, and level 3 is a
+level 2 cluster that has stayed unchanged. Those of level 1 are the IVF lists for the search of rows
+that are not in the hot graph. A cluster whose members are all shared with one project may have a
+summary: a memory of kind l1, l2 or beacon (level 1, 2 or 3) with the text of the medoid. Members
+refer to their cluster by `embeddings.cluster_id`, clusters to their parent by `parent_id`.
 
 When a member is deleted or changed, triggers mark its cluster and the ancestors dirty and delete
 their summaries in the same transaction. A dirty cluster is not used until `recompute`.
@@ -217,7 +218,7 @@ async def without_summary(tx: Tx, model: str, k_min: int, limit: int) -> list[tu
 async def medoid(
     tx: Tx, ids: Sequence[int], project_id: ProjectId, centroid: NDArray[np.float32]
 ) -> str | None:
-    """The text of the visible member nearest to a centroid, None without one."""
+    """The text of the member nearest to a centroid among those shared with the project, or None."""
     text = await tx.fetchval(SQL.medoid, ids=list(ids), project_id=project_id, centroid=centroid)
     return None if text is None else str(text)
 
@@ -249,7 +250,7 @@ async def mark_diffs(tx: Tx, ids: Sequence[int], mark: str) -> int:
     """Mark the diffs of all members as `promoted` or `consolidated`; returns how many are new.
 
     `consolidated`: their cluster got an l1 summary; `promoted`: its parent's summary became a
-    beacon. Retention deletes the deliveries of a diff only when it has a mark.
+    beacon. The records of where a diff was sent expire only when it has a mark.
     """
     return await tx.execute(SQL.mark_diffs, ids=list(ids), mark=mark)
 

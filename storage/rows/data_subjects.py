@@ -1,4 +1,4 @@
-"""Finds what a node has about a person, in all its agents' memories and logged search questions.
+"""Finds what a node has about a person, in all its agents' memories and questions (logged queries).
 
 Deleted, expired and archived memories count too, since the node still has them.
 
@@ -32,7 +32,8 @@ class SubjectTraces(msgspec.Struct, frozen=True):
     """Search conditions for a person; a memory that matches any of them is found."""
 
     who: Sequence[str] = ()  # speakers; exact match, case-insensitive
-    texts: Sequence[str] = ()  # names and words; match labels, and texts with all their words
+    # Names and words; each matches texts with all its words, and fields such as tags and metadata.
+    texts: Sequence[str] = ()
     near: Sequence[tuple[str, NDArray[np.float32]]] = ()  # texts with their vectors
     entities: Sequence[str] = ()  # canonical names of entities in the knowledge graph
     metadata: str | None = None  # conditions of `storage/metadata.py`

@@ -160,7 +160,7 @@ async def keep_leaves(tx: Tx, erasure_id: str, by_tier: Mapping[str, bytes]) -> 
 
 
 async def first_leaves(tx: Tx, erasure_id: str, tier: str, count: int) -> bytes:
-    """Up to `count` stored leaves of a tier: the certificate's, then those of later additions."""
+    """Up to `count` stored leaves of a tier: the certificate's, then those of later removals."""
     size = count * LEAF_BYTES
     return await tx.fetchval(SQL.first_leaves, erasure_id=erasure_id, tier=tier, size=size) or b""
 

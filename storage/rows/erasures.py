@@ -46,7 +46,7 @@ class ErasureRow:
     verification: Mapping[str, Any] | None
     tiers: Mapping[str, Any] | None  # results by table, cache or file
     plan_root: bytes | None  # Merkle root of the records to remove
-    removal_root: bytes | None
+    removal_root: bytes | None  # Merkle root of the records removed
     intent_seq: int  # number of its first entry in the ledger, the append-only audit log
     notice_sha256: bytes | None
     sealed_name: bytes | None  # the scope's name, encrypted
@@ -54,7 +54,7 @@ class ErasureRow:
     kind: str
     ext_id: bytes | None  # id of the agent, project or set
     handle: Handle
-    name_handle: Handle | None
+    name_handle: Handle | None  # keyed hash of the scope's name
     open_epoch: int | None
     closed_epoch: int
 
@@ -222,7 +222,10 @@ async def unknown_fences(tx: Tx) -> list[tuple[str, int, int, Handle]]:
 
 
 async def with_unplanned(tx: Tx) -> list[str]:
-    """Certified erasures with a selected memory that has a tombstone and a row, but no hold."""
+    """Certified erasures of a set of memories, one of which still has a row.
+
+    Only memories with a tombstone and without a legal hold count.
+    """
     return [row["erasure_id"] for row in await tx.fetch(SQL.with_unplanned)]
 
 
@@ -418,7 +421,7 @@ async def recipient_nodes(
 
 
 async def allow_purging(tx: Tx) -> None:
-    """Allow this transaction to delete rows of `deliveries`."""
+    """Allow this transaction to delete rows of `deliveries`, the log of memories sent."""
     await tx.execute(SQL.allow_purging)
 
 

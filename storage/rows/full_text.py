@@ -63,6 +63,7 @@ async def search(
 
     `terms` maps each term to a weight above 0. Each term contributes at most `cap` rows. Among the
     best `pool` * `limit` candidates, the cosine to `vector` has the weight `alpha`.
+    `superseded` includes memories that another memory has replaced.
     """
     seen = reader_arguments(reader, now, superseded)
     best = await tx.fetch(
@@ -75,13 +76,13 @@ async def search(
         **seen,
     )
     counts = dict(zip(terms, best[0]["counts"], strict=True)) if best else {}
-    unknown = [row for row in best if row["id"] not in resident]
-    if not unknown:
+    non_resident = [row for row in best if row["id"] not in resident]
+    if not non_resident:
         return TextMatches((), counts)
     rows = await tx.fetch(
         SQL.visible_rows,
-        ids=[row["id"] for row in unknown],
-        ranks=[row["rank"] for row in unknown],
+        ids=[row["id"] for row in non_resident],
+        ranks=[row["rank"] for row in non_resident],
         vector=vector,
         model=model,
         alpha=alpha,
@@ -93,7 +94,10 @@ async def search(
 
 
 async def make_old_terms(tx: Tx) -> int:
-    """Backfill the search terms of the next old rows; returns their number, 0 at the end."""
+    """Backfill the terms of the next rows that were stored before the full-text migration.
+
+    Returns their number, 0 at the end.
+    """
     after = await node_state.get(tx, PENDING)
     if not after:
         return 0

@@ -38,6 +38,7 @@ class Event:
 
     @property
     def place(self) -> EventSortKey:
+        """Its position in the history, for use as a cursor."""
         return self.created_at, self.number
 
 

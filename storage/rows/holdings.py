@@ -42,7 +42,7 @@ class LegalHold(msgspec.Struct, frozen=True):
     """An open legal hold that covers some of the memories."""
 
     hold_id: int
-    ground: str
+    ground: str  # its legal basis
     placed_by: str
     placed_at: datetime
     covers: str  # agent, project or memory

@@ -1,6 +1,7 @@
 """Rows of `memories` that are items of the key-value store; see `storage/item_values.py`.
 
-An item belongs to an agent in one project, and only that agent reads it by its key.
+An item belongs to an agent in one project, and only that agent reads it by its key. Its namespace
+is a path of labels, stored as one text with dots between them.
 
 A scope is an agent or a project. An epoch is a generation of an agent or project, ended by an
 erasure.
@@ -99,7 +100,7 @@ async def namespaces(
     limit: int,
     offset: int,
 ) -> list[tuple[str, ...]]:
-    """Sorted namespaces with these leading and trailing labels (path segments), cut to `depth`."""
+    """Sorted namespaces with these leading and trailing labels, cut to `depth`."""
     patterns = [f"^{_pattern(prefix)}(\\.|$)"] if prefix else []
     patterns += [f"(^|\\.){_pattern(suffix)}$"] if suffix else []
     rows = await tx.fetch(
@@ -114,7 +115,7 @@ async def namespaces(
 
 
 async def extend(tx: Tx, ends: Mapping[MemoryId, datetime]) -> None:
-    """Postpone the expiry of live items to these times."""
+    """Postpone the expiry of undeleted items to these times."""
     ids = sorted(ends)
     await tx.execute(SQL.extend, ids=ids, ends=[ends[each] for each in ids])
 

@@ -1,4 +1,4 @@
-"""Rows of `ledger`, `ledger_head`, `witnessed_heads` and `ledger_forks`: the append-only log.
+"""Rows of `ledger`, `ledger_head`, `witnessed_heads` and `ledger_forks`: the append-only audit log.
 
 The log is a Merkle tree whose signed heads peers cosign as witnesses. Triggers refuse to change or
 delete an entry. `erasure/` computes the content and the hashes.
@@ -181,9 +181,10 @@ async def restored_at(tx: Tx, log_id: bytes) -> str:
 
 
 async def settle_forks(tx: Tx, log_id: bytes, now: datetime) -> int:
-    """Resolve a log's open forks, so that its next head needs no proof; returns their number.
+    """Resolve a log's open forks; returns their number.
 
-    The forks stay as evidence. For this node's own log, no peer counts as a witness any more.
+    The log's next head needs no consistency proof. The forks stay as evidence. For this node's own
+    log, no peer counts as a witness any more.
     """
     settled = await tx.fetch(SQL.settle_forks, log_id=log_id, now=now)
     await tx.execute(SQL.delete_witnessed, log_id=log_id)

@@ -2,7 +2,7 @@
 
 Functions work inside their caller's transaction. The SQL function `memory_visible` decides which
 rows a reader may see. The hot graph is the in-memory HNSW index. A diff is one signed version of a
-memory.
+memory. A live row is neither deleted nor erased.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ def from_row(row: Record) -> Memory:
     """The memory in a row of the views `memory_rows` and `live_rows`."""
     return Memory(
         id=row["id"],
-        kind=MemoryKind(row["kind"]),
+        kind=MemoryKind(row["kind"]),  # ordinary memory, summary, or description of an agent
         agent_id=row["agent_id"],
         project_id=row["project_id"],
         scope_label=row["scope_label"],  # a free-text namespace
@@ -80,7 +80,7 @@ def from_row(row: Record) -> Memory:
         agent_epoch=row["agent_epoch"],  # epochs are generations, each ended by an erasure
         project_epoch=row["project_epoch"],
         hlc=row["hlc"],
-        first_hlc=row["first_hlc"],
+        first_hlc=row["first_hlc"],  # hybrid logical clock time of the first write
         storage_form=row["storage_form"],  # whitespace collapsed; None if equal to `content`
         metadata=row["metadata"],
         sequence=row["sequence"],  # the conversation or file that it is a part of
@@ -185,7 +185,7 @@ async def insert_vector(
 ) -> None:
     """Insert or replace the vector of a memory; the column rounds it to half precision.
 
-    A cluster that no longer exists is stored as None.
+    `cluster_id` is its cluster of similar memories; one that no longer exists is stored as None.
     """
     await tx.execute(
         SQL.upsert_vector,
@@ -281,7 +281,7 @@ async def search_vectors(
     superseded: bool,
 ) -> list[FoundRow]:
     """Exact nearest neighbours of a unit vector among visible rows."""
-    await tx.execute(SQL.plan_for_values)
+    await tx.execute(SQL.plan_for_values)  # custom plans instead of a generic one
     rows = await tx.fetch(
         SQL.search_vectors,
         vector=vector,
@@ -446,7 +446,7 @@ def reader_arguments(reader: Reader, now: datetime, superseded: bool) -> dict[st
     return {
         "reader": reader.agent_id,
         "policy": reader.policy.value,
-        "group": sorted(reader.group),
+        "group": sorted(reader.group),  # agents whose memories the policy `group` lets it read
         "projects": sorted(reader.projects),
         "project": reader.project,
         "confined": reader.confined,  # reads even its own memories only in its project

@@ -1,4 +1,4 @@
-"""Lists of memories: those that a reader may see, and the ids of an agent's own."""
+"""Lists of memories: those that the querying agent (reader) may see, and an agent's own ids."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from storage.rows.memories import from_row, reader_arguments
 SQL = load("memory_lists")
 
 LABEL: Final = 200
-"""Characters of a memory's label on a map."""
+"""Characters of a memory's label on a map, a plot of memories as points."""
 NEIGHBOUR_BYTES: Final = 16 << 10
 """Bytes of the longest neighbour that is returned as context of a hit; a response has up to 300."""
 NEWEST: Final = 5_000
@@ -39,7 +39,7 @@ NEWEST: Final = 5_000
 
 
 class MapLabel(msgspec.Struct, frozen=True):
-    """The label of a memory on a map, a plot of memories as points."""
+    """The label of a memory on a map."""
 
     id: MemoryId
     content: str
@@ -111,14 +111,14 @@ async def page(
     in_order = not any(indexed) and reader.policy is not ReadPolicy.GROUP
     await tx.execute(SQL.plan_in_index_order if in_order else memories.SQL.plan_for_values)
     if filters.sequence is None:
-        query, place = SQL.page, _place("before", after)
+        query, bounds = SQL.page, _keyset_arguments("before", after)
     else:
-        query, place = SQL.sequence_page, _place("after", after)
-        at = place.pop("after_at")
-        place["after_position"] = None if at is None else position_at(at)
+        query, bounds = SQL.sequence_page, _keyset_arguments("after", after)
+        at = bounds.pop("after_at")
+        bounds["after_position"] = None if at is None else position_at(at)
     rows = await tx.fetch(
         query,
-        **place,
+        **bounds,
         limit=limit,
         offset=offset,
         **arguments(filters),
@@ -136,7 +136,7 @@ async def export_page(
         SQL.export_page,
         agent_id=agent_id,
         limit=limit,
-        **_place("after", after),
+        **_keyset_arguments("after", after),
         **reader_arguments(reader, now, True),
     )
     return [from_row(row) for row in rows]
@@ -237,7 +237,7 @@ async def for_summary(
 ) -> list[MapLabel]:
     """An agent's pinned memories, then the important ones among its newest 5,000.
 
-    Those that expire, and parts of conversations, are left out.
+    For the summary file `MEMORY.md`. Those that expire, and parts of conversations, are left out.
     """
     rows = await tx.fetch(
         SQL.for_summary,
@@ -250,6 +250,6 @@ async def for_summary(
     return [MapLabel(**dict(row)) for row in rows]
 
 
-def _place(name: str, place: SortKey | None) -> dict[str, Any]:
-    at, stamp, memory_id = place or (None, None, None)
+def _keyset_arguments(name: str, key: SortKey | None) -> dict[str, Any]:
+    at, stamp, memory_id = key or (None, None, None)
     return {f"{name}_at": at, f"{name}_hlc": stamp, f"{name}_id": memory_id}

@@ -61,7 +61,7 @@ class SourceState(msgspec.Struct, frozen=True):
 
 
 async def insert(tx: Tx, model: str, memories: Sequence[NewMemory]) -> set[MemoryId]:
-    """Insert memories, without those that conflict with a live text, source id or idempotency key.
+    """Insert memories, except duplicates of undeleted ones by text, source id or idempotency key.
 
     Returns the inserted ids. Of two that conflict with each other the first is inserted. The caller
     has called `Scopes.epochs_for_write` for their scopes.
@@ -198,7 +198,7 @@ def _columns(new: NewMemory, model: str) -> tuple[Any, ...]:
             )
         ),
         new.request_digest,
-        memory.original,
+        memory.original,  # the text as given, if it differs from the indexed `text`
         memory.metadata,
         memory.sequence,  # the conversation or file that it is a part of
         memory.position,

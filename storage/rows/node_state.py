@@ -136,8 +136,8 @@ async def describe(tx: Tx) -> DatabaseFacts:
 async def mark_restored(tx: Tx, *, catch_up: bool) -> None:
     """Prepare a restored database for its next start.
 
-    With `catch_up`, the node serves only after it has the deletions of its peers. Without it, a
-    wait that an earlier start began ends.
+    With `catch_up`, the node serves only after it has the deletions of its peers. Without it, any
+    such wait (quarantine) that an earlier start began ends.
     """
     await tx.fetchval(SQL.skip_numbers, gap=GAP)  # no sequence number of a deletion is reused
     if catch_up:

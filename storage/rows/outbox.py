@@ -47,7 +47,8 @@ async def enqueue(
 ) -> int:
     """Add a frame for each peer; returns the number of new rows.
 
-    `replace` overwrites the body of an existing frame about the same subject and sends it again.
+    `subject` is the key of the frame within its topic, such as a memory id. `replace` overwrites
+    the body of an existing frame about the same subject and sends it again.
     """
     new = 0
     for peer in sorted(set(peers)):
@@ -120,7 +121,7 @@ async def counts(tx: Tx) -> list[tuple[str, str, int, datetime]]:
 async def late_deletions(
     tx: Tx, before: datetime, limit: int
 ) -> list[tuple[NodeId, int, datetime]]:
-    """(peer, count, oldest creation time) of unacknowledged deletions from before a time."""
+    """(peer, count, oldest time) of unacknowledged fences, notices and tombstones before a time."""
     rows = await tx.fetch(SQL.late_deletions, before=before, limit=limit)
     return [(row["peer"], row["n"], row["oldest"]) for row in rows]
 

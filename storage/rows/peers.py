@@ -22,7 +22,7 @@ class Peer(msgspec.Struct, frozen=True):
     """The raw Ed25519 public keys that a peer published."""
 
     peer_id: NodeId
-    erasure_key: bytes | None
+    erasure_key: bytes | None  # signs the peer's erasure documents, such as certificates
     ledger_key: bytes | None  # signs the tree heads of the peer's Merkle log of erasures
 
 

@@ -1,4 +1,4 @@
-"""Comparisons of the stored rows with the hot graph, for a warm start and for an audit.
+"""Comparisons of the stored rows with the hot graph, for a warm start and a consistency check.
 
 Changes since a snapshot are found by transaction ids. Times would miss a transaction that began
 before the snapshot and committed after it.

@@ -403,7 +403,7 @@ async def count_by_id(tx: Tx, table: str, column: str, raw_id: bytes) -> int:
 async def count_others(
     tx: Tx, table: str, column: str, raw_id: bytes, memory_column: str, held: Sequence[MemoryId]
 ) -> int:
-    """As `count_by_id`, without the rows of the memories `held`."""
+    """As `count_by_id`, without the rows of `held`, the memories under a legal hold."""
     _check_names(memory_column)
     query = _count(table, column, f'= :id AND "{memory_column}" <> ALL (:held::bytea[])')
     return int(await tx.fetchval(query, id=raw_id, held=list(held)))
@@ -426,7 +426,7 @@ async def count_references(tx: Tx, ids: Sequence[MemoryId]) -> tuple[int, int]:
 
 
 async def count_marks(tx: Tx, erasure_id: str) -> int:
-    """The number of rows in `diff_marks` for an erasure's diffs (gossiped memory versions)."""
+    """The number of "was summarised" marks on an erasure's diffs (gossiped memory versions)."""
     return int(await tx.fetchval(SQL.count_marks, erasure_id=erasure_id))
 
 

@@ -106,8 +106,8 @@ async def insert_erased(
     """Insert tombstones for the memories of an erasure that still exist.
 
     They have no signed record, because the fence of the erasure covers them. With `is_planned` the
-    erasure's stored plan deletes the rows, so `purged_at` is set at once: updating it later took a
-    fifth of the removal. Idempotent; an older tombstone stays.
+    rows are on the erasure's stored list of records to delete, so `purged_at` is set at once:
+    updating it later took a fifth of the removal. Idempotent; an older tombstone stays.
     """
     if ids:
         await lock(tx)
@@ -219,7 +219,7 @@ async def purge(
     """Delete memories with vectors, signed versions and history texts; returns those that existed.
 
     Their tombstones are marked as purged. With `changed_by`, each deletion is recorded in the
-    history. Reasons are deleted too, since they may quote the texts.
+    history. The reasons given for earlier changes are deleted too, since they may quote the texts.
     """
     rows = await tx.fetch(SQL.purge, ids=list(ids), now=now, changed_by=changed_by)
     return [row["id"] for row in rows]

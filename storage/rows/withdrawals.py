@@ -1,6 +1,7 @@
 """Rows of `withdrawals`: signed revocations of a memory's sharing, up to a version.
 
-They share the sequence `recv_seq` with tombstones and are synced with them, see `tombstones.page`.
+They and tombstones are numbered in order of arrival by one sequence, `recv_seq`, and are synced
+together, see `tombstones.page`.
 """
 
 from __future__ import annotations
@@ -53,7 +54,7 @@ async def wire_of(tx: Tx, memory_id: MemoryId, version: Hlc) -> bytes | None:
 
 
 async def drop(tx: Tx, ids: Sequence[MemoryId]) -> None:
-    """Delete the withdrawals of the given memories, before they get older timestamps."""
+    """Delete the withdrawals of memories whose timestamps are set back after a clock error."""
     await tx.execute(SQL.delete_withdrawals, ids=list(ids))
 
 

@@ -1,4 +1,4 @@
-"""A word index as plain arrays, for the snapshot file of the hot graph.
+"""The inverted (full-text) index as plain arrays, for the snapshot file of the hot graph.
 
 The hot graph is the in-memory HNSW index.
 """
@@ -34,7 +34,7 @@ class SavedWords:
     """All documents of an index, and its statistics."""
 
     segments: Sequence[Segment] = ()
-    words: int = 0
+    words: int = 0  # total length of the documents, for BM25's average length
     documents: int = 0
     languages: Mapping[str, int] = field(default_factory=dict)
     """Documents by language."""

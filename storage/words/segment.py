@@ -26,7 +26,7 @@ B: Final = 0.75
 SCALE: Final = 255 / (K1 + 1)
 """Factor that quantises a BM25 weight, which is at most K1 + 1, to one byte."""
 MAX_WEIGHT: Final = 255
-"""Cap on the weight of a term in one text."""
+"""Cap on a term's weight in one text: its frequency, with exact forms counted above stems."""
 
 
 class Postings(NamedTuple):

@@ -1,8 +1,8 @@
 """Terms of texts and of queries, the same for the index in memory and the one in PostgreSQL.
 
-A term is a word as it is written, in lower case, or its stem (Snowball, Porter 2001). Codes, names
-with digits and addresses give one term as a whole and one for each part. Scripts without spaces
-give character pairs. A piece is a token between white space. Pure functions, for any thread.
+A term is a word as it is written, in lower case, or its stem (Snowball, Porter 2001). Words with
+inner punctuation, such as URLs, give one term as a whole and one for each part. Scripts without
+spaces give character pairs. A piece is a token between white space. Pure functions, for any thread.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ MAX_WORDS: Final = 32
 PIECE_CACHE_SIZE: Final = 1 << 13
 """Entries of the LRU cache from piece to terms, 4 MB; see `clear_caches`."""
 KEY_CACHE_SIZE: Final = 1 << 16
-"""Entries of the LRU cache from term to key, 10 MB; see `clear_caches`."""
+"""Entries of the LRU cache from term to key (its 64-bit hash), 10 MB; see `clear_caches`."""
 TEXT_CACHE_SIZE: Final = 1_024
 """Entries of the LRU cache from text to terms."""
 MAX_CACHED_TEXT_CHARS: Final = 2_048
@@ -65,12 +65,12 @@ SLICE_PAUSE_S: Final = 0.003
 """Seconds that `long_text_terms` sleeps between two slices."""
 ENGLISH: Final = "english"
 
-_EDGES: Final = "\"'.,;:!?()[]{}<>*`~|&=%^/…“”„«»‘’¿¡–—-"
+_PUNCTUATION: Final = "\"'.,;:!?()[]{}<>*`~|&=%^/…“”„«»‘’¿¡–—-"
 _PIECE: Final = re.compile(r"[^\s\\]+")
 _SPACE: Final = re.compile(r"\s")
 _PARTS: Final = re.compile(r"\w+(?:'\w+)*")
 
-_FREQUENT: Final = {
+_STOP_WORDS: Final = {
     ENGLISH: "a about an and are as at be been but by can could did do does for from had has have "
     "he her his how i if in is it its many me much my no not of on or our she should so that the "
     "their them then there these they this those to us was we were what when where which who "
@@ -98,11 +98,10 @@ _SCRIPTS: Final = (
 )
 """First and last character of a script, and the language whose stemmer is used for it."""
 
-# The stop words of each language, as a set.
-_MARKS: Final = [(name, frozenset(words.split())) for name, words in _FREQUENT.items()]
+_STOP_SETS: Final = [(name, frozenset(words.split())) for name, words in _STOP_WORDS.items()]
 _STEMMERS: Final = {
     name: Stemmer.Stemmer(name, 0)  # without a cache, which would keep words of erased texts
-    for name in (*_FREQUENT, *(name for _, _, name in _SCRIPTS))
+    for name in (*_STOP_WORDS, *(name for _, _, name in _SCRIPTS))
 }
 
 
@@ -155,7 +154,7 @@ def _read_terms(text: str, pause_s: float = 0.0) -> TextTerms:
     slices = [_pieces(each) for each in _slices(part)]
     language = language_of(set().union(*slices)) or ENGLISH
     terms_of = _piece_terms
-    if len(part) > INLINE_CHARACTERS:  # pieces in the shared cache would pin all its pages
+    if len(part) > INLINE_CHARACTERS:  # shared cache entries would pin its memory pages
         terms_of = lru_cache(PIECE_CACHE_SIZE // 8)(_piece_terms.__wrapped__)
     for pieces in slices:
         found: list[str] = []
@@ -200,8 +199,8 @@ def query_words(query: str, languages: Collection[str] = (ENGLISH,)) -> list[tup
     pieces = _pieces(UNSPACED.sub(" ", query))
     own = language_of(pieces)
     stems = sorted({own, ENGLISH} if own else {ENGLISH, *languages})
-    frequent = dict(_MARKS)[own or ENGLISH]
-    asked = [piece for piece in pieces if piece.strip(_EDGES) not in frequent]
+    frequent = dict(_STOP_SETS)[own or ENGLISH]
+    asked = [piece for piece in pieces if piece.strip(_PUNCTUATION) not in frequent]
     for piece in asked or pieces:
         for word in _words_of(piece):
             words[tuple(dict.fromkeys((word, *(stem(word, each) for each in stems))))] = None
@@ -219,8 +218,8 @@ def main_stems(text: str, most: int) -> list[str]:
     pairs = bigrams(part)
     pieces = _pieces(UNSPACED.sub(" ", part))
     language = language_of(pieces) or ENGLISH
-    frequent = dict(_MARKS)[language]
-    counts = Counter(piece for piece in pieces if piece.strip(_EDGES) not in frequent)
+    frequent = dict(_STOP_SETS)[language]
+    counts = Counter(piece for piece in pieces if piece.strip(_PUNCTUATION) not in frequent)
     found = Counter([pair for pair in pairs if len(pair) == 2] or pairs)
     for piece, count in (counts or Counter(pieces)).items():
         for each in _piece_terms(piece, language)[1]:
@@ -231,9 +230,9 @@ def main_stems(text: str, most: int) -> list[str]:
 def language_of(pieces: Collection[str]) -> str | None:
     """The language with the most stop words among `pieces`; None for fewer than two, or a tie."""
     distinct = set(pieces)
-    votes = [len(marks & distinct) for _, marks in _MARKS]
+    votes = [len(stop_words & distinct) for _, stop_words in _STOP_SETS]
     most = max(votes)
-    return _MARKS[votes.index(most)][0] if most >= 2 and votes.count(most) == 1 else None
+    return _STOP_SETS[votes.index(most)][0] if most >= 2 and votes.count(most) == 1 else None
 
 
 def stem(word: str, language: str) -> str:
@@ -326,7 +325,7 @@ def _piece_terms(piece: str, language: str) -> tuple[tuple[str, ...], tuple[str,
 
 def _words_of(piece: str) -> list[str]:
     """The words of a piece: the whole without outer punctuation, and its parts if it has any."""
-    whole = piece.strip(_EDGES).removesuffix("'s")[:MAX_TERM]
+    whole = piece.strip(_PUNCTUATION).removesuffix("'s")[:MAX_TERM]
     if whole.isalnum():
         return [whole]
     parts = [part[:MAX_TERM] for part in _PARTS.findall(whole.replace("_", " "))]

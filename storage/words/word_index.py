@@ -56,11 +56,11 @@ LANGUAGE_SHARE: Final = 0.01
 """Minimum share of the documents in a language for its stems to be searched."""
 
 SAMPLE: Final = 1_024
-"""Postings of a term that are sampled to estimate how many a reader may see."""
+"""Postings of a term that are sampled to estimate how many the querying agent may see."""
 
 Labels = NDArray[np.int64]
 Allowed = Callable[[Labels], NDArray[np.bool_]]
-"""Which labels the reader may see."""
+"""Which labels the querying agent may see."""
 
 
 class Document(NamedTuple):
@@ -101,7 +101,7 @@ class Buffer:
         return self.size == BUFFER_ROWS or self._count >= BUFFER_POSTINGS
 
     def add(self, label: int, memory_id: bytes, weights: Mapping[str, int], words: int) -> None:
-        """Add a document by the weights of its terms."""
+        """Add a document by its weighted term frequencies and its length in words."""
         document = self.size
         keys = [terms.cached_key(term) for term in weights]
         for key, weight in zip(keys, weights.values(), strict=True):
@@ -224,9 +224,9 @@ class WordIndex:
     ) -> WordHits:
         """The `count` best documents for the words of `query_words`; some may have left the graph.
 
-        `allowed` selects the labels that the reader may see (None: all), `total` is their number;
-        only those count for the document frequencies. `given` overrides the computed weights of the
-        terms.
+        `allowed` selects the labels that the querying agent may see (None: all), `total` is their
+        number; only those count for the document frequencies. `given` overrides the computed
+        weights of the terms.
         """
         every = [term for word in words for term in word]
         keys = np.array([terms.cached_key(term) for term in every], np.int64)
@@ -358,7 +358,7 @@ class WordIndex:
                 self._erased = None
 
     def _due(self, parts: Sequence[IndexPart]) -> list[IndexPart]:
-        """Full buffers, else segments by FANOUT, else one with many dead documents."""
+        """Full buffers, else segments by FANOUT, else one with many stale documents."""
         buffers: list[IndexPart] = [part for part in parts if isinstance(part, Buffer)]
         if buffers:
             return buffers[: 2 * FANOUT]
@@ -395,15 +395,15 @@ class WordIndex:
     ) -> tuple[Labels, NDArray[np.float32]]:
         """Labels and scores of at least the `count` best documents, unordered and repeated."""
         counts, documents, impacts = part.find(keys)
-        steps = weights.repeat(counts)
-        steps *= impacts
+        addends = weights.repeat(counts)
+        addends *= impacts
         if allowed is not None:
             passed = allowed(part.labels.take(documents, mode="clip"))
-            documents, steps = documents[passed], steps[passed]
+            documents, addends = documents[passed], addends[passed]
         if len(self._sums) <= part.size:
             self._sums = np.zeros(2 * part.size + 1, np.float32)
         sums = self._sums
-        np.add.at(sums, documents, steps)
+        np.add.at(sums, documents, addends)
         sums[part.size] = 0.0  # erased postings
         if len(documents) > part.size:  # common words: reading every sum once is faster
             documents, scores, most = np.arange(part.size), sums[: part.size].copy(), count
@@ -442,22 +442,22 @@ def term_weights(
     spans: list[tuple[int, int]] = []
     at = 0
     for word in words:
-        rows = max(counts[at : at + len(word)])
-        spans.append((len(word), rows))
+        frequency = max(counts[at : at + len(word)])
+        spans.append((len(word), frequency))
         at += len(word)
     most = max(COMMON_ROWS, COMMON_SHARE * total)
-    has_rare = any(0 < rows <= most for _, rows in spans)
+    has_rare = any(0 < frequency <= most for _, frequency in spans)
     weights: list[float] = []
-    for size, rows in spans:
-        counted = rows <= most or not has_rare
-        rarity = idf(rows, total) if counted else 0.0
+    for size, frequency in spans:
+        counted = frequency <= most or not has_rare
+        rarity = idf(frequency, total) if counted else 0.0
         weights += [rarity] if size == 1 else [EXACT * rarity, *[rarity] * (size - 1)]
     return np.array(weights, np.float32)
 
 
-def idf(rows: int, total: int) -> float:
+def idf(frequency: int, total: int) -> float:
     """The inverse document frequency of BM25 (Robertson and Zaragoza, 2009)."""
-    return math.log(1 + (max(total, rows) - rows + 0.5) / (rows + 0.5))
+    return math.log(1 + (max(total, frequency) - frequency + 0.5) / (frequency + 0.5))
 
 
 def _largest(scores: NDArray[np.float32], count: int) -> NDArray[np.intp]:

@@ -98,9 +98,9 @@ def entity_facts(node: Node, entity: str, agent: str | None, as_json: bool) -> N
         print_json(found)
         return
     one = found["entity"]
-    place = quote(one["id"], safe="")
-    aliases = node.get(f"/api/ontology/entities/{place}/aliases", agent_id=agent)["items"]
-    links = node.get(f"/api/knowledge/entities/{place}/dependencies", agent_id=agent)["items"]
+    quoted_id = quote(one["id"], safe="")
+    aliases = node.get(f"/api/ontology/entities/{quoted_id}/aliases", agent_id=agent)["items"]
+    links = node.get(f"/api/knowledge/entities/{quoted_id}/dependencies", agent_id=agent)["items"]
     task = one.get("task") or {}  # only for an entity that is a task
     print_pairs(
         (
@@ -318,6 +318,7 @@ def communities(node: Node, limit: int | None, agent: str | None, as_json: bool)
 
 
 def _community_line(found: Mapping[str, Any]) -> Sequence[object]:
+    """A community as a row; `cohesion` is the share of its link strength that stays inside it."""
     return found["member_count"], found["cohesion"], one_line(found["summary"])
 
 

@@ -13,7 +13,10 @@ from node.cli.progress import shown_progress
 
 
 def check_import(items: Items, target: Mapping[str, Any], node: Node | None) -> Summary:
-    """The summary that an import would produce; without a node, only the files are checked."""
+    """The summary that an import would produce; without a node, only the files are checked.
+
+    `target` holds the fields that name the receiving agent.
+    """
     summary = Summary()
     usage: list[Any] = []  # quota that the preceding batches would use
     seen: set[str] = set()

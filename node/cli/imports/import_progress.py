@@ -1,8 +1,8 @@
 """Checkpoint files, from which an interrupted import resumes.
 
-A file holds the number of items that the node has confirmed and a digest over them. It is ignored
-if the sources no longer start with these items. Items have idempotency keys at the node, so
-sending one again never stores it twice.
+A file holds the number of items (memories to import) that the node has confirmed and a digest over
+them. It is ignored if the sources no longer start with these items. Items have idempotency keys at
+the node, so sending one again never stores it twice.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class ImportProgress:
     count: int = 0  # items that were sent or failed
     digest: str = START  # SHA-256 over them, in hex
     last_id: str | None = None  # a recently stored memory, to check that the node still has it
-    summary: Mapping[str, Any] = field(default_factory=dict)  # `Summary` so far
+    summary: Mapping[str, Any] = field(default_factory=dict)  # the import's counts so far
 
 
 def state_folder() -> Path:

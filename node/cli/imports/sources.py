@@ -81,18 +81,18 @@ def read_items(
             )
         return
     root = source.resolve()
-    closed = set() if _can_list(source) else {source}
-    if closed:
+    unreadable = set() if _can_list(source) else {source}
+    if unreadable:
         yield ImportFault(_readable(source.name), CLOSED)
     for file in sorted(source.rglob("*")):
         inside = file.relative_to(source)
-        if any(part.startswith(".") for part in inside.parts) or file.parent in closed:
+        if any(part.startswith(".") for part in inside.parts) or file.parent in unreadable:
             continue
         if file.is_symlink() and not file.is_file():
             yield SkippedFile(_readable(inside.as_posix()), _why_not_followed(file, root))
             continue
         if file.is_dir() and not _can_list(file):
-            closed.add(file)
+            unreadable.add(file)
             yield ImportFault(_readable(inside.as_posix()), CLOSED)
         if not file.is_file():
             continue
@@ -207,7 +207,7 @@ def _digest(piece: Piece) -> str:
 
 
 def _body(piece: Piece, extras: Mapping[str, Any]) -> dict[str, Any]:
-    """The import line for a piece: its fields, its titles prepended to the text, and `extras`."""
+    """The import line for a part of a file: its fields, its headings and text, and `extras`."""
     made = {name: value for name, value in piece.fields.items() if value is not None}
     made["content"] = piece.text
     if piece.titles:

@@ -126,6 +126,7 @@ def retry(node: Node, as_json: bool) -> None:
 
 
 def _settle(node: Node, memory_id: str, agent: str | None, as_json: bool, *, replace: bool) -> None:
+    """Send the user's answer to a decision: replace the earlier memory, or keep both."""
     body = {"replace": replace, "agent_id": agent}
     answer = node.post(f"/api/pipeline/decisions/{quote(memory_id, safe='')}", body)
     if as_json:

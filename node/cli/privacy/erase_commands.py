@@ -183,6 +183,7 @@ def erase_selection(
     if not dry_run:
         _confirm(f"{len(listed.found)} memories", str(len(listed.found)), yes)
     code = 0
+    # `memories` are ids on the called node, `elsewhere` the ids on other nodes, by node.
     for memories, elsewhere in listed.parts(MAX_SELECTED):
         part = request | {
             "memories": memories or None,

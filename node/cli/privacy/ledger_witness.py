@@ -33,7 +33,8 @@ NODE_ID_DIGITS: Final = 32
 def cosign_file(file: Path, trust: Path, folder: Path, log: Path | None) -> tuple[TreeHead, str]:
     """Add the witness's signature to the head in `file`, and its public key to the file `trust`.
 
-    Returns the head and the id of the key. Idempotent. Raises Failure.
+    `trust` lists the trusted public keys. Returns the head and the id of the key. Idempotent.
+    Raises Failure.
     """
     try:
         head, trusted = TreeHead.from_bytes(_read(file)), _read(trust)

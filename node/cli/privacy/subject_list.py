@@ -50,23 +50,23 @@ class SubjectList:
             self.nodes[str(entry["node_id"])] = entry
         else:
             memory_id = id_text(parse_id(entry["id"], "id"))
-            place = str(entry["node_id"]) if entry.get("elsewhere") else None
-            self.found.setdefault(memory_id, set()).add(place)
-            if place is None and "node_id" in entry:
+            holder = str(entry["node_id"]) if entry.get("elsewhere") else None
+            self.found.setdefault(memory_id, set()).add(holder)
+            if holder is None and "node_id" in entry:
                 self.homes[memory_id] = str(entry["node_id"])
-            self.last[place] = memory_id
+            self.last[holder] = memory_id
             if kind == QUESTION:
                 self.questions.add(memory_id)
 
     def is_of_another(self, node_id: str) -> bool:
         """Whether the list was made by querying a node other than `node_id`."""
         asked = next(iter(self.nodes), node_id)
-        return asked != node_id or any(node_id in places for places in self.found.values())
+        return asked != node_id or any(node_id in holders for holders in self.found.values())
 
     def move_to(self, node_id: str) -> None:
         """Change the queried node; each memory is then attributed to its home node."""
-        for memory_id, places in self.found.items():
-            homes = {place or self.homes.get(memory_id) for place in places}
+        for memory_id, holders in self.found.items():
+            homes = {holder or self.homes.get(memory_id) for holder in holders}
             self.found[memory_id] = {None} if node_id in homes else homes
 
     @property
@@ -88,8 +88,8 @@ class SubjectList:
         while part := [*islice(ids, size)]:
             elsewhere: dict[str, list[str]] = {}
             for each in part:
-                for place in filter(None, self.found[each] | ({self.homes.get(each)} & searched)):
-                    elsewhere.setdefault(place, []).append(each)
+                for holder in filter(None, self.found[each] | ({self.homes.get(each)} & searched)):
+                    elsewhere.setdefault(holder, []).append(each)
             yield [each for each in part if None in self.found[each]], elsewhere
 
 
@@ -99,10 +99,10 @@ def memories_here(node: Node, file: Path) -> list[str]:
     Prints how many others there are. Raises Failure as `read_list`, or if none is here.
     """
     listed = list_at(node, file)
-    others = Counter(place for places in listed.found.values() for place in places if place)
-    for place, number in others.items():
-        click.echo(f"left out: {number} memories of node {safe(place)}; run it there", err=True)
-    here = {each for each, places in listed.found.items() if None in places} - listed.questions
+    others = Counter(holder for holders in listed.found.values() for holder in holders if holder)
+    for holder, number in others.items():
+        click.echo(f"left out: {number} memories of node {safe(holder)}; run it there", err=True)
+    here = {each for each, holders in listed.found.items() if None in holders} - listed.questions
     if not here:
         raise Failure(
             f"{file} lists no memory of this node; a search here finds its copies", ERASURE_USAGE

@@ -125,7 +125,10 @@ def time_of(value: Any, *, is_local: bool = False) -> str | None:
 
 
 def turn(at: str, text: str, who: str | None, time: str | None, **more: Any) -> Piece:
-    """Build the Piece (memory to import) of a chat message; `more` has further fields."""
+    """Build the Piece (memory to import) of a chat message.
+
+    `at` is its location in the file; `more` has further fields.
+    """
     return Piece(at, text, fields={"type": "turn", "who": who, "created_at": time} | more)
 
 

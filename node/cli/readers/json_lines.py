@@ -1,4 +1,4 @@
-"""JSON lines: memories, messages, and lists of messages as `{"messages": [...]}`."""
+"""JSON lines: memories, chat messages, and lists of messages as `{"messages": [...]}`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
 
 
 def read_line(line: str, at: str) -> Iterator[ReadResult]:
-    """The memory or the messages of a line."""
+    """The memory or the messages of a line; `at` is its location in the file, such as `:12`."""
     try:
         value = json.loads(line)
     except (ValueError, RecursionError):

@@ -45,7 +45,7 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
         return
     try:
         front = read_front_matter(text)
-    except UnicodeEncodeError:  # damaged front matter affects all sections
+    except UnicodeEncodeError:  # undecodable front matter affects all sections
         yield Fault(":1", file.damage)
         return
     if front.error is not None:
@@ -96,6 +96,7 @@ def _block(line: int, lines: list[str], tokens: Sequence[Token]) -> Block:
         return replace(block, lines=inner, head=1, foot=1)
     if kind is Kind.LIST:
         first = line_of(tokens[0])
+        # `cuts`: the lines that begin items or rows, where the block may be split.
         cuts = [line_of(one) - first for one in tokens if one.type in _ITEMS and one.level < 3]
         return replace(block, cuts=cuts, head=2 if tokens[0].type == "table_open" else 0)
     return block

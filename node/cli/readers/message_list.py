@@ -73,6 +73,7 @@ def _records(value: Any) -> list[Any]:
 def _read_records(records: Any, file: Path) -> Iterator[ReadResult]:
     for number, each in enumerate(records, 1):
         if not isinstance(each, dict) or text_of(first_of(each, TEXT)).strip():
+            # `is_local`: a time without a zone is local time
             yield read_record(each, f"[{number}]", is_local=True)
 
 

@@ -34,6 +34,7 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
         else:
             lines += [*cell.split("\n"), ""]
     for piece in split(parts_of("\n".join(lines))):
+        # `at` is the location: `:LINE` becomes `[CELL]`.
         yield replace(piece, at=f"[{bisect_right(starts, int(piece.at[1:]))}]")
 
 

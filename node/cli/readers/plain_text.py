@@ -42,7 +42,7 @@ def blocks_of(lines: Sequence[str], skipped: int = 0) -> Iterator[Block]:
         kind = Kind.LIST if is_list or _TABLE.match(lines[first]) else Kind.PROSE
         if lines[first][0].isspace() or lines[first].startswith(".. "):
             kind = Kind.CODE
-        cuts = [0]
+        cuts = [0]  # indexes of the block's lines that begin list items
         while starts and (is_list or kind is Kind.CODE):
             is_item = is_list and _ITEM.match(lines[starts[0]]) is not None
             if not (is_item or lines[starts[0]][0].isspace()):

@@ -51,7 +51,7 @@ EXPORTED: Final = IMPORTED | {
     "id",
     "agent_id",
     "epochs",  # generations of its agent and project; an erasure ends one
-    "source_digest",
+    "source_digest",  # hash of the memory as last imported from its external source
     "source_visibility",
 }
 """Fields of a line of `mnemesh export` that are imported: the node compares them with what it has
@@ -81,7 +81,7 @@ def is_record(body: Any) -> bool:
     return bool(text)
 
 
-def _is_detail(value: Any) -> bool:
+def _fits_metadata(value: Any) -> bool:
     is_finite = not isinstance(value, float) or isfinite(value)
     return isinstance(value, str | int | float) and is_finite and len(str(value)) <= MAX_DETAIL
 
@@ -108,7 +108,8 @@ def read_record(body: Any, at: str, *, is_local: bool = False) -> Piece | Fault:
     """Convert a JSON value to a memory or a message.
 
     An object with `role`, or with a speaker and no `content`, is a message. Fields that are not
-    used become metadata. `is_local` as in `time_of`.
+    used become metadata. `at` is the value's location in its file. With `is_local`, a time without
+    a time zone is local time.
     """
     if not isinstance(body, dict):
         return Fault(at, "is not a JSON object")
@@ -135,7 +136,7 @@ def read_record(body: Any, at: str, *, is_local: bool = False) -> Piece | Fault:
             if fields.get(field) is None:
                 name, fields[field] = _take(body, names, read)
                 unused.discard(name)
-    more = {name: body[name] for name in body if name in unused and _is_detail(body[name])}
+    more = {name: body[name] for name in body if name in unused and _fits_metadata(body[name])}
     if more and isinstance(fields.get("metadata"), dict | None):
         fields["metadata"] = more | (fields.get("metadata") or {})
     return Piece(at, text_of(first_of(body, TEXT)), fields=fields)

@@ -44,7 +44,11 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
 def _parts(
     lines: Sequence[str], skipped: int, level: int, styles: list[tuple[str, bool]]
 ) -> Iterator[Heading | Block]:
-    """Yield headings and blocks; `styles` collects the title styles seen, in order of level."""
+    """Yield headings and blocks; `styles` collects the title styles seen, in order of level.
+
+    `skipped` is the number of lines in the file before `lines`; `level` is the heading level of the
+    signatures in them.
+    """
     done = at = 0
     while at < len(lines):
         title = _title(lines, at)

@@ -66,7 +66,7 @@ def _layout(text: str) -> tuple[str, int]:
 
 
 def _has_text_column(names: Sequence[str]) -> bool:
-    """Whether one of the names is that of a text column."""
+    """Whether one of the names is that of a text column, such as `content` or `body`."""
     return not {_field(name) for name in names}.isdisjoint(map(str.lower, TEXT))
 
 
@@ -108,7 +108,7 @@ def _columns(names: Sequence[str]) -> list[str]:
 
 
 def _piece(cells: dict[str, str], at: str, *, has_text: bool) -> Piece | Fault:
-    """The memory of a row; columns that match no memory field become metadata."""
+    """The memory of the row on line `at`; columns without a memory field become metadata."""
     rest = dict(cells)
     columns = {_field(name): name for name in reversed(cells)}
 

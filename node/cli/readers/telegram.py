@@ -39,15 +39,15 @@ def _read(conversation: Any, file: Path) -> Iterator[ReadResult]:
 
 def _text(message: dict[str, Any]) -> str:
     """A message's text with its link URLs; for a poll, the question and the answers."""
-    runs = message.get("text")
-    if isinstance(runs, list):
-        runs = [
-            [run, f" ({run['href']})"] if isinstance(run, dict) and run.get("href") else run
-            for run in runs
+    spans = message.get("text")
+    if isinstance(spans, list):
+        spans = [
+            [span, f" ({span['href']})"] if isinstance(span, dict) and span.get("href") else span
+            for span in spans
         ]
     poll = message.get("poll")
-    if runs or not isinstance(poll, dict):
-        return text_of(runs, between="")
+    if spans or not isinstance(poll, dict):
+        return text_of(spans, between="")
     return "\n- ".join([str(poll.get("question")), *map(text_of, poll.get("answers") or ())])
 
 

@@ -68,8 +68,8 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
     except ParserRejectedMarkup:
         yield Fault("", "is not valid HTML")
         return
-    for place, what in _EXPORTS.items():
-        if page.select_one(place):
+    for selector, what in _EXPORTS.items():
+        if page.select_one(selector):
             yield Skipped(f"is {what} in HTML; export it again in the format JSON")
             return
     title = page.title.get_text(" ", strip=True) if page.title else ""
@@ -87,4 +87,4 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
         return
     titles = (title,) if title and body.find("h1") is None else ()
     for piece in split(parts_of(converted), titles):
-        yield replace(piece, at="")
+        yield replace(piece, at="")  # line numbers of the Markdown do not apply to the HTML file

@@ -119,7 +119,7 @@ def _contradictions(times: Sequence[datetime | None]) -> int:
 def _time(head: re.Match[str], year: int, month: int, day: int) -> datetime | None:
     date = [int(part) for part in head.group(2, 3, 4)]
     hour = int(head["hour"])
-    half = head["half"] or head["after"] or head["before"] or ""
+    half = head["half"] or head["after"] or head["before"] or ""  # AM/PM marker
     if half in _AFTERNOON or half in ("p", "P"):
         hour = hour % 12 + 12
     elif half in _MORNING or half in ("a", "A"):

@@ -1,4 +1,4 @@
-"""Frames of the agent port: a length of 4 bytes, big endian, then one message.
+"""Frames of a node's binary API for agents: a length of 4 bytes, big endian, then one message.
 
 The length is checked before the body is buffered, and decoding is strictly typed, so that invalid
 bytes cannot use much memory. Client and node share it. No IO.

@@ -48,7 +48,7 @@ MAX_HELLO: Final = 16 << 10
 MAX_BATCH: Final = 500
 """Maximum memories or items per request."""
 MAX_CREDIT: Final = 1_000
-"""Maximum flow-control credit that a subscription grants at once, in deliveries."""
+"""Maximum flow-control credit that a subscription grants at once, in `Delivery` messages."""
 
 RequestId: TypeAlias = Annotated[int, Meta(ge=1, le=(1 << 32) - 1)]
 Sequence: TypeAlias = Annotated[int, Meta(ge=0, le=(1 << 63) - 1)]
@@ -136,7 +136,7 @@ class Ping(Message, tag=8, frozen=True):
 
 
 class Watch(Message, tag=9, frozen=True):
-    """Subscribe to the deliveries for this agent; the reply is `Watching`, then `Delivery`."""
+    """Subscribe to other agents' relevant memories; the reply is `Watching`, then `Delivery`."""
 
     id: RequestId
     after: Sequence | None = None  # `seq` of the last one received; 0: all, None: new ones
@@ -237,7 +237,7 @@ class ListNamespaces(Message, tag=22, frozen=True):
     """Read the namespaces that have items; the reply is `Namespaces`."""
 
     id: RequestId
-    prefix: ItemLabels = ()  # first labels; `*` is any
+    prefix: ItemLabels = ()  # first labels (path segments); `*` is any
     suffix: ItemLabels = ()  # last labels; `*` is any
     max_depth: Annotated[int, Meta(ge=1, le=32)] | None = None  # truncate to this many labels
     limit: Annotated[int, Meta(ge=1, le=1_000)] = 100
@@ -430,9 +430,9 @@ class MeshAnswer(Answer, tag=19, frozen=True):
 
 
 class GraphAnswer(Answer, tag=20, frozen=True):
-    """The hits of a recall, with what the knowledge graph says about them, and its rules."""
+    """The hits of a recall, with the knowledge graph's claims about them."""
 
-    constraints: tuple[Constraint, ...] = ()  # the most important first
+    constraints: tuple[Constraint, ...] = ()  # rules on entities in the query, by importance
     claims: tuple[str, ...] = ()  # per hit: its entity, aspect and claim in the graph, or empty
     mesh: MeshReport | None = None  # with a `reach`
 

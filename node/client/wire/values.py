@@ -1,4 +1,4 @@
-"""Structs nested in agent port messages; `messages.py` describes the encoding. No IO."""
+"""Structs nested in messages of a node's binary API; `messages.py` has the encoding. No IO."""
 
 from __future__ import annotations
 
@@ -288,7 +288,7 @@ class ItemRecord(Part, frozen=True):
 
 
 class HistoryEntry(Part, frozen=True):
-    """One event of a memory's history. Texts are None after a forget or purge."""
+    """One event of a memory's history. Texts are None after a permanent deletion."""
 
     event: str  # such as `created`, `modified` or `forgotten` (deleted for good)
     at_ms: int

@@ -44,7 +44,7 @@ def _view(services: Services, hold: Hold) -> dict[str, Any]:
         "covers": hold.covers,
         "name": name,
         "memories": hold.memories or None,
-        "ground": hold.ground,
+        "ground": hold.ground,  # legal basis
         "placed_by": hold.placed_by,
         "placed_at": iso_time(hold.placed_at),
         "review_at": iso_time(hold.review_at),

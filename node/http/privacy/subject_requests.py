@@ -23,7 +23,7 @@ TEXT: Final = "text/plain; charset=utf-8"
 
 
 def request_view(exchange: Exchange[Any], request: SubjectRequest) -> dict[str, Any]:
-    """A request; `decision` is null until it is answered."""
+    """A request; `basis` is its legal basis, and `decision` is null until it is answered."""
     return {
         "request": request.number,
         "reference": request.reference,
@@ -40,7 +40,7 @@ def request_view(exchange: Exchange[Any], request: SubjectRequest) -> dict[str, 
 
 
 def file_view(exchange: Exchange[RequestNumber], found: RequestFile) -> dict[str, Any]:
-    """A request with the state of each erasure."""
+    """The case file of a request: the request with the state of each of its erasures."""
     states = [{"erasure_id": each.erasure_id, "state": each.state} for each in found.erasures]
     return request_view(exchange, found.request) | {"erasures": states}
 

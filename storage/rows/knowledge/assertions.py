@@ -49,7 +49,7 @@ async def add(
     confidence: float,
     proposal_id: bytes,
 ) -> None:
-    """Insert the assertion of a memory that this transaction stored."""
+    """Add to a knowledge graph (by id) the assertion of a memory that this transaction stored."""
     await tx.execute(
         SQL.insert_assertion,
         id=memory_id,
@@ -75,7 +75,7 @@ async def page(
     limit: int = 1,
     offset: int = 0,
 ) -> list[Assertion]:
-    """Assertions, newest first; a filter of None matches all."""
+    """Assertions in these knowledge graphs (ids), newest first; a filter of None matches all."""
     rows = await tx.fetch(
         SQL.assertions_page,
         graphs=list(graphs),

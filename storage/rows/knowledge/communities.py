@@ -1,4 +1,4 @@
-"""Rows of `entity_communities`: groups of entities that are linked with each other."""
+"""Rows of `entity_communities`: groups of linked entities of a knowledge graph."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ MAX_NAMES: Final = 5
 """Most member names, and most link types, in the description of a community."""
 
 Pair: TypeAlias = tuple[bytes, bytes, float]
-"""Two entities and the total strength of their links."""
+"""Two entities and the total strength (weight times confidence) of their links."""
 
 
 class Community(msgspec.Struct, frozen=True):
@@ -45,7 +45,7 @@ async def changed(tx: Tx, graphs: Sequence[int]) -> dict[int, str]:
 
 
 async def pairs(tx: Tx, graph: int) -> list[Pair]:
-    """Linked active entities of a graph."""
+    """Linked entities of a graph, except archived ones."""
     rows = await tx.fetch(SQL.linked_pairs, graph=graph, limit=MAX_PAIRS)
     return [(row["one"], row["other"], row["weight"]) for row in rows]
 

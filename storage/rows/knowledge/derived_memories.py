@@ -27,7 +27,7 @@ class OrphanCandidates(msgspec.Struct, frozen=True):
 
     entities: frozenset[bytes]
     aspects: frozenset[bytes] = frozenset()
-    links: frozenset[bytes] = frozenset()  # stated by the memories, last or earlier
+    links: frozenset[bytes] = frozenset()  # derived from or changed by the memories
 
 
 async def derive(tx: Tx, graph: int, made: Sequence[tuple[MemoryId, MemoryId]]) -> None:
@@ -105,7 +105,7 @@ async def unlink(
 
 
 async def _candidates(tx: Tx, ids: Sequence[MemoryId]) -> OrphanCandidates:
-    rows = await tx.fetch(SQL.traces, ids=list(ids))
+    rows = await tx.fetch(SQL.traces, ids=list(ids))  # traces: what the memories refer to
     return OrphanCandidates(
         frozenset(row["entity_id"] for row in rows) - {None},
         frozenset(row["aspect_id"] for row in rows) - {None},
@@ -116,12 +116,12 @@ async def _candidates(tx: Tx, ids: Sequence[MemoryId]) -> OrphanCandidates:
 async def erase(tx: Tx, left: OrphanCandidates) -> dict[str, set[str]]:
     """Delete the aspects and entities that have no data left; returns the ids by `pg.<table>`.
 
-    Also deletes the entities that were merged into them, and the logged operations and link history
-    about all these and about the deleted links.
+    Also deletes the entities that were merged into them, and the logged graph changes and link
+    history about all these and about the deleted links.
     """
     if not left.entities:
         return {}
-    rows = await tx.fetch(SQL.dependents, ids=list(left.entities))
+    rows = await tx.fetch(SQL.dependents, ids=list(left.entities))  # `place` is the table name
     await tx.execute(SQL.allow_purging)
     aspects = await tx.fetch(SQL.drop_empty_aspects, ids=list(left.aspects))
     entities = set(await mentions.drop_orphans(tx, left.entities))

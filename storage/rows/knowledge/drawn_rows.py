@@ -52,7 +52,7 @@ class DrawnClaim(NamedTuple):
 
     id: MemoryId
     aspect_id: bytes
-    kind: str
+    kind: str  # `attribute` (a fact) or `constraint` (a rule)
     group_key: str  # names a subtopic of the aspect
     claim_key: str  # names the statement within that group
     content: str
@@ -73,14 +73,14 @@ class DrawnLink(NamedTuple):
     id: bytes
     source_entity_id: bytes
     target_entity_id: bytes
-    dependency_type: str
+    dependency_type: str  # the type of the link
     strength: float
     proposal_id: bytes
     evidence: int
 
 
 class NetworkEntity(NamedTuple):
-    """An entity as a vertex of the network view."""
+    """An entity as a vertex of the view that shows only entities and links."""
 
     id: bytes
     agent_id: AgentId
@@ -105,7 +105,7 @@ class DrawnAssertion(NamedTuple):
 
     id: MemoryId
     entity_id: bytes
-    predicate: str
+    predicate: str  # the speaker's attitude, such as `believes` or `denies`
     content: str
     speaker: str | None
     claim_id: MemoryId | None

@@ -1,4 +1,7 @@
-"""Rows of `entities`, `entity_aliases` and `entity_aspects` of the knowledge graph."""
+"""Rows of `entities`, `entity_aliases` and `entity_aspects` of the knowledge graph.
+
+Each agent has its own graphs; `graph` is the id of one, `graphs` those that a request may read.
+"""
 
 from __future__ import annotations
 
@@ -23,9 +26,9 @@ class Archivable:
 
     id: bytes
     name: str
-    canonical_name: str
+    canonical_name: str  # normalised and lowercased, for comparisons
     proposal_id: bytes
-    """The operation that changed the row last."""
+    """The recorded change request that wrote the row last."""
     created_at: datetime
     updated_at: datetime
     archived_at: datetime | None = None
@@ -39,7 +42,7 @@ class Entity(Archivable):
 
     entity_type: str
     description: str | None = None
-    pinned_at: datetime | None = None
+    pinned_at: datetime | None = None  # if set: listed first, and kept even when unused
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,4 +1,7 @@
-"""Links between entities: rows of `entity_dependencies` and of their append-only history."""
+"""Links between entities: rows of `entity_dependencies` and of their append-only history.
+
+`graph` and `graphs` are ids of knowledge graphs; an agent has its own for each project.
+"""
 
 from __future__ import annotations
 

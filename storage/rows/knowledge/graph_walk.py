@@ -19,9 +19,9 @@ from storage.rows.knowledge.entities import from_record
 
 SQL = load("graph_walk")
 MAX_FOCAL: Final = 20
-"""Most start entities of a walk; pinned ones are taken first."""
+"""Most start entities of a walk; pinned ones (marked to start every walk) are taken first."""
 MAX_PROJECTS: Final = 5
-"""Most project entities that are matched by a folder name."""
+"""Most entities of type `project` that are matched by the caller's working directory."""
 MAX_BRANCHES: Final = 4
 """Most links that are followed from each start entity, the strongest first."""
 MAX_ASPECTS: Final = 20
@@ -33,7 +33,7 @@ MAX_CLAIMS: Final = 50
 MAX_TEXTS: Final = 100
 """Most memories that mention an entity and are read as candidates."""
 MIN_STRENGTH: Final = 0.3
-"""Minimum of strength times confidence for a link to be followed."""
+"""Minimum of strength (edge weight, 0 to 1) times confidence for a link to be followed."""
 MIN_CONFIDENCE: Final = 0.5
 """Minimum confidence for a link to be followed."""
 STARTS: Final = ("pinned", "given", "folder", "name")
@@ -46,7 +46,7 @@ class WalkStart(msgspec.Struct, frozen=True):
     entities: Sequence[bytes] = ()
     """Ids of entities."""
     folders: Sequence[str] = ()
-    """Parts of the names of projects."""
+    """Folder names from the caller's working directory, searched for in the names of projects."""
     names: Sequence[str] = ()
     """Canonical names and aliases."""
 

@@ -78,5 +78,5 @@ async def count_rows(tx: Tx, agent_id: AgentId) -> dict[str, int]:
 
 async def drop(tx: Tx, agent_id: AgentId) -> None:
     """Delete the graphs of an agent; the memories of its claims stay."""
-    await tx.execute(SQL.allow_purging)
+    await tx.execute(SQL.allow_purging)  # permits deleting append-only rows
     await tx.execute(SQL.delete_graphs, agent=agent_id)

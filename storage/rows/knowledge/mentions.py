@@ -25,7 +25,7 @@ SEARCHED: Final = 2_048
 
 
 async def link_names(tx: Tx, sample: Memory, found: Mapping[MemoryId, Collection[str]]) -> None:
-    """Link new memories to the entities with the canonical names that their texts contain.
+    """Link new memories to the entities whose canonical (normalised) names their texts contain.
 
     `sample` is one of them; all have its agent, project and epochs.
     """

@@ -20,7 +20,7 @@ from storage.rows.knowledge.tasks import Task
 
 SQL = load("outlines")
 PREVIEW: Final = 200
-"""Characters of a claim in an outline."""
+"""Characters of a claim in `SlotSummary.preview`."""
 MAX_LINKS: Final = 500  # most links that are listed for one entity
 
 
@@ -35,7 +35,7 @@ class EntitySummary(msgspec.Struct, frozen=True):
     """Links from other entities."""
     outgoing: int
     mentions: int
-    """Number of texts that mention it."""
+    """Number of memories that mention it."""
     task: Task | None
     """Set for an entity that is a task (a work item)."""
 
@@ -93,7 +93,7 @@ class GraphTotals(msgspec.Struct, frozen=True):
     used: int
     """How many of `texts` are a claim or the source of one."""
     weight: float
-    """The mean weight of aspects."""
+    """The mean weight of aspects; a weight, 0 to 1, orders the aspects of an entity."""
 
 
 async def resembling(tx: Tx, graphs: Sequence[int], canonical_name: str) -> Entity | None:

@@ -21,7 +21,7 @@ FAILED: Final = "failed"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Proposal:
-    """An operation with its reasons and its result.
+    """A proposed operation on the knowledge graph, with its reasons and its result.
 
     Payload, rationale and evidence are cleared when a memory that they may quote is deleted.
     """
@@ -52,7 +52,7 @@ class Proposal:
     updated_at: datetime
 
 
-_TEXTS: Final = {
+_SCALAR_FIELDS: Final = {
     "operations": "operation",
     "statuses": "status",
     "confidences": "confidence",
@@ -66,7 +66,7 @@ _TEXTS: Final = {
     "settled_bys": "settled_by",
     "ids": "id",
 }
-_DOCUMENTS: Final = {"payloads": "payload", "evidences": "evidence", "results": "result"}
+_JSON_FIELDS: Final = {"payloads": "payload", "evidences": "evidence", "results": "result"}
 
 
 async def add(tx: Tx, graph: int, given: Sequence[Proposal], now: datetime) -> None:
@@ -76,10 +76,12 @@ async def add(tx: Tx, graph: int, given: Sequence[Proposal], now: datetime) -> N
         graph=graph,
         now=now,
         memory_ids=[",".join(one.hex() for one in each.memory_ids) for each in given],
-        **{name: [getattr(each, field) for each in given] for name, field in _TEXTS.items()},
+        **{
+            name: [getattr(each, field) for each in given] for name, field in _SCALAR_FIELDS.items()
+        },
         **{
             name: [_as_json(getattr(each, field)) for each in given]
-            for name, field in _DOCUMENTS.items()
+            for name, field in _JSON_FIELDS.items()
         },
     )
 
@@ -144,6 +146,6 @@ def _as_json(value: object) -> str | None:
 def _from_row(row: Record) -> Proposal:
     names = Proposal.__dataclass_fields__
     columns = {name: row[name] for name in names}
-    for name in _DOCUMENTS.values():
+    for name in _JSON_FIELDS.values():
         columns[name] = None if columns[name] is None else json.loads(columns[name])
     return Proposal(**columns)

@@ -106,7 +106,7 @@ async def cancel(tx: Tx, task_id: str, now: datetime) -> bool:
 
 
 async def note_delivery(tx: Tx, task_id: str, after: int, now: datetime) -> bool:
-    """Record how far a subscription read its agent's feed of memories; False if it has ended."""
+    """Store `after`, the cursor of a subscription to new memories; False if the task has ended."""
     return bool(await tx.execute(SQL.note_delivery, task_id=task_id, after=after, now=now))
 
 

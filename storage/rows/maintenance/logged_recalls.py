@@ -69,7 +69,7 @@ async def page(
 async def owners(
     tx: Tx, ids: Sequence[MemoryId]
 ) -> dict[MemoryId, tuple[AgentId, ProjectId | None]]:
-    """The agent and the project of each logged query whose `question_id` is in `ids`."""
+    """The agent and the project of each logged query whose UUID (`question_id`) is in `ids`."""
     rows = await tx.fetch(SQL.owners, ids=list(ids))
     return {row["question_id"]: (row["agent_id"], row["project_id"]) for row in rows}
 

@@ -28,7 +28,7 @@ class LeasedJob(msgspec.Struct, frozen=True):
 
 
 class DecisionRow(msgspec.Struct, frozen=True):
-    """The decision from comparing a memory with an earlier one, the target."""
+    """The decision whether a memory repeats or supersedes an earlier one, the target."""
 
     memory_id: MemoryId
     target_id: MemoryId

@@ -58,7 +58,7 @@ async def count_due(
 
 
 async def oldest_unacknowledged(tx: Tx, node_id: NodeId) -> datetime | None:
-    """The write time of the oldest tombstone that a member has not acknowledged."""
+    """The write time of the oldest tombstone that a member node has not acknowledged."""
     found: datetime | None = await tx.fetchval(SQL.oldest_unacknowledged, node_id=node_id)
     return found
 
@@ -161,13 +161,13 @@ async def compact_deliveries(tx: Tx, before: datetime, limit: int) -> int:
     """Delete old deliveries that nothing depends on and return their number; also unused marks."""
     await tx.execute(SQL.allow_purging)
     count = await tx.execute(SQL.compact_deliveries, before=before, limit=limit)
-    # A mark records that a summary represents the memory of a diff.
+    # A mark is a flag on a diff: its memory was summarised with others.
     await tx.execute(SQL.delete_marks, limit=limit)
     return count
 
 
 async def end_idle_a2a_tasks(tx: Tx, now: datetime, limit: int) -> int:
-    """Fail tasks that were open for 7 days without a change; returns their number."""
+    """Fail A2A (Agent2Agent) tasks that were open and unchanged for 7 days; returns how many."""
     return await tx.execute(SQL.end_idle_a2a_tasks, now=now, limit=limit)
 
 
@@ -190,7 +190,7 @@ async def collect_tombstones(
     rows = await tx.fetch(SQL.collect_tombstones, node_id=node_id, before=before, limit=limit)
     gone = [row["memory_id"] for row in rows]
     if gone:
-        await tx.execute(SQL.delete_selected, ids=gone)  # their selection for an erasure
+        await tx.execute(SQL.delete_selected, ids=gone)  # records that an erasure covered them
         await tx.execute(SQL.delete_holders, ids=gone)
         await tx.execute(SQL.allow_purging)
         await tx.execute(SQL.delete_deliveries, ids=gone)

@@ -49,7 +49,7 @@ async def clear_statistics(tx: Tx) -> int:
 
 
 async def rewrite_tables(db: Database) -> None:
-    """Rewrite all tables with contents, and collect new statistics.
+    """Rewrite all tables that hold data of memories, and collect new statistics.
 
     Each table is locked meanwhile: reads and writes of it wait. Takes seconds for thousands of
     memories, minutes for a million.

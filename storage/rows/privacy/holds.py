@@ -102,5 +102,5 @@ async def page(
 
 
 async def _next(tx: Tx) -> int:
-    await tx.execute(SQL.block_removal)
+    await tx.execute(SQL.block_removal)  # waits for running deletions, blocks new ones until commit
     return int(await tx.fetchval(SQL.next_number))

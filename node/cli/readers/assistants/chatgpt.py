@@ -32,7 +32,7 @@ def _read(conversation: Any, file: Path) -> Iterator[ReadResult]:
     name = first_of(conversation, ("conversation_id", "id"))
     program = "deepseek" if "inserted_at" in conversation else "chatgpt"
     yield from turns(
-        [_seen(nodes[name].get("message")) for name in branch(parents, last)],
+        [_visible(nodes[name].get("message")) for name in branch(parents, last)],
         None if name is None else f"{program}:{name}",
         conversation.get("title"),
     )
@@ -44,7 +44,7 @@ def _time(node: Mapping[str, Any]) -> float:
     return time if isinstance(time, int | float) else 0
 
 
-def _seen(message: Any) -> dict[str, Any]:
+def _visible(message: Any) -> dict[str, Any]:
     """The message's id, speaker, text and time; empty for a hidden message."""
     if not isinstance(message, dict):
         return {}
@@ -72,12 +72,12 @@ def _seen(message: Any) -> dict[str, Any]:
 
 def _of_fragments(message: Mapping[str, Any]) -> dict[str, Any]:
     parts = [part for part in message["fragments"] if isinstance(part, dict)]
-    seen = [part for part in parts if part.get("type") in _FRAGMENTS]
-    if not seen:
+    visible = [part for part in parts if part.get("type") in _FRAGMENTS]
+    if not visible:
         return {}
     return {
-        "who": _FRAGMENTS[seen[0]["type"]],
-        "text": text_of([part.get("content") for part in seen]),
+        "who": _FRAGMENTS[visible[0]["type"]],
+        "text": text_of([part.get("content") for part in visible]),
         "time": message.get("inserted_at"),
     }
 

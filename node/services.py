@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import secrets
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 
 import trio
@@ -98,6 +98,8 @@ class Services:
                 result = await self.reloader.reload()
         else:
             result = await self.reloader.reload()
+        if result.status == "rejected" and self.last_reload is not None:
+            result = replace(result, restart=self.last_reload[1].restart)  # still pending
         self.metrics.reload.reloads_total.labels(result.status).inc()
         self.metrics.reload.restart_pending.set(len(result.restart))
         if result.status == "applied":

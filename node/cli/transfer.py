@@ -136,10 +136,13 @@ def import_files(
     unless --format says what it is.
 
     Run the same command again to continue an interrupted import; nothing is stored twice. A
-    changed section of a file replaces the text of its memory; what you changed in a memory stays
-    while the section does. Items with an error are printed with file and line, all others are
-    stored. Lines of `mnemesh export` go to their own agent, and are refused if
-    they, their agent or project were erased or forgotten.
+    changed section under a heading replaces the text of its memory; what you changed in a memory
+    stays while the section does. Other changed text, such as a row, is added. An import deletes
+    nothing: to replace a whole file, first `forget --sequence` its memories.
+
+    Items with an error are printed with file and line, all others are stored. Lines of `mnemesh
+    export` go to their own agent, and are refused if they, their agent or project were erased or
+    forgotten.
 
     \b
     Examples:

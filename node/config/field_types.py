@@ -127,6 +127,19 @@ def _origin(value: str) -> str:
     return value
 
 
+def _dsn(value: str) -> str:
+    """Validate the form of a PostgreSQL address; the error does not repeat it."""
+    try:
+        scheme = urlsplit(value).scheme
+    except ValueError:
+        scheme = ""
+    if scheme not in ("postgresql", "postgres"):
+        raise ValueError("expected postgresql://...; signs in a password are percent-encoded")
+    return value
+
+
+Dsn: TypeAlias = Annotated[Text, AfterValidator(_dsn)]
+
 NodeIdText: TypeAlias = Annotated[str, Field(pattern="^[0-9a-f]{32}$")]
 """The id of a node, as `mnemesh members` shows it."""
 

@@ -22,6 +22,7 @@ from node.config.field_types import (
     HOUR_MS,
     MINUTE_MS,
     YEAR_MS,
+    Dsn,
     Duration,
     Host,
     LocalName,
@@ -119,7 +120,7 @@ class AgentPortSection(Section):
 class DatabaseSection(Section):
     """The PostgreSQL server."""
 
-    dsn: Text | None = None  # `postgresql://...`; None: the embedded server
+    dsn: Dsn | None = None  # `postgresql://...`; None: the embedded server
 
 
 class EvictionSection(Section):

@@ -80,6 +80,7 @@ class _CorrectedProtocol(HttpToolsProtocol):
             version = self.parser.get_http_version().encode()
             line = b"%b %b HTTP/%b" % (self.parser.get_method(), self.url, version)
             self.parser = httptools.HttpRequestParser(self)  # the old one may expect no more data
+            self.parser.set_dangerous_leniencies(lenient_data_after_close=True)  # as uvicorn does
             head_end: int = upgrade.args[0]
             return b"\r\n".join([line, *headers, b"", data[head_end:]])
         return b""

@@ -313,7 +313,7 @@ def _check(context: MemoryContext, draft: Draft) -> Draft:
         raise InvalidInput("expires_at is in the past")
     if draft.created_at is not None and draft.created_at > now + MAX_AHEAD:
         raise InvalidInput("created_at is more than 24 hours ahead")
-    if draft.visibility is Visibility.ARCHIVED:
+    if draft.visibility is Visibility.ARCHIVED and draft.exported is None:
         raise InvalidInput("visibility is invalid")
     if draft.position is not None and not 0 <= draft.position <= LAST_POSITION:
         raise InvalidInput(f"position must be between 0 and {LAST_POSITION}")

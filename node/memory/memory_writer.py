@@ -31,7 +31,7 @@ from node.memory.local_delivery import Announced
 from node.memory.memory_context import MemoryContext
 from node.memory.quotas import QuotaExceeded, Usages, size_of
 from node.memory.settings import Quotas
-from node.memory.soft_delete import is_duplicate, retire_row
+from node.memory.soft_delete import expire_rows
 from storage.errors import Conflict, MnemeshError, NotHome, SaveFailed, ScopeErased, Tombstoned
 from storage.identity.records import DiffKind
 from storage.model import AgentId, Memory, MemoryId, ProjectId, Visibility, id_text
@@ -74,7 +74,7 @@ class CommittedBatch:
     outcomes: list[Outcome]
     inserted: list[tuple[Memory, NDArray[np.float32]]] = field(default_factory=list)
     expired: list[MemoryId] = field(default_factory=list)
-    """Expired or superseded memories that were soft-deleted because a draft equals them."""
+    """Expired memories that were soft-deleted because a draft equals them."""
     recipients: set[AgentId] = field(default_factory=set)
     """Local agents with new delivery rows."""
 
@@ -254,9 +254,7 @@ async def _admit(
             continue
         memory = new_memory(context, draft, epochs, now)
         quotas = context.settings.quotas
-        if quotas != Quotas() and not is_duplicate(
-            await memories.find_duplicate(tx, memory), memory, now
-        ):
+        if quotas != Quotas() and await memories.find_duplicate(tx, memory) is None:
             try:
                 await usages.add(tx, quotas, memory, 1, size_of(memory))
             except QuotaExceeded as error:
@@ -308,7 +306,7 @@ async def _check(
         equal = await memories.find_live_duplicate(tx, memory)
         if isinstance(equal, Tombstoned):
             outcomes[position] = equal
-        elif equal is None or not is_duplicate(equal, memory, now):
+        elif equal is None or (equal.expires_at is not None and equal.expires_at <= now):
             outcomes[position] = RememberResult(memory, deduped=False)
         else:
             reused = await _reused_key(tx, memory, batch[position].request_digest, equal)
@@ -360,7 +358,7 @@ async def _check_writable(tx: Tx, context: MemoryContext, scope: ScopeKey) -> Ep
 async def _resolve_conflict(
     tx: Tx, context: MemoryContext, new: NewMemory, now: datetime, expired: list[MemoryId]
 ) -> Outcome:
-    """Increment `seen_count` of a live duplicate, or soft-delete an outdated one and insert.
+    """Increment `seen_count` of a live duplicate, or soft-delete an expired one and insert.
 
     Returns KeyReused if the idempotency key belongs to another request, and Tombstoned if the
     duplicate was erased.
@@ -370,13 +368,13 @@ async def _resolve_conflict(
         equal = await memories.find_live_duplicate(tx, memory)
         if isinstance(equal, Tombstoned):
             return equal
-        if equal is not None and is_duplicate(equal, memory, now):
+        if equal is not None and (equal.expires_at is None or equal.expires_at > now):
             if reused := await _reused_key(tx, memory, new.request_digest, equal):
                 return reused
             await memories.count_seen_again(tx, equal.id)
             return RememberResult(replace(equal, seen_count=equal.seen_count + 1), deduped=True)
         if equal is not None:
-            expired += await retire_row(tx, context.node, equal, actor=memory.updated_by)
+            expired += await expire_rows(tx, context.node, [equal], actor=memory.updated_by)
         if await new_memories.insert(tx, context.embedder.model_id, [new]):
             return RememberResult(memory, deduped=False)
         if same := await memories.by_ids(tx, [memory.id]):  # a copy twice in one import

@@ -401,7 +401,8 @@ async def _modifiable(
         or await tombstones.existing(tx, [row.id])  # erased; under legal hold or not yet removed
     ):
         raise NotFound("memory not found")
-    if row.superseded_by is not None:
+    only_hides = changes.hides and changes == Changes(visibility=changes.visibility)
+    if row.superseded_by is not None and not only_hides:  # recalls can ask for superseded ones
         raise StateConflict("superseded", "a newer memory replaces it", row.superseded_by)
     if row.source_type == ITEM and (changes.content, changes.metadata) != (None, None):
         raise StateConflict("item", "the memory is an item: put its key again to change the value")

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from datetime import datetime
 
 from gossip.drivers import revision
 from storage.local_node import LocalNode
@@ -49,25 +48,6 @@ async def expire_rows(
         (own if node.keys.has_agent(row.agent_id) else others).append(row)
     deleted = await soft_delete_rows(tx, node, own, actor=actor, reason="expired")
     return deleted + await _soft_delete(tx, node, others, actor, "expired")
-
-
-def is_duplicate(equal: Memory | None, new: Memory, now: datetime) -> bool:
-    """Whether `new` is deduplicated into `equal`, its conflict in a unique index.
-
-    Never into an expired row. Into a superseded one only if `new` is a retry or an import (it has
-    an id from another system), since neither states the text anew.
-    """
-    if equal is None or (equal.expires_at is not None and equal.expires_at <= now):
-        return False
-    is_retry = new.idempotency_key is not None and new.idempotency_key == equal.idempotency_key
-    return equal.superseded_by is None or is_retry or new.source_id is not None
-
-
-async def retire_row(tx: Tx, node: LocalNode, row: Memory, *, actor: str) -> list[MemoryId]:
-    """Soft-delete an expired or superseded row, so that its text can be stored again."""
-    if row.superseded_by is None:
-        return await expire_rows(tx, node, [row], actor=actor)
-    return await soft_delete_rows(tx, node, [row], actor=actor, reason="superseded")
 
 
 async def supersede_rows(

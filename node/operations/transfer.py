@@ -85,7 +85,7 @@ READ_ONLY: Final = frozenset(
         "version",
     }
 )
-"""Fields of an exported memory that an import ignores."""
+"""Fields of an exported memory that an import does not store."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -110,7 +110,10 @@ class ImportLine(MemoryInput):
 def _without_read_only(value: object) -> object:
     if not isinstance(value, dict):
         return value
-    return {name: each for name, each in value.items() if name not in READ_ONLY}
+    line = {name: each for name, each in value.items() if name not in READ_ONLY}
+    if value.get("superseded_by") is not None:  # must not become current again
+        line["visibility"] = Visibility.ARCHIVED.value
+    return line
 
 
 @dataclass(slots=True, kw_only=True)

@@ -284,6 +284,20 @@ async def test_forget_is_final_and_idempotent(edge: Edge) -> None:
     assert history["events"][-1]["event"] == "deleted"
 
 
+async def test_a_superseded_memory_is_not_recalled_after_an_import(edge: Edge) -> None:
+    twin = await edge.world.agent("twin")
+    await remember(edge, "the rent is 900")
+    await edge.world.change("UPDATE memories SET superseded_by = id")
+    line = (await edge.get("/api/memory/export")).json() | {"to_agent": "twin", "adopt": True}
+
+    body, headers = json.dumps(line).encode(), {"Content-Type": "application/x-ndjson"}
+    for expected in ((1, 0), (0, 0)):
+        done = await edge.request("POST", "/api/memory/import", content=body, headers=headers)
+        assert (done.json()["stored"], done.json()["failed"]) == expected
+
+    assert list((await edge.world.recall(twin, "the rent is 900")).hits) == []
+
+
 async def test_an_export_can_be_imported_by_another_agent(edge: Edge) -> None:
     await edge.world.agent("twin")
     await remember(edge, "first", tags=["x,y", "z"], type="decision")

@@ -195,6 +195,13 @@ async def test_a_request_for_an_upgrade_is_served_with_its_body(
     assert await statuses(url, *parts, *following) == [b"200"] * (1 + len(following))
 
 
+async def test_bytes_after_the_last_request_are_ignored_after_an_upgrade(
+    edge: Edge, url: str
+) -> None:
+    last = asking(edge, "GET /health", Upgrade="h2c", Connection="Upgrade, close")
+    assert await statuses(url, last + b"more") == [b"200"]
+
+
 async def test_connect_is_refused_and_ends_the_connection(edge: Edge, url: str) -> None:
     assert await statuses(url, asking(edge, "CONNECT /health", Upgrade="h2c")) == [b"400"]
 

@@ -177,6 +177,27 @@ async def test_who_may_not_change_it_finds_nothing(world: World) -> None:
         await modify(world, owner, memory.id, pinned=True)
 
 
+@pytest.mark.parametrize("by", ["id", "filter"])
+async def test_a_superseded_memory_can_be_made_private(world: World, by: str) -> None:
+    team = await world.project("team")
+    ann, bob = [await world.agent(name, ReadPolicy.SHARED, project_id=team) for name in "ab"]
+    old = await world.store(ann, "version one", project_id=team)
+    await world.change("UPDATE memories SET superseded_by = id")
+    await world.context.residency.refresh(world.db, [old.id])
+    assert len((await world.recall(bob, "version one", superseded=True)).hits) == 1
+
+    private = Changes(visibility=Visibility.PRIVATE)
+    if by == "id":
+        await modifying.modify(world.context, ann, old.id, private)
+    else:
+        await modifying.modify_matching(
+            world.context, ann, Filters(types=frozenset({"fact"})), private
+        )
+
+    assert len((await world.recall(bob, "version one", superseded=True)).hits) == 0
+    assert len((await world.recall(ann, "version one")).hits) == 0
+
+
 async def test_a_superseded_memory_names_the_newer_one(world: World) -> None:
     agent = await world.agent("a1")
     old, new = await world.store(agent, "version one"), await world.store(agent, "version two")

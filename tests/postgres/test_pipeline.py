@@ -127,25 +127,6 @@ async def test_with_leave_the_pipeline_replaces_all_but_pinned_memories(edge: Ed
     assert pinned.id in await world.found(agent, "gate of the garden")
 
 
-@pytest.mark.parametrize(
-    ("fields", "current"),
-    [({}, OLD), ({"idempotency_key": "k"}, NEW), ({"source_type": "mail", "source_id": "7"}, NEW)],
-)
-async def test_a_superseded_text_returns_unless_a_retry_or_its_source_repeats_it(
-    edge: Edge, fields: dict[str, str], current: str
-) -> None:
-    world, pipeline = edge.world, edge.services.pipeline
-    agent = world.context.agents.resolve(None)
-    edge.configure(pipeline={"enabled": True, "destructive": True})
-    await pipeline.tick()
-    for text, given in ((OLD, fields), (NEW, {}), (OLD, fields)):
-        world.pass_time(seconds=1)
-        await world.remember(agent, text, **given)
-        await pipeline.tick()
-    hits = (await world.recall(agent, "rent of the flat")).hits
-    assert [hit.memory.content for hit in hits] == [current]
-
-
 async def test_a_memory_that_cannot_be_judged_is_tried_three_times(
     edge: Edge, monkeypatch: pytest.MonkeyPatch
 ) -> None:

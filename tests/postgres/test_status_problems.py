@@ -130,6 +130,13 @@ async def test_each_cause_is_named(
     assert found[code]["todo"]
 
 
+async def test_a_restart_is_still_needed_after_a_rejected_reload(edge: Edge) -> None:
+    changed_port(edge.services)
+    write_config(edge.services.workspace.root, unknown=1)
+    await edge.services.reload()
+    assert sorted(await problems(edge)) == ["reload_rejected", "restart_needed"]
+
+
 @pytest.mark.parametrize(
     ("free_mib", "code"), [(20_000, None), (3_000, "disk_low"), (9, "disk_full")]
 )

@@ -295,6 +295,15 @@ def test_all_problems_are_reported_together() -> None:
     assert len(problems_of({"a": 1, "network": {"port": "x"}, "gossip": {"kappa": "x"}})) == 3
 
 
+@pytest.mark.parametrize(
+    "dsn", ["hunter2", "mysql://me:hunter2@db", "postgresql://me:hunter2@[x/y"]
+)
+def test_a_dsn_must_be_an_address_of_postgresql(dsn: str) -> None:
+    (problem,) = problems_of({"database": {"dsn": dsn}})
+    assert problem.startswith("database.dsn: expected postgresql://")
+    assert "hunter2" not in problem
+
+
 def test_a_problem_never_shows_the_value() -> None:
     text = "; ".join(
         problems_of(

@@ -108,7 +108,9 @@ async def test_reload_applies_hot_and_names_cold(tmp_path: Path) -> None:
     reloader = reloader_on(tmp_path)
     seen: list[Config] = []
     reloader.on_change(seen.append)
-    (tmp_path / "agent.yaml").write_text("eviction: {ceiling: 7}\ndatabase: {dsn: hunter2}\n")
+    (tmp_path / "agent.yaml").write_text(
+        "eviction: {ceiling: 7}\ndatabase: {dsn: 'postgres://hunter2'}\n"
+    )
     with trio.fail_after(60):
         result = await reloader.reload()
     assert result.as_dict() == {

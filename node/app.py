@@ -171,7 +171,7 @@ async def sync_roster(services: Services) -> bool:
             log.warning("an agent of the roster is not stored yet: %s", error, extra={"data": data})
             is_done = False
         except MnemeshError as error:
-            log.error("an entry of the roster is not applied: %s", error, extra={"data": data})
+            log.error("change or remove an entry of the roster: %s", error, extra={"data": data})
     return is_done
 
 

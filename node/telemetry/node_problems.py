@@ -71,11 +71,16 @@ def disk_problems(folder: Path) -> Iterator[NodeProblem]:
 
 
 async def database_problems(services: Services) -> AsyncIterator[NodeProblem]:
-    """A database that accepts no writes, and overdue erasures."""
+    """A database that accepts no writes, and erasures that fail or are overdue."""
     problem = _write_problem(services)
     if problem is not None:
         yield problem
         return
+    for erasure_id, failure in [*services.erasure.failures.items()][:MAX_LISTED]:
+        todo = "remove the cause; the node retries within a minute"
+        yield NodeProblem(
+            "erasure_failed", f"the erasure cannot continue: {failure}", todo, erasure=erasure_id
+        )
     now = services.local.wall()
     for erasure_id, due, waiting in await services.db.read(erasures.overdue, now, MAX_LISTED):
         nodes = f", {waiting} nodes have not answered" if waiting else ""

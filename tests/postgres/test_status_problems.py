@@ -104,6 +104,10 @@ def rejected_reload(services: Services) -> None:
     services.last_reload = services.local.wall(), result
 
 
+def failed_erasure(services: Services) -> None:
+    services.erasure.failures["er_1"] = "No space left on device"
+
+
 def changed_port(services: Services) -> None:
     services.last_reload = services.local.wall(), ReloadResult("applied", restart=("network.port",))
 
@@ -117,6 +121,7 @@ def changed_port(services: Services) -> None:
         (failed_snapshot, "snapshot_failed", "ENOSPC"),
         (loading, "graph_incomplete", "the snapshot was refused"),
         (rejected_reload, "reload_rejected", "search.alpha: expected a number (line 3)"),
+        (failed_erasure, "erasure_failed", "No space left on device"),
         (changed_port, "restart_needed", "network.port"),
     ],
 )

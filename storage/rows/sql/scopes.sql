@@ -240,9 +240,9 @@ DELETE FROM diff_marks k USING unnest(:rids::text[]) AS r
 WHERE k.diff_id = decode(left(r, 64), 'hex') AND k.mark = substr(r, 66);
 
 -- name: plan_accesses
--- Recall counts of planned memories.
+-- Recall counts of planned memories, also of those under a legal hold.
 SELECT DISTINCT encode(memory_id, 'hex') AS rid, 'remove' AS plan
-FROM planned_memories JOIN memory_accesses USING (memory_id) WHERE erasure_id = :erasure_id AND NOT held;
+FROM planned_memories JOIN memory_accesses USING (memory_id) WHERE erasure_id = :erasure_id;
 
 -- name: remove_accesses
 -- Delete recall counts.

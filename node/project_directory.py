@@ -42,7 +42,7 @@ class Invitation(msgspec.Struct, frozen=True):
 
     mesh_id: str
     handle_key: bytes
-    """32 bytes, secret."""
+    """32 bytes, the mesh's secret key for hashing ids and names."""
     project_key: bytes
     """Public key of the project, 32 bytes."""
     acl: bytes

@@ -68,7 +68,8 @@ REQUIRED_TIERS = frozenset(
 `agg.l1` has summaries of similar memories, `agg.l2` summaries of those.
 """
 FENCE = "fence and scope handle"
-"""The entry of `retained` that every erasure lists: the record that blocks later writes."""
+"""The entry of `retained` that every erasure lists: the record that blocks later writes, and the
+keyed hash (handle) of the erased id."""
 NOT_COVERED = (
     "copies made by users",
     "freed file system blocks",

@@ -166,7 +166,7 @@ def _choose(
     return mesh.digests.known.choose(
         Question(
             project,
-            digest_key(mesh.node.scopes.handle_key, project),
+            digest_key(mesh.node.scopes.handle_key, project),  # from the mesh's hashing secret
             mesh.model,
             question.vector,
             question.words,

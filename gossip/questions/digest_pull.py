@@ -126,6 +126,7 @@ class MemberDigests:
         The agent's signed identity record (card) must name that node as its host.
         """
         project = mesh.access.current.projects.get(body.project)
+        # A handle is the keyed hash of an agent's id.
         card = project.cards_by_handle.get(body.agent) if project else None
         if card is not None and card.home_node == body.home:
             self.forget_older(mesh, body.home, clock.from_bytes(body.hlc))

@@ -398,7 +398,7 @@ async def _summary(tx: Tx, ctx: ErasureContext, row: ErasureRow, entry: LedgerRe
                 for one, number in row.config.get("not_found", {}).items()
             ),
         ),
-        mode=str(row.config["mode"]),
+        mode=str(row.config["mode"]),  # how texts are stored; "clear": unencrypted
     )
 
 

@@ -54,6 +54,7 @@ RESIDENTS = 4_096
 NEIGHBOURS = 10
 """Results per vector search; none of them may be an erased memory."""
 _INTEREST = "legitimate-interest"
+# A tombstone is stable when it is old and all members have acknowledged it.
 _FOREVER, _UNTIL_STABLE, _RELEASE = "permanent", "tombstones stable", "release"
 
 

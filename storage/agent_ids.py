@@ -61,7 +61,7 @@ def _copy_keys(node: LocalNode, erased: set[AgentId]) -> dict[AgentId, AgentId]:
 def _rename_folders(files: Path, ids: Mapping[AgentId, AgentId]) -> None:
     new_names = {id_text(old): id_text(new) for old, new in ids.items()}
     for folder in list(files.iterdir()) if files.is_dir() else ():
-        old, dot, rest = folder.name.partition(".")  # an agent's second folder ends with `.old`
+        old, dot, rest = folder.name.partition(".")  # `.old` is appended if the name was taken
         if old in new_names:
             folder.rename(folder.with_name(new_names[old] + dot + rest))
     if new_names and files.is_dir():

@@ -115,6 +115,7 @@ def _removal_rules(run: dict[str, Any], subject: str) -> Iterator[str]:
         yield "removal_root is not the root over the tiers"
     if run["removal_root"] != subject:
         yield "the subject digest is not removal_root"
+    # `plan_root` is the Merkle root over all records that were found, including retained ones.
     if (run["plan_root"] == run["removal_root"]) != (retained == 0):
         yield "plan_root equals removal_root exactly when nothing is retained"
     if retained > sum(entry["n"] for entry in run["retained"]):

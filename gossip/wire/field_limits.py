@@ -66,3 +66,4 @@ Conditions: TypeAlias = Annotated[
     ],
     Meta(max_length=64),
 ]
+"""The filters of a recall query, as pairs of name and value."""

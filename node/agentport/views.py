@@ -53,7 +53,7 @@ def memory(services: Services, row: Memory) -> values.MemoryRecord:
         updated_ms=to_ms(row.updated_at),
         project=project_label(services, row.project_id),
         scope=row.scope_label,  # a label within which duplicates are detected
-        who=row.who,
+        who=row.who,  # the speaker
         source_type=row.source_type,
         source_id=row.source_id,
         idempotency_key=row.idempotency_key,
@@ -108,7 +108,10 @@ def fields_of_hit(services: Services, resident: Resident) -> tuple[Any, ...]:
 
 
 def answer(services: Services, request: messages.Recall, result: RecallResult) -> messages.Answer:
-    """The hits of a recall, with claims (knowledge graph facts) and neighbours (`around`)."""
+    """The hits of a recall, with claims (knowledge graph facts).
+
+    `around` has the memories before and after each hit in its conversation or file.
+    """
     hits = tuple([hit(services, each) for each in result.hits])
     # `degraded` lists the searches that failed or timed out; `weak`: all matches score too low.
     found = request.id, hits, result.degraded, result.weak

@@ -210,7 +210,7 @@ def audit() -> None:
 @json_option
 @with_node
 def audit_graph(node: Node, repair: bool, as_json: bool) -> None:
-    """Compare the hot graph and the vectors with the rows in PostgreSQL.
+    """Compare the in-memory HNSW graph and the vectors with the rows in PostgreSQL.
 
     The node keeps serving; every row is read once. Rows are never changed: --repair reloads
     memories into the graph, computes missing vectors, and deletes vectors without a row. Exit code
@@ -258,8 +258,8 @@ def retention_show(node: Node, as_json: bool) -> None:
     """Show how long each kind of data is kept and what for, and what is due to be deleted.
 
     The table can be quoted in a record of processing activities. HELD rows are past their time and
-    stay for now: under a legal hold, of a scope that is being erased, or until other nodes have the
-    deletion.
+    stay for now: under a legal hold, of an agent or project that is being erased, or until other
+    nodes have the deletion.
     """
     rows = node.get("/api/retention")["retention"]
     if as_json:

@@ -2,6 +2,7 @@
 
 An agent's home is the node that owns it and accepts its writes. A workspace is a node's folder.
 The role `officer` is for data protection officers. To forget a memory is to delete it for good.
+A global memory is one that is not private to its agent or archived.
 """
 
 from __future__ import annotations

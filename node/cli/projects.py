@@ -126,7 +126,7 @@ def _read_certificate(source: str) -> str:
 def project_join(node: Node, invitation: str, as_json: bool) -> None:
     """Join a project with the invitation in FILE (- for standard input).
 
-    A node that belongs to another mesh joins at its next start.
+    A node that has no project and lacks the inviter's hashing key joins at its next start.
 
     \b
     Example:
@@ -192,7 +192,7 @@ def project_address(node: Node, name: str, node_id: str, address: str) -> None:
 def project_revoke(node: Node, name: str, node_id: str) -> None:
     """Exclude a node from a project for ever; NODE is its id in hex (`mnemesh members`).
 
-    The other members delete the memories that its agents announced there.
+    The other members delete the memories that its agents published to the project.
 
     \b
     Example:

@@ -204,10 +204,11 @@ def members(node: Node, as_json: bool) -> None:
     """List the other nodes of the mesh with their status as this node sees it.
 
     `link` is the address in use now, `address` the one in the access list of the project, which
-    `mnemesh project address` changes. `skipped` counts the records of a member that this node could
-    not apply, by reason. `clock` is the seconds that its clock is ahead of this node's: above 5 its
-    new memories are refused. `score` is its reputation with this node, at most 50: misbehaviour
-    lowers it, and below -100 the member is disconnected for 10 minutes.
+    `mnemesh project address` changes. `skipped` counts the member's records of deletion, unsharing
+    or erasure that this node could not apply, by reason. `clock` is the seconds that its clock is
+    ahead of this node's: above 5 its new memories are refused. `score` is its reputation with this
+    node, at most 50: misbehaviour lowers it, and below -100 the member is disconnected for 10
+    minutes.
     """
     answer = node.get("/api/members")
     if as_json:

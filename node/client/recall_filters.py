@@ -16,7 +16,7 @@ def filters(
     since: datetime | None = None,
     until: datetime | None = None,
     importance_min: float | None = None,
-    pinned: bool | None = None,  # a flag set when a memory is stored or modified
+    pinned: bool | None = None,  # a flag that exempts a memory from automatic replacement
     visibility: str | None = None,
     scope: str | None = None,  # a free-form label of memories
     source_type: str | None = None,

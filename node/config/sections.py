@@ -202,7 +202,8 @@ class RateLimits(Section):
     forget: RateLimit = RateLimit(max=30)  # one memory forgotten
     modify: RateLimit = RateLimit(max=60)  # a memory changed or recovered
     batchForget: RateLimit = RateLimit(max=5)  # several memories forgotten or deleted
-    # an agent erases itself or is purged, or the database files are rewritten after an erasure
+    # an agent erases itself or is removed with its memories forgotten, or the database files are
+    # rewritten after an erasure
     forceDelete: RateLimit = RateLimit(max=3)
     erase: RateLimit = RateLimit(max=120)  # erasures by an officer, and data subject requests
     admin: RateLimit = RateLimit(max=10)  # agents, projects, tokens, reload, audits

@@ -13,7 +13,7 @@ AXES: Final = ("x", "y", "z")
 
 
 def map_reply(exchange: Exchange[MapInput], page: MapPage | None) -> Reply:
-    """202 while a map is computed, else its points and edges."""
+    """202 while a map is computed, else its points, with edges to their nearest neighbours."""
     given = exchange.given
     if page is None:
         body = {"status": "computing", "dimensions": given.dimensions}

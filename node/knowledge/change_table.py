@@ -1,7 +1,8 @@
 """Dispatch table of ontology operations, the changes of a knowledge graph.
 
 To add one, write its payload type and its handler, and list the handler here. An entity has aspects
-(topics), which hold claims (facts); an assertion records who said what.
+(topics), which hold claims (facts); an assertion records who said what. A policy is a claim that
+states a rule; action types and interfaces are entities of type `action` and `interface`.
 """
 
 from __future__ import annotations

@@ -49,7 +49,7 @@ class SubgraphLimits(msgspec.Struct, frozen=True, kw_only=True):
     types: Sequence[str] = ()
     """Entity types; empty means all."""
     min_mentions: int = 0
-    """Minimum number of texts that mention an entity, unless it is pinned (always listed first)."""
+    """Minimum number of memories that mention an entity, unless it is pinned (listed first)."""
     entity: bytes | None = None
     """If set, the id of the only entity to draw."""
 

@@ -38,7 +38,7 @@ class PreparedChange:
     proposal: Proposal
     payload: Payload
     statement: PreparedDraft | None
-    """The text of the fact or assertion that the operation stores, with its vector."""
+    """The text of the fact, or of what someone said, that the operation stores, with its vector."""
     is_new: bool
     """False for a proposal that is already in the log."""
 

@@ -239,7 +239,7 @@ async def _recall(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     }
     if found.mesh is not None:  # peers were queried too
         fields["mesh"] = views.mesh_view(found, found.mesh, explain=False)
-    if found.constraints:
+    if found.constraints:  # rules in the knowledge graph about entities that the query names
         fields["constraints"] = [f"{each.entity}: {each.content}" for each in found.constraints]
     lines = [f"rule for {each}" for each in fields.get("constraints", ())]
     lines += _numbered(kept) or ["nothing found" + ("; all matches are weak" * found.weak)]

@@ -42,7 +42,8 @@ class ExportedMemory(msgspec.Struct, frozen=True):
 
     id: MemoryId
     epochs: tuple[tuple[Scope, int], ...] = ()
-    source: SourceState | None = None  # its fields' hash and visibility when last imported
+    # Its fields' hash and its visibility when last read from its source, such as a document.
+    source: SourceState | None = None
 
     def copy_id(self, agent_id: AgentId, project_id: ProjectId | None) -> MemoryId:
         """The id of an agent's copy in a project."""

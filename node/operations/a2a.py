@@ -85,7 +85,7 @@ class TaskPage(msgspec.Struct, frozen=True):
 
 
 async def get_task(call: Call, given: TaskInput) -> StoredTask:
-    """A task of another agent."""
+    """An A2A task by its id, if the caller may read it."""
     task = await call.services.db.read(a2a_tasks.get, given.id)
     if task is None or not _is_readable(call, task):
         raise NotFound("task not found")

@@ -3,8 +3,8 @@
 They cover the agents that the caller may erase. A compliance officer queries each node through this
 one, then erases a reviewed list everywhere. A memory's home is the node of its agent.
 A selection is the list of ids to erase; a home signs its consent before another node erases them.
-A logged question is the stored query of a recall. Labels are a memory's `who`, scope, source id,
-sequence, tags and metadata.
+A logged question is the stored query of a recall. Labels are a memory's speaker (`who`), free-text
+`scope`, id in its source system, conversation or file name (`sequence`), tags and metadata.
 """
 
 from __future__ import annotations

@@ -117,7 +117,7 @@ class HistoryInput(GetInput):
 
 @dataclass(slots=True, kw_only=True)
 class ListInput(HitFilters):
-    """A page of memories, after a cursor or an offset; `about` selects those of one agent."""
+    """A page of memories, after a cursor or an offset; `about` filters by the owning agent."""
 
     agent_id: Name | None = None
     about: Name | None = None

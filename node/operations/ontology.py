@@ -61,7 +61,7 @@ class SourceInput(Input):
     source_kind: Name | None = None
     source_id: Origin | None = None
     source_path: Origin | None = None
-    source_root: Origin | None = None
+    source_root: Origin | None = None  # free text, only stored and returned
 
 
 @dataclass(slots=True, kw_only=True)
@@ -144,8 +144,8 @@ class RejectionInput(ProposalInput):
 
 @dataclass(slots=True, kw_only=True)
 class ExtractInput(GraphInput):
-    """The id of a memory, a source id, or a sequence such as an imported file, also after
-    `artifact:` or `source:`; `propose` stores the facts for a decision."""
+    """The id of a memory, a source id, or a sequence such as an imported file; a prefix
+    `artifact:` or `source:` is ignored. `propose` stores the facts for a decision."""
 
     source: Annotated[str, Field(min_length=1, max_length=1_024)]
     propose: Flag = False

@@ -62,7 +62,7 @@ Text = Annotated[StorableText, Field(min_length=1, max_length=1_000)]
 
 @dataclass(slots=True, kw_only=True)
 class NewRequestInput(Input):
-    """A request: the file that has the person's name, its legal basis, and when it arrived."""
+    """A request: the reference of its external case file, its legal basis, and when it arrived."""
 
     reference: Label
     basis: Annotated[str, described(enum=sorted(REQUEST_BASES))]

@@ -40,7 +40,8 @@ class MeshRanking(msgspec.Struct, frozen=True, eq=False):
         """The remote hits among the first `limit`, and those on which their scores depend.
 
         These are the best one by BM25, others of the same document or conversation, those that
-        replace another version, and each member's best hit, which corrects its predicted score.
+        replace another version, and each member's best hit, whose score is compared with the one
+        predicted from that member's digest (a compact summary of its memories).
         """
         first = [each.place for each in self.scored[:limit]]
         positions = sequence_positions(self.memories)

@@ -41,7 +41,7 @@ MAX_REPORTED: Final = 100_000
 class Conditions(msgspec.Struct, frozen=True, kw_only=True):
     """Search conditions for a person; a memory that matches any of them is found."""
 
-    who: Sequence[str]  # speakers
+    who: Sequence[str]  # persons or agents that said a memory's text
     words: Sequence[str]  # names
     near: Sequence[str]  # similar texts
     entity: Sequence[str]  # names in knowledge graphs

@@ -45,7 +45,8 @@ class SearchedPart(msgspec.Struct, frozen=True):
     agent: AgentId | None = None
     project: ProjectId | None = None
     home: NodeId | None = None  # only those of the agents hosted by this node
-    within: Collection[ProjectId | None] | None = None  # their projects; None: without a project
+    # Only those in one of these projects; an entry None selects those without a project.
+    within: Collection[ProjectId | None] | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,7 +25,7 @@ class DiffRow(msgspec.Struct, frozen=True):
     """A signed diff with the columns that queries need; `q8` is the vector in 8-bit integers."""
 
     diff_id: bytes
-    kind: str
+    kind: str  # `add` (new memory), `revise` (new version) or `promote` (summary)
     project_id: ProjectId
     agent_id: AgentId
     agent_epoch: int  # raised by each erasure of the agent

@@ -426,7 +426,10 @@ async def count_references(tx: Tx, ids: Sequence[MemoryId]) -> tuple[int, int]:
 
 
 async def count_marks(tx: Tx, erasure_id: str) -> int:
-    """The number of "was summarised" marks on an erasure's diffs (gossiped memory versions)."""
+    """The number of marks on an erasure's diffs (gossiped memory versions).
+
+    A mark records that the diff's memory is part of a summary of similar memories.
+    """
     return int(await tx.fetchval(SQL.count_marks, erasure_id=erasure_id))
 
 

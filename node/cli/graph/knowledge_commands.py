@@ -52,7 +52,7 @@ def entities(
     agent: str | None,
     as_json: bool,
 ) -> None:
-    """List entities: pinned ones first, then those that most texts name.
+    """List entities: pinned ones first, then by how many memories name them.
 
     \b
     Example:

@@ -168,7 +168,7 @@ def erase_selection(
     """Erase what FILE lists for ever, such as the memories about a person.
 
     FILE is a list of `mnemesh subject search -o FILE` that you have reviewed: each memory or
-    logged question whose line is still there is deleted at every node, with all copies and
+    logged recall query whose line is still there is deleted at every node, with all copies and
     summaries. The nodes whose agents stored it must be online and agree first, or nothing is
     deleted. A list of more than 2,000 becomes several erasures. The same list again gives the same
     certificates, which name the nodes that were not searched.

@@ -52,7 +52,7 @@ EXPORTED: Final = IMPORTED | {
     "agent_id",
     "epochs",  # generations of its agent and project; an erasure ends one
     "source_digest",  # hash of the memory as last imported from its external source
-    "source_visibility",
+    "source_visibility",  # its visibility at that import
 }
 """Fields of a line of `mnemesh export` that are imported: the node compares them with what it has
 deleted for good, and with later versions of the source."""

@@ -31,7 +31,7 @@ class DrawnEntity(NamedTuple):
     canonical_name: str
     entity_type: str
     mentions: int
-    """Number of texts that mention it."""
+    """Number of memories that mention it."""
     pinned_at: datetime | None
     proposal_id: bytes
     """Its entry (proposal) in the log of graph operations."""
@@ -88,7 +88,7 @@ class NetworkEntity(NamedTuple):
     name: str
     entity_type: str
     mentions: int
-    """Number of texts that mention it."""
+    """Number of memories that mention it."""
 
 
 class NetworkLink(NamedTuple):

@@ -1,4 +1,7 @@
-"""Rows of `ontology_proposals`: pending and past changes to the knowledge graph."""
+"""Rows of `ontology_proposals`: pending and past changes to the knowledge graph.
+
+`graph` and `graphs` are ids of knowledge graphs, each of which belongs to one agent.
+"""
 
 from __future__ import annotations
 

@@ -50,7 +50,7 @@ class TaskFilter(msgspec.Struct, frozen=True, kw_only=True):
     """Filters on the tasks of an agent; None matches all."""
 
     state: str | None = None
-    context: str | None = None
+    context: str | None = None  # the A2A `contextId`, which groups related tasks
     since: datetime | None = None
     """Only tasks last changed at or after this time."""
 

@@ -76,7 +76,10 @@ async def page(
     before: int | None = None,
     limit: int = 1,
 ) -> list[SubjectRequest]:
-    """Requests by descending number: the one with `number`, or those below `before`."""
+    """Requests by descending number: the one with `number`, or those below `before`.
+
+    `answered` includes the answered ones; otherwise only unanswered ones are returned.
+    """
     rows = await tx.fetch(SQL.page, number=number, answered=answered, before=before, limit=limit)
     return [SubjectRequest(**dict(row)) for row in rows]
 

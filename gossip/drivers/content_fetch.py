@@ -72,9 +72,11 @@ class ContentFetcher:
                         )
                         await self._channel.send(request)
                         piece = await replies.get()
-                        if not piece.total:
-                            raise CopyRefused(Refusal.RATE)  # the peer may not send it now
-                        if piece.total != reference.length or piece.offset != len(received):
+                        if piece.total != reference.length:
+                            # No penalty: the peer may not send the text now (0), or it relayed a
+                            # diff whose author signed a false length.
+                            raise CopyRefused(Refusal.RATE)
+                        if piece.offset != len(received):
                             raise CopyRefused(Refusal.MALFORMED)
                         received += piece.chunk
             finally:

@@ -320,11 +320,11 @@ def as_memory(
     record = inbound.record
     meta = record.meta
     is_item = meta.source_type == ITEM  # a JSON value stored under a key
-    normal = (
-        item_content(content, records.or_none(meta.metadata)) if is_item else normalize(content)
-    )
-    created = datetime.fromtimestamp(record.meta.created_ms / 1000, UTC)
-    created = min(created, now + MAX_AHEAD)
+    options = records.or_none(meta.metadata)
+    normal = item_content(content, options) if is_item else normalize(content)
+    if is_item and normal.given != content:  # a repeated key could hide an unchecked value
+        raise InvalidInput("the value of an item has another form")
+    created = min(datetime.fromtimestamp(meta.created_ms / 1000, UTC), now + MAX_AHEAD)
     expires = record.meta.expires_ms
     return Memory(
         id=record.memory,

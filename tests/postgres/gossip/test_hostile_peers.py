@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
 from typing import Any
 
+import msgspec
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
@@ -39,6 +40,7 @@ from gossip.wire.messages import (
 from storage.identity import clock, records
 from storage.identity.access_list import AclBody
 from storage.identity.keyring import public_bytes
+from storage.item_values import ITEM
 from storage.model import AgentProfile, MemoryId, MemoryKind, NodeId, ProjectId, Scope, ScopeKind
 from tests.support.memory import lit
 from tests.support.mesh import FAST, MeshNode, Town, until
@@ -403,7 +405,11 @@ async def test_copies_that_were_not_fetched_do_not_pass_as_repair(link: HostileL
     assert link.a.count("refused_total", "unasked") == 1
 
 
-async def test_a_content_that_does_not_fit_its_hash_is_not_stored(link: HostileLink) -> None:
+@pytest.mark.parametrize(("longer", "reason"), [(0, "malformed"), (1, "rate")])
+async def test_a_content_that_does_not_fit_its_reference_is_not_stored(
+    link: HostileLink, longer: int, reason: str
+) -> None:
+    """Only a wrong hash costs score: a wrong length may be the author's, relayed unchecked."""
     text = WORDS + " roses" * 4_000
     body = await link.body(text)
     assert body.content_ref is not None
@@ -413,12 +419,25 @@ async def test_a_content_that_does_not_fit_its_hash_is_not_stored(link: HostileL
     sig = records.sign(key, records.DOMAIN_DIFF, raw)
     await link.channel.send(Copy(raw, sig, HOP, False))
     ask = await link.heard(WantContent)
-    length = body.content_ref.length
+    length = body.content_ref.length + longer
     await link.channel.send(Content(ask.digest, length, 0, b"x" * length))
     ack = await link.outcome()
-    assert (ack.status, ack.reason) == (AckStatus.REFUSED, "malformed")
+    assert (ack.status, ack.reason) == (AckStatus.REFUSED, reason)
     assert not await link.a.has(body.memory)
     await link.alive()
+
+
+@pytest.mark.parametrize(
+    ("value", "is_stored"), [('{"a":"roses"}', True), ('{"a":NaN,"a":"roses"}', False)]
+)
+async def test_an_item_is_stored_only_in_the_form_that_was_checked(
+    link: HostileLink, value: str, is_stored: bool
+) -> None:
+    body = await link.body(content=value)
+    body = msgspec.structs.replace(body, meta=msgspec.structs.replace(body.meta, source_type=ITEM))
+    await link.copy(body)
+    await link.alive()
+    assert await link.a.has(body.memory) == is_stored
 
 
 async def test_a_peer_that_served_what_it_knew_was_forgotten_loses_score(link: HostileLink) -> None:

@@ -75,6 +75,8 @@ ONE_ROLE = "changes of the ledger by the node's database role, which owns the ta
 """Listed in `not_covered` by a node whose role can switch off the triggers of the ledger."""
 PROJECT_AGENTS = "names and descriptions of the project's agents"
 """Listed in `not_covered` for a project: they are in the scope of each agent."""
+FORMER_HOMES = "unshared memories that a legal hold keeps on a node from which their agent moved"
+"""Listed in `not_covered` for a selection: peers learn only the ids of shared memories."""
 MIN_RECEIPT_WAIT = timedelta(days=1)
 """Minimum wait for receipts, from the start of an erasure, even if its due date has passed."""
 
@@ -387,7 +389,7 @@ async def _summary(tx: Tx, ctx: ErasureContext, row: ErasureRow, entry: LedgerRe
         ledger=entry,
         not_covered=(
             *await not_covered(tx, ctx),
-            *(NOT_SELECTED if row.kind == ScopeKind.SELECTION else ()),
+            *((*NOT_SELECTED, FORMER_HOMES) if row.kind == ScopeKind.SELECTION else ()),
             *((PROJECT_AGENTS,) if row.kind == ScopeKind.PROJECT else ()),
             *(
                 f"node {one}, which was not searched completely"

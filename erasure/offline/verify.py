@@ -349,7 +349,7 @@ class _Verification:
             "completed": stated["completed_at"],
             "found": sum(entry["found"] for entry in tiers),
             "unreachable now": sum(entry["n"] for entry in tiers),
-            "under a legal hold": sum(entry["retained"] for entry in tiers),
+            "under a legal hold": documents.held - sum(documents.held_by_peers.values()),
             "under a legal hold at other nodes": sum(documents.held_by_peers.values()),
             "kept": "; ".join(
                 f"{one['n']} {one['what']} ({one['why']}; {one['until']})"

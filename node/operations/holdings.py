@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Final
 
 import msgspec
 
 from erasure.erasure_context import State
-from erasure.tier_registry import check_catalog, has_rows, scope_counts
+from erasure.tier_registry import MEMORY_TIERS, check_catalog, has_rows, scope_counts
 from node.operations.agents import AgentName
 from node.operations.erasures import READERS, ScopeInput, find_scope
 from node.operations.operation import Call, Operation
@@ -20,7 +20,7 @@ from node.workers.settings import retention_periods
 from storage.errors import NotFound, NotHome, ScopeErased
 from storage.model import AgentId, AgentProfile, Handle, Scope, ScopeKind, id_text
 from storage.postgres.pool import Tx
-from storage.rows import erasures, holdings, scopes
+from storage.rows import erasure_items, erasures, holdings, scopes
 from storage.rows.holdings import Inventory
 from storage.rows.knowledge import graphs
 
@@ -70,10 +70,7 @@ async def report_agent(call: Call, given: AgentName) -> AgentHoldings:
     now = call.services.local.wall()
     kept = retention_periods(call.services.reloader.current)
     if isinstance(scope, str):  # the id of the agent's erasure, instead of its own (a Scope)
-        row = await call.services.db.read(erasures.get, scope)
-        found = HeldRecords()
-        if row is not None:
-            found = replace(found, erasures=await call.services.db.read(_erasures, row.handle))
+        found = await call.services.db.read(_read_erased, scope, now)
         return AgentHoldings(given.name, None, "erased", None, now, found, (), kept)
     found = await call.services.db.read(_read, call, scope, now)
     profile = call.services.agents.get(scope.id)
@@ -103,6 +100,18 @@ async def _read(tx: Tx, call: Call, scope: Scope, now: datetime) -> HeldRecords:
         records=tuple((table, n) for table, n in counted.items() if n),
         erasures=await _erasures(tx, call.services.local.handle(scope)),
     )
+
+
+async def _read_erased(tx: Tx, erasure_id: str, now: datetime) -> HeldRecords:
+    """The erasures of an agent whose id is deleted, and the memories that legal holds keep."""
+    row = await erasures.get(tx, erasure_id)
+    found = [] if row is None else await _erasures(tx, row.handle)
+    held = [
+        memory.id
+        for each in found
+        for memory in await erasure_items.held(tx, each.erasure_id, MEMORY_TIERS)
+    ]
+    return HeldRecords(memories=await holdings.inventory(tx, None, held, now), erasures=found)
 
 
 async def _erasures(tx: Tx, handle: Handle) -> list[AgentErasure]:

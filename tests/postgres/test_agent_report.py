@@ -89,6 +89,15 @@ async def test_the_report_of_an_erased_agent_has_its_erasure_alone(edge: Edge) -
     ]
 
 
+async def test_the_report_of_an_erased_agent_counts_what_a_hold_keeps(served: Edge) -> None:
+    await team(served)
+    await erase(served, "ann")
+    found = await report(served, "ann")
+    assert [(one["state"], one["count"]) for one in found["memories"]] == [("deleted", 1)]
+    assert [one["placed_by"] for one in found["holds"]] == ["the office"]
+    assert "the office" in (await run(served, "agent", "report", "ann")).output
+
+
 async def test_an_agent_that_no_table_has_is_not_found(edge: Edge) -> None:
     for name in ("nobody", "1" * 32):
         assert (await edge.get(f"/api/agents/{name}/report")).status_code == 404

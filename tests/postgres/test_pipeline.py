@@ -13,6 +13,7 @@ from storage.model import id_text
 from storage.postgres import pool
 from storage.postgres.queries import Query
 from storage.rows import history
+from tests.postgres.erasure.test_selected_names import erase
 from tests.support.memory import World
 from tests.support.services import Edge, edge
 
@@ -97,6 +98,20 @@ async def test_a_person_decides_whether_a_new_memory_replaces_an_earlier_one(edg
     assert len((await edge.get("/api/pipeline/decisions")).json()["items"]) == 1
     await forget(world.context, agent, [old.id])
     assert (await edge.get("/api/pipeline/decisions")).json()["items"] == []
+
+
+async def test_an_erased_memory_under_a_hold_gets_no_job(edge: Edge) -> None:
+    world, pipeline = edge.world, edge.services.pipeline
+    edge.configure(pipeline={"enabled": True})
+    await pipeline.tick()
+    memory = await world.store(world.context.agents.resolve(None), OLD)
+    await world.change(
+        "INSERT INTO erasure_holds (memory_id, ground, placed_by)"
+        " SELECT id, 'law', 'officer' FROM memories"
+    )
+    await erase(world, memory.id)
+    await pipeline.tick()
+    assert await world.rows("SELECT * FROM memory_jobs") == []
 
 
 async def test_a_text_that_another_source_repeats_is_noted(edge: Edge) -> None:

@@ -5,11 +5,12 @@
 SELECT max(created_at) FROM memory_jobs;
 
 -- name: enqueue
--- Add jobs for memories of the given agents that were stored since a time and have none.
+-- Add jobs for live memories of the given agents that were stored since a time and have none.
 INSERT INTO memory_jobs (memory_id, agent_id, project_id, kind, created_at)
 SELECT h.memory_id, h.agent_id, h.project_id, 'judge', h.created_at FROM memory_history h
 WHERE h.created_at >= :since AND h.event = 'created' AND h.agent_id = ANY (:agents::bytea[])
   AND NOT EXISTS (SELECT FROM memory_jobs j WHERE j.memory_id = h.memory_id)
+  AND EXISTS (SELECT FROM live_rows l WHERE l.id = h.memory_id)
 ORDER BY h.created_at LIMIT :limit
 ON CONFLICT (memory_id) DO NOTHING
 RETURNING created_at;

@@ -390,6 +390,27 @@ async def test_a_memory_under_a_legal_hold_at_a_peer_is_in_its_receipt(
         assert [predicate(each)["kind"] for each in late.addenda] == ["hold_release"]
 
 
+async def test_the_verifier_counts_a_hold_only_until_its_release(
+    origin: ErasureNode, peer: ErasureNode, tmp_path: Path
+) -> None:
+    async def held(folder: str) -> object:
+        documents = await bundle.collect(origin.ctx, done.erasure_id or "")
+        return verify(tmp_path / folder, documents).facts["under a legal hold"]
+
+    with trio.fail_after(LIMIT):
+        _, a1 = await shared_agent(origin, peer)
+        await origin.sql(
+            "INSERT INTO erasure_holds (memory_id, ground, placed_by) "
+            "SELECT id, 'law', 'officer' FROM memories LIMIT 1"
+        )
+        done = await requests.erase(origin.ctx, request(agent(a1)))
+        assert await held("before") == 2  # its row and its event
+
+        await origin.sql("UPDATE erasure_holds SET released_at = now()")
+        await driver.resume(origin.ctx)
+        assert await held("after") == 0
+
+
 async def test_an_erasure_does_not_wait_for_a_decommissioned_node(
     origin: ErasureNode, peer: ErasureNode
 ) -> None:

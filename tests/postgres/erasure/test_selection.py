@@ -12,6 +12,7 @@ import trio
 
 from erasure import bundle, driver, requests, selection
 from erasure.certificates import Notice, seal
+from erasure.issue import FORMER_HOMES
 from erasure.notices import accept_fence, accept_notice, replay_fences
 from erasure.offline.hashes import EMPTY_ROOT
 from erasure.offline.report import Verdict
@@ -74,7 +75,7 @@ async def test_selected_memories_of_several_agents_are_erased_at_every_node(
             "selection",
             3,
         )
-        assert set(NOT_SELECTED) <= set(stated["not_covered"])
+        assert {*NOT_SELECTED, FORMER_HOMES} <= set(stated["not_covered"])
         assert await carry(origin, peer, OutboxTopic.FENCE) == [("gossip.fence", "applied")]
         live = "SELECT count(*) FROM live_rows"
         assert await peer.one(live) == 1  # the others are hidden before their removal

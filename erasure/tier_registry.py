@@ -29,7 +29,8 @@ from storage.rows.scopes import SQL, ScopedTable
 from storage.rows.tombstones import Fence
 
 MEMORY_TIERS: Final = ("agg.beacon", "agg.l1", "agg.l2", "pg.memories")
-"""Tiers whose record ids are memory ids; `agg.*` are the three kinds of cluster summaries."""
+"""Tiers whose record ids are memory ids; `agg.*` are summaries: of similar memories (l1), of
+similar l1 (l2), and l2 that were unchanged for a day (beacon)."""
 
 SLOTS, VECTORS = "hnsw.slot", "mem.vector"
 

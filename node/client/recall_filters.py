@@ -31,7 +31,8 @@ def filters(
     object such as `{"status": "open", "year": {"$gte": 2024}}`. Raises InvalidArgument for an
     unknown filter and a time without a time zone.
     """
-    # kind: `cell` (a memory as stored), or `l1`, `l2`, `beacon` (summaries of clusters of memories)
+    # kind: `cell`, a memory as stored; `l1`, a summary of similar memories; `l2`, a summary of
+    # similar `l1`; `beacon`, an `l2` that was unchanged for a day
     # type: a label such as "fact"; who: the speaker
     known = ("agent", "project", "kind", "type", "tags", "who")
     for name in lists:

@@ -72,7 +72,7 @@ class RecallFilters(Part, frozen=True):
 
     agent: Labels = ()  # names or UUIDs of the agents that stored them
     project: Labels = ()  # names or UUIDs
-    kind: Labels = ()  # `cell` (a memory as stored), or cluster summaries: `l1`, `l2`, `beacon`
+    kind: Labels = ()  # as in MemoryRecord
     type: Labels = ()  # as in the draft
     tags: Labels = ()  # as in the draft
     who: Labels = ()  # as in the draft
@@ -131,7 +131,9 @@ class MemoryRecord(_Readable, Part, frozen=True):
     """A stored memory. `agent` and `project` are names where the node knows one, else UUIDs."""
 
     raw_id: bytes
-    kind: str  # `cell` (a memory as stored), or a cluster summary: `l1`, `l2`, `beacon`
+    # `cell`: a memory as stored; `l1`: a summary of similar memories; `l2`: a summary of similar
+    # `l1`; `beacon`: an `l2` that was unchanged for a day
+    kind: str
     agent: str  # the agent that stored it
     content: str
     type: str

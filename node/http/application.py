@@ -14,17 +14,17 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 import logging
-import re
 import resource
 import secrets
 import socket
 import time
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable
 from enum import IntEnum
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from urllib.parse import urlsplit
 
+import httptools
 from starlette import routing
 from starlette.applications import Starlette
 from starlette.datastructures import Headers, MutableHeaders
@@ -32,7 +32,7 @@ from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import Message, Receive, Scope, Send
-from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
+from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResponseCycle
 
 from node.a2a.a2a_routes import a2a_routes
 from node.access.authority import Authority
@@ -42,7 +42,7 @@ from node.config.sections import NetworkSection
 from node.http.browser_page import PREFIX, serve_page
 from node.http.endpoint import InFlightRequests, Route, endpoint, json_response, refusal
 from node.http.fast_recall import FastRecalls
-from node.http.openapi import ALL_ROUTES
+from node.http.openapi import ALL_ROUTES, STATIC_ROUTES
 from node.http.problems import HttpProblem
 from node.mcp.http_endpoint import PATH, mcp_endpoint
 from node.operations.search import RECALL
@@ -162,7 +162,7 @@ class WaitingConnections:
 class LimitedProtocol(HttpToolsProtocol):
     """uvicorn's HTTP protocol with further limits; a connection that exceeds one is aborted.
 
-    Runs on the asyncio loop.
+    Runs on the asyncio loop. Requests are served as if they had no `Upgrade` header.
     """
 
     def __init__(self, waiting: WaitingConnections, *args: Any, **options: Any) -> None:
@@ -172,6 +172,7 @@ class LimitedProtocol(HttpToolsProtocol):
         """Called when the connection is closed, if it was made."""
         self.is_made = False
         self.logger = log
+        self._running: RequestResponseCycle | None = None
         self._in_head = True
         self._received_bytes = 0
         self._receive_timer: asyncio.TimerHandle | None = None
@@ -193,13 +194,21 @@ class LimitedProtocol(HttpToolsProtocol):
         if self._read_timer is not None:
             self._read_timer.cancel()
             self._read_timer = None
+        if self._running is not None and not self._running.response_complete:
+            self._running.disconnected = True  # uvicorn tells only the last pipelined request
+            self._running.message_event.set()
         super().connection_lost(exc)
         if self.on_lost is not None:
             self.on_lost()
 
     def data_received(self, data: bytes) -> None:
         self._received_bytes += len(data)
-        super().data_received(data)
+        self._unset_keepalive_if_required()
+        try:
+            while data:
+                data = self._parse(data)
+        except httptools.HttpParserError:
+            self.send_400_response("Invalid HTTP request received.")
         most = MAX_HEAD if self._in_head else MAX_REQUEST
         if self._received_bytes > most or len(self.pipeline) > MAX_PIPELINED:
             self.transport.abort()
@@ -220,18 +229,26 @@ class LimitedProtocol(HttpToolsProtocol):
     def on_headers_complete(self) -> None:
         if len(self.url) + sum(len(name) + len(value) for name, value in self.headers) > MAX_HEAD:
             raise HttpProblem("the headers are too long")  # `data_received` checks unfinished ones
+        if self.parser.should_upgrade():
+            return
         self._in_head = False
         self._set_phase(Phase.SENDING)
         self._limit_receive(None)
         super().on_headers_complete()
+        if not self.pipeline:
+            self._running = self.cycle
 
     def on_message_complete(self) -> None:
+        if self.parser.should_upgrade():
+            return
         self._in_head = True
         self._received_bytes = 0
         super().on_message_complete()
         self._set_phase(Phase.IDLE if self._answered else None)
 
     def on_response_complete(self) -> None:
+        if self.pipeline:
+            self._running, _ = self.pipeline[-1]  # the one that uvicorn starts next
         super().on_response_complete()
         if self.transport.is_closing():
             self._set_phase(Phase.CLOSING)
@@ -254,6 +271,22 @@ class LimitedProtocol(HttpToolsProtocol):
         if self._read_timer is not None and not self.transport.is_closing():
             self._read_timer.cancel()
             self._read_timer = None
+
+    def _parse(self, data: bytes) -> bytes:
+        """Feed the parser; returns what it has to parse next. Raises HttpParserError."""
+        try:
+            self.parser.feed_data(data)
+        except httptools.HttpParserUpgrade as upgrade:  # it would skip the request's body
+            headers = [b"%b: %b" % each for each in self.headers if each[0] != b"upgrade"]
+            if len(headers) == len(self.headers):
+                raise httptools.HttpParserError("CONNECT is not supported") from None
+            version = self.parser.get_http_version().encode()
+            line = b"%b %b HTTP/%b" % (self.parser.get_method(), self.url, version)
+            self.parser = httptools.HttpRequestParser(self)  # the old one may expect no more data
+            self.parser.set_dangerous_leniencies(lenient_data_after_close=True)  # as uvicorn does
+            head_end: int = upgrade.args[0]
+            return b"\r\n".join([line, *headers, b"", data[head_end:]])
+        return b""
 
     def _set_phase(self, phase: Phase | None) -> float:
         """Record the connection's new phase; returns the time."""
@@ -450,19 +483,6 @@ def _single_method_route(method: str, path: str, answer: Endpoint) -> routing.Ro
     return route
 
 
-def _static_routes(routes: Sequence[Route[Any, Any]]) -> Iterator[tuple[str, str]]:
-    """Method and path of the parameterless routes that no earlier route shadows."""
-    for number, route in enumerate(routes):
-        earlier = (one for one in routes[:number] if one.method == route.method and "{" in one.path)
-        if "{" not in route.path and not any(
-            re.fullmatch(re.sub(r"{\w+}", "[^/]+", one.path), route.path) for one in earlier
-        ):
-            yield route.method, route.path
-
-
-STATIC_ROUTES: Final = frozenset(_static_routes(ALL_ROUTES))
-
-
 async def _routing_error(request: Request, error: Exception) -> Response:
     """The response for unknown paths and methods."""
     status = error.status_code if isinstance(error, HTTPException) else 500
@@ -470,17 +490,3 @@ async def _routing_error(request: Request, error: Exception) -> Response:
     text, code = texts.get(status, ("the request is not valid", "invalid"))
     headers = error.headers if isinstance(error, HTTPException) else None
     return json_response({"error": text, "code": code}, status, headers)
-
-
-def replayed(raw: bytes) -> Receive:
-    """An ASGI `receive` that replays a body which was already read."""
-    has_body = True
-
-    async def receive() -> Message:
-        nonlocal has_body
-        if has_body:
-            has_body = False
-            return {"type": "http.request", "body": raw, "more_body": False}
-        return await asyncio.Future()  # the caller closes broken connections
-
-    return receive

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import html
 import re
+from collections.abc import Iterator, Sequence
 from functools import cache
 from typing import Any, Final
 
@@ -197,3 +198,16 @@ ALL_ROUTES: Final[tuple[Route[Any, Any], ...]] = (
     ),
 )
 """Every route of the application."""
+
+
+def _static_routes(routes: Sequence[Route[Any, Any]]) -> Iterator[tuple[str, str]]:
+    """Method and path of the parameterless routes that no earlier route shadows."""
+    for number, route in enumerate(routes):
+        earlier = (one for one in routes[:number] if one.method == route.method and "{" in one.path)
+        if "{" not in route.path and not any(
+            re.fullmatch(re.sub(r"{\w+}", "[^/]+", one.path), route.path) for one in earlier
+        ):
+            yield route.method, route.path
+
+
+STATIC_ROUTES: Final = frozenset(_static_routes(ALL_ROUTES))

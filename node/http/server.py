@@ -11,10 +11,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-import httptools
 import trio
 import uvicorn
-from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResponseCycle
+from starlette.types import Message, Receive
 
 from node.config.sections import TlsSection
 from node.http.application import HEAD_S, Application, LimitedProtocol, WaitingConnections
@@ -29,65 +28,6 @@ KEEP_ALIVE_S: Final = 15
 GRACE_S: Final = 1  # seconds for running requests at shutdown
 TICK_S: Final = 1.0
 """Seconds between updates of the `Date` header."""
-
-
-class _CorrectedProtocol(HttpToolsProtocol):
-    """uvicorn's HTTP protocol with two corrections.
-
-    `Upgrade` is ignored: httptools skips the body of such a request, so the request is parsed again
-    without that header. A disconnect reaches the running request, not only the last pipelined one.
-    """
-
-    _running: RequestResponseCycle | None = None
-
-    def connection_lost(self, exc: Exception | None) -> None:
-        if self._running is not None and not self._running.response_complete:
-            self._running.disconnected = True
-            self._running.message_event.set()
-        super().connection_lost(exc)
-
-    def data_received(self, data: bytes) -> None:
-        self._unset_keepalive_if_required()
-        try:
-            while data:
-                data = self._parse(data)
-        except httptools.HttpParserError:
-            self.send_400_response("Invalid HTTP request received.")
-
-    def on_headers_complete(self) -> None:
-        if not self.parser.should_upgrade():
-            super().on_headers_complete()
-            if not self.pipeline:
-                self._running = self.cycle
-
-    def on_message_complete(self) -> None:
-        if not self.parser.should_upgrade():
-            super().on_message_complete()
-
-    def on_response_complete(self) -> None:
-        if self.pipeline:
-            self._running, _ = self.pipeline[-1]  # the one that uvicorn starts next
-        super().on_response_complete()
-
-    def _parse(self, data: bytes) -> bytes:
-        """Feed the parser; returns what it has to parse next. Raises HttpParserError."""
-        try:
-            self.parser.feed_data(data)
-        except httptools.HttpParserUpgrade as upgrade:
-            headers = [b"%b: %b" % each for each in self.headers if each[0] != b"upgrade"]
-            if len(headers) == len(self.headers):
-                raise httptools.HttpParserError("CONNECT is not supported") from None
-            version = self.parser.get_http_version().encode()
-            line = b"%b %b HTTP/%b" % (self.parser.get_method(), self.url, version)
-            self.parser = httptools.HttpRequestParser(self)  # the old one may expect no more data
-            self.parser.set_dangerous_leniencies(lenient_data_after_close=True)  # as uvicorn does
-            head_end: int = upgrade.args[0]
-            return b"\r\n".join([line, *headers, b"", data[head_end:]])
-        return b""
-
-
-class _Protocol(LimitedProtocol, _CorrectedProtocol):
-    """The limits, applied on top of the corrected protocol."""
 
 
 class _Server(uvicorn.Server):
@@ -111,7 +51,7 @@ class _Server(uvicorn.Server):
         waiting = WaitingConnections()
 
         def connection() -> LimitedProtocol:
-            return _Protocol(waiting, self.config, self.server_state, self.lifespan.state)
+            return LimitedProtocol(waiting, self.config, self.server_state, self.lifespan.state)
 
         tls = self.config.ssl
         servers: list[Any] = [
@@ -156,7 +96,7 @@ async def serve(
         config = uvicorn.Config(
             application,
             loop="none",
-            http=_Protocol,
+            http=LimitedProtocol,
             ws="none",
             lifespan="off",
             log_config=None,
@@ -249,3 +189,17 @@ def _write_atomically(path: Path, text: str) -> None:
     with os.fdopen(descriptor, "w", encoding="ascii") as file:
         file.write(f"{text}\n")
     fresh.replace(path)
+
+
+def replayed(raw: bytes) -> Receive:
+    """An ASGI `receive` that replays a body which was already read."""
+    has_body = True
+
+    async def receive() -> Message:
+        nonlocal has_body
+        if has_body:
+            has_body = False
+            return {"type": "http.request", "body": raw, "more_body": False}
+        return await asyncio.Future()  # the caller closes broken connections
+
+    return receive

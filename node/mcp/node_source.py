@@ -14,8 +14,8 @@ from starlette.responses import Response
 from starlette.types import Message, Scope
 
 from node.access.authority import Authority, Credential
-from node.http.application import replayed
 from node.http.endpoint import MAX_BODY
+from node.http.server import replayed
 from node.mcp.catalog import (
     ENTITY_URI_TEMPLATE,
     IDENTITY_URI,

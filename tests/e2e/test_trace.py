@@ -27,3 +27,5 @@ def test_a_trace_lists_the_files_of_a_call_and_sums_them_up(
     assert sums["trace"] == "remember"
     assert sums["value_files"] == len(files) < sums["files"] < sums["calls"]
     assert str(Path(content.__file__).relative_to(ROOT)) in files
+    assert sums["files"] <= 30  # so that a reader can follow a request
+    assert sums["value_files"] <= 8

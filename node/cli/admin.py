@@ -20,7 +20,7 @@ from node.cli.command_group import (
     json_option,
     node_options,
 )
-from node.cli.node_api import Node, open_node, read_json, with_node
+from node.cli.node_api import LONG_TIMEOUT_S, Node, open_node, read_json, with_node
 from node.cli.output_file import output_options, write_document
 from node.cli.terminal import print_json, print_pairs, safe, table
 from node.cli.times import up_to_a_year
@@ -297,7 +297,7 @@ def retention_run(node: Node, as_json: bool) -> None:
     A run deletes at most retention.batch_limit rows of each kind, and says what is still due. Exit
     code 1 when a step failed.
     """
-    answer = node.post("/api/repair/retention-sweep")
+    answer = node.post("/api/repair/retention-sweep", timeout=LONG_TIMEOUT_S)
     if as_json:
         print_json(answer)
     else:

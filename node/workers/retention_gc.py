@@ -1,4 +1,4 @@
-"""Retention: removes rows that are no longer needed, in steps of one small transaction each.
+"""Retention: removes rows that are no longer needed, in steps with small transactions.
 
 A failed step is named in the report and the others still run, except that the steps about
 soft-deleted memories depend on each other. Live memories are never removed; an expired one is
@@ -23,6 +23,7 @@ from node.telemetry.metrics import RetentionMetrics
 from node.workers.periodic import every
 from node.workers.settings import RetentionSettings
 from storage.errors import KeyStoreError, MnemeshError
+from storage.foreground import slices
 from storage.identity import clock
 from storage.local_node import LocalNode
 from storage.model import MemoryId
@@ -90,6 +91,11 @@ RESULT_NAMES: Final = {
     "outbox": "outboxPurged",
     "suppressed_texts": "suppressedTextsPurged",
 }
+
+EXPIRED_ROWS, OVERWRITTEN_ROWS = 16, 4
+"""Memories that are expired, or whose vectors are overwritten, at a time: a few ms of work."""
+DELAY_S: Final = 0.01
+"""Sleep after each such slice, like PostgreSQL's `vacuum_cost_delay`."""
 
 CATEGORIES: Final = {
     "memories": EXPIRED,
@@ -392,12 +398,16 @@ class Retention:
         return removed
 
     async def _expire(self, at: Cutoffs) -> int:
-        hidden: list[MemoryId] = await self._db.transact(
-            self._soft_delete_expired, at.now, self._limit
-        )
-        with trio.CancelScope(shield=True):
-            await self._residency.hide(hidden)
-        return len(hidden)
+        done, limit = 0, self._limit
+        while True:
+            wanted = min(EXPIRED_ROWS, limit - done)
+            hidden = await self._db.transact(self._soft_delete_expired, at.now, wanted)
+            with trio.CancelScope(shield=True):
+                await self._residency.hide(hidden)
+            done += len(hidden)
+            if len(hidden) < wanted or done == limit:
+                return done
+            await trio.sleep(DELAY_S)
 
     async def _soft_delete_expired(self, tx: Tx, before: datetime, limit: int) -> list[MemoryId]:
         expired = await retention.expired(tx, before, limit)
@@ -454,7 +464,10 @@ class Retention:
         return len(gone.get("pg.entities", ()))
 
     async def _drop_vectors(self, at: Cutoffs) -> int:
-        await self._residency.forget(self._due_ids)  # overwrites their vectors in RAM
+        for part in slices(self._due_ids, OVERWRITTEN_ROWS):
+            if await trio.to_thread.run_sync(self._residency.graph.forget, part):  # vectors in RAM
+                await trio.sleep(DELAY_S)
+        await self._residency.forget(self._due_ids)  # once, since it scans the full-text index
         removed: int = await self._db.transact(
             retention.drop_vectors, self._due_ids, at.soft_deleted
         )

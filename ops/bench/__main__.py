@@ -31,7 +31,7 @@ NAMES: Final = {
     "loop": "delays of the event loop while the hot graph is written (3 minutes)",
     "restart": "loading the hot graph from its snapshot, start and idling of a node (15 minutes)",
     "erase": "erasures on three nodes next to a plain DELETE, and recalls meanwhile (15 minutes)",
-    "retention": "recalls and remembers during passes of retention and between them (2 minutes)",
+    "retention": "recalls and remembers during passes of retention and between them (3 minutes)",
     "hostile": "latency with and without 100 clients that break the protocols (4 minutes)",
     "cold": "a corpus ten times the ceiling next to a pgvector HNSW index (about six minutes)",
 }

@@ -102,6 +102,20 @@ async def test_a_run_removes_no_more_than_its_batch(world: World) -> None:
     assert counts == [5, 5, 2, 0]
 
 
+async def test_slices_add_up_to_the_batch_and_leave_no_vector(world: World) -> None:
+    agent = await world.agent("a1")
+    world.retention_settings = replace(world.retention_settings, batch_limit=20)
+    end = START + timedelta(hours=1)
+    ids = [(await world.store(agent, f"many {n}", expires_at=end)).id for n in range(37)]
+    world.pass_time(days=1)
+    counts = [(await world.retention().sweep())["memoriesExpired"] for _ in range(3)]
+    assert counts == [20, 17, 0]
+
+    world.pass_time(days=31)
+    await world.retention().sweep()
+    assert len(world.graph.occupants(ids)) == 17
+
+
 async def test_a_full_batch_is_a_warning(world: World, caplog: pytest.LogCaptureFixture) -> None:
     world.retention_settings = replace(world.retention_settings, batch_limit=1)
     await deleted(world, await world.agent("a1"), "one")

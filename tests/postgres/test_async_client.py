@@ -104,17 +104,19 @@ def test_the_three_clients_have_the_same_calls() -> None:
 
 
 async def test_a_crowd_shares_one_connection_and_no_threads(port: Port) -> None:
-    async def crowd() -> tuple[int, set[str]]:
-        before = threading.active_count()
+    async def crowd() -> tuple[list[str], set[str]]:
+        before = set(threading.enumerate())
         async with AsyncClient(f"unix:{port.path}") as client:
             await client.remember_batch([f"town {number} has a clock" for number in range(20)])
             found = await asyncio.gather(
                 *(client.recall(f"town {number}", limit=1) for number in range(100))
             )
-            return threading.active_count() - before, {hit.hits[0].content for hit in found}
+            started = [each.name for each in threading.enumerate() if each not in before]
+            return started, {hit.hits[0].content for hit in found}
 
-    threads, found = await in_asyncio(crowd)
-    assert threads == 0
+    started, found = await in_asyncio(crowd)
+    of_the_node = ("search", "Trio thread")  # it runs in this process, on trio
+    assert [name for name in started if not name.startswith(of_the_node)] == []
     assert len(found) >= 20
 
 

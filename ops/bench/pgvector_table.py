@@ -98,6 +98,6 @@ async def open_plain(socket_dir: Path, dimension: int, clients: int) -> AsyncIte
                 await table.set_ef(EF_SEARCH)
                 yield table
         finally:
-            await owner.execute(f"DROP DATABASE IF EXISTS {NAME} (FORCE)")
+            await owner.execute(f"DROP DATABASE IF EXISTS {NAME}")
     finally:
         await owner.close()

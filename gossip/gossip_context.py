@@ -38,6 +38,7 @@ from gossip.drivers.channel import PeerChannel
 from gossip.drivers.links import Links
 from gossip.drivers.pending_replies import RunningCall, RunningQuestion
 from gossip.drivers.relay_cache import RelayCache
+from gossip.drivers.relays import Relays
 from gossip.drivers.send_queue import SendQueue
 from gossip.drivers.tls import PinnedCertificates
 from gossip.questions.digest_pull import MemberDigests
@@ -104,7 +105,7 @@ class MemberView(msgspec.Struct, frozen=True):
     status: str  # alive, suspect or dead
     projects: tuple[str, ...]  # names of the shared projects, sorted
     linked: bool
-    connection: str | None  # `to HOST:PORT` if this node dialled, else `from HOST:PORT`
+    connection: str | None  # `to HOST:PORT` if this node dialled, `from HOST:PORT` or `via NODE`
     last_contact: datetime | None  # time of the last frame since this node started
     score: int  # points, at most 50; below -100 the peer is disconnected
     profile_entries: int  # 0 to 16 for each shared project
@@ -154,6 +155,7 @@ class GossipContext:
     officer_calls: dict[bytes, RunningCall] = field(default_factory=dict)  # by request id
 
     links: Links = field(init=False)
+    relays: Relays = field(init=False)
     liveness: Liveness = field(init=False)
     scores: PeerScores = field(init=False)
     agent_limits: AgentLimits = field(init=False)
@@ -198,6 +200,7 @@ class GossipContext:
             ],
             wall=self.node.wall,
         )
+        self.relays = Relays(self.links, lambda: self.settings.limits)
         self.liveness = Liveness(self.settings.membership)
         self.scores = PeerScores(self.settings.limits)
         self.agent_limits = AgentLimits(self.settings.limits)

@@ -16,11 +16,13 @@ import trio
 
 from gossip.cores import profile
 from gossip.cores.affinity import measure_tau, tau_range
+from gossip.cores.limits import PeerGrade
 from gossip.cores.liveness import LivenessTick, PeerState
 from gossip.cores.moment import Moment
 from gossip.cores.profile import Profile, ProfileCandidate
 from gossip.cores.quarantine import ClockJump, QuarantineCause, QuarantineTick, Started
 from gossip.drivers import dialer, membership, peer_session
+from gossip.drivers.relay_dialer import RelayDialer
 from gossip.drivers.transport import serve
 from gossip.drivers.walk_driver import WalkDriver
 from gossip.gossip_context import GossipContext, PublishedProfile
@@ -64,6 +66,9 @@ async def run(
     sweep = RelaySweep(mesh, await mesh.db.read(tombstones.last_seq))
     ticks = Ticks(mesh, walks, mesh.now())
     handler = partial(peer_session.handle, mesh, walks)
+    relayed = RelayDialer(
+        mesh.relays, handler, lambda peer: mesh.grade(peer) is not PeerGrade.DISCONNECT, mesh.rng
+    )
     async with trio.open_nursery() as nursery:
         if mesh.settings.listen is not None:
             mesh.bound = await nursery.start(serve, mesh.settings.listen, mesh.links, handler)
@@ -72,6 +77,7 @@ async def run(
         nursery.start_soon(_every, mesh, "sweep", SWEEP_S, sweep.run)
         nursery.start_soon(_every, mesh, "access", REAPPLY_S, partial(reapply_access, mesh))
         nursery.start_soon(dialer.run, mesh, handler)
+        nursery.start_soon(relayed.run)
         nursery.start_soon(_start_walks, mesh, walks)
         task_status.started(mesh.bound)
 

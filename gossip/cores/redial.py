@@ -40,6 +40,10 @@ class Redials:
         """Count a dial; False, and none counted, after 5 within a second."""
         return self._budget.take(1, mono_ms)
 
+    def reset(self) -> None:
+        """Make every target due."""
+        self._waits.clear()
+
     def ended(self, targets: Collection[NodeId | str], lasted_ms: int, mono_ms: int) -> None:
         """Set the next wait after a dial that failed (`lasted_ms` 0) or a connection that ended."""
         for each in targets:

@@ -69,6 +69,7 @@ class ChannelLimits:
     half_open_per_source: int = 16  # the same from one address
     per_peer: int = 4  # links to one node
     waiting_senders: int = 64  # tasks that may wait to send
+    circuits: int = 128  # relayed links that one direct link carries
 
 
 def error_codes(group: BaseExceptionGroup[MnemeshError]) -> Iterator[str]:
@@ -88,6 +89,7 @@ class PeerChannel:
 
     The peer's acks carry `own_nonce`, this node's acks carry `peer_nonce`. `received_at` is the
     trio time of the last frame. `closed_for` is the reason if this node initiated the close.
+    `relay` is the member through which the link runs, None for a direct link.
     """
 
     def __init__(
@@ -100,6 +102,7 @@ class PeerChannel:
         own: Hello,
         outbound: bool,
         address: str,
+        relay: NodeId | None,
         allowed: Callable[[], Collection[ProjectId]],
         limits: ChannelLimits,
         close_socket: Callable[[], None],
@@ -110,6 +113,7 @@ class PeerChannel:
         self.own = own
         self.outbound = outbound
         self.address = address
+        self.relay = relay
         self.tombstones_only = not checks_tombstones(hello)
         self.received_at = trio.current_time()
         self._stream = stream
@@ -127,7 +131,9 @@ class PeerChannel:
 
     @property
     def place(self) -> str:
-        """`to HOST:PORT` if this node dialled the peer, else `from HOST:PORT`."""
+        """`to HOST:PORT` if this node dialled the peer, `from HOST:PORT`, or `via NODE`."""
+        if self.relay is not None:
+            return f"via {self.relay.hex()[:8]}"
         return f"{'to' if self.outbound else 'from'} {self.address}"
 
     @property

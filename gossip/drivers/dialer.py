@@ -1,13 +1,12 @@
 """Keeps a connection (link) to each member with a known address and each configured address.
 
 Dead members are dialled too, after the others. A configured address is dialled until its node id is
-known, afterwards only while there is no link to that node.
+known, afterwards only while there is no link to that node. A relayed link does not count.
 """
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
@@ -16,9 +15,8 @@ import trio
 from gossip.cores.limits import PeerGrade
 from gossip.cores.liveness import PeerState
 from gossip.cores.redial import Redials
-from gossip.drivers.channel import PeerChannel
 from gossip.drivers.membership import REDIAL_REASON
-from gossip.drivers.transport import dial
+from gossip.drivers.transport import Handler, dial
 from gossip.gossip_context import GossipContext
 from storage.errors import MnemeshError, system_reason
 from storage.model import NodeId
@@ -28,7 +26,6 @@ log = logging.getLogger(__name__)
 DIAL_INTERVAL_S = 1.0
 """Seconds between checks for missing links."""
 
-Handler: TypeAlias = Callable[[PeerChannel], Awaitable[None]]
 Target: TypeAlias = tuple[NodeId | str, str, NodeId | None]
 """Key (node id, or else the configured address), address, node id if known."""
 
@@ -75,7 +72,7 @@ class Dialer:
             return False
         if peer is None:
             return True
-        return not self.mesh.links.live(peer) and (
+        return not self.mesh.links.is_direct(peer) and (
             self.mesh.grade(peer) is not PeerGrade.DISCONNECT  # banned for its low score
         )
 

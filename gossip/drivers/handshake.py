@@ -9,7 +9,9 @@ from __future__ import annotations
 
 import secrets
 import ssl
+from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import NoReturn
 
 import trio
@@ -24,6 +26,17 @@ from gossip.wire.messages import Accepted, Bye, Hello, Message
 from storage.model import NodeId
 
 
+@dataclass(frozen=True, slots=True)
+class Connection:
+    """What TLS runs over: a TCP connection, or a circuit through a relay."""
+
+    stream: trio.abc.Stream
+    close: Callable[[], None]  # at once
+    address: str  # host:port of the peer, or the id of the relay
+    source: str  # the same without the port
+    relay: NodeId | None = None
+
+
 class Handshake:
     """One new connection from its first byte to an open channel.
 
@@ -34,13 +47,13 @@ class Handshake:
     def __init__(
         self,
         links: Links,
-        tcp: trio.SocketStream,
-        stream: trio.SSLStream[trio.SocketStream],
+        connection: Connection,
+        stream: trio.SSLStream[trio.abc.Stream],
         *,
         outbound: bool,
     ) -> None:
         self.links = links
-        self.tcp = tcp
+        self.connection = connection
         self.stream = stream
         self.outbound = outbound
         self.reader = FrameReader(stream)
@@ -160,10 +173,11 @@ class Handshake:
             hello=hello,
             own=self.own,
             outbound=self.outbound,
-            address=address_text(self.tcp.socket.getpeername()),
+            address=self.connection.address,
+            relay=self.connection.relay,
             allowed=lambda: links.projects_of(peer_id),
             limits=links.limits,
-            close_socket=self.tcp.socket.close,
+            close_socket=self.connection.close,
             ended=links.remove,
         )
         links.outdated.discard(peer_id)

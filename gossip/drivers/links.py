@@ -86,18 +86,27 @@ class Links:
             return tuple(self._live.get(node, ()))
         return tuple(channel for channels in self._live.values() for channel in channels)
 
+    def is_direct(self, node: NodeId) -> bool:
+        """Whether a node has a link that runs through no relay."""
+        return any(channel.relay is None for channel in self.live(node))
+
     async def close_duplicate(self, channel: PeerChannel, silent_s: float) -> bool:
         """Close all links to a peer but one; False when `channel` was closed.
 
-        The link dialled by the smaller node id stays, so that both nodes close the same one. An
-        older link without a frame for `silent_s` seconds may be broken and is closed in any case.
+        A direct link is preferred, then the one dialled by the smaller node id, so that both nodes
+        close the same one. An older link without a frame for `silent_s` seconds may be broken and
+        is closed in any case.
         """
         own, peer = self.pinned.identity.node_id, channel.peer_id
+
+        def rank(link: PeerChannel) -> tuple[bool, NodeId]:
+            return link.relay is not None, own if link.outbound else peer
+
         for other in self.live(peer):
             if other is channel:
                 continue
             silent = trio.current_time() - other.received_at > silent_s
-            if silent or (own if channel.outbound else peer) <= (own if other.outbound else peer):
+            if silent or rank(channel) <= rank(other):
                 await other.aclose("duplicate")
             else:
                 await channel.aclose("duplicate")
@@ -108,7 +117,7 @@ class Links:
     def take_slot(self, source: str) -> Iterator[bool]:
         """Take a slot for a connection without an accepted hello; yields False when none is free.
 
-        `source` is the peer's IP address, which has a limit of its own.
+        `source` is the peer's IP address or relay, which has a limit of its own.
         """
         free = (
             self._half_open.total() < self.limits.half_open

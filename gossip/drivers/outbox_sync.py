@@ -10,7 +10,7 @@ documents.
 
 from __future__ import annotations
 
-from collections import OrderedDict
+from collections import Counter, OrderedDict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
@@ -128,6 +128,13 @@ async def send_outbox(mesh: GossipContext, channel: PeerChannel, sent: SentTombs
         if len(rows) < BATCH:
             with trio.move_on_after(POLL_S):
                 await due.wait()
+
+
+async def backlog(mesh: GossipContext) -> Counter[NodeId]:
+    """What waits for each peer: unacknowledged outbox rows, and copies in its send queue."""
+    waiting = Counter(await mesh.db.read(outbox.backlog))
+    waiting.update({peer: queue.backlog for peer, queue in mesh.send_queues.items()})
+    return waiting
 
 
 async def handle_tombs_ack(

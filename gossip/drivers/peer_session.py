@@ -1,8 +1,9 @@
 """The session on one link (TLS connection) to a peer, from the end of the handshake to its close.
 
-One task reads, one writes from the send queue, one pulls repairs, one sends the outbox, and four
-answer requests. The reader waits only for room in bounded queues, never for a writer, so two nodes
-that send much to each other cannot deadlock. An error closes only this link.
+One task reads, one writes from the send queue, one pulls repairs, one sends the outbox, one writes
+for circuits, and four answer requests. The reader waits only for room in bounded queues, never for
+a writer, so two nodes that send much to each other cannot deadlock.
+An error closes only this link.
 """
 
 from __future__ import annotations
@@ -41,6 +42,10 @@ from gossip.wire.messages import (
     Ask,
     Busy,
     Cards,
+    CircuitClose,
+    CircuitCredit,
+    CircuitData,
+    CircuitOpen,
     Content,
     Copy,
     Deliver,
@@ -160,6 +165,8 @@ class PeerSession:
                 )
                 for _ in range(SERVERS):
                     nursery.start_soon(self._serve)
+                relayed = partial(handle, mesh, self.walks)
+                await nursery.start(mesh.relays.serve, self.channel, relayed)
                 await self._read(nursery)
         finally:
             if mesh.send_queues.get(peer) is self.queue:
@@ -314,6 +321,8 @@ class PeerSession:
     async def _handle(self, message: Message, admission: Admission, nursery: trio.Nursery) -> None:
         mesh, channel = self.mesh, self.channel
         match message:
+            case CircuitData() | CircuitCredit() | CircuitOpen() | CircuitClose():
+                mesh.relays.take(channel, message)
             case Ping():
                 self.queue.post(Pong(message.seq, mesh.now().wall_ms, mesh.quarantined()))
             case Pong():

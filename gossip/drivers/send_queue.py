@@ -67,6 +67,11 @@ class SendQueue:
         self._changed.set()
         return True
 
+    @property
+    def backlog(self) -> int:
+        """Copies that wait to be sent."""
+        return len(self._copies)
+
     def answered(self, diff_id: bytes) -> None:
         """Record that the peer acknowledged a copy."""
         if self._unanswered.pop(diff_id, None) is not None:

@@ -9,6 +9,7 @@ from gossip.wire.messages import (
     AclPull,
     Ask,
     Cards,
+    CircuitOpen,
     Content,
     Copy,
     Deliver,
@@ -34,7 +35,10 @@ TOMB_PULL_COST = 4
 
 
 def cost_of(message: Message) -> tuple[Traffic, int, int]:
-    """The kind of traffic, the bytes, and the number of records or requests."""
+    """The kind of traffic, the bytes, and the number of records or requests.
+
+    The bytes of circuits have a limit of their own, so that they do not throttle their link.
+    """
     traffic, size, n = Traffic.OTHER, SMALL_BYTES, 1
     match message:
         case Copy():  # a memory, forwarded from peer to peer (walk) or sent by anti-entropy repair
@@ -59,7 +63,7 @@ def cost_of(message: Message) -> tuple[Traffic, int, int]:
             size = 16 * len(message.order) + sum(len(m.certificate) for m in message.members)
         case AclPull():
             traffic, size = Traffic.REQUEST, 16 * len(message.known)
-        case Acl() | Ping() | Pull() | Fetch() | DigestPull() | Ask():
+        case Acl() | Ping() | Pull() | Fetch() | DigestPull() | Ask() | CircuitOpen():
             traffic = Traffic.REQUEST
         case SubjectAsk() | SelectionAsk():  # find a person's data; consent to erase memories
             traffic = Traffic.REQUEST

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Awaitable, Callable
+from typing import TypeAlias
 
 import trio
 
 from gossip.drivers.channel import LinkError, PeerChannel
-from gossip.drivers.handshake import Handshake, address_text
+from gossip.drivers.handshake import Connection, Handshake, address_text
 from gossip.drivers.links import Links, PeerUnreachable
 from gossip.settings import parse_address
 from gossip.wire.codec import WireError
@@ -21,11 +22,13 @@ from storage.model import NodeId
 
 log = logging.getLogger(__name__)
 
+Handler: TypeAlias = Callable[[PeerChannel], Awaitable[None]]
+
 
 async def serve(
     listen: str,
     links: Links,
-    handler: Callable[[PeerChannel], Awaitable[None]],
+    handler: Handler,
     *,
     task_status: trio.TaskStatus[tuple[str, ...]] = trio.TASK_STATUS_IGNORED,
 ) -> None:
@@ -41,7 +44,12 @@ async def serve(
         raise StartRefused(f"gossip.listen: cannot listen on {listen}: {error.strerror}") from error
 
     async def accept_peer(stream: trio.SocketStream) -> None:
-        await _serve_one(stream, links, handler)
+        try:
+            connection = _over_tcp(stream)
+        except OSError:
+            log.debug("a connection was reset before its handshake")
+        else:
+            await accept(connection, links, handler)
 
     async with trio.open_nursery() as nursery:
         await nursery.start(trio.serve_listeners, accept_peer, listeners)
@@ -58,35 +66,35 @@ async def dial(address: str, links: Links, peer_id: NodeId | None = None) -> Pee
     host, port = parse_address(address)
     if not host:
         raise InvalidInput(f"a peer address must include a host: {address!r}")
-    limits = links.limits
     try:
-        with trio.fail_after(limits.connect_s):
+        with trio.fail_after(links.limits.connect_s):
             tcp = await trio.open_tcp_stream(host, port)
+        connection = _over_tcp(tcp)
     except (OSError, ValueError, trio.TooSlowError) as error:
         raise PeerUnreachable("connect") from error
-    stream = trio.SSLStream(tcp, links.pinned.client, https_compatible=False)
+    return await connect(connection, links, peer_id)
+
+
+async def connect(connection: Connection, links: Links, peer_id: NodeId | None) -> PeerChannel:
+    """Open a link as the dialer; a failure closes the connection. Raises as `dial`."""
     opened = False
     try:
-        with trio.fail_after(limits.handshake_s):
-            handshake = Handshake(links, tcp, stream, outbound=True)
-            channel = await handshake.connect(peer_id)
+        stream = trio.SSLStream(connection.stream, links.pinned.client, https_compatible=False)
+        with trio.fail_after(links.limits.handshake_s):
+            channel = await Handshake(links, connection, stream, outbound=True).connect(peer_id)
         opened = True
         return channel
     except trio.TooSlowError:
         raise PeerUnreachable("handshake_timeout") from None
     finally:
         if not opened:
-            tcp.socket.close()
+            connection.close()
 
 
-async def _serve_one(
-    tcp: trio.SocketStream,
-    links: Links,
-    handler: Callable[[PeerChannel], Awaitable[None]],
-) -> None:
+async def accept(connection: Connection, links: Links, handler: Handler) -> None:
     """Serve one incoming connection, from handshake to close. Raises only Cancelled."""
     try:
-        channel = await _accept(tcp, links)
+        channel = await _accept(connection, links)
         if channel is not None:
             try:
                 await handler(channel)
@@ -97,24 +105,33 @@ async def _serve_one(
     except* Exception:
         log.exception("the task of a link failed; the listener continues")
     finally:
-        tcp.socket.close()
+        connection.close()
 
 
-async def _accept(tcp: trio.SocketStream, links: Links) -> PeerChannel | None:
+async def _accept(connection: Connection, links: Links) -> PeerChannel | None:
     """The channel of an incoming connection, None when it was refused."""
-    try:
-        source = str(tcp.socket.getpeername()[0])
-    except OSError:
-        return None
-    with links.take_slot(source) as has_slot:
+    with links.take_slot(connection.source) as has_slot:
         if not has_slot:
             return None
-        stream = trio.SSLStream(tcp, links.pinned.server, server_side=True, https_compatible=False)
+        stream = trio.SSLStream(
+            connection.stream, links.pinned.server, server_side=True, https_compatible=False
+        )
         try:
             with trio.fail_after(links.limits.handshake_s):
-                return await Handshake(links, tcp, stream, outbound=False).accept()
+                return await Handshake(links, connection, stream, outbound=False).accept()
         except trio.TooSlowError:
             log.debug("a connection sent no hello in time")
         except (LinkError, WireError) as error:
-            log.info("a connection was refused: %s", error, extra={"data": {"address": source}})
+            data = {"address": connection.source}
+            log.info("a connection was refused: %s", error, extra={"data": data})
     return None
+
+
+def _over_tcp(tcp: trio.SocketStream) -> Connection:
+    """Raises OSError, and closes the socket, if the peer has already reset the connection."""
+    try:
+        peer = tcp.socket.getpeername()
+    except OSError:
+        tcp.socket.close()
+        raise
+    return Connection(tcp, tcp.socket.close, address_text(peer), str(peer[0]))

@@ -18,6 +18,10 @@ from gossip.wire.messages import (
     Busy,
     Bye,
     Cards,
+    CircuitClose,
+    CircuitCredit,
+    CircuitData,
+    CircuitOpen,
     Deliver,
     Delivered,
     Hello,
@@ -54,12 +58,23 @@ ANSWERS_OFFICERS = "officers"
 """The feature of a node that lets officers of the peer find and erase what it has about a person.
 It is advertised only to the permitted peers, so that other peers do not send names of persons."""
 
-FEATURES = (CHECKS_TOMBSTONES, ANSWERS_QUESTIONS, PROVES_KEYS, LARGE_PROFILES, READS_QUESTIONS)
+RELAYS = "relay"
+"""The feature of a node that understands circuits, as a relay and as an end of a relayed link."""
+
+FEATURES = (
+    CHECKS_TOMBSTONES,
+    ANSWERS_QUESTIONS,
+    PROVES_KEYS,
+    LARGE_PROFILES,
+    READS_QUESTIONS,
+    RELAYS,
+)
 """What this version advertises to every peer."""
 
 TYPES_WITHOUT_CONTENT: tuple[type[Message], ...] = (
     *(Bye, Busy, Ping, Pong),
     *(Tombs, TombsAck, TombPull, TombSynced, Deliver, Delivered),
+    *(CircuitOpen, CircuitData, CircuitCredit, CircuitClose),  # checked by their ends
     *(Acl, AclPull, AclPage, Cards),
 )
 """Messages without memory content. Cards are included because their keys verify tombstones."""

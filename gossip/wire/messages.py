@@ -14,12 +14,14 @@ from msgspec import Meta, Struct
 
 from gossip.wire.field_limits import (
     CARDS_PER_PAGE,
+    CIRCUIT_WINDOW,
     IDS_PER_FETCH,
     IDS_PER_PAGE,
     KIB,
     MAX_BODY,
     MAX_CERTIFICATE,
     MAX_CHUNK,
+    MAX_CIRCUIT_CHUNK,
     MAX_FOUND,
     MAX_PROFILE,
     MAX_PROJECTS,
@@ -456,6 +458,34 @@ class OfficerTell(_Fields, frozen=True, tag=72):
     last: bool  # nothing follows
 
 
+class CircuitOpen(_Fields, frozen=True, tag=100):
+    """Opens a circuit, a byte stream that carries a relayed link."""
+
+    circuit: Count  # its number on this link; odd if the sender dialled the link, else even
+    target: Id16  # the receiver, or the member to which the receiver is to relay
+
+
+class CircuitData(_Fields, frozen=True, tag=101):
+    """The next bytes of a circuit."""
+
+    circuit: Count
+    chunk: Annotated[bytes, Meta(min_length=1, max_length=MAX_CIRCUIT_CHUNK)]
+
+
+class CircuitCredit(_Fields, frozen=True, tag=102):
+    """The sender has read bytes of a circuit, and has room for as many more."""
+
+    circuit: Count
+    size: Annotated[int, Meta(ge=1, le=CIRCUIT_WINDOW)]
+
+
+class CircuitClose(_Fields, frozen=True, tag=103):
+    """Refuses a circuit, or closes both of its directions."""
+
+    circuit: Count
+    reason: ShortReason
+
+
 Message: TypeAlias = (
     Hello
     | Accepted
@@ -491,6 +521,10 @@ Message: TypeAlias = (
     | SubjectAsk
     | SelectionAsk
     | OfficerTell
+    | CircuitOpen
+    | CircuitData
+    | CircuitCredit
+    | CircuitClose
 )
 
 

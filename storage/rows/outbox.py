@@ -124,6 +124,11 @@ async def late_deletions(
     return [(row["peer"], row["n"], row["oldest"]) for row in rows]
 
 
+async def backlog(tx: Tx) -> dict[NodeId, int]:
+    """The number of unacknowledged deletions, new versions and erasure documents, by peer."""
+    return {row["peer"]: row["n"] for row in await tx.fetch(SQL.backlog)}
+
+
 async def progress(tx: Tx, topic: OutboxTopic, subject: bytes) -> dict[NodeId, str]:
     """The state of the frame about one subject, by peer."""
     rows = await tx.fetch(SQL.of_subject, topic=topic.value, subject=subject)

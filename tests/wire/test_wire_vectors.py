@@ -74,4 +74,8 @@ def test_tags_are_unique_and_published():
         "SubjectAsk": 70,
         "SelectionAsk": 71,
         "OfficerTell": 72,
+        "CircuitOpen": 100,
+        "CircuitData": 101,
+        "CircuitCredit": 102,
+        "CircuitClose": 103,
     }

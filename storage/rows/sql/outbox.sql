@@ -63,6 +63,10 @@ SELECT peer, count(*) AS n, min(created_at) AS oldest FROM outbox
 WHERE state IN ('ready', 'sent') AND topic IN ('gossip.fence', 'erasure.notice', 'gossip.tombstone') AND created_at < :before
 GROUP BY peer ORDER BY oldest, peer LIMIT :limit;
 
+-- name: backlog
+-- The number of unacknowledged frames by peer, without the periodic ledger heads.
+SELECT peer, count(*) AS n FROM outbox WHERE state IN ('ready', 'sent') AND topic <> 'ledger.head' GROUP BY peer;
+
 -- name: of_subject
 -- The state of one subject at each peer.
 SELECT peer, state FROM outbox WHERE topic = :topic AND subject = :subject ORDER BY peer;

@@ -1674,7 +1674,10 @@ class MeshSummary(Record, frozen=True, kw_only=True):
 
 
 class MessageInput(TypedDict, total=False):
-    """A chat message; one without text, such as a call of a tool, is left out."""
+    """A chat message; tool calls, reasoning and media are left out.
+
+    The forms of OpenAI, Anthropic and Gemini are read too, such as `content` as a list of parts.
+    """
 
     role: Required[str]
     content: str

@@ -11,6 +11,7 @@ from typing import Any, Final, TypeAlias
 
 import numpy as np
 
+from mnemesh.client.chat import plain_message
 from mnemesh.client.exceptions import InvalidArgument
 from mnemesh.client.wire.values import ChatMessage
 
@@ -24,16 +25,17 @@ def as_tuple(given: str | Iterable[str]) -> tuple[str, ...]:
     return (given,) if isinstance(given, str) else tuple(given)
 
 
-def chat_message(given: Mapping[str, Any]) -> ChatMessage:
-    """A message of a conversation; fields that memories do not have are dropped."""
-    if not isinstance(given, Mapping) or "role" not in given:
-        raise InvalidArgument("messages: each must be an object with role and content")
-    return ChatMessage(
-        given["role"],
-        given.get("content") or "",
-        given.get("name"),
-        milliseconds(given.get("created_at")),
-    )
+def chat_messages(messages: Iterable[Any]) -> tuple[ChatMessage, ...]:
+    """The messages of a conversation, in any form that `plain_message` reads."""
+    read = []
+    for at, given in enumerate(messages):
+        try:
+            plain = plain_message(given)
+        except ValueError as error:
+            raise InvalidArgument(f"messages[{at}] {error}") from None
+        created_ms = milliseconds(plain["created_at"])
+        read.append(ChatMessage(plain["role"], plain["content"], plain["name"], created_ms))
+    return tuple(read)
 
 
 def milliseconds(

@@ -130,7 +130,7 @@ class BlockingCalls(ABC):
 
     def remember_messages(
         self,
-        messages: Iterable[Mapping[str, Any]],
+        messages: Iterable[Any],
         *,
         sequence: str | None = None,
         position: int | None = None,
@@ -143,8 +143,8 @@ class BlockingCalls(ABC):
     ) -> StoredConversation:
         """Store a conversation: each message is a memory with its speaker, time and position.
 
-        `messages`: up to 500, in the chat API format: `{"role", "content", "name"}`, also with a
-        `created_at`. Those without text, such as calls of tools, are left out.
+        `messages`: up to 500, such as `{"role", "content", "name", "created_at"}`, or as the APIs
+        of OpenAI, Anthropic and Gemini have them. Tool calls, reasoning and media are left out.
         `sequence`, `position`: the conversation's name and the index of the first message. To
         append, pass `sequence` and `next_position` of the last result. A message at an occupied
         position replaces the stored one.

@@ -43,7 +43,7 @@ from mnemesh.client.address import NodeAddress, resolve_address
 from mnemesh.client.arguments import (
     Moment,
     as_tuple,
-    chat_message,
+    chat_messages,
     id_texts,
     json_text,
     lifetime_ms,
@@ -221,7 +221,7 @@ class Client(ItemCalls):
 
     async def remember_messages(
         self,
-        messages: Iterable[Mapping[str, Any]],
+        messages: Iterable[Any],
         *,
         sequence: str | None = None,
         position: int | None = None,
@@ -233,13 +233,13 @@ class Client(ItemCalls):
     ) -> StoredConversation:
         """Store a conversation: each message is a memory with its speaker, time and position.
 
-        `messages`: up to 500, in the chat API format: `{"role", "content", "name"}`, also with a
-        `created_at`. Those without text, such as calls of tools, are left out.
+        `messages`: up to 500, such as `{"role", "content", "name", "created_at"}`, or as the APIs
+        of OpenAI, Anthropic and Gemini have them. Tool calls, reasoning and media are left out.
         `sequence`, `position`: the conversation's name and the index of the first message. To
         append, pass `sequence` and `next_position` of the last result. A message at an occupied
         position replaces the stored one.
         """
-        given = tuple(map(chat_message, messages))
+        given = chat_messages(messages)
         draft = MemoryDraft(
             content="",
             sequence=sequence,

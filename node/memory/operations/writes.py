@@ -11,9 +11,10 @@ from functools import partial
 from typing import Annotated, Any, ClassVar, Final, TypeAlias, TypeVar
 
 from msgspec import UNSET
-from pydantic import ConfigDict, Field, ValidationError, WrapValidator
+from pydantic import BeforeValidator, ConfigDict, Field, ValidationError, WrapValidator
 from pydantic.json_schema import SkipJsonSchema
 
+from mnemesh.client.chat import plain_message
 from node.access.refusals import AccessDenied
 from node.access.tokens import Permission
 from node.api.inputs import (
@@ -42,7 +43,7 @@ from node.api.operation import Call, Operation, count_calls
 from node.api.problems import ErrorBody, failed_item
 from node.api.results import Count, Result
 from node.api.route import Reply, Route
-from node.api.validation import validation_message
+from node.api.validation import field_error, validation_message
 from node.knowledge.remember_facts import WithFacts, remember_facts
 from node.memory.drafts import Draft
 from node.memory.modify import Changes, modify, modify_matching
@@ -122,7 +123,10 @@ PER_MESSAGE_FIELDS: Final = (
 
 @dataclass(slots=True, kw_only=True)
 class MessageInput(Input):
-    """A chat message; one without text, such as a call of a tool, is left out."""
+    """A chat message; tool calls, reasoning and media are left out.
+
+    The forms of OpenAI, Anthropic and Gemini are read too, such as `content` as a list of parts.
+    """
 
     __pydantic_config__ = ConfigDict(**Input.__pydantic_config__ | {"extra": "ignore"})
 
@@ -132,6 +136,14 @@ class MessageInput(Input):
     created_at: Timestamp = None
 
 
+def _read_message(given: object) -> object:
+    try:
+        return plain_message(given)
+    except ValueError as error:
+        raise field_error(str(error)) from None
+
+
+Message: TypeAlias = Annotated[MessageInput, BeforeValidator(_read_message)]
 _WITH_TEXT: Final = {"required": ["content"], "properties": {"content": NON_BLANK}}
 Payloads: TypeAlias = Annotated[list[dict[str, Any]], Field(max_length=MAX_FACTS)]
 
@@ -180,7 +192,7 @@ class RememberInput(MemoryInput):
     chunks: Annotated[list[NonBlank], described(minItems=1, maxItems=MAX_BATCH)] | None = None
     messages: (
         Annotated[
-            list[MessageInput],
+            list[Message],
             described(minItems=1, maxItems=MAX_BATCH, contains=_WITH_TEXT),
         ]
         | None

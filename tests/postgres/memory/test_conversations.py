@@ -71,6 +71,24 @@ async def test_a_conversation_grows_and_an_edited_message_replaces_the_old_one(p
         assert page.memories[0].created_at == said
 
 
+MIXED: list[dict[str, Any]] = [
+    {"role": "user", "content": [{"type": "text", "text": "List the files"}]},
+    {"type": "function_call", "call_id": "1", "name": "find", "arguments": "{}"},
+    {"type": "function_call_output", "call_id": "1", "output": "a.txt\x00b.txt"},
+]
+
+
+async def test_the_client_and_http_read_the_forms_of_model_apis(port: Port, edge: Edge) -> None:
+    wanted = [("user", "List the files", 0), ("tool", "a.txt\ufffdb.txt", 2)]
+    async with port.client() as client:
+        done = await client.remember_messages(MIXED)
+        page = await client.list(filters(sequence=done.sequence))
+        assert [(each.who, each.content, each.position) for each in page.memories] == wanted
+    await edge.post("/api/memory/remember", {"messages": MIXED, "sequence": "b", "position": 0})
+    found = (await edge.get("/api/memories?sequence=b")).json()["memories"]
+    assert [(each["who"], each["content"], each["position"]) for each in found] == wanted
+
+
 async def test_http_takes_them_in_place_of_a_content(edge: Edge) -> None:
     answer = await edge.post("/api/memory/remember", {"messages": TALK})
     found = answer.json()
@@ -85,7 +103,7 @@ async def test_http_takes_them_in_place_of_a_content(edge: Edge) -> None:
     ("fields", "text"),
     [
         ({"messages": []}, "messages must have 1 to 500 items"),
-        ({"messages": [{"content": "x"}]}, "messages[0].role is required"),
+        ({"messages": [{"content": "x"}]}, "messages[0] must have a role"),
         ({"messages": [{"role": "user", "content": " "}]}, "messages have no text"),
         ({"messages": TALK, "content": "x"}, "content, chunks and messages cannot be combined"),
         ({"messages": TALK, "who": "x"}, "who and messages cannot be combined"),
@@ -105,9 +123,9 @@ async def test_what_does_not_fit_is_told_and_nothing_is_stored(
 
 async def test_the_client_names_a_wrong_message(port: Port) -> None:
     async with port.client() as client:
-        with pytest.raises(InvalidArgument, match="each must be an object with role"):
+        with pytest.raises(InvalidArgument, match=r"messages\[0\] must have a role"):
             await client.remember_messages([{"content": "x"}])
-        with pytest.raises(InvalidArgument, match=r"messages\.0\.content: Expected `str`"):
+        with pytest.raises(InvalidArgument, match=r"messages\[0\] must have text or a list"):
             await client.remember_messages([{"role": "user", "content": 5}])
         with pytest.raises(Refused, match="must be given together"):
             await client.remember_messages(TALK, sequence="x")

@@ -1,6 +1,6 @@
 """Descriptions of the MCP tools, resources and prompts; available without a running node.
 
-Tool descriptions are part of every model prompt, so they total at most 9 kB. The operations
+Tool descriptions are part of every model prompt, so they total at most 12 kB. The operations
 validate the arguments; the schemas only describe them.
 
 An entity of the knowledge graph has aspects (topics), which hold groups of claims (facts).
@@ -8,10 +8,12 @@ An entity of the knowledge graph has aspects (topics), which hold groups of clai
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any, Final
 
 import msgspec
+
+from node.knowledge.entity_names import LINK_TYPES
 
 HEADERS: Final = {"Accept": "application/json", "MCP-Protocol-Version": "2025-11-25"}
 """Headers of the requests from `mnemesh mcp` to the node, which need no prior handshake."""
@@ -20,6 +22,10 @@ INSTRUCTIONS: Final = (
     "people or decisions. Call remember for anything that will matter later: one self-contained "
     "fact per memory."
 )
+CLEARS: Final = "clears"
+"""Schema keyword of an argument whose empty list or object is a value: it removes what is there."""
+_UNLISTED: Final = ("additionalProperties", CLEARS)
+"""Keywords that the node applies but does not list, since Gemini's SDK refuses them."""
 
 
 class ToolDescription(msgspec.Struct, frozen=True):
@@ -35,9 +41,23 @@ class ToolDescription(msgspec.Struct, frozen=True):
 
     @property
     def schema(self) -> dict[str, Any]:
-        """The JSON schema of its arguments."""
+        """The JSON schema of its arguments, as listed to clients."""
+        return _listed(self.full_schema)
+
+    @property
+    def full_schema(self) -> dict[str, Any]:
+        """The schema by which the node reads its arguments."""
         shape = {"type": "object", "properties": dict(self.fields), "additionalProperties": False}
         return shape | ({"required": [*self.required]} if self.required else {})
+
+
+def _listed(schema: Mapping[str, Any]) -> dict[str, Any]:
+    found = {key: value for key, value in schema.items() if key not in _UNLISTED}
+    if "items" in found:
+        found["items"] = _listed(found["items"])
+    if "properties" in found:
+        found["properties"] = {name: _listed(each) for name, each in found["properties"].items()}
+    return found
 
 
 def _text(about: str = "", **more: Any) -> dict[str, Any]:
@@ -56,19 +76,10 @@ def _list(of: Mapping[str, Any], most: int, about: str = "") -> dict[str, Any]:
     return found | ({"description": about} if about else {})
 
 
-def _shape(required: Sequence[str], **more: Any) -> dict[str, Any]:
-    """The schema of a closed object with required string fields and the optional fields `more`."""
-    return {
-        "type": "object",
-        "properties": {name: _text() for name in required} | more,
-        "required": [*required],
-        "additionalProperties": False,
-    }
-
-
-def _texts(*names: str) -> dict[str, Any]:
-    """The schema of an object with required string fields."""
-    return {"type": "object", "properties": {name: _text() for name in names}, "required": [*names]}
+def _texts(*names: str, **more: Any) -> dict[str, Any]:
+    """The schema of an open object with required string fields and the required fields `more`."""
+    fields = {name: _text() for name in names} | more
+    return {"type": "object", "properties": fields, "required": [*fields]}
 
 
 def _object(about: str) -> dict[str, Any]:
@@ -79,6 +90,7 @@ _TAGS: Final = _list(_text(), 32)
 _IMPORTANCE: Final = {"type": "number", "minimum": 0, "maximum": 1}
 _ID: Final = _text("Memory id")
 _TIME: Final = "date, or ISO 8601 with zone"
+_CURSOR: Final = _text("From the previous page")
 _AS_OF: Final = _text(f"What was true then; {_TIME}")
 MEMORY_FIELDS: Final = {
     "content": _text("One self-contained fact"),
@@ -113,12 +125,15 @@ _ITEM: Final = {
     "additionalProperties": False,
 }
 
+_LINK_TYPE: Final = _text("If none fits: related_to", enum=[*LINK_TYPES])
 _FACTS: Final = {
     "type": "object",
     "description": "Facts it states about people, projects and things; proposed for human review",
     "properties": {
         "claims": _list(_texts("entity", "aspect", "claim_key", "value"), 100),
-        "links": _list(_texts("source_entity", "link_type", "target_entity", "reason"), 100),
+        "links": _list(
+            _texts("source_entity", "target_entity", "reason", link_type=_LINK_TYPE), 100
+        ),
     },
 }
 
@@ -173,6 +188,7 @@ TOOLS: Final = (
                 "default": False,
                 "description": "Include its history",
             },
+            "cursor": _CURSOR,
         },
         ("id",),
     ),
@@ -182,7 +198,7 @@ TOOLS: Final = (
         {
             **_FILTERS,
             "limit": _number(1, 200, 20),
-            "cursor": _text("From the previous page"),
+            "cursor": _CURSOR,
         },
     ),
     ToolDescription(
@@ -191,10 +207,10 @@ TOOLS: Final = (
         {
             "id": _ID,
             "content": _text(),
-            "tags": _TAGS | {"description": "Replaces existing tags"},
+            "tags": _TAGS | {"description": "Replaces existing tags", "minItems": 0, CLEARS: True},
             "importance": _IMPORTANCE,
             "pinned": {"type": "boolean"},
-            "metadata": _object("Replaces existing metadata"),
+            "metadata": _object("Replaces existing metadata") | {CLEARS: True},
         },
         ("id",),
         writes=True,
@@ -216,6 +232,7 @@ TOOLS: Final = (
             "claim": _text("With aspect: all values of a claim, including past ones"),
             "as_of": _AS_OF,
             "max_tokens": _number(100, 10_000, 2_000),
+            "cursor": _CURSOR,
         },
     ),
     ToolDescription(

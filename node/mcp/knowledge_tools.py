@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+import msgspec
+
 from node.api.results import as_json
 from node.knowledge.make_changes import check_payload
 from node.knowledge.navigation import ClaimPage, Expansion
 from node.knowledge.operations.claims import LIST_CLAIMS
 from node.knowledge.operations.entities import EXPAND_ENTITY, LIST_ENTITIES, expanded_entity
 from node.knowledge.operations.ontology import CHANGE_ONTOLOGY
+from node.mcp.cursors import continue_at, read_cursor
 from node.mcp.tool_call import ToolAnswer, ToolCall
 from storage.errors import InvalidInput
 from storage.model import id_text, iso_time
@@ -18,17 +21,21 @@ from storage.rows.knowledge.proposals import Proposal
 
 MAX_VERSIONS: Final = 20
 """Maximum values of a claim per response."""
+PAGE: Final = 50
+"""Maximum entities, or links of an entity, per response."""
 
 
 async def show_knowledge(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     """All entities, one with its claims and links, or all values of one claim."""
     if "entity" not in given:
-        if given:
+        if given.keys() & {"aspect", "claim", "as_of"}:
             raise InvalidInput("entity is required")
-        return await _entities(call)
+        return await _entities(call, given)
     if "claim" in given:
         return await _versions(call, given)
-    found: Expansion = await call.run(EXPAND_ENTITY, given)
+    _, offset = read_cursor(given, "links")
+    whole: Expansion = await call.run(EXPAND_ENTITY, given)
+    found = msgspec.structs.replace(whole, links=whole.links[offset : offset + PAGE])
     fields = as_json(expanded_entity(found))
     entity = found.entity
     lines = [f"{entity.name} ({entity.entity_type})", *filter(None, [entity.description])]
@@ -41,7 +48,9 @@ async def show_knowledge(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
         for each in found.links
     ]
     if found.left_out:
-        lines.append(f"{found.left_out} more omitted; raise max_tokens to see them")
+        lines.append(f"{found.left_out} more omitted; raise max_tokens or name an aspect")
+    if offset + PAGE < len(whole.links):
+        continue_at(fields, lines, "links", offset + PAGE)
     return ToolAnswer(fields, "\n".join(lines))
 
 
@@ -60,8 +69,11 @@ async def propose_fact(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     return ToolAnswer(fields, f"proposed: {fields['proposal']}; awaiting human review")
 
 
-async def _entities(call: ToolCall) -> ToolAnswer:
-    found: list[EntitySummary] = await call.run(LIST_ENTITIES, {})
+async def _entities(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
+    _, offset = read_cursor(given, "entities")
+    given.pop("max_tokens", None)  # a page is below the default
+    wanted = given | {"limit": PAGE + 1, "offset": offset}
+    found: list[EntitySummary] = await call.run(LIST_ENTITIES, wanted)
     items = [
         {
             "name": each.entity.name,
@@ -69,15 +81,20 @@ async def _entities(call: ToolCall) -> ToolAnswer:
             "claims": each.attributes + each.constraints,
             "mentions": each.mentions,
         }
-        for each in found
+        for each in found[:PAGE]
     ]
     lines = [f"- {each['name']} ({each['type']}): {each['claims']} claims" for each in items]
-    return ToolAnswer({"entities": items}, "\n".join(lines) or "nothing is known yet")
+    fields: dict[str, Any] = {"entities": items}
+    if len(found) > PAGE:
+        continue_at(fields, lines, "entities", offset + PAGE)
+    return ToolAnswer(fields, "\n".join(lines) or "nothing is known yet")
 
 
 async def _versions(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
-    wanted = {name: given[name] for name in ("entity", "aspect", "claim", "as_of") if name in given}
-    page: ClaimPage = await call.run(LIST_CLAIMS, wanted | {"status": "all", "limit": MAX_VERSIONS})
+    _, offset = read_cursor(given, "values")
+    given.pop("max_tokens", None)
+    wanted = given | {"status": "all", "limit": MAX_VERSIONS + 1, "offset": offset}
+    page: ClaimPage = await call.run(LIST_CLAIMS, wanted)
     values = [
         {
             "id": id_text(each.id),
@@ -86,8 +103,11 @@ async def _versions(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
             "value": each.content,
             "created_at": iso_time(each.created_at),
         }
-        for each in page.claims
+        for each in page.claims[:MAX_VERSIONS]
     ]
     lines = [f"- {each['status']}: {each['value']} ({each['id']})" for each in values]
+    fields: dict[str, Any] = {"entity": page.entity.name, "values": values}
+    if len(page.claims) > MAX_VERSIONS:
+        continue_at(fields, lines, "values", offset + MAX_VERSIONS)
     text = "\n".join([f"{page.entity.name}, {page.aspect.name}", *(lines or ["no such claim"])])
-    return ToolAnswer({"entity": page.entity.name, "values": values}, text)
+    return ToolAnswer(fields, text)

@@ -14,6 +14,7 @@ from mcp.server.context import ServerRequestContext
 from mcp.server.lowlevel.server import Server
 from mcp.shared.exceptions import MCPError
 
+from node.mcp.arguments import read_arguments
 from node.mcp.catalog import (
     ENTITY_URI_TEMPLATE,
     IDENTITY_URI,
@@ -26,6 +27,7 @@ from node.mcp.catalog import (
     ToolDescription,
 )
 from node.version import VERSION
+from storage.errors import InvalidInput
 
 MAX_HOST: Final = 64
 """Maximum characters stored of the name of a host (the MCP client application)."""
@@ -64,7 +66,11 @@ def build_server(source: AnswerSource, *, read_only: bool = False) -> Server[Any
             return tool_result(
                 {"error": "this server is read-only", "code": "forbidden"}, failed=True
             )
-        arguments = named_host(context, params.name, params.arguments or {})
+        arguments = params.arguments or {}
+        if params.name in tools:
+            with suppress(InvalidInput):  # the source reads them again, and reports the error
+                read = read_arguments(arguments, tools[params.name].full_schema)
+                arguments = named_host(context, params.name, read)
         return await source.call_tool(context, params.name, arguments)
 
     async def list_resources(context: Any, params: Any) -> types.ListResourcesResult:

@@ -6,8 +6,7 @@ for people and for hosts that show no fields.
 
 from __future__ import annotations
 
-import json
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, Literal
 
@@ -21,8 +20,19 @@ from node.api.inputs import int_if_integral
 from node.api.results import as_json
 from node.api.validation import not_allowed, printable_name
 from node.knowledge.remember_facts import WithFacts
-from node.mcp.catalog import MEMORY_FIELDS, TOOLS
+from node.mcp.arguments import read_arguments
+from node.mcp.catalog import TOOLS
+from node.mcp.cursors import continue_at, read_cursor
 from node.mcp.knowledge_tools import propose_fact, show_knowledge
+from node.mcp.memory_views import (
+    as_text,
+    fitting,
+    numbered,
+    shortened,
+    shown_fields,
+    with_around,
+    without_empty,
+)
 from node.mcp.tool_call import ToolAnswer, ToolCall
 from node.memory.operations.deletion import FORGET, DeletionResult
 from node.memory.operations.reads import GET, HISTORY, LIST, HistoryPage, MemoryPage, write_cursor
@@ -35,34 +45,15 @@ from node.memory.writer import RememberResult
 from storage.errors import InvalidInput
 from storage.model import id_text, iso_time
 
-BYTES_PER_TOKEN: Final = 4
-"""Approximate, for English text."""
 PAGE_TOKENS: Final = 8_000
-"""Approximate maximum tokens per page of memories."""
+"""Approximate maximum tokens per page of memories, or of one long memory."""
+MAX_TOKENS: Final = 100_000
+MAX_EVENTS: Final = 20
+EVENT_TOKENS: Final = 250
+"""Approximate maximum tokens of a text in a memory's history."""
 DAY_S: Final = 86_400
 MAX_ITEMS: Final = 100
 """Maximum memories per `remember_many` call."""
-SIDES: Final = ("before", "after")
-"""Fields of a hit that hold the texts of adjacent memories in its conversation or file."""
-SHOWN: Final = (
-    *(
-        "id",
-        "score",
-        "content",
-        "claim",  # for a fact of the knowledge graph, its path there
-        "agent",
-        "project",
-        "type",
-        "tags",
-        "who",
-        "importance",
-        "pinned",
-    ),
-    *("created_at", "expires_at", "metadata", "sequence", "position", "scope", "superseded_by"),
-    *("superseded_at", "source_type", "source_id", "version"),
-)
-"""Memory fields included in results; the other HTTP fields are of little use to a model. `sequence`
-names the conversation or file of a memory, and `scope` is a label of the agent's choice."""
 
 
 async def answer(
@@ -132,19 +123,7 @@ async def _run(call: ToolCall, name: str, arguments: Mapping[str, Any]) -> ToolA
     tool = next((each for each in TOOLS if each.name == name), None)
     if tool is None:
         raise InvalidInput(f"unknown tool: {printable_name(name)}")
-    return await HANDLERS[name](call, _declared(arguments, tool.fields))
-
-
-def _declared(arguments: Mapping[str, Any], fields: Mapping[str, Any]) -> dict[str, Any]:
-    """The arguments that are not None. Raises InvalidInput for one that is not among `fields`.
-
-    Operations have more fields, such as `agent_id`, which a model must not set.
-    """
-    given = {key: value for key, value in arguments.items() if value is not None}
-    for key in given:
-        if key not in fields:
-            raise InvalidInput(f"unknown field: {printable_name(key)}")
-    return given
+    return await HANDLERS[name](call, read_arguments(arguments, tool.full_schema))
 
 
 # --- write ----------------------------------------------------------------------------------------
@@ -168,9 +147,7 @@ async def _remember_many(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     items = given.get("memories")
     if not isinstance(items, list) or not 1 <= len(items) <= MAX_ITEMS:
         raise InvalidInput(f"memories must have 1 to {MAX_ITEMS} items")
-    drafts = [
-        _draft(_declared(each, MEMORY_FIELDS)) if isinstance(each, dict) else each for each in items
-    ]
+    drafts = [_draft(each) if isinstance(each, dict) else each for each in items]
     outcomes: Sequence[Outcome] = await call.run(REMEMBER_BATCH, {"memories": drafts})
     results = [
         _stored(call, each) if isinstance(each, RememberResult) else problems.body_of(each)
@@ -181,8 +158,9 @@ async def _remember_many(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
 
 
 async def _update(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
-    memory = _shown(as_json(memory_info(call.services, await call.run(MODIFY, given))))
-    return ToolAnswer(memory, f"changed\n{_line(memory)}")
+    memory = shown_fields(as_json(memory_info(call.services, await call.run(MODIFY, given))))
+    (memory,) = fitting([memory], PAGE_TOKENS)
+    return ToolAnswer(memory, f"changed\n{as_text(memory)}")
 
 
 async def _forget(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
@@ -233,8 +211,8 @@ async def _recall(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     names = ("tags", "type", "since", "until", "as_of", "project", "scope", "metadata")
     filters = {name: given.pop(name) for name in names if name in given}
     found: RecallResult = await call.run(RECALL, given | {"filters": filters})
-    hits = [_with_around(as_json(hit_info(call.services, hit))) for hit in found.hits]
-    kept = _fitting(hits, tokens)
+    hits = [with_around(as_json(hit_info(call.services, hit))) for hit in found.hits]
+    kept = fitting(hits, min(tokens, MAX_TOKENS))
     fields: dict[str, Any] = {
         "memories": kept,
         "degraded": list(found.degraded),
@@ -244,9 +222,12 @@ async def _recall(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     if found.mesh is not None:  # peers were queried too
         fields["mesh"] = as_json(mesh_summary(found, found.mesh, explain=False))
     if found.constraints:  # rules in the knowledge graph about entities that the query names
-        fields["constraints"] = [f"{each.entity}: {each.content}" for each in found.constraints]
+        rules = [{"content": f"{each.entity}: {each.content}"} for each in found.constraints]
+        fields["constraints"] = [each["content"] for each in fitting(rules, PAGE_TOKENS)]
     lines = [f"rule for {each}" for each in fields.get("constraints", ())]
-    lines += _numbered(kept) or ["nothing found" + ("; all matches are weak" * found.weak)]
+    if more := len(found.constraints) - len(lines):
+        lines.append(f"{more} more rules omitted; the tool knowledge lists them")
+    lines += numbered(kept) or ["nothing found" + ("; all matches are weak" * found.weak)]
     if fields["omitted"]:
         lines.append(f"{fields['omitted']} more omitted; raise max_tokens to see them")
     if found.degraded:
@@ -255,25 +236,46 @@ async def _recall(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
 
 
 async def _get(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
+    """A memory; a long text, and then a long history, continue with a cursor."""
     with_history = given.pop("history", False)
     if not isinstance(with_history, bool):
         raise not_allowed("history", "true or false", with_history)
-    memory = _shown(as_json(memory_info(call.services, await call.run(GET, given))))
-    if not with_history:
-        return ToolAnswer(memory, _line(memory))
-    page: HistoryPage = await call.run(HISTORY, given)
-    events = [_without_empty(as_json(history_event(event))) for event in page.events]
-    lines = [f"{each['created_at']} {each['event']} by {each['changed_by']}" for each in events]
-    return ToolAnswer(memory | {"history": events}, "\n".join([_line(memory), *lines]))
+    part, offset = read_cursor(given, "text", "history")
+    fields = shown_fields(as_json(memory_info(call.services, await call.run(GET, given))))
+    text: str = fields["content"]
+    start = offset if part == "text" else 0
+    fields["content"] = shortened(text[start:], PAGE_TOKENS if part == "text" else EVENT_TOKENS)
+    lines = [as_text(fields)]
+    if fields["content"] != text:
+        fields["characters"] = len(text)
+    if part == "text" and start + len(fields["content"]) < len(text):
+        continue_at(fields, lines, "text", start + len(fields["content"]))
+    elif with_history or part == "history":
+        await _add_history(call, given, offset if part == "history" else 0, fields, lines)
+    return ToolAnswer(fields, "\n".join(lines))
+
+
+async def _add_history(
+    call: ToolCall, given: dict[str, Any], offset: int, fields: dict[str, Any], lines: list[str]
+) -> None:
+    page: HistoryPage = await call.run(HISTORY, given | {"offset": offset, "limit": MAX_EVENTS})
+    fields["history"] = [without_empty(as_json(history_event(event))) for event in page.events]
+    for event in fields["history"]:
+        lines.append(f"{event['created_at']} {event['event']} by {event['changed_by']}")
+        for name in event.keys() & {"old_content", "new_content"}:
+            if (cut := shortened(event[name], EVENT_TOKENS)) != event[name]:
+                event[name] = f"{cut}… (`mnemesh history` has the whole text)"
+    if page.more:
+        continue_at(fields, lines, "history", offset + len(page.events))
 
 
 async def _list(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     page: MemoryPage = await call.run(LIST, {"limit": 20} | given)
-    rows = [_shown(as_json(memory_info(call.services, row))) for row in page.rows]
-    kept = _fitting(rows, PAGE_TOKENS)
+    rows = [shown_fields(as_json(memory_info(call.services, row))) for row in page.rows]
+    kept = fitting(rows, PAGE_TOKENS)
     after = page.next if len(kept) == len(rows) else page.rows[len(kept) - 1].place
     fields: dict[str, Any] = {"memories": kept}
-    lines = _numbered(kept) or ["no memories"]
+    lines = numbered(kept) or ["no memories"]
     if after is not None:
         fields["next_cursor"] = write_cursor(after)
         lines.append(f"more with cursor {fields['next_cursor']}")
@@ -312,71 +314,3 @@ HANDLERS: Final[Mapping[str, Callable[[ToolCall, dict[str, Any]], Awaitable[Tool
     "propose_fact": propose_fact,
     "memory_status": _status,
 }
-
-
-# --- memories in answers --------------------------------------------------------------------------
-
-
-def _shown(memory: Mapping[str, Any]) -> dict[str, Any]:
-    return _without_empty({name: memory[name] for name in SHOWN if name in memory})
-
-
-def _with_around(hit: Mapping[str, Any]) -> dict[str, Any]:
-    """A hit with the texts `before` and `after` it."""
-    shown = _shown(hit)
-    for each in hit.get("around", ()):
-        side = "before" if each["position"] < hit["position"] else "after"
-        shown.setdefault(side, []).append(each["content"])
-    return shown
-
-
-def _without_empty(fields: Mapping[str, Any]) -> dict[str, Any]:
-    """The fields that are not None, False or empty; the number 0 stays."""
-    return {
-        name: value
-        for name, value in fields.items()
-        if value is not False and value not in (None, "", [], {})
-    }
-
-
-def _fitting(memories: Sequence[dict[str, Any]], tokens: int) -> list[dict[str, Any]]:
-    """The leading memories that fit the token budget; at least one.
-
-    A text that exceeds the whole budget is truncated; `characters` gives its full length.
-    """
-    left = tokens * BYTES_PER_TOKEN
-    kept: list[dict[str, Any]] = []
-    for memory in memories:
-        left -= len(json.dumps(memory, ensure_ascii=False).encode("utf-8", "replace"))
-        if left < 0 and kept:
-            break
-        if left < 0:
-            memory = {name: value for name, value in memory.items() if name not in SIDES}
-            text: str = memory["content"]
-            room = tokens * BYTES_PER_TOKEN
-            cut = text.encode("utf-8", "replace")[:room].decode("utf-8", "ignore")
-            if len(cut) < len(text):
-                memory = memory | {"content": f"{cut}…", "characters": len(text)}
-        kept.append(memory)
-    return kept
-
-
-def _numbered(memories: Iterable[Mapping[str, Any]]) -> list[str]:
-    return [f"{number}. {_line(memory)}" for number, memory in enumerate(memories, 1)]
-
-
-def _line(memory: Mapping[str, Any]) -> str:
-    """A memory as text: content, date, type, tags, speaker and id."""
-    facts = [memory["created_at"][:10], memory["type"], *memory.get("tags", ())]
-    if "claim" in memory:
-        facts.insert(0, memory["claim"])
-    if "who" in memory:
-        facts.append(f"said by {memory['who']}")
-    if "superseded_at" in memory:
-        facts.append(f"replaced on {memory['superseded_at'][:10]}")
-    if "characters" in memory:
-        facts.append(
-            f"truncated from {memory['characters']} characters; use get_memory for the full text"
-        )
-    around = "".join(f"\n   {side}: {text}" for side in SIDES for text in memory.get(side, ()))
-    return f"{memory['content']}\n   ({', '.join(facts)}; id {memory['id']}){around}"

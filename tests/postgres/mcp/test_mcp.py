@@ -51,7 +51,7 @@ async def test_every_tool_does_what_http_does(served: Edge, way: str, mode: str)
         described = [
             each.model_dump_json(by_alias=True, exclude_none=True) for each in listed.tools
         ]
-        assert sum(map(len, described)) <= 9_000  # a part of each prompt of their users
+        assert sum(map(len, described)) <= 12_000  # a part of each prompt of their users
 
         tea = await fields(client, "remember", content="Alice likes tea", tags=["people"])
         many = await fields(
@@ -320,5 +320,3 @@ async def test_a_scope_separates_users_as_over_http(served: Edge) -> None:
             listed = await fields(client, "list_memories", scope=scope)
             for answer in (found, listed):
                 assert [each["id"] for each in answer["memories"]] == own
-        for name, arguments in (("recall", {"query": "tea"}), ("list_memories", {})):
-            assert (await client.call_tool(name, arguments | {"scope": ""})).is_error

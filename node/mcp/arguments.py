@@ -1,0 +1,109 @@
+"""Reads the arguments of a tool call as models send them, by one rule for all tools.
+
+Models fill optional arguments with empty values, and send numbers, lists and objects as JSON text.
+An empty value counts as absent, and a value is converted to the type in the tool's schema where
+that is unambiguous. Anything else goes on unchanged, for the operation to validate.
+"""
+
+from __future__ import annotations
+
+import ast
+import json
+from collections.abc import Mapping
+from typing import Any, Final
+
+from node.api.validation import printable_name
+from node.mcp.catalog import CLEARS
+from storage.errors import InvalidInput
+
+NEVER_EMPTY: Final = frozenset(("user_id",))
+"""Arguments whose absence would reach other data than the caller meant; empty is an error."""
+MAX_LITERAL: Final = 16_384
+"""Maximum characters that are read as a Python literal; its parser is slow on long input."""
+_TYPES: Final[Mapping[str, tuple[type, ...]]] = {
+    "integer": (int, float),
+    "number": (int, float),
+    "boolean": (bool,),
+    "array": (list,),
+    "object": (dict,),
+}
+
+
+def read_arguments(
+    given: Mapping[str, Any], schema: Mapping[str, Any], path: str = ""
+) -> dict[str, Any]:
+    """The arguments without the empty ones, with the types of `schema`.
+
+    Raises InvalidInput for an unknown argument of a closed object: operations have more fields,
+    such as `agent_id`, which a model must not set.
+    """
+    known = schema.get("properties")
+    if known is None:  # the caller's own data, such as metadata
+        return dict(given)
+    read: dict[str, Any] = {}
+    for name, value in given.items():
+        shape = known.get(name, {})
+        value = _converted(value, shape, f"{path}{name}")
+        if value is None or (_is_empty(value, shape) and name not in NEVER_EMPTY):
+            continue
+        if name not in known and schema.get("additionalProperties") is False:
+            raise InvalidInput(f"unknown field: {printable_name(name)}")
+        read[name] = value
+    return read
+
+
+def _is_empty(value: Any, shape: Mapping[str, Any]) -> bool:
+    if isinstance(value, str):
+        return not value.strip()
+    return value in ([], {}) and not shape.get(CLEARS)
+
+
+def _converted(value: Any, shape: Mapping[str, Any], path: str) -> Any:
+    kind = shape.get("type")
+    if kind == "string":
+        return json.dumps(value) if type(value) in (int, float) else value
+    if kind is None:
+        return value
+    if isinstance(value, str) and value.strip():
+        value = _from_text(value.strip(), shape, path)
+    if kind == "array" and isinstance(value, dict) and value:
+        value = [value]
+    if kind == "array" and isinstance(value, list):
+        items = [_converted(each, shape["items"], f"{path}[{at}]") for at, each in enumerate(value)]
+        if shape["items"].get("type") == "string" and items:
+            return [each for each in items if each not in (None, "")] or None
+        return items
+    if kind == "object" and isinstance(value, dict):
+        return read_arguments(value, shape, f"{path}.")
+    return value
+
+
+def _from_text(text: str, shape: Mapping[str, Any], path: str) -> Any:
+    """The value that a text spells; a list of strings may also be separated by commas."""
+    kind = shape["type"]
+    is_nested = kind in ("array", "object") and text[0] in "[{"
+    try:
+        value = _literal(text)
+    except ValueError:
+        if is_nested:
+            raise InvalidInput(f"{path} is not valid JSON") from None
+        value = text
+    if value is None or is_nested or type(value) in _TYPES[kind]:
+        return value
+    if kind == "array" and shape["items"].get("type") == "string":
+        listed = value if isinstance(value, str) else text
+        return [each.strip() for each in listed.split(",")]
+    return text
+
+
+def _literal(text: str) -> Any:
+    """A value in JSON, or in Python's notation, which models also write. Raises ValueError."""
+    try:
+        try:
+            return json.loads(text)
+        except ValueError:
+            if len(text) > MAX_LITERAL:
+                raise
+            return json.loads(json.dumps(ast.literal_eval(text)))
+    except (SyntaxError, TypeError, RecursionError, MemoryError) as error:
+        raise ValueError("not a literal") from error

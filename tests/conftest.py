@@ -23,6 +23,7 @@ settings.register_profile("mnemesh", deadline=None)
 settings.load_profile("mnemesh")
 
 pytest_plugins = ["tests.support.asyncio_thread", "tests.support.postgres", "tests.support.memory"]
+collect_ignore = ["network"]  # they need root, and run only when named
 
 
 def pytest_collection_finish() -> None:

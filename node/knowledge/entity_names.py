@@ -24,6 +24,8 @@ GENERAL: Final = "general"
 """The default group of a claim."""
 ENTITY_TYPES: Final = (
     "person",
+    "organization",
+    "place",
     "project",
     "system",
     "tool",
@@ -48,6 +50,8 @@ UNKNOWN: Final = "unknown"
 CONCRETE: Final = frozenset(
     [
         "person",
+        "organization",
+        "place",
         "project",
         "system",
         "tool",
@@ -95,6 +99,16 @@ LINK_TYPES: Final = (
     "impacts",
     "produces",
     "consumes",
+    "works_at",
+    "works_on",
+    "reports_to",
+    "manages",
+    "member_of",
+    "founded",
+    "studied_at",
+    "lives_in",
+    "located_in",
+    "married_to",
 )
 SHORTEST: Final = 4
 """Minimum characters of a Latin-script name whose type is not in `CONCRETE`."""

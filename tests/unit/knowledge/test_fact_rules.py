@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
+
 import pytest
 
 from node.knowledge.entity_names import strict_key
@@ -67,3 +69,107 @@ def test_a_long_text_gives_a_limited_number_of_facts() -> None:
 )
 def test_a_key_of_a_text_has_letters_and_digits_alone(text: str, key: str | None) -> None:
     assert strict_key(text) == key
+
+
+def links(text: str, speaker: str | None = None) -> str:
+    """The links of a text, sorted, as `source type target; ...`."""
+    found = [each.payload for each in find_facts(text, speaker) if each.operation == "create_link"]
+    ends = ("source_entity", "link_type", "target_entity")
+    return "; ".join(sorted(" ".join(each[name] for name in ends) for each in found))
+
+
+def test_people_employers_and_places_get_their_types_and_claims() -> None:
+    text = "Mira Holt works at Acme in Oslo. She reports to Jon Beck."
+    found = find_facts(text)
+    assert {each.payload["name"]: each.payload["entity_type"] for each in found[:4]} == {
+        "Mira Holt": "person",
+        "Acme": "organization",
+        "Oslo": "place",
+        "Jon Beck": "person",
+    }
+    assert [each.payload["value"] for each in found[4:6]] == [
+        "Mira Holt works at Acme",
+        "Mira Holt reports to Jon Beck",
+    ]
+    assert links(text) == (
+        "Acme located_in Oslo; Mira Holt reports_to Jon Beck; Mira Holt works_at Acme"
+    )
+    assert all(each.quote in text for each in found)
+
+
+@pytest.mark.parametrize(
+    "text, wanted",
+    [
+        ("Yesterday Tom joined IBM.", "Tom works_at IBM"),
+        ("Dr. Ana de Souza is a senior engineer at Nordlys.", "Ana de Souza works_at Nordlys"),
+        ("Li Wei, the CTO of Brightway, lives in San Diego.",
+         "Li Wei lives_in San Diego; Li Wei works_at Brightway"),
+        ("Sam O'Neill works for the Bank of Ireland and lives in Cork.",
+         "Sam O'Neill lives_in Cork; Sam O'Neill works_at Bank of Ireland"),
+        ("Åse Ødegård has moved from Bodø to Tromsø.", "Åse Ødegård lives_in Tromsø"),
+        ("Ben and Carla work at Fjordline.", "Ben works_at Fjordline; Carla works_at Fjordline"),
+        ("Ben works at Fjordline and Carla lives in Rome.",
+         "Ben works_at Fjordline; Carla lives_in Rome"),
+        ("Ben reports to Carla, who lives in Rome.", "Ben reports_to Carla; Carla lives_in Rome"),
+        ("Ben's manager is Carla Diaz.", "Ben reports_to Carla Diaz"),
+        ("Carla is Ben\u2019s wife.", "Ben married_to Carla"),
+        ("Kestrel was founded in 2011 by Ida Moen. It is based in Turku.",
+         "Ida Moen founded Kestrel; Kestrel located_in Turku"),
+        ("Atlas uses Redis, Node.js and C++.",
+         "Atlas uses C++; Atlas uses Node.js; Atlas uses Redis"),
+        ("- **Atlas** depends on Kafka", "Atlas depends_on Kafka"),
+        ("Ida Moen leads Atlas. Moen studied physics at Aalto University.",
+         "Ida Moen manages Atlas; Ida Moen studied_at Aalto University"),
+        ("Ida works at Kestrel. She reports to Per. He lives in Pori.",
+         "Ida reports_to Per; Ida works_at Kestrel; Per lives_in Pori"),
+        ("Ida joined Kestrel in March.", "Ida works_at Kestrel"),
+        ("I'm working at Kestrel now, and my sister Eva lives in Graz.",
+         "Eva lives_in Graz; Noor related_to Eva; Noor works_at Kestrel"),
+    ],
+)  # fmt: skip
+def test_ordinary_sentences_give_their_relations(text: str, wanted: str) -> None:
+    assert links(text, speaker="Noor") == wanted
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Ida does not work at Kestrel.",
+        "Ida no longer lives in Pori.",
+        "Ida used to work at Kestrel.",
+        "Ida wants to work at Kestrel.",
+        "Ida might move to Pori.",
+        "Does Ida work at Kestrel?",
+        "If Ida joined Kestrel, we would know.",
+        "I don't think Ida lives in Pori.",
+        "The brother of Ida works at Kestrel.",
+        "Ida's brother works at Kestrel.",
+        "Ida is a former engineer at Kestrel.",
+        "Ida is a customer at Kestrel.",
+        "Ida lives in Per's flat.",
+        "I work at Kestrel.",
+        "She works at Kestrel.",
+        "Everyone uses Slack.",
+    ],
+)
+def test_what_a_sentence_does_not_state_is_no_link(text: str) -> None:
+    assert links(text) == ""
+
+
+def test_a_pronoun_that_can_mean_two_people_gives_nothing() -> None:
+    assert links("Ida reports to Per. He lives in Pori.") == "Ida reports_to Per"
+
+
+def test_names_are_found_outside_relations_but_not_for_a_capital_alone() -> None:
+    text = "# Weekly Notes\nLunch was late. On Monday we showed Ida Moen the new office in Lisbon."
+    assert [each.payload["name"] for each in find_facts(text)] == ["Ida Moen", "Lisbon"]
+
+
+def test_a_claim_has_the_date_of_its_sentence() -> None:
+    text = "I have lived in Graz since March 2021. I prefer green tea."
+    found = find_facts(text, "Noor", datetime(2026, 8, 1, tzinfo=UTC))
+    claims = [each.payload for each in found if each.operation == "add_claim_value"]
+    assert [(each["value"], each.get("created_at", "")[:10]) for each in claims] == [
+        ("Noor lives in Graz", "2021-03-01"),
+        ("Noor prefers green tea", ""),
+    ]

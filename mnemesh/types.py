@@ -2559,6 +2559,7 @@ class WalkInfo(Record, frozen=True, kw_only=True):
     memory_count: int = field(name="memoryCount")
     constraint_count: int = field(name="constraintCount")
     complete: bool
+    timed_out: bool = field(name="timedOut")
 
 
 class Witness(Record, frozen=True, kw_only=True):

@@ -161,6 +161,14 @@ reranker:                           # [cold] a cross-encoder that rescores the b
 
 knowledge:                          # [hot]
   supersede: true                   # a new value replaces the value of the same claim that it corrects
+  traversal:                        # how much of the graph a recall reads; constraints count toward no limit
+    max_aspects_per_entity: 20      # the heaviest ones, 1 to 100
+    max_attributes_per_aspect: 50   # the most important claims, 1 to 200
+    max_branching: 4                # links followed from each start entity, 0 to 50
+    max_traversal_paths: 50         # claims and memories in all, 1 to 500
+    min_dependency_strength: 0.3    # minimum strength times confidence of a followed link
+    min_confidence: 0.5             # minimum confidence of a followed link
+    timeout: 2s                     # at most 5s; after that, a recall uses what was read so far
 
 pipeline:                           # [hot] compares new memories with earlier ones
   enabled: false                    # compare each new memory; `mnemesh pipeline list` shows the results

@@ -285,6 +285,8 @@ class BlockingApi:
         agent_id: str | None = None,
         type: Literal[
             "person",
+            "organization",
+            "place",
             "project",
             "system",
             "tool",
@@ -779,6 +781,8 @@ class BlockingApi:
         types: Sequence[
             Literal[
                 "person",
+                "organization",
+                "place",
                 "project",
                 "system",
                 "tool",
@@ -1726,6 +1730,8 @@ class BlockingApi:
         agent_id: str | None = None,
         type: Literal[
             "person",
+            "organization",
+            "place",
             "project",
             "system",
             "tool",

@@ -287,6 +287,8 @@ class Api:
         agent_id: str | None = None,
         type: Literal[
             "person",
+            "organization",
+            "place",
             "project",
             "system",
             "tool",
@@ -785,6 +787,8 @@ class Api:
         types: Sequence[
             Literal[
                 "person",
+                "organization",
+                "place",
                 "project",
                 "system",
                 "tool",
@@ -1754,6 +1758,8 @@ class Api:
         agent_id: str | None = None,
         type: Literal[
             "person",
+            "organization",
+            "place",
             "project",
             "system",
             "tool",

@@ -59,6 +59,7 @@ def _agent_name(value: str) -> str:
 LocalName: TypeAlias = Annotated[str, AfterValidator(_agent_name)]
 Duration: TypeAlias = Annotated[int, BeforeValidator(parse_duration)]
 PositiveDuration: TypeAlias = Annotated[int, BeforeValidator(parse_duration), Field(ge=1)]
+Share: TypeAlias = Annotated[float, Field(ge=0, le=1)]
 Size: TypeAlias = Annotated[int, BeforeValidator(parse_size)]
 
 

@@ -33,6 +33,7 @@ from node.config.field_types import (
     Origin,
     PositiveDuration,
     Section,
+    Share,
     Size,
     Text,
     as_tuple,
@@ -50,6 +51,7 @@ from storage.content import MAX_BYTES
 from storage.errors import InvalidInput, StartRefused
 from storage.hot.settings import HotSettings
 from storage.model import ReadPolicy, name_key
+from storage.rows.knowledge.graph_walk import TraversalConfig
 
 
 class AgentSection(Section):
@@ -415,10 +417,27 @@ class SearchSection(Section):
         return data
 
 
+class TraversalSection(Section):
+    """How much of the knowledge graph a recall reads. Constraints count toward no limit."""
+
+    max_aspects_per_entity: Annotated[int, Field(ge=1, le=100)] = 20  # by weight
+    max_attributes_per_aspect: Annotated[int, Field(ge=1, le=200)] = 50  # by importance
+    max_branching: Annotated[int, Field(ge=0, le=50)] = 4  # links followed per start entity
+    max_traversal_paths: Annotated[int, Field(ge=1, le=500)] = 50  # claims and memories in all
+    min_dependency_strength: Share = 0.3  # of a followed link: strength times confidence
+    min_confidence: Share = 0.5  # of a followed link
+    timeout: Annotated[PositiveDuration, Field(le=5_000)] = 2_000  # then the partial result is used
+
+    def settings(self) -> TraversalConfig:
+        """The settings of a walk."""
+        return TraversalConfig(**self.model_dump())
+
+
 class KnowledgeSection(Section):
     """The knowledge graph."""
 
     supersede: bool = True  # an added value replaces one of the same claim that it corrects
+    traversal: TraversalSection = TraversalSection()
 
 
 class PipelineSection(Section):

@@ -58,7 +58,8 @@ _WAS: Final = f"(?:is|are|am|was|were|(?:has|have) been){_ADVERBS}"
 _JOB: Final = r"(?:an?|the) [\w-]+(?: [\w-]+){0,3}?"
 _VERBS: Final = {
     rf"(?:works?|{_IS} working|(?:has|have) worked(?=.* since )){_ADVERBS}"
-    rf"(?: as {_JOB})? (?:at|for)|{_IS} employed (?:at|by)|(?:started|began) (?:working |work |a (?:new )?job )?at"
+    rf"(?: as {_JOB})? (?:at|for)|{_IS} employed (?:at|by)"
+    rf"|(?:started|began) (?:working |work |a (?:new )?job )?at"
     rf"|joined|got a (?:new )?job at|(?:was|were) hired by|teach(?:es)? at": WORKS_AT,
     rf"reports?{_ADVERBS} to|{_IS} reporting to|works? under": REPORTS_TO,
     rf"(?:lives?|resides?|{_IS} living|(?:has|have) lived(?=.* since )|settled) in"

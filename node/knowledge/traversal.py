@@ -9,6 +9,7 @@ from datetime import datetime
 from typing import Final
 
 import numpy as np
+import trio
 
 from node.knowledge.entity_names import canonical, names_in
 from node.knowledge.walk_report import WalkReport
@@ -16,10 +17,12 @@ from node.memory.context import MemoryContext
 from node.memory.prepared_query import PreparedQuery, ResidentFilter
 from node.memory.ranking import RecallHit, Source, best_of, claim_score, path_matcher
 from node.memory.recall_query import RecallQuery, now_ms, reads_graph
+from storage.errors import MnemeshError
 from storage.filters import NO_FILTERS, Filters
 from storage.model import AgentProfile
 from storage.rows.knowledge.graph_walk import (
     STARTS,
+    Step,
     Visited,
     WalkedClaim,
     WalkStart,
@@ -41,14 +44,29 @@ class GraphWalk:
     entities: Sequence[Visited] = ()
     claims: Sequence[WalkedClaim] = ()
     """Constraints first, then the claims of the start entities."""
+    timed_out: bool = False
 
     async def run(self, context: MemoryContext) -> None:
-        """Read the claims of the start entities and of the entities that they link to."""
-        reader = context.agents.reader(self.agent)
-        self.entities, claims = await context.db.read_committed(walk, reader, self.start)
+        """Read the claims of the start entities and of the entities that they link to.
+
+        What was read before the timeout, a cancellation or an error stays.
+        """
+        reader, config = context.agents.reader(self.agent), context.settings.traversal
+        steps: list[Step] = []
+        self.timed_out = True
+        try:
+            with trio.move_on_after(config.timeout / 1000):
+                await context.db.read_committed(walk, reader, self.start, config, steps)
+                self.timed_out = False
+        except MnemeshError:
+            self.timed_out = False
+            raise
+        finally:
+            self.entities = steps[0][0] if steps else ()
+            found = (each for _, claims in steps.copy() for each in claims)
+            self.claims = sorted(found, key=lambda each: each.kind != "constraint")
         # Load them into the in-memory ("hot") vector index, whose memories are called residents.
-        await context.residency.reload(context.db, [each.id for each in claims])
-        self.claims = claims
+        await context.residency.reload(context.db, [each.id for each in self.claims])
 
     def report(self, now: datetime, *, is_whole: bool) -> WalkReport:
         """The report for `traversal/status`."""
@@ -59,6 +77,7 @@ class GraphWalk:
             len(self.claims),
             sum(each.kind == "constraint" for each in self.claims),
             is_whole,
+            self.timed_out,
         )
 
 

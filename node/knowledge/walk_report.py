@@ -20,3 +20,4 @@ class WalkReport(msgspec.Struct, frozen=True):
     constraints: int  # claims that state a rule
     is_whole: bool
     """False when the walk failed or took too long."""
+    timed_out: bool

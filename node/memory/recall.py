@@ -42,6 +42,7 @@ from storage.rows.knowledge.graph_walk import WalkedClaim
 
 OVERFETCH: Final = 3
 """Candidates that each search returns per requested hit."""
+GRAPH_DEADLINE: Final = "graph: deadline"
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,6 +94,9 @@ async def recall(
     walk = walk_of(context, query)
     found = await run_searches(context, search, query.limit, deadline, walk)
     if walk is not None:
+        found.graph = walk.claims  # also those of a walk that was cut short
+        if walk.timed_out and GRAPH_DEADLINE not in found.degraded:
+            found.degraded += (GRAPH_DEADLINE,)
         is_whole = not any(name.startswith("graph:") for name in found.degraded)
         context.last_walks[query.agent.id] = walk.report(context.now(), is_whole=is_whole)
     if speakers := _cold_speakers(context, search, query.now, found):

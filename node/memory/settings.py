@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Literal, TypeAlias
 
 from node.ranking.scoring import WEIGHTS
+from storage.rows.knowledge.graph_walk import TraversalConfig
 
 RecallReach: TypeAlias = Literal["local", "auto", "mesh"]
 """Whether a recall also queries the project's other nodes; `auto`: only if local hits are weak."""
@@ -42,6 +43,7 @@ class MemorySettings:
     min_score: float = 0.1
     graph_weight: float = 0.3
     """Weight of importance in the score of a knowledge graph claim (fact); 0 disables traversal."""
+    traversal: TraversalConfig = field(default_factory=TraversalConfig)
     supersede: bool = True
     """Whether an added value of a claim replaces one that it corrects."""
     reach: RecallReach = "local"

@@ -354,6 +354,7 @@ def memory_settings(config: Config, calibration: Calibration) -> MemorySettings:
         top_k=config.search.top_k,
         graph_weight=config.search.graph_weight,
         min_score=config.search.min_score,
+        traversal=config.knowledge.traversal.settings(),
         supersede=config.knowledge.supersede,
         reach=config.search.reach,  # whether recalls also ask other nodes
         collapse_storage_whitespace=config.content.collapse_storage_whitespace,

@@ -88,6 +88,7 @@ class WalkInfo(CamelResult):
     memory_count: int
     constraint_count: int
     complete: bool
+    timed_out: bool
 
 
 class LastWalk(CamelResult):
@@ -163,6 +164,7 @@ async def last_walk(call: Call, given: GraphInput) -> LastWalk:
             memory_count=report.claims,
             constraint_count=report.constraints,
             complete=report.is_whole,
+            timed_out=report.timed_out,
         )
     )
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, TypeAlias
 
 import msgspec
 
@@ -19,22 +19,24 @@ MAX_FOCAL: Final = 20
 """Most start entities of a walk; pinned ones (marked to start every walk) are taken first."""
 MAX_PROJECTS: Final = 5
 """Most entities of type `project` that are matched by the caller's working directory."""
-MAX_BRANCHES: Final = 4
-"""Most links that are followed from each start entity, the strongest first."""
-MAX_ASPECTS: Final = 20
-"""Most aspects that are read of each entity."""
-MAX_PER_ASPECT: Final = 50
-"""Most attribute claims that are read of each aspect."""
 MAX_CLAIMS: Final = 50
-"""Most claims and mentioning memories that a walk returns; constraints do not count."""
+"""The default of `TraversalConfig.max_traversal_paths`."""
 MAX_TEXTS: Final = 100
-"""Most memories that mention an entity and are read as candidates."""
-MIN_STRENGTH: Final = 0.3
-"""Minimum of strength (edge weight, 0 to 1) times confidence for a link to be followed."""
-MIN_CONFIDENCE: Final = 0.5
-"""Minimum confidence for a link to be followed."""
+"""Memories that mention an entity and are read as candidates, unless more are to be returned."""
 STARTS: Final = ("pinned", "given", "folder", "name")
 """The reasons for which an entity can be a start entity."""
+
+
+class TraversalConfig(msgspec.Struct, frozen=True, kw_only=True):
+    """The budget of a walk; `knowledge.traversal` in the configuration describes the fields."""
+
+    max_aspects_per_entity: int = 20
+    max_attributes_per_aspect: int = 50
+    max_branching: int = 4
+    max_traversal_paths: int = MAX_CLAIMS
+    min_dependency_strength: float = 0.3
+    min_confidence: float = 0.5
+    timeout: int = 2_000  # milliseconds
 
 
 class WalkStart(msgspec.Struct, frozen=True):
@@ -76,12 +78,33 @@ class WalkedClaim(msgspec.Struct, frozen=True):
     """Entity, aspect, group (subtopic) and key (name) of a claim; empty for a text."""
 
 
-async def walk(tx: Tx, reader: Reader, start: WalkStart) -> tuple[list[Visited], list[WalkedClaim]]:
-    """The start entities and their most strongly linked neighbours, with their claims.
+Step: TypeAlias = tuple[list[Visited], list[WalkedClaim]]
+"""All entities of a walk, and what one step found about some of them."""
 
-    The second list has the constraints, which no limit applies to, then attributes and memories
-    that mention the entities; those of nearer entities come first.
+
+async def walk(
+    tx: Tx, reader: Reader, start: WalkStart, config: TraversalConfig, steps: list[Step]
+) -> None:
+    """Read the start entities, then their most strongly linked neighbours.
+
+    Each step is appended to `steps` at once, so a caller that stops waiting keeps the first. A step
+    has the constraints, which no limit applies to, then attributes and mentioning memories.
     """
+    entities, near = await _step(tx, reader, start, config, 0, [])
+    steps.append((entities, near))
+    if any(each.hop for each in entities):
+        known = [each.id for each in near if each.kind != "constraint"]
+        steps.append(await _step(tx, reader, start, config, 1, known))
+
+
+async def _step(
+    tx: Tx,
+    reader: Reader,
+    start: WalkStart,
+    config: TraversalConfig,
+    hop: int,
+    known: list[MemoryId],
+) -> Step:
     rows = await tx.fetch(
         SQL.walk,
         **graphs.reader_arguments(reader),
@@ -90,15 +113,17 @@ async def walk(tx: Tx, reader: Reader, start: WalkStart) -> tuple[list[Visited],
         names=list(start.names),
         is_filtered=start.filters != Filters(as_of=start.filters.as_of),
         **arguments(start.filters),
+        hop=hop,
+        known=known,
         in_folder=MAX_PROJECTS,
         focal=MAX_FOCAL,
-        branching=MAX_BRANCHES,
-        min_strength=MIN_STRENGTH,
-        min_confidence=MIN_CONFIDENCE,
-        aspects=MAX_ASPECTS,
-        per_aspect=MAX_PER_ASPECT,
-        limit=MAX_CLAIMS,
-        texts=MAX_TEXTS,
+        branching=config.max_branching,
+        min_strength=config.min_dependency_strength,
+        min_confidence=config.min_confidence,
+        aspects=config.max_aspects_per_entity,
+        per_aspect=config.max_attributes_per_aspect,
+        limit=config.max_traversal_paths - len(known),
+        texts=max(MAX_TEXTS, config.max_traversal_paths),
     )
     entities = [row for row in rows if row["kind"] == "entity"]
     return (

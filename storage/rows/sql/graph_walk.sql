@@ -1,9 +1,9 @@
 -- name: walk
--- A traversal of the knowledge graph: the start entities and those that they link to, each with its
--- active claims. Start entities are the pinned ones plus the first of these sets that is not empty:
--- the given ids, projects with a folder in their name, matches of a name or alias. Constraints come
--- first and count toward no limit. Then nearer entities come first, and claims before the memories
--- that mention an entity. The filters apply to claims and memories before any limit.
+-- One step of a traversal: the start entities and those that they link to, with the active claims of
+-- those at the distance `hop`. Start entities are the pinned ones plus the first of these sets that is
+-- not empty: the given ids, projects with a folder in their name, matches of a name or alias.
+-- Constraints come first and count toward no limit. Then claims come before the memories that mention
+-- an entity. The filters apply to claims and memories before any limit.
 WITH readable AS MATERIALIZED (
     SELECT open_graphs(:agent_id, :project_id, :projects, :confined) AS ids
 ), starts AS MATERIALIZED (
@@ -47,8 +47,8 @@ WITH readable AS MATERIALIZED (
            concat_ws(' / ', v.name, p.name, nullif(c.group_key, 'general'), c.claim_key) AS path,
            row_number() OVER (PARTITION BY c.aspect_id, c.kind ORDER BY c.importance DESC, c.id) AS place
     FROM visited v
-    CROSS JOIN LATERAL (SELECT p.id, p.name FROM entity_aspects p WHERE p.entity_id = v.id AND p.archived_at IS NULL
-                        ORDER BY p.weight DESC, p.id LIMIT :aspects) p
+    CROSS JOIN LATERAL (SELECT p.id, p.name, row_number() OVER (ORDER BY p.weight DESC, p.id) AS rank
+                        FROM entity_aspects p WHERE p.entity_id = v.id AND p.archived_at IS NULL) p
     JOIN claims_at(:as_of) c ON c.aspect_id = p.id AND c.status = 'active'
         AND c.graph_id = ANY ((SELECT ids FROM readable)::integer[])
         AND (NOT :is_filtered::boolean OR EXISTS (
@@ -57,6 +57,7 @@ WITH readable AS MATERIALIZED (
                                 :importance_min, :is_pinned, :of_visibility, :of_label, :of_source_type,
                                 :of_source_id, :of_sequence, :of_metadata)
             OFFSET 0))
+    WHERE v.hop = :hop AND (c.kind = 'constraint' OR p.rank <= :aspects)
 ), texts AS (
     SELECT DISTINCT ON (m.id) m.id, v.name AS entity, v.hop, m.importance
     FROM visited v
@@ -70,9 +71,10 @@ WITH readable AS MATERIALIZED (
             OFFSET 0))
         LIMIT :texts) n
     JOIN memories m ON m.id = n.memory_id
-    WHERE m.deleted_at IS NULL AND m.visibility <> 'archived'
+    WHERE v.hop = :hop AND m.id <> ALL (:known::bytea[]) AND m.deleted_at IS NULL AND m.visibility <> 'archived'
       AND (m.superseded_by IS NULL OR :as_of IS NOT NULL) AND true_at(m.created_at, m.superseded_at, :as_of)
-      AND NOT EXISTS (SELECT FROM found f WHERE f.id = m.id)
+      AND NOT EXISTS (SELECT FROM entity_attributes c JOIN entity_aspects p ON p.id = c.aspect_id
+                      WHERE c.id = m.id AND p.entity_id IN (SELECT id FROM visited))
     ORDER BY m.id, v.hop, v.id
 ), others AS (
     SELECT id, entity, hop, kind, content, importance, path, 1 AS part FROM found

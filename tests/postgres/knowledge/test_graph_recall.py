@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import Any, NoReturn
 
 import pytest
@@ -12,7 +13,8 @@ from node.knowledge.traversal import folder_names, walk_from
 from node.memory.ranking import Source
 from storage.model import AgentProfile
 from storage.postgres.database_errors import DatabaseUnavailable
-from storage.rows.knowledge.graph_walk import MAX_CLAIMS, WalkedClaim
+from storage.rows.knowledge import graph_walk
+from storage.rows.knowledge.graph_walk import MAX_CLAIMS, TraversalConfig, WalkedClaim
 from tests.postgres.knowledge.test_ontology_changes import asked
 from tests.support.memory import World
 
@@ -180,3 +182,48 @@ async def test_a_recall_whose_walk_fails_still_answers(
     answer = await world.recall(ann, "harbour opens at dawn")
     assert (answer.degraded, answer.walk) == (("graph: unavailable",), ())
     assert answer.hits
+
+
+@pytest.mark.parametrize(
+    "budget, wanted",
+    [
+        ({}, ["opens at dawn", "costs ten", "steers by a lamp"]),
+        ({"max_branching": 0}, ["opens at dawn", "costs ten"]),
+        ({"min_confidence": 0.8}, ["opens at dawn", "costs ten"]),
+        ({"min_dependency_strength": 0.7}, ["opens at dawn", "costs ten"]),
+        ({"max_aspects_per_entity": 1}, ["costs ten", "steers by a lamp"]),
+        ({"max_traversal_paths": 2}, ["opens at dawn", "costs ten"]),
+    ],
+)
+async def test_the_budget_of_a_walk_limits_all_but_the_constraints(
+    world: World, budget: dict[str, Any], wanted: list[str]
+) -> None:
+    ann = await harbour(world)
+    fees = {"entity": "Harbour", "aspect": "fees"}
+    changes = [
+        asked("create_aspect", **fees, weight=0.9),
+        asked("set_claim_value", **fees, claim_key="day", value="costs ten"),
+    ]
+    await apply_all(world.context, ann, changes)
+    world.configure(traversal=TraversalConfig(**budget))
+    found = await walked(world, ann, "harbour")
+    assert sorted(each.content or "" for each in found) == sorted(["no horns", *wanted])
+
+
+async def test_a_walk_that_passes_its_deadline_returns_what_it_has_read(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ann, step = await harbour(world), graph_walk._step
+
+    async def slow_neighbours(*arguments: Any) -> graph_walk.Step:
+        if arguments[4] == 1:
+            await asyncio.Event().wait()
+        return await step(*arguments)
+
+    await world.recall(ann, "harbour")  # prepares the statement
+    monkeypatch.setattr(graph_walk, "_step", slow_neighbours)
+    world.configure(traversal=TraversalConfig(timeout=500), recall_deadline_s=60.0)
+    answer = await world.recall(ann, "harbour")
+    assert [each.content for each in answer.walk] == ["no horns", "opens at dawn"]
+    assert answer.degraded == ("graph: deadline",)
+    assert world.context.last_walks[ann.id].timed_out

@@ -85,6 +85,7 @@ GRAPH_TABLES: Final = (
 )
 """Tables of the knowledge graph, referring rows before the rows that they refer to."""
 _GRAPH: Final = load("graph_erasure")
+_SESSIONS: Final = load("sessions")
 
 
 def _graph_rows(table: str) -> TableTier:
@@ -111,6 +112,23 @@ TABLE_TIERS: Final = (
     TableTier(
         "pg.deliveries", "deliveries", SQL.plan_deliveries, SQL.remove_deliveries, epoched=False
     ),
+    TableTier(
+        "pg.sessions", "sessions", _SESSIONS.plan_sessions, _SESSIONS.remove_sessions, epoched=False
+    ),
+    TableTier(
+        "pg.session_contexts",
+        "session_contexts",
+        _SESSIONS.plan_contexts,
+        _SESSIONS.remove_contexts,
+        epoched=False,
+    ),
+    TableTier(
+        "pg.session_memories",
+        "session_memories",
+        _SESSIONS.plan_uses,
+        _SESSIONS.remove_uses,
+        epoched=False,
+    ),
     # Profiles list the interests of nodes; cards are the signed public keys of agents.
     TableTier("pg.profiles", "profiles", SQL.plan_profiles, SQL.remove_profiles, epoched=False),
     TableTier("pg.agent_cards", "agent_cards", SQL.plan_cards, SQL.remove_cards, epoched=False),
@@ -130,6 +148,9 @@ REMOVAL_ORDER: Final = (
     "pg.memory_jobs",
     "pg.recall_log",
     "pg.a2a_tasks",
+    "pg.session_memories",
+    "pg.session_contexts",
+    "pg.sessions",
     "pg.deliveries",
     "agg.l1",
     "agg.l2",

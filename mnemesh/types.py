@@ -139,6 +139,15 @@ class ApiLinks(Record, frozen=True, kw_only=True):
     authorization: str
 
 
+class AppendedTurns(Record, frozen=True, kw_only=True):
+    """The ids of the stored turns; `known` messages were stored before."""
+
+    session: str
+    next_position: int
+    ids: list[str]
+    known: int
+
+
 class AspectBranch(Record, frozen=True, kw_only=True):
     """An aspect with its groups."""
 
@@ -2011,6 +2020,30 @@ class Receipts(Record, frozen=True, kw_only=True):
     notices: list[SignedDocument]
 
 
+class ReceivedContext(Record, frozen=True, kw_only=True):
+    """A context that was built when the session had `position` turns.
+
+    `missing` of its memories were deleted since, or are stored on other nodes.
+    """
+
+    position: int
+    created_at: datetime
+    tokens: int
+    max_tokens: int
+    memories: list[ReceivedMemory]
+    missing: int
+
+
+class ReceivedMemory(Record, frozen=True, kw_only=True):
+    """A memory that was in a section of a context, as it reads now."""
+
+    section: str
+    id: str
+    content: str
+    who: str | None
+    created_at: datetime
+
+
 class RecentErrors(Record, frozen=True, kw_only=True):
     """Warnings and errors, newest first."""
 
@@ -2178,6 +2211,31 @@ class SentCopy(Record, frozen=True, kw_only=True):
     node_id: str | None
     status: str
     at: datetime
+
+
+class SessionInfo(Record, frozen=True, kw_only=True):
+    """A session. `summary_kind` is `given`, `model`, or `extractive` for quotations from turns.
+
+    `checkpoint` has the ids of the entities that it is about.
+    """
+
+    session: str
+    user_id: str | None
+    harness: str | None
+    started_at: datetime
+    active_at: datetime
+    ended_at: datetime | None
+    next_position: int
+    summary: str | None
+    summary_kind: str | None
+    checkpoint: list[str]
+
+
+class SessionPage(Record, frozen=True, kw_only=True):
+    """Sessions, the most recently active first."""
+
+    sessions: list[SessionInfo]
+    has_more: bool
 
 
 class Signal(Record, frozen=True, kw_only=True):
@@ -2430,6 +2488,7 @@ class SweepReport(Record, frozen=True, kw_only=True):
     graph_history_purged: int = field(name="graphHistoryPurged")
     completed_jobs_purged: int = field(name="completedJobsPurged")
     dead_jobs_purged: int = field(name="deadJobsPurged")
+    session_records_purged: int = field(name="sessionRecordsPurged")
     erasure_names_purged: int = field(name="erasureNamesPurged")
     erasure_leaves_purged: int = field(name="erasureLeavesPurged")
     registers_purged: int = field(name="registersPurged")
@@ -2480,6 +2539,24 @@ class TokenList(Record, frozen=True, kw_only=True):
     """Issued tokens, newest first."""
 
     tokens: list[TokenInfo]
+
+
+class Transcript(Record, frozen=True, kw_only=True):
+    """A session with a page of its turns, and the contexts that their prompts received."""
+
+    session: str
+    user_id: str | None
+    harness: str | None
+    started_at: datetime
+    active_at: datetime
+    ended_at: datetime | None
+    next_position: int
+    summary: str | None
+    summary_kind: str | None
+    checkpoint: list[str]
+    turns: list[MemoryInfo]
+    contexts: list[ReceivedContext]
+    has_more: bool
 
 
 class Traversal(Record, frozen=True, kw_only=True):

@@ -19,6 +19,9 @@ TIERS: Final[Mapping[str, str]] = MappingProxyType(
         "pg.memory_jobs": "background jobs",
         "pg.recall_log": "agents' queries and their results",
         "pg.a2a_tasks": "A2A tasks",
+        "pg.sessions": "sessions: keys and times",
+        "pg.session_contexts": "when prompts received a context",
+        "pg.session_memories": "which memories prompts received",
         "pg.agents": "agents: name, interests and permissions",
         "pg.agent_cards": "public keys of agents",
         # An interest profile describes which memories a node wants to receive.

@@ -198,6 +198,48 @@ class Api:
             "agent_identity", mnemesh.types.IdentityFiles, {"agent_id": agent_id}, is_read=True
         )
 
+    async def append_turns(
+        self,
+        *,
+        session: str,
+        messages: Sequence[types.MessageInput],
+        agent_id: str | None = None,
+        harness: str | None = None,
+        position: int | None = None,
+        entities: Sequence[str] | None = None,
+        tags: Sequence[str] | None = None,
+        visibility: Literal["global", "private", "archived"] | None = None,
+        metadata: Mapping[str, Any] | None = None,
+        ttl_seconds: int | None = None,
+    ) -> types.AppendedTurns:
+        """Store the messages that a session does not have yet; starts the session if necessary.
+
+        New messages, or a history that ends with them; system messages are left out.
+
+        With `position`, that of the first message, they are not compared with the stored ones.
+        `entities` replaces the checkpoint. The other fields apply to each stored turn.
+
+        Defaults: `visibility='global'`.
+        HTTP: `POST /api/sessions/append`. Access: remember.
+        """
+        return await self._invoke(
+            "append_turns",
+            mnemesh.types.AppendedTurns,
+            {
+                "session": session,
+                "agent_id": agent_id,
+                "harness": harness,
+                "messages": messages,
+                "position": position,
+                "entities": entities,
+                "tags": tags,
+                "visibility": visibility,
+                "metadata": metadata,
+                "ttl_seconds": ttl_seconds,
+            },
+            is_read=False,
+        )
+
     async def approve_proposal(
         self, proposal: str, *, agent_id: str | None = None
     ) -> types.ProposalInfo:
@@ -855,6 +897,27 @@ class Api:
             is_read=True,
         )
 
+    async def end_session(
+        self,
+        session: str,
+        *,
+        agent_id: str | None = None,
+        summary: str | None = None,
+        entities: Sequence[str] | None = None,
+    ) -> types.SessionInfo:
+        """End a session; without a summary it gets an extractive one.
+
+        `summary` replaces the session's summary, and `entities` its checkpoint.
+
+        HTTP: `POST /api/sessions/end`. Access: remember.
+        """
+        return await self._invoke(
+            "end_session",
+            mnemesh.types.SessionInfo,
+            {"session": session, "agent_id": agent_id, "summary": summary, "entities": entities},
+            is_read=False,
+        )
+
     async def erase(
         self,
         scope: types.ScopeInput,
@@ -1181,6 +1244,20 @@ class Api:
             is_read=False,
         )
 
+    async def forget_session(self, session: str, *, agent_id: str | None = None) -> types.Count:
+        """Forget a session with its turns and summary, here and at every peer.
+
+        A session by its key, which the caller chooses.
+
+        HTTP: `POST /api/sessions/forget`. Access: forget.
+        """
+        return await self._invoke(
+            "forget_session",
+            mnemesh.types.Count,
+            {"session": session, "agent_id": agent_id},
+            is_read=False,
+        )
+
     async def get(self, id: str, *, agent_id: str | None = None) -> types.MemoryInfo:
         """One memory.
 
@@ -1332,6 +1409,26 @@ class Api:
         """
         return await self._invoke(
             "get_request", mnemesh.types.RequestDetails, {"id": id}, is_read=True
+        )
+
+    async def get_session(
+        self,
+        session: str,
+        *,
+        agent_id: str | None = None,
+        position: int | None = None,
+        limit: int | None = None,
+    ) -> types.Transcript:
+        """A session with its turns, and the context that each prompt received.
+
+        Defaults: `limit=100`.
+        HTTP: `GET /api/sessions/transcript`. Access: recall.
+        """
+        return await self._invoke(
+            "get_session",
+            mnemesh.types.Transcript,
+            {"session": session, "agent_id": agent_id, "position": position, "limit": limit},
+            is_read=True,
         )
 
     async def graph_totals(self, *, agent_id: str | None = None) -> types.GraphStats:
@@ -1982,6 +2079,21 @@ class Api:
             "list_restricted",
             mnemesh.types.RestrictionPage,
             {"cursor": cursor, "limit": limit},
+            is_read=True,
+        )
+
+    async def list_sessions(
+        self, *, agent_id: str | None = None, limit: int | None = None, offset: int | None = None
+    ) -> types.SessionPage:
+        """An agent's sessions, the most recently active first.
+
+        Defaults: `limit=20`.
+        HTTP: `GET /api/sessions`. Access: recall.
+        """
+        return await self._invoke(
+            "list_sessions",
+            mnemesh.types.SessionPage,
+            {"agent_id": agent_id, "limit": limit, "offset": offset},
             is_read=True,
         )
 
@@ -2944,6 +3056,22 @@ class Api:
         HTTP: `GET /api/retention`. Access: erase or audit.
         """
         return await self._invoke("show_retention", mnemesh.types.RetentionList, {}, is_read=True)
+
+    async def start_session(
+        self, session: str, *, agent_id: str | None = None, harness: str | None = None
+    ) -> types.SessionInfo:
+        """Start a session, or reopen the one with this key.
+
+        `harness` names the program that runs the conversation.
+
+        HTTP: `POST /api/sessions/start`. Access: remember.
+        """
+        return await self._invoke(
+            "start_session",
+            mnemesh.types.SessionInfo,
+            {"session": session, "agent_id": agent_id, "harness": harness},
+            is_read=False,
+        )
 
     async def status(self) -> types.NodeStatus:
         """The status page: problems, identity, memories, mesh, projects.

@@ -46,6 +46,7 @@ from storage.rows import (
     new_memories,
     registry,
     scopes,
+    sessions,
     tombstones,
     withdrawals,
 )
@@ -304,6 +305,7 @@ async def follow_cards(context: MemoryContext) -> None:
             continue
         while gone := await context.db.transact(_delete_unshared, context, agent_id):
             await context.residency.forget(gone)
+        await context.db.transact(sessions.delete_of_agent, agent_id)
         await context.db.transact(registry.remove_agent, agent_id)
         context.agents.arrived(agent_id)  # at its new home: drops the cached profile
         node.keys.remove_agent(agent_id)

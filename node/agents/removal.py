@@ -13,6 +13,7 @@ from node.memory.forget import forget_all
 from node.memory.modify import archive_all
 from storage.errors import Conflict
 from storage.model import AgentProfile
+from storage.rows import sessions
 from storage.rows.knowledge import graphs
 from storage.rows.scopes import drop_epochs
 
@@ -41,4 +42,5 @@ async def remove_agent(
     drop_epochs(context.epochs, agent.id)  # its cached generation numbers, which writes check
     if purge:
         await context.db.transact(graphs.drop, agent.id)
+        await context.db.transact(sessions.delete_of_agent, agent.id)
     return RemovedAgent(forgotten=count) if purge else RemovedAgent(archived=count)

@@ -45,6 +45,7 @@ from node.privacy.tiers import build_tiers, drop_scope
 from node.ranking.scoring import WEIGHTS
 from node.runtime.services import Services, update_recipients
 from node.runtime.workspace import Workspace
+from node.sessions.store import Sessions
 from node.telemetry.alert_series import create_alert_series
 from node.telemetry.embedder_health import MonitoredEmbedder
 from node.telemetry.metrics import build_metrics
@@ -134,6 +135,7 @@ def compose(
         maps=MapMaker(parts.memory, parts.residency.maps, workspace.daemon / "numba"),
         summary=MemorySummary(parts.memory, parts.summary_file),
         recall_log=parts.recall_log,
+        sessions=parts.sessions,
         embedders=(parts.embedder, parts.query_embedder),
         subjects=parts.subjects,
         calibration=calibration,  # of the embedding model's cosine scale
@@ -306,6 +308,10 @@ class _Parts:
             epochs=self.epochs,
             last_walks=self.last_walks,
         )
+
+    @cached_property
+    def sessions(self) -> Sessions:
+        return Sessions(self.memory)
 
     @cached_property
     def recall_log(self) -> RecallLog:

@@ -27,6 +27,7 @@ from storage.rows import (
     memories,
     node_state,
     scopes,
+    sessions,
     tombstones,
     withdrawals,
 )
@@ -102,6 +103,8 @@ async def _apply(tx: Tx, node: LocalNode, kind: str, value: Any) -> None:
             await _purge(tx, node, value)
         case "revoked":
             await issued_tokens.revoke(tx, value, node.wall())
+        case "sessions":
+            await sessions.delete(tx, value)
         case "recovered":
             pass  # cancels earlier steps; see `_recoveries`
         case _:

@@ -287,6 +287,9 @@ def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) 
     nursery.start_soon(services.maps.run)  # UMAP projections
     nursery.start_soon(services.summary.run)  # writes MEMORY.md
     nursery.start_soon(services.recall_log.run)
+    sessions = services.sessions
+    nursery.start_soon(partial(repeat, lambda: 1.0, sessions.store_contexts, name="context log"))
+    nursery.start_soon(partial(repeat, lambda: 60.0, sessions.end_idle, name="idle sessions"))
     nursery.start_soon(partial(repeat, lambda: 5.0, partial(measure, services), name="gauges"))
     nursery.start_soon(
         partial(repeat, lambda: RECIPIENTS_S, services.update_recipients, name="agent interests")

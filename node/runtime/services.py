@@ -27,6 +27,7 @@ from node.privacy.finder import SubjectFinder
 from node.runtime import service_manager
 from node.runtime.failover_state import Failover
 from node.runtime.workspace import Workspace
+from node.sessions.store import Sessions
 from node.telemetry.call_times import CallClock
 from node.telemetry.embedder_health import MonitoredEmbedder
 from node.telemetry.logs import set_level
@@ -75,6 +76,7 @@ class Services:
     maps: MapMaker  # 2D and 3D layouts of memories
     summary: MemorySummary  # writes `MEMORY.md`
     recall_log: RecallLog
+    sessions: Sessions
     embedders: tuple[MonitoredEmbedder, MonitoredEmbedder]  # of documents and of queries
     subjects: SubjectFinder  # searches for a person's data
     calibration: Calibration  # search and gossip defaults for the embedding model

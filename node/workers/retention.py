@@ -29,7 +29,7 @@ from storage.identity import clock
 from storage.local_node import LocalNode
 from storage.model import MemoryId
 from storage.postgres.pool import Database, Tx
-from storage.rows import memories, node_state, outbox
+from storage.rows import memories, node_state, outbox, sessions
 from storage.rows.knowledge import derived_memories, tasks
 from storage.rows.maintenance import logged_recalls, retention
 from storage.rows.privacy import suppressed_texts
@@ -54,6 +54,7 @@ LIFECYCLE: Final = (
     "graph_history",
     "jobs_completed",
     "jobs_dead",
+    "sessions",  # the records of old contexts, and sessions without a memory
     "erasure_names",  # names of erased agents
     "erasure_leaves",  # hashes of erased ids, the leaves of a Merkle tree
     "registers",  # answered data subject requests and released legal holds
@@ -80,6 +81,7 @@ RESULT_NAMES: Final = {
     "graph_history": "graphHistoryPurged",
     "jobs_completed": "completedJobsPurged",
     "jobs_dead": "deadJobsPurged",
+    "sessions": "sessionRecordsPurged",
     "erasure_names": "erasureNamesPurged",
     "erasure_leaves": "erasureLeavesPurged",
     "registers": "registersPurged",
@@ -108,6 +110,7 @@ CATEGORIES: Final = {
     "failed jobs": "jobs_dead",
     "A2A tasks": "a2a_tasks",
     "recall log": "recall_log",
+    "contexts of sessions": "sessions",
     "announcements": "diffs",
     "deliveries": "deliveries",
     "tombstones": "tombstone_records",
@@ -246,6 +249,7 @@ class Retention:
                 retention.drop_completed_jobs, at.completed_jobs
             ),
             "jobs_dead": lambda at: self._run(retention.drop_dead_jobs, at.dead_jobs),
+            "sessions": self._drop_session_records,
             "erasure_names": lambda at: self._run(retention.drop_erasure_names, at.now),
             "erasure_leaves": self._drop_leaves,
             "registers": lambda at: self._run(retention.drop_registers, at.registers),
@@ -441,6 +445,10 @@ class Retention:
         hidden = await expire_rows(tx, self._node, live, actor="retention")
         await tasks.delete(tx, due)
         return len(due), hidden
+
+    async def _drop_session_records(self, at: Cutoffs) -> int:
+        contexts = await self._run(sessions.drop_contexts, at.recalls)
+        return contexts + await self._run(sessions.drop_empty, at.now)
 
     async def _drop_a2a_tasks(self, at: Cutoffs) -> int:
         """Delete old A2A (Agent2Agent protocol) tasks; idle ones are ended first."""

@@ -109,6 +109,13 @@ def retention_periods(config: Config) -> list[dict[str, str]]:
             "telemetry.retention_days",
         ),
         (
+            "contexts of sessions",
+            "showing what prompts received",
+            f"{config.telemetry.retention_days}d",
+            "ids, no content",
+            "telemetry.retention_days",
+        ),
+        (
             "tombstones",
             "rejecting late copies",
             f"at least {kept.tomb_min_retention_d}d",

@@ -59,6 +59,7 @@ async def take_tour(edge: Edge, folder: Path) -> dict[str, list[httpx.Response]]
     await _memories(ask)
     await _transfer(ask)
     await _items(ask)
+    await _sessions(ask)
     await _knowledge(ask)
     await _proposals(ask)
     await _assertions(ask)
@@ -138,6 +139,16 @@ async def _transfer(ask: Tour) -> None:
     lines = [json.loads(exported.splitlines()[0]), {"content": "Coffee is black"}, {}]
     await ask("POST /api/memory/import/check", lines=lines)
     await ask("POST /api/memory/import", raw="\n".join(map(json.dumps, lines)))
+
+
+async def _sessions(ask: Tour) -> None:
+    said = [{"role": "user", "content": "When does the ferry leave?"}]
+    await ask("POST /api/sessions/start", session="trip", harness="tour")
+    await ask("POST /api/sessions/append", session="trip", messages=said)
+    await ask("POST /api/sessions/end", session="trip", summary="About the ferry")
+    await ask("GET /api/sessions")
+    await ask("GET /api/sessions/transcript", session="trip")
+    await ask("POST /api/sessions/forget", session="trip")
 
 
 async def _items(ask: Tour) -> None:

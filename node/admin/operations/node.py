@@ -182,6 +182,7 @@ class SweepReport(CamelResult):
     graph_history_purged: int
     completed_jobs_purged: int
     dead_jobs_purged: int
+    session_records_purged: int
     erasure_names_purged: int
     erasure_leaves_purged: int
     registers_purged: int

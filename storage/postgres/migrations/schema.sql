@@ -1591,6 +1591,51 @@ CREATE TABLE public.selected_memories (
     memory_id public.memory_id NOT NULL
 );
 
+CREATE TABLE public.session_contexts (
+    id bigint NOT NULL,
+    session_id public.id16 NOT NULL,
+    "position" integer NOT NULL,
+    tokens integer NOT NULL,
+    max_tokens integer NOT NULL,
+    items integer NOT NULL,
+    created_at timestamp with time zone NOT NULL
+);
+
+ALTER TABLE public.session_contexts ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY (
+    SEQUENCE NAME public.session_contexts_id_seq
+    START WITH 1
+    INCREMENT BY 1
+    NO MINVALUE
+    NO MAXVALUE
+    CACHE 1
+);
+
+CREATE TABLE public.session_memories (
+    context_id bigint NOT NULL,
+    rank integer NOT NULL,
+    memory_id public.memory_id NOT NULL,
+    section text,
+    matched boolean NOT NULL
+);
+
+CREATE TABLE public.sessions (
+    id public.id16 NOT NULL,
+    agent_id public.id16 NOT NULL,
+    project_id public.id16,
+    user_id text,
+    key text NOT NULL,
+    harness text,
+    started_at timestamp with time zone NOT NULL,
+    active_at timestamp with time zone NOT NULL,
+    ended_at timestamp with time zone,
+    next_position integer DEFAULT 0 NOT NULL,
+    summarised_to integer DEFAULT 0 NOT NULL,
+    "extract" integer[] DEFAULT '{}'::integer[] NOT NULL,
+    checkpoint bytea[] DEFAULT '{}'::bytea[] NOT NULL
+);
+ALTER TABLE ONLY public.sessions ALTER COLUMN user_id SET STATISTICS 0;
+ALTER TABLE ONLY public.sessions ALTER COLUMN key SET STATISTICS 0;
+
 CREATE TABLE public.subject_requests (
     number bigint NOT NULL,
     reference text NOT NULL,
@@ -1847,6 +1892,15 @@ ALTER TABLE ONLY public.seen
 ALTER TABLE ONLY public.selected_memories
     ADD CONSTRAINT selected_memories_pkey PRIMARY KEY (erasure_id, memory_id);
 
+ALTER TABLE ONLY public.session_contexts
+    ADD CONSTRAINT session_contexts_pkey PRIMARY KEY (id);
+
+ALTER TABLE ONLY public.session_memories
+    ADD CONSTRAINT session_memories_pkey PRIMARY KEY (context_id, rank);
+
+ALTER TABLE ONLY public.sessions
+    ADD CONSTRAINT sessions_pkey PRIMARY KEY (id);
+
 ALTER TABLE ONLY public.subject_requests
     ADD CONSTRAINT subject_requests_pkey PRIMARY KEY (number);
 
@@ -2052,6 +2106,21 @@ CREATE INDEX scopes_name ON public.scopes USING btree (name_handle) WHERE (name_
 
 CREATE INDEX seen_drop ON public.seen USING btree (drop_after);
 
+CREATE INDEX session_contexts_age ON public.session_contexts USING btree (created_at);
+
+CREATE INDEX session_contexts_session ON public.session_contexts USING btree (session_id, id);
+
+CREATE INDEX session_memories_memory ON public.session_memories USING btree (memory_id);
+
+CREATE UNIQUE INDEX sessions_key ON public.sessions USING btree (agent_id, key, user_id, project_id) NULLS NOT DISTINCT;
+
+CREATE INDEX sessions_newest ON public.sessions USING btree (agent_id, COALESCE(user_id, ''::text), active_at);
+ALTER INDEX public.sessions_newest ALTER COLUMN 2 SET STATISTICS 0;
+
+CREATE INDEX sessions_open ON public.sessions USING btree (active_at) WHERE (ended_at IS NULL);
+
+CREATE INDEX sessions_project ON public.sessions USING btree (project_id);
+
 CREATE INDEX subject_requests_open ON public.subject_requests USING btree (due_at) WHERE (decided_at IS NULL);
 
 CREATE INDEX suppressed_texts_expiry ON public.suppressed_texts USING btree (expires_at);
@@ -2247,6 +2316,15 @@ ALTER TABLE ONLY public.ontology_contradictions
 
 ALTER TABLE ONLY public.ontology_proposals
     ADD CONSTRAINT ontology_proposals_graph_id_fkey FOREIGN KEY (graph_id) REFERENCES public.graphs(graph_id) ON DELETE CASCADE;
+
+ALTER TABLE ONLY public.session_contexts
+    ADD CONSTRAINT session_contexts_session_id_fkey FOREIGN KEY (session_id) REFERENCES public.sessions(id) ON DELETE CASCADE;
+
+ALTER TABLE ONLY public.session_memories
+    ADD CONSTRAINT session_memories_context_id_fkey FOREIGN KEY (context_id) REFERENCES public.session_contexts(id) ON DELETE CASCADE;
+
+ALTER TABLE ONLY public.session_memories
+    ADD CONSTRAINT session_memories_memory_id_fkey FOREIGN KEY (memory_id) REFERENCES public.memories(id) ON DELETE CASCADE;
 
 ALTER TABLE ONLY public.task_meta
     ADD CONSTRAINT task_meta_entity_id_fkey FOREIGN KEY (entity_id) REFERENCES public.entities(id) ON DELETE CASCADE;

@@ -53,6 +53,12 @@ remember              yes   403     yes      403      yes   yes     403    401  
 remember_batch        yes   403     yes      403      yes   yes     403    401     401     401
 import_memories       yes   403     yes      403      yes   yes     403    401     401     401
 check_import          yes   403     yes      403      yes   yes     403    401     401     401
+start_session         yes   403     yes      403      yes   yes     403    401     401     401
+append_turns          yes   403     yes      403      yes   yes     403    401     401     401
+end_session           yes   403     yes      403      yes   yes     403    401     401     401
+list_sessions         yes   403     yes      yes      yes   yes     403    401     401     401
+get_session           yes   403     yes      yes      yes   yes     403    401     401     401
+forget_session        yes   403     yes      403      yes   yes     403    401     401     401
 recall                yes   403     yes      yes      yes   yes     403    401     401     401
 search                yes   403     yes      yes      yes   yes     403    401     401     401
 get                   yes   403     yes      yes      yes   yes     403    401     401     401

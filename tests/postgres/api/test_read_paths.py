@@ -300,6 +300,10 @@ TELLING_A_GRAPH: Final = {
 }
 """For the agent of the graph; see `test_ontology_changes.py` for claims in each state, and
 `test_http_knowledge.py` for graphs that are shared."""
+TELLING_A_SESSION: Final = {
+    f"{route.method} {route.path}" for route in ALL_ROUTES if "/api/sessions" in route.path
+}
+"""Those that answer about the caller's own session; see `tests/postgres/sessions`."""
 TELLING_ALL: Final = {"POST /api/agents/{name}/move", "POST /api/subjects/search"}
 """Also deleted memories: for the new home of an agent, which can recover them, and for an officer
 who looks for what the node has about a person."""
@@ -312,6 +316,7 @@ def test_every_route_and_message_is_judged() -> None:
     judged = {path.covers for path in PATHS.values()}
     judged |= TELLING_NOTHING | TELLING_THE_WRITER | TELLING_ITS_AGENT | TELLING_ITEMS
     judged |= TELLING_ALL | TELLING_A_GRAPH
+    judged |= TELLING_A_SESSION
     assert judged == there
 
 

@@ -117,6 +117,8 @@ REQUIRED: Final[dict[str, dict[str, Any]]] = {
     "put_items": {"items": [{"namespace": ["a"], "key": "x", "value": {}}]},
     "get_items": {"keys": [{"namespace": ["a"], "key": "x"}]},
     "delete_items": {"keys": [{"namespace": ["a"], "key": "x"}]},
+    **{f"{verb}_session": {"session": "x"} for verb in ("start", "end", "get", "forget")},
+    "append_turns": {"session": "x", "messages": [{"role": "user", "content": "x"}]},
     "watch": {"after": "999"},
     "get_entity": {"entity": "x"},
     "outline_entity": {"entity": "x", "aspect": "x", "group": "x"},

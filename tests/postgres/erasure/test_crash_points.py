@@ -85,6 +85,12 @@ SOURCE: Any = {"rationale": "as was said", "source_kind": "test", "source_id": "
 OTHER_ROWS = (
     "INSERT INTO recall_log (question_id, agent_id, query, memory_ids, scores, duration_ms,"
     " created_at) VALUES ({memory}, {agent}, 'Tide', ARRAY[{memory}], '{{1}}', 1, now())",
+    "INSERT INTO sessions (id, agent_id, project_id, key, started_at, active_at)"
+    " VALUES ({memory}, {agent}, {project}, 'talk', now(), now())",
+    "INSERT INTO session_contexts (session_id, position, tokens, max_tokens, items, created_at)"
+    " VALUES ({memory}, 0, 1, 1, 1, now())",
+    "INSERT INTO session_memories SELECT id, 1, {memory}, 'memories', true FROM session_contexts"
+    " WHERE session_id = {memory}",
     "INSERT INTO memory_accesses (memory_id, n) VALUES ({memory}, 1)",
     "INSERT INTO memory_jobs (memory_id, agent_id, kind, created_at)"
     " VALUES ({memory}, {agent}, 'embed', now()) ON CONFLICT DO NOTHING",

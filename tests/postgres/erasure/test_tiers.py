@@ -38,6 +38,7 @@ from tests.support.erasure_nodes import (
 
 LIMIT = 60
 CASCADING = {f"pg.{table}" for table in GRAPH_TABLES} - {"pg.graphs"} | {"pg.memory_accesses"}
+CASCADING |= {"pg.session_contexts", "pg.session_memories"}
 """Rows that go with their memory or their graph, whatever the removal does."""
 CANARY = "my code word is heron and it stands on one leg beside the quiet water"
 
@@ -161,6 +162,8 @@ async def test_the_counters_find_every_row_that_a_removal_left(
             " nextval('recv_seq') FROM memories WHERE id = $1 AND agent_id = $2",
             "INSERT INTO recall_log (question_id, agent_id, query, memory_ids, scores, duration_ms,"
             " created_at) VALUES ($1::bytea, $2, 'heron', ARRAY[$1::bytea], '{1}', 1, now())",
+            "INSERT INTO sessions (id, agent_id, key, started_at, active_at)"
+            " VALUES ($1::bytea, $2, 'talk', now(), now())",
             "INSERT INTO graphs (agent_id, project_id, agent_epoch, project_epoch)"
             " SELECT agent_id, project_id, 1, 1 FROM memories WHERE id = $1 AND agent_id = $2",
         ):

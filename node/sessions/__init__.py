@@ -1,0 +1,1 @@
+"""Sessions: conversations as they happen, and the context for their prompts."""

@@ -1,0 +1,1 @@
+"""The API of sessions and of the context for a prompt."""

@@ -1,0 +1,359 @@
+"""Start, continue, end, read and forget sessions.
+
+A session's key is in the body or the query and not in the path, since keys often contain slashes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Annotated, Final
+
+from msgspec import structs
+
+from mnemesh.scrub import without_context
+from node.access.tokens import Permission
+from node.api.inputs import (
+    MAX_OFFSET,
+    Id,
+    Input,
+    Label,
+    Lifetime,
+    Metadata,
+    Name,
+    NonBlank,
+    Position,
+    Tags,
+    VisibilityField,
+    clamped,
+    described,
+)
+from node.api.operation import Call, Operation
+from node.api.results import Count, Result, Time
+from node.api.route import MAX_IMPORT, Route
+from node.memory.operations.results import MemoryInfo, memory_info
+from node.memory.operations.writes import MemoryInput, Message, make_draft
+from node.memory.remember import Turn
+from node.sessions.store import session_key
+from node.sessions.summaries import Summary, summaries
+from storage.errors import InvalidInput
+from storage.model import LAST_POSITION, Memory, MemoryId, Reader, Visibility, id_text, iso_time
+from storage.postgres.pool import Tx
+from storage.rows import memory_lists, sessions
+from storage.rows.knowledge.graph_walk import MAX_FOCAL
+from storage.rows.sessions import LoggedContext, Session
+
+MAX_MESSAGES: Final = 10_000
+MAX_CONTEXTS: Final = 200
+INSTRUCTIONS: Final = frozenset({"system", "developer"})
+"""Roles whose messages are not part of the conversation."""
+
+Key = Annotated[Name, described(pattern="^[^\x00]*[^\\s\ufeff\x00][^\x00]*$")]
+Entities = Annotated[list[Id], described(maxItems=MAX_FOCAL)]
+
+
+@dataclass(slots=True, kw_only=True)
+class SessionName(Input):
+    """A session by its key, which the caller chooses."""
+
+    session: Key
+    agent_id: Name | None = None
+
+
+@dataclass(slots=True, kw_only=True)
+class StartInput(SessionName):
+    """`harness` names the program that runs the conversation."""
+
+    harness: Label | None = None
+
+
+@dataclass(slots=True, kw_only=True)
+class AppendInput(StartInput):
+    """New messages, or a history that ends with them; system messages are left out.
+
+    With `position`, that of the first message, they are not compared with the stored ones.
+    `entities` replaces the checkpoint. The other fields apply to each stored turn.
+    """
+
+    messages: Annotated[list[Message], described(minItems=1, maxItems=MAX_MESSAGES)]
+    position: Position | None = None
+    entities: Entities | None = None
+    tags: Tags = ()
+    visibility: Annotated[VisibilityField, described(enum=["global", "private"])] = (
+        Visibility.GLOBAL
+    )
+    metadata: Metadata | None = None
+    ttl_seconds: Lifetime = None
+
+
+@dataclass(slots=True, kw_only=True)
+class EndInput(SessionName):
+    """`summary` replaces the session's summary, and `entities` its checkpoint."""
+
+    summary: NonBlank | None = None
+    entities: Entities | None = None
+
+
+@dataclass(slots=True, kw_only=True)
+class SessionQuery(SessionName):
+    """A session, and `limit` of its turns from `position` on."""
+
+    position: Annotated[int, clamped(0, 0, LAST_POSITION)] = 0
+    limit: Annotated[int, clamped(100, 1, 200)] = 100
+
+
+@dataclass(slots=True, kw_only=True)
+class SessionsQuery(Input):
+    """A page of an agent's sessions."""
+
+    agent_id: Name | None = None
+    limit: Annotated[int, clamped(20, 1, 200)] = 20
+    offset: Annotated[int, clamped(0, 0, MAX_OFFSET)] = 0
+
+
+class SessionInfo(Result):
+    """A session. `summary_kind` is `given`, `model`, or `extractive` for quotations from turns.
+
+    `checkpoint` has the ids of the entities that it is about.
+    """
+
+    session: str
+    user_id: str | None
+    harness: str | None
+    started_at: Time
+    active_at: Time
+    ended_at: Time | None
+    next_position: int
+    summary: str | None
+    summary_kind: str | None
+    checkpoint: list[str]
+
+
+class AppendedTurns(Result):
+    """The ids of the stored turns; `known` messages were stored before."""
+
+    session: str
+    next_position: int
+    ids: list[str]
+    known: int
+
+
+class SessionPage(Result):
+    """Sessions, the most recently active first."""
+
+    sessions: list[SessionInfo]
+    has_more: bool
+
+
+class ReceivedMemory(Result):
+    """A memory that was in a section of a context, as it reads now."""
+
+    section: str
+    id: str
+    content: str
+    who: str | None
+    created_at: Time
+
+
+class ReceivedContext(Result):
+    """A context that was built when the session had `position` turns.
+
+    `missing` of its memories were deleted since, or are stored on other nodes.
+    """
+
+    position: int
+    created_at: Time
+    tokens: int
+    max_tokens: int
+    memories: list[ReceivedMemory]
+    missing: int
+
+
+class Transcript(SessionInfo):
+    """A session with a page of its turns, and the contexts that their prompts received."""
+
+    turns: list[MemoryInfo]
+    contexts: list[ReceivedContext]
+    has_more: bool
+
+
+async def start_session(call: Call, given: StartInput) -> SessionInfo:
+    """Start a session, or reopen the one with this key."""
+    key = session_key(call.agent(given.agent_id), given.session)
+    return await _info(call, await call.services.sessions.start(key, given.harness))
+
+
+async def append_turns(call: Call, given: AppendInput) -> AppendedTurns:
+    """Store the messages that a session does not have yet; starts the session if necessary."""
+    if not given.messages:
+        raise InvalidInput(f"messages must have 1 to {MAX_MESSAGES} items")
+    key = session_key(call.agent(given.agent_id), given.session)
+    common = MemoryInput(
+        content="",
+        agent_id=given.agent_id,
+        tags=given.tags,
+        visibility=given.visibility,
+        metadata=given.metadata,
+        ttl_seconds=given.ttl_seconds,
+    )
+    turns = [
+        Turn(each.name or each.role, each.role, without_context(each.content), each.created_at)
+        for each in given.messages
+        if each.content and each.role not in INSTRUCTIONS
+    ]
+    done = await call.services.sessions.append(
+        key, make_draft(call, common), turns, position=given.position, harness=given.harness
+    )
+    if given.entities is not None:
+        await call.services.db.transact(sessions.set_checkpoint, done.session.id, given.entities)
+    ids = [id_text(turn.id) for turn in done.turns]
+    return AppendedTurns(key.key, done.session.next_position, ids, done.known)
+
+
+async def end_session(call: Call, given: EndInput) -> SessionInfo:
+    """End a session; without a summary it gets an extractive one."""
+    key, store = session_key(call.agent(given.agent_id), given.session), call.services.sessions
+    session = await store.get(key)
+    if given.summary is not None:
+        await store.set_summary(session, given.summary, actor=call.credential.actor)
+    if given.entities is not None:
+        await call.services.db.transact(sessions.set_checkpoint, session.id, given.entities)
+    return await _info(call, await store.end(key))
+
+
+async def list_sessions(call: Call, given: SessionsQuery) -> SessionPage:
+    """An agent's sessions, the most recently active first."""
+    owner = session_key(call.agent(given.agent_id), "any")
+    services = call.services
+    found = await services.db.read(sessions.page, owner, given.limit + 1, given.offset)
+    shown = found[: given.limit]
+    known = await services.db.read(summaries, [each.id for each in shown], services.memory.now())
+    infos = [_session_info(each, known.get(each.id, ())) for each in shown]
+    return SessionPage(infos, len(found) > given.limit)
+
+
+async def get_session(call: Call, given: SessionQuery) -> Transcript:
+    """A session with its turns, and the context that each prompt received."""
+    agent, services = call.agent(given.agent_id), call.services
+    await services.sessions.store_contexts()
+    session = await services.sessions.get(session_key(agent, given.session))
+    reader, now = services.agents.reader(agent), services.memory.now()
+    turns, contexts, rows = await services.db.read(_transcript, session, given, reader, now)
+    info = await _info(call, session)
+    return Transcript(
+        **structs.asdict(info),
+        turns=[memory_info(services, turn) for turn in turns[: given.limit]],
+        contexts=[_received(each, rows) for each in contexts],
+        has_more=len(turns) > given.limit,
+    )
+
+
+async def forget_session(call: Call, given: SessionName) -> Count:
+    """Forget a session with its turns and summary, here and at every peer."""
+    agent = call.agent(given.agent_id)
+    key = session_key(agent, given.session)
+    return Count(await call.services.sessions.forget(agent, key, call.credential.actor))
+
+
+async def _transcript(
+    tx: Tx, session: Session, given: SessionQuery, reader: Reader, now: datetime
+) -> tuple[list[Memory], list[LoggedContext], dict[MemoryId, Memory]]:
+    turns = await sessions.turns(tx, session, now, given.limit + 1, given.position)
+    last = (turns[-1].position or 0) - 1 if len(turns) > given.limit else LAST_POSITION
+    contexts = await sessions.contexts(tx, session.id, given.position, last, MAX_CONTEXTS)
+    ids = {memory_id for each in contexts for memory_id in each.ids}
+    rows = await memory_lists.visible_by_ids(tx, list(ids), reader, now, superseded=True)
+    return turns, contexts, {row.id: row for row in rows}
+
+
+def _received(context: LoggedContext, rows: dict[MemoryId, Memory]) -> ReceivedContext:
+    shown = [
+        ReceivedMemory(section, id_text(row.id), row.content, row.who, iso_time(row.created_at))
+        for memory_id, section in zip(context.ids, context.sections, strict=True)
+        if section is not None and (row := rows.get(memory_id)) is not None
+    ]
+    return ReceivedContext(
+        context.position,
+        iso_time(context.created_at),
+        context.tokens,
+        context.max_tokens,
+        shown,
+        context.items - len(shown),
+    )
+
+
+async def _info(call: Call, session: Session) -> SessionInfo:
+    known = await call.services.db.read(summaries, [session.id], call.services.memory.now())
+    return _session_info(session, known.get(session.id, ()))
+
+
+def _session_info(session: Session, known: Sequence[Summary]) -> SessionInfo:
+    return SessionInfo(
+        session=session.key,
+        user_id=session.user_id,
+        harness=session.harness,
+        started_at=iso_time(session.started_at),
+        active_at=iso_time(session.active_at),
+        ended_at=None if session.ended_at is None else iso_time(session.ended_at),
+        next_position=session.next_position,
+        summary=known[0].text if known else None,
+        summary_kind=known[0].kind if known else None,
+        checkpoint=[id_text(each) for each in session.checkpoint],
+    )
+
+
+START_SESSION: Final = Operation(
+    "start_session",
+    Permission.REMEMBER,
+    StartInput,
+    start_session,
+    Route("POST", "/api/sessions/start"),
+    rate="remember",
+    reach="within",
+)
+APPEND_TURNS: Final = Operation(
+    "append_turns",
+    Permission.REMEMBER,
+    AppendInput,
+    append_turns,
+    Route("POST", "/api/sessions/append", max_body=MAX_IMPORT),
+    rate="remember",
+    reach="within",
+)
+END_SESSION: Final = Operation(
+    "end_session",
+    Permission.REMEMBER,
+    EndInput,
+    end_session,
+    Route("POST", "/api/sessions/end"),
+    rate="remember",
+    reach="within",
+)
+LIST_SESSIONS: Final = Operation(
+    "list_sessions",
+    Permission.RECALL,
+    SessionsQuery,
+    list_sessions,
+    Route("GET", "/api/sessions"),
+    rate="recall",
+    reach="within",
+)
+GET_SESSION: Final = Operation(
+    "get_session",
+    Permission.RECALL,
+    SessionQuery,
+    get_session,
+    Route("GET", "/api/sessions/transcript"),
+    rate="recall",
+    reach="within",
+)
+FORGET_SESSION: Final = Operation(
+    "forget_session",
+    Permission.FORGET,
+    SessionName,
+    forget_session,
+    Route("POST", "/api/sessions/forget"),
+    rate="forget",
+    reach="within",
+)

@@ -1,0 +1,266 @@
+"""Starts sessions, appends their turns and ends them.
+
+Turns are committed before the session's row. If the node stops in between, the next append takes
+its position from the turns, so nothing is lost or stored twice.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
+from datetime import datetime, timedelta
+from hashlib import sha256
+from typing import Final
+from weakref import WeakValueDictionary
+
+import msgspec
+import trio
+
+from node.memory.context import MemoryContext
+from node.memory.drafts import FIELD_DIGEST, MAX_LABEL, Draft
+from node.memory.forget import forget_matching
+from node.memory.remember import MAX_BATCH, Turn, remember, remember_conversation
+from node.sessions import summaries
+from node.sessions.history import known_prefix
+from storage.content import check_text, normal_label
+from storage.errors import InvalidInput, NotFound
+from storage.filters import Filters
+from storage.metadata import metadata_text
+from storage.model import AgentProfile, Memory, Visibility, to_ms
+from storage.postgres.database_errors import DatabaseUnavailable
+from storage.postgres.pool import Tx
+from storage.rows import sessions
+from storage.rows.knowledge.graph_walk import MAX_FOCAL
+from storage.rows.sessions import Fingerprint, LoggedContext, Session, SessionKey
+
+IDLE: Final = timedelta(hours=1)
+"""A session without activity for this long is ended; its next turn reopens it."""
+EDGE: Final = 8
+"""Turns at each end of a session that tell whether messages may repeat stored ones."""
+SLACK: Final = 200
+"""Turns that a history may have dropped, such as answers that were regenerated."""
+SUMMARISED: Final = 1_000
+"""The first and the last so many turns are considered for an extractive summary."""
+MAX_WAITING: Final = 1_000
+"""Contexts that wait to be recorded; beyond this the oldest records are dropped."""
+
+
+class Appended(msgspec.Struct, frozen=True):
+    """The turns that an append stored, and how many of its messages were stored before."""
+
+    session: Session
+    turns: Sequence[Memory]
+    known: int
+
+
+def session_key(agent: AgentProfile, key: str) -> SessionKey:
+    """The identity of an agent's session. Raises InvalidInput for a blank or long key."""
+    label = normal_label(key, "session")
+    if not 1 <= len(label) <= MAX_LABEL:
+        raise InvalidInput(f"session must have 1 to {MAX_LABEL} characters")
+    return SessionKey(agent.id, agent.project_id, None, label)
+
+
+class Sessions:
+    """The sessions of one node."""
+
+    def __init__(self, context: MemoryContext) -> None:
+        self._context = context
+        self._locks: WeakValueDictionary[SessionKey, trio.Lock] = WeakValueDictionary()
+        self._contexts: deque[LoggedContext] = deque(maxlen=MAX_WAITING)
+        self._recording = trio.Lock()
+        self.on_end: list[Callable[[Session], Awaitable[None]]] = []
+        """Called each time that an open session has ended."""
+
+    def _lock(self, key: SessionKey) -> trio.Lock:
+        named = SessionKey(key.agent_id, key.project_id, key.user_id, key.key)
+        return self._locks.setdefault(named, trio.Lock())
+
+    async def get(self, key: SessionKey) -> Session:
+        """Raises NotFound."""
+        session = await self._context.db.read(sessions.get, key)
+        if session is None:
+            raise NotFound("session not found")
+        return session
+
+    async def start(
+        self, key: SessionKey, harness: str | None = None, at: datetime | None = None
+    ) -> Session:
+        """Create a session, or reopen the one with this key. Raises ScopeErased, NotHome."""
+        return await self._context.db.transact(self._open, key, harness, at, None)
+
+    async def _open(
+        self, tx: Tx, key: SessionKey, harness: str | None, at: datetime | None, end: int | None
+    ) -> Session:
+        await self._context.node.scopes.epochs_for_write(tx, key.agent_id, key.project_id)
+        if end is None:
+            end = await sessions.next_position(tx, key)
+        name = normal_label(harness or "", "harness") or None
+        return await sessions.open_session(tx, key, at or self._context.now(), name, end)
+
+    async def append(
+        self,
+        key: SessionKey,
+        draft: Draft,
+        turns: Sequence[Turn],
+        *,
+        position: int | None = None,
+        harness: str | None = None,
+    ) -> Appended:
+        """Store the turns that the session does not have yet, and start it if necessary.
+
+        `draft` has their common fields. With `position`, that of the first turn, nothing is
+        compared: the turns before the session's end are known. Raises as `remember` does.
+        """
+        context = self._context
+        turns = [turn for turn in turns if turn.text.strip()]
+        prints = [_fingerprint(turn) for turn in turns] if position is None else []
+        async with self._lock(key):
+            end, known = await context.db.read(_continuation, key, prints)
+            if position is not None:
+                known, end = min(max(end - position, 0), len(turns)), max(end, position)
+            if known == len(turns) and (session := await context.db.read(sessions.get, key)):
+                return Appended(session, (), known)
+            stored: list[Memory] = []
+            for first in range(known, len(turns), MAX_BATCH):
+                done = await remember_conversation(
+                    context,
+                    replace(draft, sequence=key.key, position=end),
+                    turns[first : first + MAX_BATCH],
+                )
+                stored += done.turns
+                end = done.next_position
+            at = turns[-1].created_at if turns else None
+            session = await context.db.transact(self._open, key, harness, at, end)
+        return Appended(session, stored, known)
+
+    async def set_summary(
+        self, session: Session, text: str, *, kind: str = summaries.GIVEN, actor: str = "api"
+    ) -> Memory:
+        """Store or replace the summary. It is shared only if all turns are, and expires with them.
+
+        Raises as `remember` does.
+        """
+        context = self._context
+        turns = await context.db.read(_ends, session, context.now())
+        is_shared = turns and all(turn.visibility is Visibility.GLOBAL for turn in turns)
+        expiries = [turn.expires_at for turn in turns if turn.expires_at]
+        draft = Draft(
+            content=text,
+            agent_id=session.agent_id,
+            project_id=session.project_id,
+            type="summary",
+            visibility=Visibility.GLOBAL if is_shared else Visibility.PRIVATE,
+            source_type=sessions.SUMMARY,
+            source_id=session.id.hex(),
+            metadata=metadata_text({"summary": kind}),
+            sequence=session.key,
+            expires_at=max(expiries) if turns and len(expiries) == len(turns) else None,
+            actor=actor,
+        )
+        stored = await remember(context, draft)
+        await context.db.transact(sessions.mark_summarised, session.id)
+        return stored.memory
+
+    async def end(self, key: SessionKey, at: datetime | None = None) -> Session:
+        """End a session: choose its extractive summary and, if it has none, its checkpoint.
+
+        Ending it again changes nothing. Raises NotFound.
+        """
+        context = self._context
+        async with self._lock(key):
+            session = await self.get(key)
+            if session.ended_at is not None:
+                return session
+            await self.store_contexts()
+            turns = await context.db.read(_ends, session, context.now())
+            extract = await trio.to_thread.run_sync(summaries.extract, turns)
+            ended = await context.db.transact(_close, session, at or context.now(), extract)
+        if ended is None:
+            raise NotFound("session not found")
+        for listener in self.on_end:
+            await listener(ended)
+        return ended
+
+    async def end_idle(self) -> None:
+        """End the sessions that their callers left open."""
+        context = self._context
+        for each in await context.db.read(sessions.idle, context.now() - IDLE, MAX_BATCH):
+            await self.end(each, each.active_at)
+
+    async def forget(self, agent: AgentProfile, key: SessionKey, actor: str) -> int:
+        """Forget a session with its turns and summary; returns the number of memories.
+
+        Raises NotFound.
+        """
+        async with self._lock(key):
+            session = await self.get(key)
+            filters = Filters(sequence=key.key)
+            count = await forget_matching(self._context, agent, filters, actor=actor)
+            await self._context.db.transact(sessions.delete, [session.id])
+        return count
+
+    def record(self, context: LoggedContext) -> None:
+        """Queue the record of a context, so that the prompt does not wait for a commit."""
+        self._contexts.append(context)
+
+    async def store_contexts(self) -> None:
+        """Write the queued records of contexts."""
+        async with self._recording:
+            waiting, self._contexts = self._contexts, deque(maxlen=MAX_WAITING)
+            if not waiting:
+                return
+            try:
+                await self._context.db.transact(sessions.insert_contexts, waiting)
+            except DatabaseUnavailable:  # nothing was stored, and a retry can succeed
+                self._contexts = deque([*waiting, *self._contexts], maxlen=MAX_WAITING)
+                raise
+
+
+def _fingerprint(turn: Turn) -> Fingerprint:
+    digest = sha256(check_text(turn.text, "content").encode()).digest()[:FIELD_DIGEST]
+    return Fingerprint(normal_label(turn.who, "who") or None, digest, turn.created_at)
+
+
+async def _continuation(tx: Tx, key: SessionKey, given: Sequence[Fingerprint]) -> tuple[int, int]:
+    """The position of the next turn, and how many of the given messages are stored already."""
+    end = await sessions.next_position(tx, key)
+    if not (end and given):
+        return end, 0
+    is_dated = any(each.said_at for each in given)
+
+    def compared(each: Fingerprint) -> object:
+        return each.who, each.digest, (each.said_at and is_dated and to_ms(each.said_at)) or None
+
+    async def ends(count: int) -> dict[int, object]:
+        found = await sessions.fingerprints(tx, key, 0, count - 1)
+        if end > count:
+            found |= await sessions.fingerprints(tx, key, max(count, end - count), end - 1)
+        return {position: compared(each) for position, each in found.items()}
+
+    wanted = [compared(each) for each in given]
+    edges = await ends(EDGE)
+    if len(edges) == min(end, 2 * EDGE) and set(wanted).isdisjoint(edges.values()):
+        return end, 0
+    count = len(given) + SLACK
+    stored = await ends(count)
+    if end > 2 * count:  # the turns in between were not read, and must not count as deleted
+        stored[count] = stored[end - count - 1] = None
+    return end, known_prefix(stored, end, wanted)
+
+
+async def _ends(tx: Tx, session: Session, now: datetime) -> list[Memory]:
+    """The first and the last SUMMARISED turns."""
+    turns = await sessions.turns(tx, session, now, SUMMARISED)
+    if len(turns) == SUMMARISED:
+        first = max((turns[-1].position or 0) + 1, session.next_position - SUMMARISED)
+        turns += await sessions.turns(tx, session, now, SUMMARISED, first)
+    return turns
+
+
+async def _close(tx: Tx, session: Session, at: datetime, extract: Sequence[int]) -> Session | None:
+    if not session.checkpoint:
+        entities = await sessions.mentioned(tx, session, MAX_FOCAL)
+        await sessions.set_checkpoint(tx, session.id, entities)
+    return await sessions.close(tx, session.id, at, extract)

@@ -1,0 +1,85 @@
+"""The summary of a session: a stored memory, or quotations from its turns.
+
+An extractive summary is never stored. The session keeps the positions of the turns that it quotes,
+so a turn that is forgotten, edited or restricted leaves or changes the summary at once.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Final
+
+import msgspec
+
+from storage.metadata import metadata_object
+from storage.model import Memory
+from storage.postgres.pool import Tx
+from storage.rows import sessions
+
+GIVEN: Final = "given"
+EXTRACTIVE: Final = "extractive"
+QUOTED: Final = 4
+"""Turns that an extractive summary quotes."""
+QUOTE: Final = 200
+"""Characters of a quotation."""
+_SENTENCE_END: Final = re.compile(r"[.!?](?=\s)|[。！？]")
+_WORD: Final = re.compile(r"\w{4,}")
+
+
+class Summary(msgspec.Struct, frozen=True):
+    """A summary and the memories that its text comes from."""
+
+    text: str
+    kind: str
+    """`given`, `extractive`, or what a worker that wrote it called it."""
+    sources: Sequence[Memory]
+
+
+async def summaries(tx: Tx, ids: Sequence[bytes], now: datetime) -> dict[bytes, list[Summary]]:
+    """By session id: its stored summary if it has one, then its extractive one if it has ended."""
+    found = await sessions.summary_rows(tx, ids, now)
+    return {session_id: _summaries_of(rows) for session_id, rows in found.items()}
+
+
+def _summaries_of(rows: Sequence[Memory]) -> list[Summary]:
+    quoted = [row for row in rows if row.position is not None]
+    found = [
+        Summary(row.content, str(metadata_object(row.metadata).get("summary", GIVEN)), [row])
+        for row in rows[len(quoted) :][-1:]
+    ]
+    if quoted:
+        text = "\n".join(f"{row.who}: {quotation(row.content)}" for row in quoted)
+        found.append(Summary(text, EXTRACTIVE, quoted))
+    return found
+
+
+def quotation(text: str) -> str:
+    """The leading sentences of a text, on one line; an ellipsis marks what is left out."""
+    line = " ".join(text[: 4 * QUOTE].split())
+    if len(line) <= QUOTE and len(text) <= 4 * QUOTE:
+        return line
+    ends = [found.end() for found in _SENTENCE_END.finditer(line, QUOTE // 4, QUOTE + 1)]
+    space = line.rfind(" ", QUOTE // 2, QUOTE)
+    return line[: ends[-1] if ends else space if space > 0 else QUOTE] + " …"
+
+
+def extract(turns: Sequence[Memory]) -> list[int]:
+    """The positions to quote: the opening, the outcome, and the turns on the main topics."""
+    words = [set(_WORD.findall(quotation(turn.content).lower())) for turn in turns]
+    counts = Counter(word for each in words for word in each)
+    # Words in more than half of the turns of a long conversation are function words.
+    weights = {word: n - 1 for word, n in counts.items() if n <= max(3, len(turns) // 2)}
+    telling = [at for at, each in enumerate(words) if len(each) >= 3] or list(range(len(turns)))
+    chosen = {*telling[:1], *telling[-1:]}
+    while len(chosen) < min(QUOTED, len(telling)):
+        covered = set[str]().union(*(words[at] for at in chosen))
+        chosen.add(
+            max(
+                (at for at in telling if at not in chosen),
+                key=lambda at: sum(weights.get(word, 0) + 1 for word in words[at] - covered),
+            )
+        )
+    return sorted(turns[at].position or 0 for at in chosen)

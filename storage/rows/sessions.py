@@ -1,0 +1,209 @@
+"""Rows of sessions, and of the contexts that their prompts received.
+
+These rows hold no text. Turns and summaries are memories, so they share the deletion, holds,
+quotas and export of all memories.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Any, Final
+
+import msgspec
+
+from storage.model import EPOCH, AgentId, Memory, MemoryId, ProjectId
+from storage.postgres.pool import Tx
+from storage.postgres.queries import load
+from storage.rows.memories import from_row
+
+SQL = load("sessions")
+SUMMARY: Final = "session-summary"
+"""The source type of the memory that is a session's summary."""
+
+
+class SessionKey(msgspec.Struct, frozen=True):
+    """What identifies a session: its owner, and the key that the caller chose."""
+
+    agent_id: AgentId
+    project_id: ProjectId | None
+    user_id: str | None
+    key: str
+
+
+class Session(SessionKey, frozen=True):
+    """A row of `sessions`."""
+
+    id: bytes
+    harness: str | None
+    started_at: datetime
+    active_at: datetime
+    ended_at: datetime | None
+    next_position: int
+    summarised_to: int
+    """`next_position` when the stored summary was last replaced."""
+    extract: Sequence[int]
+    """Positions of the turns that the extractive summary quotes."""
+    checkpoint: Sequence[bytes]
+    """Ids of the entities that it is about; some may no longer exist."""
+
+
+class Fingerprint(msgspec.Struct, frozen=True):
+    """What a message is recognised by when it is sent again."""
+
+    who: str | None
+    digest: bytes | None
+    said_at: datetime | None
+
+
+class LoggedContext(msgspec.Struct, frozen=True):
+    """A context that a prompt received; `ids`, `sections` and `matched` are parallel."""
+
+    session_id: bytes
+    position: int
+    tokens: int
+    max_tokens: int
+    items: int
+    created_at: datetime
+    ids: Sequence[MemoryId]
+    sections: Sequence[str | None]
+    """None for a memory that matched the prompt but was not in the context."""
+    matched: Sequence[bool]
+
+
+class MemoryUse(msgspec.Struct, frozen=True):
+    """Whether a session's contexts contained a memory, and how many prompts matched its words."""
+
+    memory_id: MemoryId
+    was_injected: bool
+    hits: int
+
+
+def _named(key: SessionKey) -> dict[str, Any]:
+    return {name: getattr(key, name) for name in SessionKey.__struct_fields__}
+
+
+def _of_turns(key: SessionKey) -> dict[str, Any]:
+    return {"agent_id": key.agent_id, "project_id": key.project_id, "key": key.key}
+
+
+async def get(tx: Tx, key: SessionKey) -> Session | None:
+    """The session with this owner and key."""
+    rows = await tx.fetch(SQL.get, **_named(key))
+    return Session(**dict(rows[0])) if rows else None
+
+
+async def open_session(
+    tx: Tx, key: SessionKey, at: datetime, harness: str | None, next_position: int
+) -> Session:
+    """Create or reopen a session. The caller has checked that its owner accepts writes."""
+    (row,) = await tx.fetch(
+        SQL.open, **_named(key), at=at, harness=harness, next_position=next_position
+    )
+    return Session(**dict(row))
+
+
+async def close(tx: Tx, session_id: bytes, at: datetime, extract: Sequence[int]) -> Session | None:
+    """End a session; None if it was deleted."""
+    rows = await tx.fetch(SQL.close, id=session_id, at=at, extract=list(extract))
+    return Session(**dict(rows[0])) if rows else None
+
+
+async def mark_summarised(tx: Tx, session_id: bytes) -> None:
+    """Record that the stored summary covers all turns so far."""
+    await tx.execute(SQL.mark_summarised, id=session_id)
+
+
+async def set_checkpoint(tx: Tx, session_id: bytes, entities: Sequence[bytes]) -> None:
+    """Replace the ids of the entities that a session is about."""
+    await tx.execute(SQL.set_checkpoint, id=session_id, entities=list(entities))
+
+
+async def page(tx: Tx, owner: SessionKey, limit: int, offset: int = 0) -> list[Session]:
+    """The sessions of an owner, the most recently active first; `owner.key` is not used."""
+    rows = await tx.fetch(
+        SQL.page,
+        agent_id=owner.agent_id,
+        project_id=owner.project_id,
+        user_id=owner.user_id,
+        limit=limit,
+        offset=offset,
+    )
+    return [Session(**dict(row)) for row in rows]
+
+
+async def idle(tx: Tx, before: datetime, limit: int) -> list[Session]:
+    """Open sessions without activity since `before`."""
+    return [Session(**dict(row)) for row in await tx.fetch(SQL.idle, before=before, limit=limit)]
+
+
+async def next_position(tx: Tx, key: SessionKey) -> int:
+    """The position after the last turn, even one that is deleted or that `remember` stored."""
+    session = await get(tx, key)
+    last = await tx.fetchval(SQL.last_position, **_of_turns(key))
+    return max(0 if session is None else session.next_position, 0 if last is None else last + 1)
+
+
+async def fingerprints(tx: Tx, key: SessionKey, first: int, last: int) -> dict[int, Fingerprint]:
+    """The stored turns from position `first` to `last`, by position."""
+    rows = await tx.fetch(SQL.fingerprints, **_of_turns(key), first=first, last=last)
+    return {row["position"]: Fingerprint(row["who"], row["digest"], row["said_at"]) for row in rows}
+
+
+async def turns(tx: Tx, key: SessionKey, now: datetime, limit: int, first: int = 0) -> list[Memory]:
+    """Readable turns in their order, from position `first`."""
+    rows = await tx.fetch(SQL.turns, **_of_turns(key), first=first, now=now, limit=limit)
+    return [from_row(row) for row in rows]
+
+
+async def summary_rows(tx: Tx, ids: Sequence[bytes], now: datetime) -> dict[bytes, list[Memory]]:
+    """By session id: the turns that its extractive summary quotes, then its stored summaries."""
+    found: dict[bytes, list[Memory]] = {}
+    for row in await tx.fetch(SQL.summary_rows, ids=list(ids), now=now):
+        found.setdefault(row["session_id"], []).append(from_row(row))
+    return found
+
+
+async def mentioned(tx: Tx, key: SessionKey, limit: int) -> list[bytes]:
+    """Ids of the entities that the turns mention most often."""
+    return [row[0] for row in await tx.fetch(SQL.mentioned, **_of_turns(key), limit=limit)]
+
+
+async def delete(tx: Tx, ids: Sequence[bytes]) -> None:
+    """Delete sessions and the record of their contexts, but not their memories."""
+    await tx.execute(SQL.delete, ids=list(ids))
+    tx.log_deletion("sessions", list(ids))
+
+
+async def delete_of_agent(tx: Tx, agent_id: AgentId) -> None:
+    """Delete the sessions of an agent that has left this node."""
+    await tx.execute(SQL.delete_of_agent, agent_id=agent_id)
+
+
+async def drop_empty(tx: Tx, before: datetime, limit: int) -> int:
+    """Delete sessions that ended before a time and have no memory left; returns their number."""
+    return await tx.execute(SQL.delete_empty, before=before, limit=limit)
+
+
+async def insert_contexts(tx: Tx, contexts: Sequence[LoggedContext]) -> None:
+    """Record contexts, without the sessions and memories that were deleted meanwhile."""
+    for each in contexts:
+        await tx.execute(SQL.insert_context, **msgspec.structs.asdict(each))
+
+
+async def contexts(
+    tx: Tx, session_id: bytes, first: int, last: int, limit: int
+) -> list[LoggedContext]:
+    """The last `limit` contexts from position `first` to `last`, oldest first."""
+    rows = await tx.fetch(SQL.contexts, id=session_id, first=first, last=last, limit=limit)
+    return [LoggedContext(**dict(row)) for row in reversed(rows)]
+
+
+async def uses(tx: Tx, session_id: bytes, since: datetime = EPOCH) -> list[MemoryUse]:
+    """How each memory figured in the contexts that a session received after `since`."""
+    return [MemoryUse(**dict(row)) for row in await tx.fetch(SQL.uses, id=session_id, since=since)]
+
+
+async def drop_contexts(tx: Tx, before: datetime, limit: int) -> int:
+    """Delete the records of contexts from before a time; returns their number."""
+    return await tx.execute(SQL.delete_contexts, before=before, limit=limit)

@@ -1,0 +1,175 @@
+-- Sessions. The turns and the summary of one are the memories of its owner whose sequence is its key.
+
+-- name: get
+-- A session by its owner and key.
+SELECT * FROM sessions
+WHERE agent_id = :agent_id AND key = :key AND user_id IS NOT DISTINCT FROM :user_id::text
+  AND project_id IS NOT DISTINCT FROM :project_id::bytea;
+
+-- name: open
+-- Create a session, or reopen the one with this key.
+INSERT INTO sessions AS s (id, agent_id, project_id, user_id, key, harness, started_at, active_at, next_position)
+VALUES (uuid_send(gen_random_uuid()), :agent_id, :project_id, :user_id, :key, :harness, :at, :at, :next_position)
+ON CONFLICT (agent_id, key, user_id, project_id) DO UPDATE
+SET harness = coalesce(excluded.harness, s.harness), started_at = least(s.started_at, excluded.started_at),
+    active_at = greatest(s.active_at, excluded.active_at), ended_at = NULL,
+    next_position = greatest(s.next_position, excluded.next_position)
+RETURNING *;
+
+-- name: close
+-- End a session.
+UPDATE sessions SET ended_at = greatest(:at::timestamptz, active_at), extract = :extract::integer[]
+WHERE id = :id RETURNING *;
+
+-- name: mark_summarised
+-- Record that the summary covers all turns so far.
+UPDATE sessions SET summarised_to = next_position WHERE id = :id;
+
+-- name: set_checkpoint
+-- Replace the checkpoint.
+UPDATE sessions SET checkpoint = :entities::bytea[] WHERE id = :id;
+
+-- name: page
+-- Sessions of an owner, the most recently active first.
+SELECT * FROM sessions
+WHERE agent_id = :agent_id AND coalesce(user_id, '') = coalesce(:user_id::text, '')
+  AND project_id IS NOT DISTINCT FROM :project_id::bytea
+ORDER BY active_at DESC, id LIMIT :limit OFFSET :offset;
+
+-- name: idle
+-- Open sessions without activity since a time.
+SELECT * FROM sessions WHERE ended_at IS NULL AND active_at < :before ORDER BY active_at LIMIT :limit;
+
+-- name: fingerprints
+-- The live turns in a range of positions, the first or the last ones, with the digest of the text as it was sent.
+SELECT position, who, substring(source_digest FOR 8) AS digest, CASE WHEN dated THEN created_at END AS said_at
+FROM memories m
+WHERE sequence = :key AND position BETWEEN :first::integer AND :last::integer AND agent_id = :agent_id
+  AND project_id IS NOT DISTINCT FROM :project_id::bytea /*USER*/
+  AND source_type = 'turn'
+ORDER BY position;
+
+-- name: last_position
+-- The position of the last stored turn.
+SELECT position FROM memories m
+WHERE sequence = :key AND position IS NOT NULL AND agent_id = :agent_id
+  AND project_id IS NOT DISTINCT FROM :project_id::bytea /*USER*/
+ORDER BY position DESC LIMIT 1;
+
+-- name: turns
+-- The readable turns from a position on.
+SELECT m.* FROM live_rows m
+WHERE sequence = :key AND position >= :first::integer AND agent_id = :agent_id
+  AND project_id IS NOT DISTINCT FROM :project_id::bytea /*USER*/
+  AND visibility <> 'archived' AND superseded_by IS NULL AND (expires_at IS NULL OR expires_at > :now)
+ORDER BY position, first_hlc LIMIT :limit;
+
+-- name: summary_rows
+-- For each of the given sessions, its stored summaries and the turns that its extractive summary quotes.
+SELECT s.id AS session_id, m.* FROM sessions s
+CROSS JOIN LATERAL (
+    SELECT * FROM live_rows WHERE sequence = s.key AND position IS NULL AND source_type = 'session-summary'
+    UNION ALL
+    SELECT * FROM live_rows WHERE sequence = s.key AND position = ANY (s.extract)
+) m
+WHERE s.id = ANY ((SELECT :ids::bytea[])::bytea[]) AND m.agent_id = s.agent_id
+  AND m.project_id IS NOT DISTINCT FROM s.project_id /*SUSER*/
+  AND m.visibility <> 'archived' AND m.superseded_by IS NULL AND (m.expires_at IS NULL OR m.expires_at > :now)
+ORDER BY m.position, m.updated_at;
+
+-- name: mentioned
+-- The entities that the turns mention most often.
+SELECT n.entity_id::bytea FROM memories m JOIN memory_entity_mentions n ON n.memory_id = m.id
+WHERE sequence = :key AND m.agent_id = :agent_id AND m.deleted_at IS NULL
+  AND m.project_id IS NOT DISTINCT FROM :project_id::bytea /*USER*/
+GROUP BY n.entity_id ORDER BY count(*) DESC, max(m.position) DESC, n.entity_id LIMIT :limit;
+
+-- name: delete
+-- Delete sessions, with the record of their contexts.
+DELETE FROM sessions WHERE id = ANY (:ids::bytea[]);
+
+-- name: delete_of_agent
+-- Delete the sessions of an agent.
+DELETE FROM sessions WHERE agent_id = :agent_id;
+
+-- name: delete_empty
+-- Delete ended sessions of which no memory is left, except under a legal hold.
+DELETE FROM sessions WHERE id IN (
+    SELECT id FROM sessions s
+    WHERE ended_at < :before AND NOT is_held(NULL, agent_id, project_id)
+      AND NOT EXISTS (SELECT FROM memories m WHERE m.sequence = s.key AND m.agent_id = s.agent_id /*SUSER*/)
+    LIMIT :limit FOR UPDATE SKIP LOCKED
+);
+
+-- name: insert_context
+-- Record a context, unless its session is gone, with those of its memories that this node still stores.
+WITH context AS (
+    INSERT INTO session_contexts (session_id, position, tokens, max_tokens, items, created_at)
+    SELECT id, :position, :tokens, :max_tokens, :items, :created_at FROM sessions
+    WHERE id = :session_id FOR KEY SHARE
+    RETURNING id
+), stored AS (
+    SELECT id FROM memories WHERE id = ANY ((SELECT :ids::bytea[])::bytea[]) FOR KEY SHARE SKIP LOCKED
+)
+INSERT INTO session_memories (context_id, rank, memory_id, section, matched)
+SELECT c.id, u.rank, u.memory_id, u.section, u.matched
+FROM context c, unnest(:ids::bytea[], :sections::text[], :matched::boolean[])
+                WITH ORDINALITY AS u (memory_id, section, matched, rank)
+WHERE u.memory_id IN (SELECT id FROM stored) AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = u.memory_id);
+
+-- name: contexts
+-- The last contexts of a session in a range of positions, each with its memories in order.
+SELECT c.session_id, c.position, c.tokens, c.max_tokens, c.items, c.created_at, u.ids, u.sections, u.matched
+FROM session_contexts c CROSS JOIN LATERAL (
+    SELECT coalesce(array_agg(memory_id::bytea ORDER BY rank), '{}') AS ids,
+           coalesce(array_agg(section ORDER BY rank), '{}') AS sections,
+           coalesce(array_agg(matched ORDER BY rank), '{}') AS matched
+    FROM session_memories WHERE context_id = c.id
+) u
+WHERE c.session_id = :id AND c.position BETWEEN :first::integer AND :last::integer
+ORDER BY c.id DESC LIMIT :limit;
+
+-- name: uses
+-- For each memory in the contexts of a session: whether one contained it, and how many prompts matched it.
+SELECT u.memory_id::bytea, bool_or(u.section IS NOT NULL) AS was_injected, count(*) FILTER (WHERE u.matched) AS hits
+FROM session_contexts c JOIN session_memories u ON u.context_id = c.id
+WHERE c.session_id = :id AND c.created_at > :since GROUP BY u.memory_id;
+
+-- name: delete_contexts
+-- Delete the records of old contexts, except under a legal hold.
+DELETE FROM session_contexts WHERE id IN (
+    SELECT c.id FROM session_contexts c JOIN sessions s ON s.id = c.session_id
+    WHERE c.created_at < :before AND NOT is_held(NULL, s.agent_id, s.project_id)
+    LIMIT :limit FOR UPDATE OF c SKIP LOCKED
+);
+
+-- name: plan_sessions
+-- Erasure: the sessions of a scope.
+SELECT encode(id, 'hex') AS rid, 'remove' AS plan FROM sessions WHERE agent_id = :agent OR project_id = :project;
+
+-- name: remove_sessions
+-- Erasure: delete sessions.
+DELETE FROM sessions WHERE id = ANY (SELECT decode(r, 'hex') FROM unnest(:rids::text[]) AS r);
+
+-- name: plan_contexts
+-- Erasure: the contexts of the sessions of a scope.
+SELECT c.id::text AS rid, 'remove' AS plan FROM sessions s JOIN session_contexts c ON c.session_id = s.id
+WHERE s.agent_id = :agent OR s.project_id = :project;
+
+-- name: remove_contexts
+-- Erasure: delete contexts.
+DELETE FROM session_contexts WHERE id = ANY (SELECT r::bigint FROM unnest(:rids::text[]) AS r);
+
+-- name: plan_uses
+-- Erasure: the entries of the contexts of a scope, and those of planned memories in any context.
+SELECT u.context_id || ':' || u.rank AS rid, 'remove' AS plan
+FROM sessions s JOIN session_contexts c ON c.session_id = s.id JOIN session_memories u ON u.context_id = c.id
+WHERE s.agent_id = :agent OR s.project_id = :project
+UNION
+SELECT context_id || ':' || rank, 'remove'
+FROM planned_memories JOIN session_memories USING (memory_id) WHERE erasure_id = :erasure_id;
+
+-- name: remove_uses
+-- Erasure: delete entries of contexts.
+DELETE FROM session_memories u USING unnest(:rids::text[]) AS r
+WHERE u.context_id = split_part(r, ':', 1)::bigint AND u.rank = split_part(r, ':', 2)::integer;

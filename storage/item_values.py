@@ -18,6 +18,7 @@ from typing import Any, Final
 
 from storage.content import MAX_BYTES, NormalContent, check_text, normalize
 from storage.errors import ContentTooLarge, InvalidInput
+from storage.item_paths import FIELD_PATH, select
 from storage.metadata import metadata_object, metadata_text
 from storage.model import Resident
 
@@ -40,11 +41,7 @@ SPARE_VISITS: Final = 1_000
 
 One path needs at most half of that; without a limit, 32 paths cost 32 passes over the value.
 """
-_SEGMENT: Final = r"(?:[^.\[\]]|\[(?:\*|\d{1,6})\])+"
-FIELD_PATH: Final = rf"\$|{_SEGMENT}(?:\.{_SEGMENT})*"
-"""Regular expression of a path for `_select`; unambiguous, so it matches in linear time."""
 _CONTAINERS: Final = (dict, list, tuple)
-_STEPS: Final = re.compile(r"([^.\[\]]+)|\[(\*|\d+)\]")
 
 
 def namespace_text(labels: Sequence[str], field: str = "namespace") -> str:
@@ -183,7 +180,7 @@ def _searched_form(value: Any, options: str | None, visits: _Visits) -> str:
 
 def _searched_text(value: Any, paths: Sequence[str] | None, visits: _Visits) -> str:
     """The texts of the fields, with the field names if there are several."""
-    chosen = (_select(value, path, visits) for path in (["$"] if paths is None else paths))
+    chosen = (select(value, path, visits.spend) for path in (["$"] if paths is None else paths))
     leaves: list[tuple[str, str]] = []
     size = 0
     for leaf in (leaf for parts in chosen for leaf in _leaves(parts, visits)):
@@ -201,28 +198,6 @@ def _searched_text(value: Any, paths: Sequence[str] | None, visits: _Visits) -> 
         if size > MAX_SEARCHED:
             break
     return "\n".join(lines)
-
-
-def _select(value: Any, path: str, visits: _Visits) -> list[Any]:
-    """The parts of a JSON value at a path such as `title`, `chapters[*].text` or `authors[0].name`.
-
-    `$` is the value itself, and `$.title` the same as `title`. A missing part is left out.
-    """
-    found = [value]
-    if path == "$":
-        return found
-    for name, index in _STEPS.findall(path.removeprefix("$.")):
-        visits.spend(len(found))
-        found = [part for each in found for part in _step(each, name, index)]
-    return found
-
-
-def _step(value: Any, name: str, index: str) -> list[Any]:
-    if name:
-        return [value[name]] if isinstance(value, dict) and name in value else []
-    if not isinstance(value, list):
-        return []
-    return value if index == "*" else value[int(index) : int(index) + 1]
 
 
 def _leaves(value: Any, visits: _Visits, name: str = "") -> Iterator[tuple[str, str]]:

@@ -12,7 +12,7 @@ from collections import defaultdict
 from collections.abc import Mapping
 from decimal import Decimal
 from functools import lru_cache
-from typing import Any, Final
+from typing import Any, Final, TypeGuard
 
 from storage.content import check_text
 from storage.errors import InvalidInput
@@ -46,7 +46,7 @@ def metadata_text(value: object) -> str:
     if not isinstance(value, Mapping):
         raise InvalidInput("metadata must be an object")
     _check(value, 1, "metadata")
-    return _dump(value, "metadata") if value else ""
+    return dump(value, "metadata") if value else ""
 
 
 def parse_metadata(text: str) -> str:
@@ -89,24 +89,39 @@ def conditions_text(wanted: Mapping[str, Any], field: str = "metadata") -> str:
     An object whose keys begin with `$` has comparisons, any other value must be equal. A missing
     key is null. The text of no conditions is empty. Raises InvalidInput that names `field`.
     """
-    _check(wanted, 0, field)
+    check_filter(wanted, field)
     triples: list[tuple[str, str, Any]] = []
     for key, value in wanted.items():
-        if not isinstance(value, Mapping) or not any(name.startswith("$") for name in value):
+        if not has_comparisons(value):
             _check(value, 2, field)  # at its depth in `conditions_object`
             triples.append((key, "$eq", value))
             continue
         for comparison, operand in value.items():
-            if comparison not in COMPARISONS:
-                raise InvalidInput(f"{field} has an unknown comparison")
-            if comparison in ORDERS and (
-                isinstance(operand, bool) or not isinstance(operand, int | float | str)
-            ):
-                raise InvalidInput(f"{field} needs a number or string after {comparison}")
+            check_comparison(comparison, operand, field)
             triples.append((key, comparison, operand))
     if len(triples) > MAX_CONDITIONS:
         raise InvalidInput(f"{field} has more than {MAX_CONDITIONS} conditions")
-    return _dump(triples, field) if triples else ""
+    return dump(triples, field) if triples else ""
+
+
+def check_filter(wanted: Mapping[str, Any], field: str) -> None:
+    """Raises InvalidInput for a filter that is too deep or large, or has unstorable text."""
+    _check(wanted, 0, field)
+
+
+def has_comparisons(value: object) -> TypeGuard[Mapping[str, Any]]:
+    """Whether a part of a filter is an object such as `{"$gte": 2024}`."""
+    return isinstance(value, Mapping) and any(name.startswith("$") for name in value)
+
+
+def check_comparison(comparison: str, operand: object, field: str) -> None:
+    """Raises InvalidInput for an unknown comparison, or an operand that has no order."""
+    if comparison not in COMPARISONS:
+        raise InvalidInput(f"{field} has an unknown comparison")
+    if comparison in ORDERS and (
+        isinstance(operand, bool) or not isinstance(operand, int | float | str)
+    ):
+        raise InvalidInput(f"{field} needs a number or string after {comparison}")
 
 
 def conditions_object(conditions: str) -> str:
@@ -119,10 +134,15 @@ def conditions_object(conditions: str) -> str:
 
 def parse_conditions(text: str, field: str = "metadata") -> str:
     """As `conditions_text`, for an object that is text already."""
+    return conditions_text(parse_filter(text, field), field)
+
+
+def parse_filter(text: str, field: str) -> dict[str, Any]:
+    """The JSON object of a filter. Raises InvalidInput."""
     wanted = _parse(text, field)
     if not isinstance(wanted, dict):
         raise InvalidInput(f"{field} must be an object")
-    return conditions_text(wanted, field)
+    return wanted
 
 
 def matches(metadata: str | None, conditions: str) -> bool:
@@ -206,7 +226,8 @@ def _check(value: object, depth: int, field: str) -> int:
     return parts
 
 
-def _dump(value: object, field: str) -> str:
+def dump(value: object, field: str) -> str:
+    """Compact JSON text within the size limit. Raises InvalidInput."""
     try:
         text = json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
     except (TypeError, ValueError):

@@ -2569,6 +2569,22 @@ class BlockingApi:
             "recover", mnemesh.types.ChangedMemory, {"id": id, "agent_id": agent_id}, is_read=False
         )
 
+    def refresh_items(
+        self, namespaces: Sequence[Sequence[str]], *, agent_id: str | None = None
+    ) -> types.Count:
+        """Restart the TTLs of all items in some namespaces, so that they expire together.
+
+        Namespaces, without those below them.
+
+        HTTP: `POST /api/items/refresh`. Access: recall.
+        """
+        return self._invoke(
+            "refresh_items",
+            mnemesh.types.Count,
+            {"namespaces": namespaces, "agent_id": agent_id},
+            is_read=False,
+        )
+
     def refuse_proposal(
         self, proposal: str, *, agent_id: str | None = None, reason: str | None = None
     ) -> types.ProposalInfo:

@@ -138,7 +138,8 @@ class ItemCalls:
         """The items in a namespace and below: the nearest to `query` first, else the newest.
 
         `filter`: conditions on the fields of the value such as `{"status": "open", "year":
-        {"$gte": 2024}}`, with `$eq $ne $gt $gte $lt $lte`. All matching items are ranked.
+        {"$gte": 2024}}`, with `$eq $ne $gt $gte $lt $lte`; a nested object matches if it has the
+        given fields. All matching items are ranked.
         `limit`: None returns all.
         """
         conditions = json_text(filter, "filter")

@@ -2597,6 +2597,22 @@ class Api:
             "recover", mnemesh.types.ChangedMemory, {"id": id, "agent_id": agent_id}, is_read=False
         )
 
+    async def refresh_items(
+        self, namespaces: Sequence[Sequence[str]], *, agent_id: str | None = None
+    ) -> types.Count:
+        """Restart the TTLs of all items in some namespaces, so that they expire together.
+
+        Namespaces, without those below them.
+
+        HTTP: `POST /api/items/refresh`. Access: recall.
+        """
+        return await self._invoke(
+            "refresh_items",
+            mnemesh.types.Count,
+            {"namespaces": namespaces, "agent_id": agent_id},
+            is_read=False,
+        )
+
     async def refuse_proposal(
         self, proposal: str, *, agent_id: str | None = None, reason: str | None = None
     ) -> types.ProposalInfo:

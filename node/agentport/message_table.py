@@ -67,6 +67,7 @@ from node.memory.operations.writes import (
 )
 from node.runtime.services import Services
 from storage.errors import InvalidInput
+from storage.item_conditions import parse_item_conditions
 from storage.item_values import parse_value
 from storage.metadata import parse_conditions, parse_metadata
 from storage.model import SortKey, Visibility, parse_id
@@ -267,7 +268,7 @@ def _search_items(services: Services, request: messages.SearchItems) -> SearchIt
     return SearchItemsInput(
         namespace=[*request.namespace],
         query=request.query.strip() or None,
-        filter=None if request.filter is None else parse_conditions(request.filter, "filter"),
+        filter=None if request.filter is None else parse_item_conditions(request.filter),
         limit=request.limit,
         offset=request.offset,
         refresh_ttl=request.refresh_ttl,

@@ -369,17 +369,12 @@ _CONDITION: Final = {
     "properties": dict.fromkeys(sorted(COMPARISONS), _OPERAND),
     "additionalProperties": False,
 }
-MetadataFilter: TypeAlias = Annotated[
-    str,
-    converted(
-        Annotated[
-            dict[str, Any],
-            BeforeValidator(_read_object),
-            described(**_KEYS, additionalProperties=_CONDITION, maxProperties=8),
-        ],
-        _as_metadata(conditions_text),
-    ),
+FilterObject: TypeAlias = Annotated[
+    dict[str, Any],
+    BeforeValidator(_read_object),
+    described(**_KEYS, additionalProperties=_CONDITION, maxProperties=8),
 ]
+MetadataFilter: TypeAlias = Annotated[str, converted(FilterObject, _as_metadata(conditions_text))]
 """Conditions on metadata, as text for `Filters`; in a query string the object is JSON text."""
 Quotation: TypeAlias = Annotated[dict[StorableText, StorableText], described(**_KEYS)]
 """A source location and its quoted text, as string fields."""

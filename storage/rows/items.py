@@ -17,6 +17,7 @@ import numpy as np
 import trio
 from numpy.typing import NDArray
 
+from storage.item_conditions import split
 from storage.item_values import MAX_LABELS, MAX_NAMESPACE, namespace_text
 from storage.model import AgentProfile, Hlc, Memory, MemoryId
 from storage.postgres.pool import Database, Record, Tx
@@ -71,12 +72,12 @@ async def search(
     limit: int,
     offset: int,
 ) -> list[FoundItem]:
-    """Items in a namespace and below that meet conditions of `storage/metadata.py`.
+    """Items in a namespace and below that meet conditions of `storage/item_conditions.py`.
 
     With a unit vector, best match first by exact search; otherwise most recently changed first.
     `words` has the forms of each word of the query, the exact one first.
     """
-    equal, others = _split(conditions)
+    equal, others = split(conditions)
     given = {
         **_owner(agent, now),
         "first": prefix,
@@ -101,6 +102,14 @@ async def search(
             **given,
         )
     return [_found(row) for row in rows]
+
+
+async def lifetimes(
+    tx: Tx, agent: AgentProfile, names: Sequence[str], now: datetime
+) -> list[tuple[MemoryId, datetime, str | None]]:
+    """The id, expiry and metadata of each item that expires, in exactly these namespaces."""
+    rows = await tx.fetch(SQL.lifetimes, namespaces=[*names], **_owner(agent, now))
+    return [(MemoryId(row["id"]), row["expires_at"], row["metadata"]) for row in rows]
 
 
 async def namespaces(
@@ -176,22 +185,6 @@ def _owner(agent: AgentProfile, now: datetime) -> dict[str, Any]:
 def _found(row: Record) -> FoundItem:
     score = row["score"]
     return FoundItem(from_row(row), None if score is None else float(score))
-
-
-def _split(conditions: str | None) -> tuple[str | None, str | None]:
-    """Split conditions into scalar equalities, as one JSON object, and the rest.
-
-    PostgreSQL checks containment of such an object in a third of the time of the general
-    conditions.
-    """
-    equal: dict[str, str | float | bool] = {}
-    others: list[object] = []
-    for key, comparison, wanted in json.loads(conditions or "[]"):
-        if comparison == "$eq" and isinstance(wanted, str | int | float) and key not in equal:
-            equal[key] = wanted
-        else:
-            others.append((key, comparison, wanted))
-    return json.dumps(equal) if equal else None, json.dumps(others) if others else None
 
 
 def _pattern(labels: Sequence[str]) -> str:

@@ -157,6 +157,7 @@ async def _items(ask: Tour) -> None:
     await ask("POST /api/items/get", keys=[key])
     await ask("POST /api/items/search", query="tea")
     await ask("POST /api/items/namespaces")
+    await ask("POST /api/items/refresh", namespaces=[key["namespace"]])
     await ask("POST /api/items/delete", keys=[key])
 
 

@@ -170,17 +170,41 @@ async def delete(
         return await delete(context, agent, keys, actor=actor)
 
 
+async def refresh_together(
+    context: MemoryContext, agent: AgentProfile, namespaces: Sequence[Sequence[str]]
+) -> int:
+    """Restart the TTLs of all items in these namespaces, with one expiry for all of them.
+
+    The longest TTL counts. Returns the number of items that have one.
+    """
+    now = context.now()
+    names = [namespace_text(each) for each in namespaces]
+    found = await context.db.read_committed(items.lifetimes, agent, names, now)
+    if ttl := max(filter(None, (_ttl(options) for _, _, options in found)), default=None):
+        latest = max(end for _, end, _ in found)
+        common = latest if latest >= now + ttl else now + ttl + ttl / TTL_SLACK_DIVISOR
+        await _extend(context, {item: common for item, end, _ in found if end < common})
+    return len(found)
+
+
 async def _refresh(context: MemoryContext, found: Sequence[FoundItem]) -> None:
-    """Restart the TTLs of items locally; replicas at peers keep the expiry they were sent."""
     now = context.now()
     ends: dict[MemoryId, datetime] = {}
     for item in found:
-        end = item.memory.expires_at
-        ttl_s = metadata_object(item.memory.metadata).get("ttl_s")
-        if not isinstance(ttl_s, int | float) or not 0 < ttl_s <= MAX_REFRESH_S:
-            continue
-        if end and end < now + timedelta(seconds=ttl_s):
-            ends[item.memory.id] = now + timedelta(seconds=ttl_s * (1 + 1 / TTL_SLACK_DIVISOR))
+        end, ttl = item.memory.expires_at, _ttl(item.memory.metadata)
+        if end and ttl and end < now + ttl:
+            ends[item.memory.id] = now + ttl + ttl / TTL_SLACK_DIVISOR
+    await _extend(context, ends)
+
+
+def _ttl(options: str | None) -> timedelta | None:
+    ttl_s = metadata_object(options).get("ttl_s")
+    is_valid = isinstance(ttl_s, int | float) and 0 < ttl_s <= MAX_REFRESH_S
+    return timedelta(seconds=ttl_s or 0) if is_valid else None
+
+
+async def _extend(context: MemoryContext, ends: dict[MemoryId, datetime]) -> None:
+    """Postpone expiries locally; replicas at peers keep the expiry they were sent."""
     if ends:
         await context.residency.change(context.db, list(ends), partial(items.extend, ends=ends))
         with trio.CancelScope(shield=True):

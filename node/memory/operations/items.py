@@ -12,9 +12,9 @@ from node.access.tokens import Permission
 from node.api.inputs import (
     MAX_OFFSET,
     WHOLE,
+    FilterObject,
     Input,
     Lifetime,
-    MetadataFilter,
     Name,
     NonBlank,
     VisibilityField,
@@ -30,8 +30,9 @@ from node.memory.items import store
 from node.memory.items.store import MAX_KEYS, Key, NewItem
 from node.memory.recall_query import MAX_QUERY_CHARACTERS
 from storage.errors import InvalidInput
+from storage.item_conditions import item_conditions
+from storage.item_paths import FIELD_PATH
 from storage.item_values import (
-    FIELD_PATH,
     MAX_FIELDS,
     MAX_LABELS,
     MAX_NAMESPACE,
@@ -53,6 +54,14 @@ def _read_value(value: dict[str, Any]) -> str:
         raise field_error(str(error).removeprefix("value ")) from None
 
 
+def _read_filter(wanted: dict[str, Any]) -> str:
+    try:
+        return item_conditions(wanted)
+    except InvalidInput as error:
+        raise field_error(str(error).removeprefix("filter ")) from None
+
+
+ItemFilter: TypeAlias = Annotated[str, converted(FilterObject, _read_filter)]
 Label: TypeAlias = Annotated[
     str, Field(min_length=1, max_length=MAX_NAMESPACE), described(pattern="^[^.\x00]+$")
 ]
@@ -121,7 +130,7 @@ class SearchItemsInput(Input):
 
     namespace: Labels = ()  # type: ignore[assignment]
     query: Annotated[NonBlank, described(maxLength=MAX_QUERY_CHARACTERS)] | None = None
-    filter: MetadataFilter | None = None
+    filter: ItemFilter | None = None
     limit: Annotated[int, clamped(10, 1, MAX_FOUND)] = 10
     offset: Annotated[int, clamped(0, 0, MAX_OFFSET)] = 0
     refresh_ttl: bool = True
@@ -137,6 +146,14 @@ class NamespacesInput(Input):
     max_depth: Annotated[int, Field(ge=1, le=MAX_LABELS), WHOLE] | None = None
     limit: Annotated[int, clamped(100, 1, MAX_FOUND)] = 100
     offset: Annotated[int, clamped(0, 0, MAX_OFFSET)] = 0
+    agent_id: Name | None = None
+
+
+@dataclass(slots=True, kw_only=True)
+class RefreshItemsInput(Input):
+    """Namespaces, without those below them."""
+
+    namespaces: Annotated[list[Namespace], Field(min_length=1, max_length=MAX_KEYS)]
     agent_id: Name | None = None
 
 
@@ -220,6 +237,17 @@ async def search_items(call: Call, given: SearchItemsInput) -> list[FoundItem]:
         offset=given.offset,
         refresh=given.refresh_ttl and _may_write(call),
     )
+
+
+async def refresh_items(call: Call, given: RefreshItemsInput) -> int:
+    """Restart the TTLs of all items in some namespaces, so that they expire together.
+
+    As with a read, a credential that cannot write restarts nothing.
+    """
+    agent = call.agent(given.agent_id)
+    if not _may_write(call):
+        return 0
+    return await store.refresh_together(call.services.memory, agent, given.namespaces)
 
 
 async def list_namespaces(call: Call, given: NamespacesInput) -> list[tuple[str, ...]]:
@@ -309,6 +337,16 @@ SEARCH_ITEMS: Final = Operation(
     reach="within",
     route=Route("POST", "/api/items/search"),
     view=_item_list,
+)
+REFRESH_ITEMS: Final = Operation(
+    "refresh_items",
+    Permission.RECALL,
+    RefreshItemsInput,
+    refresh_items,
+    rate="recall",
+    reach="within",
+    route=Route("POST", "/api/items/refresh"),
+    view=_count,
 )
 LIST_NAMESPACES: Final = Operation(
     "list_namespaces",

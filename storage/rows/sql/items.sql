@@ -20,7 +20,7 @@ WITH found AS MATERIALIZED (
       AND m.scope_label COLLATE "C" BETWEEN :first AND :last AND starts_with(m.scope_label || '.', :prefix)
       AND (m.expires_at IS NULL OR m.expires_at > :now)
       AND (:equal::jsonb IS NULL OR item_value(m.content)::jsonb @> :equal::jsonb)
-      AND (:conditions::jsonb IS NULL OR metadata_matches(item_value(m.content)::json, :conditions::jsonb))
+      AND (:conditions::jsonb IS NULL OR item_matches(item_value(m.content)::jsonb, :conditions::jsonb))
     ORDER BY m.hlc DESC
     LIMIT :limit OFFSET :offset
 )
@@ -39,7 +39,7 @@ WITH candidates AS MATERIALIZED (
       AND m.scope_label COLLATE "C" BETWEEN :first AND :last AND starts_with(m.scope_label || '.', :prefix)
       AND (m.expires_at IS NULL OR m.expires_at > :now)
       AND (:equal::jsonb IS NULL OR item_value(m.content)::jsonb @> :equal::jsonb)
-      AND (:conditions::jsonb IS NULL OR metadata_matches(item_value(m.content)::json, :conditions::jsonb))
+      AND (:conditions::jsonb IS NULL OR item_matches(item_value(m.content)::jsonb, :conditions::jsonb))
 ), asked AS MATERIALIZED (
     SELECT q.n, q.word::tsquery AS word, q.boost
     FROM unnest(:words::text[], :boosts::float8[]) WITH ORDINALITY AS q (word, boost, n)
@@ -89,6 +89,13 @@ FROM stored s CROSS JOIN LATERAL (
 WHERE s.name ~ ALL (:patterns::text[])
 ORDER BY labels
 LIMIT :limit OFFSET :offset;
+
+-- name: lifetimes
+-- The items in some namespaces that have an expiry and have not reached it.
+SELECT m.id, m.expires_at, m.metadata::text FROM items m
+WHERE m.agent_id = :agent_id AND m.project_id IS NOT DISTINCT FROM :project_id
+  AND m.scope_label COLLATE "C" = ANY (:namespaces::text[]) AND m.expires_at > :now
+ORDER BY m.id;
 
 -- name: extend
 -- Postpone the expiry of live items.

@@ -76,6 +76,7 @@ put_items             yes   403     yes      403      yes   yes     403    401  
 get_items             yes   403     yes      yes      yes   yes     403    401     401     401
 delete_items          yes   403     yes      403      yes   yes     403    401     401     401
 search_items          yes   403     yes      yes      yes   yes     403    401     401     401
+refresh_items         yes   403     yes      yes      yes   yes     403    401     401     401
 list_namespaces       yes   403     yes      yes      yes   yes     403    401     401     401
 list_entities         yes   403     yes      yes      yes   yes     403    401     401     401
 browse_entities       yes   403     yes      yes      yes   yes     403    401     401     401

@@ -115,6 +115,7 @@ REQUIRED: Final[dict[str, dict[str, Any]]] = {
     "recover": {"id": "0" * 32},
     "get_many": {"ids": ["0" * 32]},
     "put_items": {"items": [{"namespace": ["a"], "key": "x", "value": {}}]},
+    "refresh_items": {"namespaces": [["a"]]},
     "get_items": {"keys": [{"namespace": ["a"], "key": "x"}]},
     "delete_items": {"keys": [{"namespace": ["a"], "key": "x"}]},
     **{f"{verb}_session": {"session": "x"} for verb in ("start", "end", "get", "forget")},

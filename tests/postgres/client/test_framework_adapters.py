@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
+from typing import Any
 
 import pytest
 import trio
 
 from mnemesh.adapters.langchain import MnemeshRetriever
 from mnemesh.adapters.openai_agents import MnemeshSession
-from mnemesh.client import AsyncClient, BlockingClient
+from mnemesh.client import AsyncClient, BlockingClient, Refused
 from tests.support.port import Port, port
 from tests.support.services import edge
 
@@ -38,6 +40,67 @@ async def test_a_session_keeps_its_entries_in_order(port: Port) -> None:
             assert (await session.get_items(), await other.get_items()) == ([], entries[:1])
 
     await trio.to_thread.run_sync(asyncio.run, talk())
+
+
+def with_client(port: Port, talk: Any) -> Any:
+    async def run() -> None:
+        async with AsyncClient(f"unix:{port.path}") as client:
+            await talk(client)
+
+    return trio.to_thread.run_sync(asyncio.run, run())
+
+
+async def test_a_session_takes_entries_of_any_size_and_those_of_earlier_releases(
+    port: Port,
+) -> None:
+    photo = {"type": "function_call_output", "output": 'é"\x00\ud83d' + "A" * 2_500_000}
+    entries = [{"content": "old"}, {"type": "function_call"}, photo, {"content": "new"}]
+
+    async def talk(client: AsyncClient) -> None:
+        await client.put_item(("openai-sessions", "a"), "1", {"entry": entries[0]}, index=())
+        session = MnemeshSession("a", client)
+        await session.add_items(entries[1:])
+        assert await session.get_items() == entries
+        popped = await asyncio.gather(session.pop_item(), session.pop_item())
+        assert popped in (entries[2:], entries[:1:-1])
+        assert await session.get_items(2) == entries[:2]
+        assert [await session.pop_item() for _ in range(3)] == [*entries[1::-1], None]
+        assert not await client.list_namespaces()
+
+    await with_client(port, talk)
+
+
+async def test_a_write_that_fails_leaves_no_entry(port: Port) -> None:
+    async def talk(client: AsyncClient) -> None:
+        session = MnemeshSession("a", client)
+        await session.add_items([{"content": "kept"}])
+        with pytest.raises(TypeError):
+            await session.add_items([{"content": "lost"}, {"content": object()}])
+        context = port.edge.world.context
+        context.settings = replace(context.settings, max_bytes=1_000)
+        with pytest.raises(Refused, match="exceeds"):
+            await session.add_items([{"call": number} for number in range(500)] + ["A" * 2_000])
+        assert await session.get_items() == [{"content": "kept"}]
+        await session.clear_session()
+        assert not await client.list_namespaces()
+
+    await with_client(port, talk)
+
+
+async def test_a_session_expires_as_a_whole(port: Port) -> None:
+    async def talk(client: AsyncClient) -> None:
+        session = MnemeshSession("a", client, ttl_s=100)
+        for number in range(3):
+            await session.add_items([{"turn": number}])
+            port.edge.world.pass_time(seconds=60)
+            assert await session.get_items(1) == [{"turn": number}]
+            port.edge.world.pass_time(seconds=60)
+        stored = (await client.api.search_items(refresh_ttl=False)).items
+        assert (len(stored), len({each.expires_at for each in stored})) == (6, 1)
+        port.edge.world.pass_time(seconds=60)
+        assert await session.get_items() == []
+
+    await with_client(port, talk)
 
 
 async def test_a_retriever_gives_documents(port: Port) -> None:

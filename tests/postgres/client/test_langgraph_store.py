@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -20,10 +21,13 @@ from langgraph.store.base import (
     MatchCondition,
     PutOp,
     SearchOp,
+    get_text_at_path,
 )
+from langgraph.store.memory import InMemoryStore
 
 from mnemesh.adapters.langgraph import MnemeshStore
 from mnemesh.client import Refused
+from storage.item_values import item_content, item_options
 from storage.model import ReadPolicy
 from tests.support.port import Port, port
 from tests.support.services import edge
@@ -188,3 +192,54 @@ def test_threads_that_share_a_store_open_one_connection(monkeypatch: pytest.Monk
     with MnemeshStore() as store, ThreadPoolExecutor(2) as pool:
         list(pool.map(store.batch, [[], []], timeout=10))
     assert connect.call_count == 1
+
+
+PEOPLE = {
+    "a": {"address": {"city": "Ulm", "zip": 89073}, "age": "10", "pets": [{"k": "cat", "n": 1}]},
+    "b": {"address": {"city": "Bonn", "zip": 53111}, "age": 9, "pets": []},
+    "c": {"address": ["Ulm"], "age": 11.5, "pets": {"0": {"k": "cat"}}},
+    "d": {"age": 3, "pets": [{"k": "cat"}, {"k": "dog"}]},
+}
+FILTERS = [
+    {"address": {"city": "Ulm"}},
+    {"address": {"city": {"$ne": "Ulm"}}},
+    {"address": {"city": "Ulm", "zip": {"$gt": 80000}}},
+    {"address": {"$eq": {"city": "Ulm"}}},
+    {"address": {"street": None}},
+    {"address": {"0": "Ulm"}},
+    {"address": {}},
+    {"address": None},
+    {"address": ["Ulm"]},
+    {"pets": [{"k": "cat"}]},
+    {"pets": []},
+    {"age": {"$gt": 9}},
+    {"age": {"$gte": "9", "$lt": "11"}},
+]
+
+
+async def test_filters_select_what_they_do_in_the_in_memory_store(port: Port) -> None:
+    def selected(store: BaseStore) -> list[list[str]]:
+        for key, value in PEOPLE.items():
+            store.put(ANN, key, value)
+        return [sorted(item.key for item in store.search(ANN, filter=each)) for each in FILTERS]
+
+    assert await with_store(port, selected) == selected(InMemoryStore())
+
+
+@pytest.mark.parametrize(
+    "path",
+    [
+        *("{title,body}", "{ title, d.x }", "d.*", "d.{x,y}", "*.x", "msgs.*.t", "msgs[*].{t,u}"),
+        *("msgs[-1].t", "msgs[-2].t", "msgs[-3].t", "msgs[2].t", "grid[0][-1]", "d[*]"),
+    ],
+)
+def test_paths_select_the_texts_that_langgraph_indexes(path: str) -> None:
+    value = {
+        "title": "one",
+        "body": "two",
+        "d": {"x": "three", "y": "four"},
+        "msgs": [{"t": "five", "u": "six"}, {"t": "seven"}],
+        "grid": [["eight", "nine"]],
+    }
+    found = item_content(json.dumps(value), item_options([path], None))
+    assert found.storage.split() == get_text_at_path(value, path)

@@ -120,7 +120,7 @@ def test_a_text_that_is_no_such_object_is_refused(text: str) -> None:
         item_content(text, None)
 
 
-@pytest.mark.parametrize("path", ["", ".", "a..b", "a[", "a[x]", "[*", "a.", "a[-1]"])
+@pytest.mark.parametrize("path", ["", ".", "a..b", "a[", "a[x]", "[*", "a.", "a[-]"])
 def test_a_path_of_another_form_is_refused(path: str) -> None:
     with pytest.raises(InvalidInput, match=r"^index "):
         item_options([path], None)

@@ -362,6 +362,14 @@ CREATE FUNCTION public.is_restricted(memories bytea[]) RETURNS boolean
     LANGUAGE sql STABLE
     RETURN (EXISTS (SELECT FROM public.memories m WHERE ((m.restricted_at IS NOT NULL) AND ((m.id)::bytea = ANY (is_restricted.memories)))));
 
+CREATE FUNCTION public.json_number(given jsonb) RETURNS numeric
+    LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    RETURN CASE WHEN ((jsonb_typeof(given) = 'number'::text) OR ((given #>> '{}'::text[]) ~ '^[-+]?([0-9]{1,200}([.][0-9]{0,200})?|[.][0-9]{1,200})([eE][-+]?[0-9]{1,3})?$'::text)) THEN ((given #>> '{}'::text[]))::numeric ELSE NULL::numeric END;
+
+CREATE FUNCTION public.item_matches(item jsonb, conditions jsonb) RETURNS boolean
+    LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    RETURN (NOT (EXISTS (SELECT FROM jsonb_to_recordset(item_matches.conditions) c(path text[], comparison text, wanted jsonb), LATERAL (SELECT COALESCE((item_matches.item #> c.path), 'null'::jsonb) AS found, COALESCE(c.wanted, 'null'::jsonb) AS wanted) v, LATERAL (SELECT COALESCE(sign((public.json_number(v.found) - public.json_number(v.wanted))), (CASE WHEN ((jsonb_typeof(v.found) = 'string'::text) AND (jsonb_typeof(v.wanted) = 'string'::text)) THEN (((((v.found #>> '{}'::text[]) COLLATE "C") > (v.wanted #>> '{}'::text[])))::integer - ((((v.found #>> '{}'::text[]) COLLATE "C") < (v.wanted #>> '{}'::text[])))::integer) ELSE NULL::integer END)::numeric) AS sign) o WHERE (CASE c.comparison WHEN '$eq'::text THEN (v.found = v.wanted) WHEN '$ne'::text THEN (v.found <> v.wanted) WHEN '$gt'::text THEN (o.sign > (0)::numeric) WHEN '$gte'::text THEN (o.sign >= (0)::numeric) WHEN '$lt'::text THEN (o.sign < (0)::numeric) WHEN '$lte'::text THEN (o.sign <= (0)::numeric) WHEN 'object'::text THEN (jsonb_typeof(v.found) = 'object'::text) WHEN 'array'::text THEN CASE WHEN (jsonb_typeof(v.found) = 'array'::text) THEN (to_jsonb(jsonb_array_length(v.found)) = v.wanted) ELSE NULL::boolean END ELSE NULL::boolean END IS NOT TRUE))));
+
 CREATE FUNCTION public.item_value(content text) RETURNS text
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
     RETURN CASE WHEN (strpos(content, '\u0000'::text) = 0) THEN content ELSE regexp_replace(content, '(?<!\\)((?:\\\\)*)\\u0000'::text, '\1 '::text, 'g'::text) END;

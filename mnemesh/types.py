@@ -323,6 +323,7 @@ class ChangedMemory(Record, frozen=True, kw_only=True):
     superseded_at: datetime | None
     tags: list[str]
     recovered_from: str
+    user_id: str | None = None
 
 
 class ChangesMade(Record, frozen=True, kw_only=True):
@@ -818,6 +819,7 @@ class ExportLine(Record, frozen=True, kw_only=True):
     dated: bool | None = None
     source_digest: str | None = None
     source_visibility: str | None = None
+    user_id: str | None = None
 
 
 class ExtractedFact(Record, frozen=True, kw_only=True):
@@ -1107,6 +1109,7 @@ class HitInfo(Record, frozen=True, kw_only=True):
     via: list[str] | None = None
     verified: bool | None = None
     explain: dict[str, Signal] | None = None
+    user_id: str | None = None
 
 
 class HoldInfo(Record, frozen=True, kw_only=True):
@@ -1146,6 +1149,7 @@ class ImportLine(TypedDict, total=False):
 
     content: Required[str]
     agent_id: str
+    user_id: str
     project: str
     type: str
     tags: Sequence[str]
@@ -1563,6 +1567,7 @@ class MemoryInfo(Record, frozen=True, kw_only=True):
     origin_node: str
     superseded_at: datetime | None
     tags: list[str]
+    user_id: str | None = None
 
 
 class MemoryInput(TypedDict, total=False):
@@ -1570,6 +1575,7 @@ class MemoryInput(TypedDict, total=False):
 
     content: Required[str]
     agent_id: str
+    user_id: str
     project: str
     type: str
     tags: Sequence[str]
@@ -1746,6 +1752,7 @@ class NewMemory(Record, frozen=True, kw_only=True):
     deduped: bool
     status: int | None = None
     operations: list[FactOutcome] | None = None
+    user_id: str | None = None
 
 
 class NewToken(Record, frozen=True, kw_only=True):
@@ -2533,6 +2540,7 @@ class TokenInfo(Record, frozen=True, kw_only=True):
     created: datetime
     expires: datetime
     revoked: datetime | None
+    user_id: str | None = None
 
 
 class TokenList(Record, frozen=True, kw_only=True):

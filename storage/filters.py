@@ -165,10 +165,12 @@ def _from_ms(milliseconds: int) -> datetime:
 def visible(memory: Resident, reader: Reader, now_ms: int, *, superseded: bool = False) -> bool:
     """Whether `reader` may see a memory at `now_ms`, milliseconds since 1970.
 
-    Checks expiry, supersession, visibility, project and read policy (whose memories the reader may
-    see: its own, its group's or all agents'). Deleted, tombstoned and erased memories are not in
-    the hot graph.
+    Checks user, expiry, supersession, visibility, project and read policy (whose memories the
+    reader may see: its own, its group's or all agents'). Deleted, tombstoned and erased memories
+    are not in the hot graph.
     """
+    if not reader.users.includes(memory.user_id):
+        return False
     if memory.expires_ms is not None and memory.expires_ms <= now_ms:
         return False
     if memory.superseded and not superseded:

@@ -10,16 +10,17 @@ import re
 import sys
 import unicodedata
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 from hashlib import sha256
 from itertools import groupby
-from typing import Final, Literal, NamedTuple, TypeAlias, overload
+from typing import Final, Literal, NamedTuple, Protocol, TypeAlias, overload
 
 import msgspec
 
 from storage.errors import InvalidInput
+from storage.users import GENERAL, UserId, UserView
 
 MemoryId: TypeAlias = bytes
 AgentId: TypeAlias = bytes
@@ -162,6 +163,7 @@ class Memory:
     superseded_at: datetime | None = None  # when it stopped being true
     dated: bool = False  # the caller gave `created_at`; only then is the time part of its identity
     restated_at: datetime | None = None  # when its text was last stored again without a time
+    user_id: UserId | None = None  # the end user that it belongs to; None: it is general
 
     @property
     def stated_at(self) -> datetime:
@@ -215,6 +217,8 @@ class Details(msgspec.Struct, frozen=True, gc=False, array_like=True):
     expires_ms: int | None = None
     superseded_ms: int | None = None
     restated_ms: int | None = None
+    user_id: UserId | None = None
+    terms: bytes | None = None  # of a user's resident; see `storage/words/user_words.py`
 
     @classmethod
     def of(cls, memory: Memory) -> Details | None:
@@ -233,6 +237,7 @@ class Details(msgspec.Struct, frozen=True, gc=False, array_like=True):
             to_ms(memory.expires_at) if memory.expires_at else None,
             to_ms(memory.superseded_at) if memory.superseded_at else None,
             to_ms(memory.restated_at) if memory.restated_at else None,
+            memory.user_id,
         )
         return None if found == NO_DETAILS else found
 
@@ -285,6 +290,11 @@ class Resident(msgspec.Struct, frozen=True, gc=False, array_like=True):
         )
 
     @property
+    def user_id(self) -> UserId | None:
+        """The end user that it belongs to; None for a general memory."""
+        return None if self.details is None else self.details.user_id
+
+    @property
     def superseded(self) -> bool:
         """Whether another memory replaced it."""
         return self.details is not None and self.details.superseded
@@ -316,6 +326,12 @@ class Reader:
     project: ProjectId | None = None
     confined: bool = False
     """Whether its own memories too are readable only in its `project`."""
+    users: UserView = GENERAL
+
+    @property
+    def user_id(self) -> UserId | None:
+        """The end user for whom it reads."""
+        return self.users.user_id
 
 
 class Holder(msgspec.Struct, frozen=True):
@@ -339,9 +355,20 @@ class OutboxItem(msgspec.Struct, frozen=True):
     attempts: int
 
 
+class Owned(Protocol):
+    """A row that belongs to an agent in a project, and possibly to an end user."""
+
+    @property
+    def agent_id(self) -> AgentId: ...
+    @property
+    def project_id(self) -> ProjectId | None: ...
+    @property
+    def user_id(self) -> UserId | None: ...
+
+
 @dataclass(frozen=True, slots=True)
 class AgentProfile:
-    """An agent that this node hosts."""
+    """An agent that this node hosts; `confined` and `users` are set for one call."""
 
     id: AgentId
     name: str
@@ -352,10 +379,29 @@ class AgentProfile:
     """The project that all its new memories belong to."""
     confined: bool = False
     """Whether it reads and changes only memories of its project, as with a token of the project."""
+    users: UserView = GENERAL
 
-    def owns(self, agent_id: AgentId, project_id: ProjectId | None) -> bool:
-        """Whether it may change the memories of this agent and project."""
-        return agent_id == self.id and (not self.confined or project_id == self.project_id)
+    @property
+    def user_id(self) -> UserId | None:
+        """The end user for whom it acts; all its new memories belong to this user."""
+        return self.users.user_id
+
+    def for_user(self, user_id: UserId | None) -> AgentProfile:
+        """The agent as it sees the memories of exactly this user, or the general ones for None."""
+        return replace(self, users=UserView(user_id, general=user_id is None))
+
+    def owns(self, row: Owned) -> bool:
+        """Whether it may change a row."""
+        return (
+            row.agent_id == self.id
+            and (not self.confined or row.project_id == self.project_id)
+            and self.users.owns(row.user_id)
+        )
+
+
+def default_visibility(user_id: UserId | None) -> Visibility:
+    """The visibility of a new memory unless one is given: a user's is shared only on request."""
+    return Visibility.GLOBAL if user_id is None else Visibility.PRIVATE
 
 
 def make_memory_id(agent_id: AgentId, random: bytes) -> MemoryId:

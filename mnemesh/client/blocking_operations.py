@@ -24,7 +24,7 @@ class BlockingApi:
         self._invoke = invoke
 
     def add_alias(
-        self, entity: str, *, alias: str, agent_id: str | None = None
+        self, entity: str, *, alias: str, agent_id: str | None = None, user_id: str | None = None
     ) -> types.AliasAdded:
         """Add another name of an entity.
 
@@ -35,7 +35,7 @@ class BlockingApi:
         return self._invoke(
             "add_alias",
             mnemesh.types.AliasAdded,
-            {"entity": entity, "agent_id": agent_id, "alias": alias},
+            {"entity": entity, "agent_id": agent_id, "user_id": user_id, "alias": alias},
             is_read=False,
         )
 
@@ -48,6 +48,7 @@ class BlockingApi:
         ],
         content: str,
         agent_id: str | None = None,
+        user_id: str | None = None,
         speaker: str | None = None,
         asserted_at: str | None = None,
         attribute: str | None = None,
@@ -68,6 +69,7 @@ class BlockingApi:
             mnemesh.types.AssertionAdded,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "entity": entity,
                 "predicate": predicate,
                 "content": content,
@@ -240,7 +242,9 @@ class BlockingApi:
             is_read=False,
         )
 
-    def approve_proposal(self, proposal: str, *, agent_id: str | None = None) -> types.ProposalInfo:
+    def approve_proposal(
+        self, proposal: str, *, agent_id: str | None = None, user_id: str | None = None
+    ) -> types.ProposalInfo:
         """Apply a pending operation.
 
         One proposal.
@@ -250,12 +254,12 @@ class BlockingApi:
         return self._invoke(
             "approve_proposal",
             mnemesh.types.ProposalInfo,
-            {"proposal": proposal, "agent_id": agent_id},
+            {"proposal": proposal, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
 
     def archive_assertion(
-        self, assertion: str, *, agent_id: str | None = None
+        self, assertion: str, *, agent_id: str | None = None, user_id: str | None = None
     ) -> types.AssertionArchived:
         """Delete an assertion.
 
@@ -266,7 +270,7 @@ class BlockingApi:
         return self._invoke(
             "archive_assertion",
             mnemesh.types.AssertionArchived,
-            {"assertion": assertion, "agent_id": agent_id},
+            {"assertion": assertion, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
 
@@ -282,7 +286,12 @@ class BlockingApi:
         )
 
     def browse_aspects(
-        self, entity: str, *, agent_id: str | None = None, as_of: datetime | str | None = None
+        self,
+        entity: str,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        as_of: datetime | str | None = None,
     ) -> types.AspectList:
         """The aspects of the entity in the query string.
 
@@ -291,7 +300,7 @@ class BlockingApi:
         return self._invoke(
             "browse_aspects",
             mnemesh.types.AspectList,
-            {"agent_id": agent_id, "entity": entity, "as_of": as_of},
+            {"agent_id": agent_id, "user_id": user_id, "entity": entity, "as_of": as_of},
             is_read=True,
         )
 
@@ -302,6 +311,7 @@ class BlockingApi:
         aspect: str,
         group: str,
         agent_id: str | None = None,
+        user_id: str | None = None,
         as_of: datetime | str | None = None,
     ) -> types.ClaimList:
         """The claims of a group.
@@ -313,6 +323,7 @@ class BlockingApi:
             mnemesh.types.ClaimList,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "entity": entity,
                 "as_of": as_of,
                 "aspect": aspect,
@@ -325,6 +336,7 @@ class BlockingApi:
         self,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         type: Literal[
             "person",
             "organization",
@@ -365,6 +377,7 @@ class BlockingApi:
             mnemesh.types.EntityPage,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "type": type,
                 "q": q,
                 "pinned": pinned,
@@ -374,7 +387,9 @@ class BlockingApi:
             is_read=True,
         )
 
-    def browse_entity(self, entity: str, *, agent_id: str | None = None) -> types.EntityOverview:
+    def browse_entity(
+        self, entity: str, *, agent_id: str | None = None, user_id: str | None = None
+    ) -> types.EntityOverview:
         """The entity with a name or an alias.
 
         HTTP: `GET /api/knowledge/navigation/entity`. Access: recall.
@@ -382,7 +397,7 @@ class BlockingApi:
         return self._invoke(
             "browse_entity",
             mnemesh.types.EntityOverview,
-            {"agent_id": agent_id, "entity": entity},
+            {"agent_id": agent_id, "user_id": user_id, "entity": entity},
             is_read=True,
         )
 
@@ -392,6 +407,7 @@ class BlockingApi:
         entity: str,
         aspect: str,
         agent_id: str | None = None,
+        user_id: str | None = None,
         as_of: datetime | str | None = None,
     ) -> types.GroupList:
         """The groups of claims in an aspect.
@@ -401,7 +417,13 @@ class BlockingApi:
         return self._invoke(
             "browse_groups",
             mnemesh.types.GroupList,
-            {"agent_id": agent_id, "entity": entity, "as_of": as_of, "aspect": aspect},
+            {
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "entity": entity,
+                "as_of": as_of,
+                "aspect": aspect,
+            },
             is_read=True,
         )
 
@@ -411,6 +433,7 @@ class BlockingApi:
         entity: str,
         aspect: str,
         agent_id: str | None = None,
+        user_id: str | None = None,
         as_of: datetime | str | None = None,
         group: str | None = None,
         claim: str | None = None,
@@ -430,6 +453,7 @@ class BlockingApi:
             mnemesh.types.ValuePage,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "entity": entity,
                 "as_of": as_of,
                 "aspect": aspect,
@@ -458,6 +482,7 @@ class BlockingApi:
         confidence: float | None = None,
         risk: Literal["low", "medium", "high", "review_required", "blocked"] | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
         dry_run: bool | None = None,
         propose: bool | None = None,
     ) -> types.ChangeMade:
@@ -482,6 +507,7 @@ class BlockingApi:
                 "confidence": confidence,
                 "risk": risk,
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "dry_run": dry_run,
                 "propose": propose,
             },
@@ -497,6 +523,7 @@ class BlockingApi:
         source_path: str | None = None,
         source_root: str | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
         dry_run: bool | None = None,
         propose: bool | None = None,
     ) -> types.ChangesMade:
@@ -518,6 +545,7 @@ class BlockingApi:
                 "source_root": source_root,
                 "operations": operations,
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "dry_run": dry_run,
                 "propose": propose,
             },
@@ -568,7 +596,7 @@ class BlockingApi:
         )
 
     def check_graph(
-        self, *, agent_id: str | None = None, limit: int | None = None
+        self, *, agent_id: str | None = None, user_id: str | None = None, limit: int | None = None
     ) -> types.GraphHygiene:
         """Doubtful and duplicate entities of the knowledge graph.
 
@@ -578,7 +606,7 @@ class BlockingApi:
         return self._invoke(
             "check_graph",
             mnemesh.types.GraphHygiene,
-            {"agent_id": agent_id, "limit": limit},
+            {"agent_id": agent_id, "user_id": user_id, "limit": limit},
             is_read=True,
         )
 
@@ -613,6 +641,7 @@ class BlockingApi:
         group: str,
         claim: str,
         agent_id: str | None = None,
+        user_id: str | None = None,
         as_of: datetime | str | None = None,
         kind: Literal["attribute", "constraint"] | None = None,
         status: Literal["active", "superseded", "deleted", "all"] | None = None,
@@ -629,6 +658,7 @@ class BlockingApi:
             mnemesh.types.EvidencePage,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "entity": entity,
                 "as_of": as_of,
                 "aspect": aspect,
@@ -651,6 +681,7 @@ class BlockingApi:
         claim: str,
         version: int,
         agent_id: str | None = None,
+        user_id: str | None = None,
         as_of: datetime | str | None = None,
         kind: Literal["attribute", "constraint"] | None = None,
     ) -> types.ClaimInfo:
@@ -664,6 +695,7 @@ class BlockingApi:
             mnemesh.types.ClaimInfo,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "entity": entity,
                 "as_of": as_of,
                 "aspect": aspect,
@@ -683,6 +715,7 @@ class BlockingApi:
         group: str,
         claim: str,
         agent_id: str | None = None,
+        user_id: str | None = None,
         as_of: datetime | str | None = None,
         kind: Literal["attribute", "constraint"] | None = None,
     ) -> types.ValuePage:
@@ -696,6 +729,7 @@ class BlockingApi:
             mnemesh.types.ValuePage,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "entity": entity,
                 "as_of": as_of,
                 "aspect": aspect,
@@ -716,7 +750,12 @@ class BlockingApi:
         return self._invoke("clean_files", mnemesh.types.ErasureInfo, {"id": id}, is_read=False)
 
     def consolidate(
-        self, *, agent_id: str | None = None, propose: bool | None = None, limit: int | None = None
+        self,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        propose: bool | None = None,
+        limit: int | None = None,
     ) -> types.GraphReview:
         """Find entities to merge, and waiting proposals that exclude each other.
 
@@ -728,7 +767,7 @@ class BlockingApi:
         return self._invoke(
             "consolidate",
             mnemesh.types.GraphReview,
-            {"agent_id": agent_id, "propose": propose, "limit": limit},
+            {"agent_id": agent_id, "user_id": user_id, "propose": propose, "limit": limit},
             is_read=False,
         )
 
@@ -759,6 +798,7 @@ class BlockingApi:
         filters: types.OwnFilters | None = None,
         dry_run: bool | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
         reason: str | None = None,
     ) -> types.DeletedIds | types.Matches | types.Candidates:
         """Delete memories, which can be recovered for a time; peers delete their copies at once.
@@ -780,13 +820,18 @@ class BlockingApi:
                 "filters": filters,
                 "dry_run": dry_run,
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "reason": reason,
             },
             is_read=False,
         )
 
     def delete_items(
-        self, keys: Sequence[types.KeyInput], *, agent_id: str | None = None
+        self,
+        keys: Sequence[types.KeyInput],
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
     ) -> types.Count:
         """Delete items by key; returns how many existed.
 
@@ -795,7 +840,10 @@ class BlockingApi:
         HTTP: `POST /api/items/delete`. Access: forget.
         """
         return self._invoke(
-            "delete_items", mnemesh.types.Count, {"keys": keys, "agent_id": agent_id}, is_read=False
+            "delete_items",
+            mnemesh.types.Count,
+            {"keys": keys, "agent_id": agent_id, "user_id": user_id},
+            is_read=False,
         )
 
     def describe(self) -> dict[str, Any]:
@@ -816,6 +864,7 @@ class BlockingApi:
         self,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         limit: int | None = None,
         max_aspects_per_entity: int | None = None,
         max_attributes_per_aspect: int | None = None,
@@ -861,6 +910,7 @@ class BlockingApi:
             mnemesh.types.GraphSketch,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "limit": limit,
                 "max_aspects_per_entity": max_aspects_per_entity,
                 "max_attributes_per_aspect": max_attributes_per_aspect,
@@ -876,6 +926,7 @@ class BlockingApi:
         self,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         limit: int | None = None,
         link_limit: int | None = None,
     ) -> types.GraphNetwork:
@@ -887,7 +938,7 @@ class BlockingApi:
         return self._invoke(
             "draw_network",
             mnemesh.types.GraphNetwork,
-            {"agent_id": agent_id, "limit": limit, "link_limit": link_limit},
+            {"agent_id": agent_id, "user_id": user_id, "limit": limit, "link_limit": link_limit},
             is_read=True,
         )
 
@@ -1107,6 +1158,7 @@ class BlockingApi:
         entity: str,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         as_of: datetime | str | None = None,
         aspect: str | None = None,
         max_tokens: int | None = None,
@@ -1123,6 +1175,7 @@ class BlockingApi:
             mnemesh.types.ExpandedEntity,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "entity": entity,
                 "as_of": as_of,
                 "aspect": aspect,
@@ -1139,6 +1192,7 @@ class BlockingApi:
         group: str,
         claim: str,
         agent_id: str | None = None,
+        user_id: str | None = None,
         as_of: datetime | str | None = None,
         kind: Literal["attribute", "constraint"] | None = None,
     ) -> types.ClaimExplanation:
@@ -1152,6 +1206,7 @@ class BlockingApi:
             mnemesh.types.ClaimExplanation,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "entity": entity,
                 "as_of": as_of,
                 "aspect": aspect,
@@ -1162,13 +1217,22 @@ class BlockingApi:
             is_read=True,
         )
 
-    def export_memories(self, *, agent_id: str | None = None) -> Sequence[types.ExportLine]:
-        """Export all memories of an agent.
+    def export_memories(
+        self,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        all_users: bool | None = None,
+    ) -> Sequence[types.ExportLine]:
+        """Export the general memories of an agent, those of one user, or with `all_users` all.
 
         HTTP: `GET /api/memory/export`. Access: recall.
         """
         return self._invoke(
-            "export_memories", list[mnemesh.types.ExportLine], {"agent_id": agent_id}, is_read=True
+            "export_memories",
+            list[mnemesh.types.ExportLine],
+            {"agent_id": agent_id, "user_id": user_id, "all_users": all_users},
+            is_read=True,
         )
 
     def extract_facts(
@@ -1176,6 +1240,7 @@ class BlockingApi:
         source: str,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         propose: bool | None = None,
         limit: int | None = None,
     ) -> types.ExtractedFacts:
@@ -1191,7 +1256,13 @@ class BlockingApi:
         return self._invoke(
             "extract_facts",
             mnemesh.types.ExtractedFacts,
-            {"agent_id": agent_id, "source": source, "propose": propose, "limit": limit},
+            {
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "source": source,
+                "propose": propose,
+                "limit": limit,
+            },
             is_read=False,
         )
 
@@ -1204,6 +1275,7 @@ class BlockingApi:
         filters: types.OwnFilters | None = None,
         dry_run: bool | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
         reason: str | None = None,
     ) -> types.ForgottenIds | types.Matches | types.Candidates:
         """Remove memories permanently, here and at every peer.
@@ -1225,6 +1297,7 @@ class BlockingApi:
                 "filters": filters,
                 "dry_run": dry_run,
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "reason": reason,
             },
             is_read=False,
@@ -1244,13 +1317,18 @@ class BlockingApi:
             is_read=False,
         )
 
-    def get(self, id: str, *, agent_id: str | None = None) -> types.MemoryInfo:
+    def get(
+        self, id: str, *, agent_id: str | None = None, user_id: str | None = None
+    ) -> types.MemoryInfo:
         """One memory.
 
         HTTP: `GET /api/memory/{id}`. Access: recall.
         """
         return self._invoke(
-            "get", mnemesh.types.MemoryInfo, {"id": id, "agent_id": agent_id}, is_read=True
+            "get",
+            mnemesh.types.MemoryInfo,
+            {"id": id, "agent_id": agent_id, "user_id": user_id},
+            is_read=True,
         )
 
     def get_agent(self, name: str) -> types.AgentInfo:
@@ -1260,7 +1338,9 @@ class BlockingApi:
         """
         return self._invoke("get_agent", mnemesh.types.AgentInfo, {"name": name}, is_read=True)
 
-    def get_assertion(self, assertion: str, *, agent_id: str | None = None) -> types.AssertionInfo:
+    def get_assertion(
+        self, assertion: str, *, agent_id: str | None = None, user_id: str | None = None
+    ) -> types.AssertionInfo:
         """What somebody said, by its id.
 
         HTTP: `GET /api/ontology/assertions/{assertion}`. Access: recall.
@@ -1268,12 +1348,12 @@ class BlockingApi:
         return self._invoke(
             "get_assertion",
             mnemesh.types.AssertionInfo,
-            {"assertion": assertion, "agent_id": agent_id},
+            {"assertion": assertion, "agent_id": agent_id, "user_id": user_id},
             is_read=True,
         )
 
     def get_contradiction(
-        self, contradiction: str, *, agent_id: str | None = None
+        self, contradiction: str, *, agent_id: str | None = None, user_id: str | None = None
     ) -> types.ContradictionInfo:
         """A contradiction by its id.
 
@@ -1282,11 +1362,13 @@ class BlockingApi:
         return self._invoke(
             "get_contradiction",
             mnemesh.types.ContradictionInfo,
-            {"contradiction": contradiction, "agent_id": agent_id},
+            {"contradiction": contradiction, "agent_id": agent_id, "user_id": user_id},
             is_read=True,
         )
 
-    def get_entity(self, entity: str, *, agent_id: str | None = None) -> types.EntityOverview:
+    def get_entity(
+        self, entity: str, *, agent_id: str | None = None, user_id: str | None = None
+    ) -> types.EntityOverview:
         """One entity with the numbers of its aspects, claims and links.
 
         HTTP: `GET /api/knowledge/entities/{entity}`. Access: recall.
@@ -1294,7 +1376,7 @@ class BlockingApi:
         return self._invoke(
             "get_entity",
             mnemesh.types.EntityOverview,
-            {"entity": entity, "agent_id": agent_id},
+            {"entity": entity, "agent_id": agent_id, "user_id": user_id},
             is_read=True,
         )
 
@@ -1305,7 +1387,9 @@ class BlockingApi:
         """
         return self._invoke("get_erasure", mnemesh.types.ErasureInfo, {"id": id}, is_read=True)
 
-    def get_evidence(self, proposal: str, *, agent_id: str | None = None) -> types.ProposalEvidence:
+    def get_evidence(
+        self, proposal: str, *, agent_id: str | None = None, user_id: str | None = None
+    ) -> types.ProposalEvidence:
         """What an operation is based on: its quotes, and the texts that they are from.
 
         HTTP: `GET /api/ontology/proposals/{proposal}/evidence`. Access: recall.
@@ -1313,7 +1397,7 @@ class BlockingApi:
         return self._invoke(
             "get_evidence",
             mnemesh.types.ProposalEvidence,
-            {"proposal": proposal, "agent_id": agent_id},
+            {"proposal": proposal, "agent_id": agent_id, "user_id": user_id},
             is_read=True,
         )
 
@@ -1322,6 +1406,7 @@ class BlockingApi:
         keys: Sequence[types.KeyInput],
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         refresh_ttl: bool | None = None,
     ) -> types.ItemList:
         """Items by key; missing ones are left out.
@@ -1334,11 +1419,13 @@ class BlockingApi:
         return self._invoke(
             "get_items",
             mnemesh.types.ItemList,
-            {"keys": keys, "agent_id": agent_id, "refresh_ttl": refresh_ttl},
+            {"keys": keys, "agent_id": agent_id, "user_id": user_id, "refresh_ttl": refresh_ttl},
             is_read=False,
         )
 
-    def get_link(self, link: str, *, agent_id: str | None = None) -> types.LinkHistory:
+    def get_link(
+        self, link: str, *, agent_id: str | None = None, user_id: str | None = None
+    ) -> types.LinkHistory:
         """A link with its changes and their evidence.
 
         HTTP: `GET /api/ontology/links/{link}/evidence`. Access: recall.
@@ -1346,11 +1433,18 @@ class BlockingApi:
         return self._invoke(
             "get_link",
             mnemesh.types.LinkHistory,
-            {"link": link, "agent_id": agent_id},
+            {"link": link, "agent_id": agent_id, "user_id": user_id},
             is_read=True,
         )
 
-    def get_many(self, ids: Sequence[str], *, agent_id: str | None = None) -> types.MemoriesById:
+    def get_many(
+        self,
+        ids: Sequence[str],
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        all_users: bool | None = None,
+    ) -> types.MemoriesById:
         """Up to 200 memories by id.
 
         Memories by id.
@@ -1360,11 +1454,13 @@ class BlockingApi:
         return self._invoke(
             "get_many",
             mnemesh.types.MemoriesById,
-            {"ids": ids, "agent_id": agent_id},
+            {"ids": ids, "agent_id": agent_id, "user_id": user_id, "all_users": all_users},
             is_read=False,
         )
 
-    def get_proposal(self, proposal: str, *, agent_id: str | None = None) -> types.ProposalInfo:
+    def get_proposal(
+        self, proposal: str, *, agent_id: str | None = None, user_id: str | None = None
+    ) -> types.ProposalInfo:
         """One operation of the log.
 
         HTTP: `GET /api/ontology/proposals/{proposal}`. Access: recall.
@@ -1372,7 +1468,7 @@ class BlockingApi:
         return self._invoke(
             "get_proposal",
             mnemesh.types.ProposalInfo,
-            {"proposal": proposal, "agent_id": agent_id},
+            {"proposal": proposal, "agent_id": agent_id, "user_id": user_id},
             is_read=True,
         )
 
@@ -1403,13 +1499,18 @@ class BlockingApi:
             is_read=True,
         )
 
-    def graph_totals(self, *, agent_id: str | None = None) -> types.GraphStats:
+    def graph_totals(
+        self, *, agent_id: str | None = None, user_id: str | None = None
+    ) -> types.GraphStats:
         """The size of an agent's knowledge graph.
 
         HTTP: `GET /api/knowledge/stats`. Access: recall.
         """
         return self._invoke(
-            "graph_totals", mnemesh.types.GraphStats, {"agent_id": agent_id}, is_read=True
+            "graph_totals",
+            mnemesh.types.GraphStats,
+            {"agent_id": agent_id, "user_id": user_id},
+            is_read=True,
         )
 
     def health(self) -> types.Health:
@@ -1424,6 +1525,7 @@ class BlockingApi:
         id: str,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         cursor: str | None = None,
         offset: int | None = None,
         limit: int | None = None,
@@ -1436,7 +1538,14 @@ class BlockingApi:
         return self._invoke(
             "history",
             mnemesh.types.MemoryHistory,
-            {"id": id, "agent_id": agent_id, "cursor": cursor, "offset": offset, "limit": limit},
+            {
+                "id": id,
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "cursor": cursor,
+                "offset": offset,
+                "limit": limit,
+            },
             is_read=True,
         )
 
@@ -1458,17 +1567,29 @@ class BlockingApi:
         scope: Literal["all"] | Mapping[str, Any],
         ttl_seconds: int | None = None,
         label: str | None = None,
+        user_id: str | None = None,
+        all_users: bool | None = None,
     ) -> types.NewToken:
         """Issue a bearer token; its text is not stored.
 
         A token to issue; `ttlSeconds` counts from now, a year at most.
+
+        With `user_id` it acts for that end user only. With `all_users` it may list and search
+        across users.
 
         HTTP: `POST /api/auth/token`. Access: admin.
         """
         return self._invoke(
             "issue_token",
             mnemesh.types.NewToken,
-            {"role": role, "scope": scope, "ttlSeconds": ttl_seconds, "label": label},
+            {
+                "role": role,
+                "scope": scope,
+                "ttlSeconds": ttl_seconds,
+                "label": label,
+                "user_id": user_id,
+                "all_users": all_users,
+            },
             is_read=False,
         )
 
@@ -1483,13 +1604,18 @@ class BlockingApi:
             "join_project", mnemesh.types.Joined, {"invitation": invitation}, is_read=False
         )
 
-    def last_walk(self, *, agent_id: str | None = None) -> types.LastWalk:
+    def last_walk(
+        self, *, agent_id: str | None = None, user_id: str | None = None
+    ) -> types.LastWalk:
         """The knowledge graph traversal of the agent's last recall.
 
         HTTP: `GET /api/knowledge/traversal/status`. Access: recall.
         """
         return self._invoke(
-            "last_walk", mnemesh.types.LastWalk, {"agent_id": agent_id}, is_read=True
+            "last_walk",
+            mnemesh.types.LastWalk,
+            {"agent_id": agent_id, "user_id": user_id},
+            is_read=True,
         )
 
     def latency(self) -> dict[str, types.Latency]:
@@ -1542,7 +1668,12 @@ class BlockingApi:
         )
 
     def link_assertion(
-        self, assertion: str, *, attribute: str, agent_id: str | None = None
+        self,
+        assertion: str,
+        *,
+        attribute: str,
+        agent_id: str | None = None,
+        user_id: str | None = None,
     ) -> types.AssertionLinked:
         """Say which claim an assertion is about.
 
@@ -1553,7 +1684,12 @@ class BlockingApi:
         return self._invoke(
             "link_assertion",
             mnemesh.types.AssertionLinked,
-            {"assertion": assertion, "agent_id": agent_id, "attribute": attribute},
+            {
+                "assertion": assertion,
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "attribute": attribute,
+            },
             is_read=False,
         )
 
@@ -1585,6 +1721,9 @@ class BlockingApi:
         kind: Sequence[Literal["beacon", "cell", "l1", "l2"]] | None = None,
         as_of: datetime | str | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
+        include_general: bool | None = None,
+        all_users: bool | None = None,
         about: str | None = None,
         cursor: str | None = None,
         offset: int | None = None,
@@ -1592,7 +1731,7 @@ class BlockingApi:
     ) -> types.MemoryList:
         """A page of memories, newest first; those of a sequence in its order.
 
-        Defaults: `limit=50`.
+        Defaults: `include_general=True`, `limit=50`.
         HTTP: `GET /api/memories`. Access: recall.
         """
         return self._invoke(
@@ -1617,6 +1756,9 @@ class BlockingApi:
                 "kind": kind,
                 "as_of": as_of,
                 "agent_id": agent_id,
+                "user_id": user_id,
+                "include_general": include_general,
+                "all_users": all_users,
                 "about": about,
                 "cursor": cursor,
                 "offset": offset,
@@ -1632,7 +1774,9 @@ class BlockingApi:
         """
         return self._invoke("list_agents", mnemesh.types.AgentList, {}, is_read=True)
 
-    def list_aliases(self, entity: str, *, agent_id: str | None = None) -> types.AliasList:
+    def list_aliases(
+        self, entity: str, *, agent_id: str | None = None, user_id: str | None = None
+    ) -> types.AliasList:
         """The other names of an entity.
 
         HTTP: `GET /api/ontology/entities/{entity}/aliases`. Access: recall.
@@ -1640,12 +1784,17 @@ class BlockingApi:
         return self._invoke(
             "list_aliases",
             mnemesh.types.AliasList,
-            {"entity": entity, "agent_id": agent_id},
+            {"entity": entity, "agent_id": agent_id, "user_id": user_id},
             is_read=True,
         )
 
     def list_aspects(
-        self, entity: str, *, agent_id: str | None = None, as_of: datetime | str | None = None
+        self,
+        entity: str,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        as_of: datetime | str | None = None,
     ) -> types.AspectList:
         """The aspects of an entity.
 
@@ -1654,7 +1803,7 @@ class BlockingApi:
         return self._invoke(
             "list_aspects",
             mnemesh.types.AspectList,
-            {"entity": entity, "agent_id": agent_id, "as_of": as_of},
+            {"entity": entity, "agent_id": agent_id, "user_id": user_id, "as_of": as_of},
             is_read=True,
         )
 
@@ -1662,6 +1811,7 @@ class BlockingApi:
         self,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         assertion: str | None = None,
         entity: str | None = None,
         predicate: str | None = None,
@@ -1680,6 +1830,7 @@ class BlockingApi:
             mnemesh.types.AssertionPage,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "assertion": assertion,
                 "entity": entity,
                 "predicate": predicate,
@@ -1692,16 +1843,29 @@ class BlockingApi:
         )
 
     def list_by_source(
-        self, id: str, *, type: str | None = None, agent_id: str | None = None
+        self,
+        id: str,
+        *,
+        type: str | None = None,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        include_general: bool | None = None,
     ) -> types.MemoryList:
         """The memories from one source, such as a file.
 
+        Defaults: `include_general=True`.
         HTTP: `GET /api/memory/by-source`. Access: recall.
         """
         return self._invoke(
             "list_by_source",
             mnemesh.types.MemoryList,
-            {"type": type, "id": id, "agent_id": agent_id},
+            {
+                "type": type,
+                "id": id,
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "include_general": include_general,
+            },
             is_read=True,
         )
 
@@ -1711,6 +1875,7 @@ class BlockingApi:
         aspect: str,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         as_of: datetime | str | None = None,
         group: str | None = None,
         claim: str | None = None,
@@ -1732,6 +1897,7 @@ class BlockingApi:
                 "entity": entity,
                 "aspect": aspect,
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "as_of": as_of,
                 "group": group,
                 "claim": claim,
@@ -1745,7 +1911,12 @@ class BlockingApi:
         )
 
     def list_communities(
-        self, *, agent_id: str | None = None, limit: int | None = None, offset: int | None = None
+        self,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        limit: int | None = None,
+        offset: int | None = None,
     ) -> types.CommunityPage:
         """Groups of entities that are linked with each other, the largest first.
 
@@ -1755,12 +1926,12 @@ class BlockingApi:
         return self._invoke(
             "list_communities",
             mnemesh.types.CommunityPage,
-            {"agent_id": agent_id, "limit": limit, "offset": offset},
+            {"agent_id": agent_id, "user_id": user_id, "limit": limit, "offset": offset},
             is_read=True,
         )
 
     def list_conflicts(
-        self, *, agent_id: str | None = None, limit: int | None = None
+        self, *, agent_id: str | None = None, user_id: str | None = None, limit: int | None = None
     ) -> types.ConflictList:
         """Claims for which waiting operations give several values.
 
@@ -1770,7 +1941,7 @@ class BlockingApi:
         return self._invoke(
             "list_conflicts",
             mnemesh.types.ConflictList,
-            {"agent_id": agent_id, "limit": limit},
+            {"agent_id": agent_id, "user_id": user_id, "limit": limit},
             is_read=True,
         )
 
@@ -1778,6 +1949,7 @@ class BlockingApi:
         self,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         contradiction: str | None = None,
         status: Literal["active", "resolved", "all"] | None = None,
         limit: int | None = None,
@@ -1793,6 +1965,7 @@ class BlockingApi:
             mnemesh.types.ContradictionPage,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "contradiction": contradiction,
                 "status": status,
                 "limit": limit,
@@ -1805,6 +1978,7 @@ class BlockingApi:
         self,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         review: bool | None = None,
         limit: int | None = None,
         offset: int | None = None,
@@ -1817,7 +1991,13 @@ class BlockingApi:
         return self._invoke(
             "list_decisions",
             mnemesh.types.DecisionPage,
-            {"agent_id": agent_id, "review": review, "limit": limit, "offset": offset},
+            {
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "review": review,
+                "limit": limit,
+                "offset": offset,
+            },
             is_read=True,
         )
 
@@ -1825,6 +2005,7 @@ class BlockingApi:
         self,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         type: Literal[
             "person",
             "organization",
@@ -1865,6 +2046,7 @@ class BlockingApi:
             mnemesh.types.EntityPage,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "type": type,
                 "q": q,
                 "pinned": pinned,
@@ -1931,6 +2113,7 @@ class BlockingApi:
         entity: str,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         as_of: datetime | str | None = None,
         direction: Literal["incoming", "outgoing", "both"] | None = None,
     ) -> types.LinkList:
@@ -1942,7 +2125,13 @@ class BlockingApi:
         return self._invoke(
             "list_links",
             mnemesh.types.LinkList,
-            {"entity": entity, "agent_id": agent_id, "as_of": as_of, "direction": direction},
+            {
+                "entity": entity,
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "as_of": as_of,
+                "direction": direction,
+            },
             is_read=True,
         )
 
@@ -1955,6 +2144,7 @@ class BlockingApi:
         limit: int | None = None,
         offset: int | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
     ) -> types.NamespaceList:
         """The namespaces with items of the agent.
 
@@ -1973,17 +2163,23 @@ class BlockingApi:
                 "limit": limit,
                 "offset": offset,
                 "agent_id": agent_id,
+                "user_id": user_id,
             },
             is_read=False,
         )
 
-    def list_pinned_entities(self, *, agent_id: str | None = None) -> types.EntityPage:
+    def list_pinned_entities(
+        self, *, agent_id: str | None = None, user_id: str | None = None
+    ) -> types.EntityPage:
         """The pinned entities.
 
         HTTP: `GET /api/knowledge/entities/pinned`. Access: recall.
         """
         return self._invoke(
-            "list_pinned_entities", mnemesh.types.EntityPage, {"agent_id": agent_id}, is_read=True
+            "list_pinned_entities",
+            mnemesh.types.EntityPage,
+            {"agent_id": agent_id, "user_id": user_id},
+            is_read=True,
         )
 
     def list_projects(self) -> types.ProjectList:
@@ -1997,6 +2193,7 @@ class BlockingApi:
         self,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         status: Literal["pending", "applied", "rejected", "failed"] | None = None,
         operation: str | None = None,
         limit: int | None = None,
@@ -2012,6 +2209,7 @@ class BlockingApi:
             mnemesh.types.ProposalPage,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "status": status,
                 "operation": operation,
                 "limit": limit,
@@ -2094,6 +2292,8 @@ class BlockingApi:
         sequence: str | None = None,
         metadata: Mapping[str, Any] | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
+        include_general: bool | None = None,
         dimensions: Literal[2, 3] | None = None,
         others: bool | None = None,
         q: str | None = None,
@@ -2103,7 +2303,7 @@ class BlockingApi:
     ) -> types.MapPage | types.MapPending:
         """The memories of an agent as points, similar ones close together; poll until computed.
 
-        Defaults: `dimensions=2`, `limit=5000`.
+        Defaults: `include_general=True`, `dimensions=2`, `limit=5000`.
         HTTP: `GET /api/embeddings/projection`. Access: recall.
         """
         return self._invoke(
@@ -2125,6 +2325,8 @@ class BlockingApi:
                 "sequence": sequence,
                 "metadata": metadata,
                 "agent_id": agent_id,
+                "user_id": user_id,
+                "include_general": include_general,
                 "dimensions": dimensions,
                 "others": others,
                 "q": q,
@@ -2155,6 +2357,7 @@ class BlockingApi:
         id: str | None = None,
         filters: types.OwnFilters | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
         if_version: str | None = None,
         content: str | None = None,
         type: str | None = None,
@@ -2182,6 +2385,7 @@ class BlockingApi:
                 "id": id,
                 "filters": filters,
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "if_version": if_version,
                 "content": content,
                 "type": type,
@@ -2233,6 +2437,7 @@ class BlockingApi:
         entity: str,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         as_of: datetime | str | None = None,
         aspect: str | None = None,
         group: str | None = None,
@@ -2251,6 +2456,7 @@ class BlockingApi:
             mnemesh.types.EntityTree,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "entity": entity,
                 "as_of": as_of,
                 "aspect": aspect,
@@ -2263,7 +2469,9 @@ class BlockingApi:
             is_read=True,
         )
 
-    def pin_entity(self, entity: str, *, agent_id: str | None = None) -> types.EntityPin:
+    def pin_entity(
+        self, entity: str, *, agent_id: str | None = None, user_id: str | None = None
+    ) -> types.EntityPin:
         """Pin an entity: it is listed first.
 
         One entity.
@@ -2273,7 +2481,7 @@ class BlockingApi:
         return self._invoke(
             "pin_entity",
             mnemesh.types.EntityPin,
-            {"entity": entity, "agent_id": agent_id},
+            {"entity": entity, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
 
@@ -2326,6 +2534,7 @@ class BlockingApi:
         entity: str,
         sources: Sequence[str],
         agent_id: str | None = None,
+        user_id: str | None = None,
         force: bool | None = None,
     ) -> types.MergePlan:
         """Say what a merge of entities would move, without changing anything.
@@ -2337,7 +2546,13 @@ class BlockingApi:
         return self._invoke(
             "plan_merge",
             mnemesh.types.MergePlan,
-            {"agent_id": agent_id, "entity": entity, "sources": sources, "force": force},
+            {
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "entity": entity,
+                "sources": sources,
+                "force": force,
+            },
             is_read=False,
         )
 
@@ -2355,6 +2570,7 @@ class BlockingApi:
         confidence: float | None = None,
         risk: Literal["low", "medium", "high", "review_required", "blocked"] | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
     ) -> types.ProposalInfo:
         """Store an operation for a later decision.
 
@@ -2377,12 +2593,17 @@ class BlockingApi:
                 "confidence": confidence,
                 "risk": risk,
                 "agent_id": agent_id,
+                "user_id": user_id,
             },
             is_read=False,
         )
 
     def propose_changes(
-        self, proposals: Sequence[types.ChangeItem], *, agent_id: str | None = None
+        self,
+        proposals: Sequence[types.ChangeItem],
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
     ) -> types.ProposalList:
         """Store operations for a later decision.
 
@@ -2393,7 +2614,7 @@ class BlockingApi:
         return self._invoke(
             "propose_changes",
             mnemesh.types.ProposalList,
-            {"agent_id": agent_id, "proposals": proposals},
+            {"agent_id": agent_id, "user_id": user_id, "proposals": proposals},
             is_read=False,
         )
 
@@ -2433,6 +2654,7 @@ class BlockingApi:
         *,
         visibility: Literal["global", "private", "archived"] | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
     ) -> types.Count:
         """Store JSON objects under keys, replacing existing ones.
 
@@ -2444,7 +2666,7 @@ class BlockingApi:
         return self._invoke(
             "put_items",
             mnemesh.types.Count,
-            {"items": items, "visibility": visibility, "agent_id": agent_id},
+            {"items": items, "visibility": visibility, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
 
@@ -2460,6 +2682,9 @@ class BlockingApi:
         *,
         query: str | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
+        include_general: bool | None = None,
+        all_users: bool | None = None,
         session_key: str | None = None,
         about: str | None = None,
         project: str | None = None,
@@ -2491,7 +2716,7 @@ class BlockingApi:
         answers from what was true at that time. `now` is the moment and time zone from which
         "yesterday" counts.
 
-        Defaults: `limit=10`.
+        Defaults: `include_general=True`, `limit=10`.
         HTTP: `POST /api/memory/recall`. Access: recall.
         """
         return self._invoke(
@@ -2500,6 +2725,9 @@ class BlockingApi:
             {
                 "query": query,
                 "agent_id": agent_id,
+                "user_id": user_id,
+                "include_general": include_general,
+                "all_users": all_users,
                 "session_key": session_key,
                 "about": about,
                 "project": project,
@@ -2525,6 +2753,8 @@ class BlockingApi:
         self,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
+        all_users: bool | None = None,
         no_hits: bool | None = None,
         since: datetime | str | None = None,
         limit: int | None = None,
@@ -2540,6 +2770,8 @@ class BlockingApi:
             mnemesh.types.RecallLogPage,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
+                "all_users": all_users,
                 "no_hits": no_hits,
                 "since": since,
                 "limit": limit,
@@ -2558,7 +2790,9 @@ class BlockingApi:
             "recent_errors", mnemesh.types.RecentErrors, {"limit": limit}, is_read=True
         )
 
-    def recover(self, id: str, *, agent_id: str | None = None) -> types.ChangedMemory:
+    def recover(
+        self, id: str, *, agent_id: str | None = None, user_id: str | None = None
+    ) -> types.ChangedMemory:
         """Restore a deleted memory.
 
         One memory by id.
@@ -2566,7 +2800,10 @@ class BlockingApi:
         HTTP: `POST /api/memory/recover`. Access: recover.
         """
         return self._invoke(
-            "recover", mnemesh.types.ChangedMemory, {"id": id, "agent_id": agent_id}, is_read=False
+            "recover",
+            mnemesh.types.ChangedMemory,
+            {"id": id, "agent_id": agent_id, "user_id": user_id},
+            is_read=False,
         )
 
     def refresh_items(
@@ -2586,7 +2823,12 @@ class BlockingApi:
         )
 
     def refuse_proposal(
-        self, proposal: str, *, agent_id: str | None = None, reason: str | None = None
+        self,
+        proposal: str,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        reason: str | None = None,
     ) -> types.ProposalInfo:
         """Reject a pending operation.
 
@@ -2597,7 +2839,7 @@ class BlockingApi:
         return self._invoke(
             "refuse_proposal",
             mnemesh.types.ProposalInfo,
-            {"proposal": proposal, "agent_id": agent_id, "reason": reason},
+            {"proposal": proposal, "agent_id": agent_id, "user_id": user_id, "reason": reason},
             is_read=False,
         )
 
@@ -2620,6 +2862,7 @@ class BlockingApi:
         *,
         content: str | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
         project: str | None = None,
         type: str | None = None,
         tags: Sequence[str] | None = None,
@@ -2647,7 +2890,7 @@ class BlockingApi:
 
         One memory, or several: a text in `chunks`, or `messages`, in place of `content`.
 
-        Defaults: `type='fact'`, `importance=0.5`, `visibility='global'`.
+        Defaults: `type='fact'`, `importance=0.5`.
         HTTP: `POST /api/memory/remember`. Access: remember.
         """
         return self._invoke(
@@ -2659,6 +2902,7 @@ class BlockingApi:
             {
                 "content": content,
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "project": project,
                 "type": type,
                 "tags": tags,
@@ -2690,18 +2934,19 @@ class BlockingApi:
         memories: Sequence[types.MemoryInput],
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         project: str | None = None,
     ) -> types.StoredBatch:
         """Store up to 500 memories; each has its own result.
 
-        Memories to store; `agent_id` and `project` are defaults for items without them.
+        Memories to store; `agent_id` and `project` are defaults, and `user_id` is that of all.
 
         HTTP: `POST /api/memory/remember/batch`. Access: remember.
         """
         return self._invoke(
             "remember_batch",
             mnemesh.types.StoredBatch,
-            {"memories": memories, "agent_id": agent_id, "project": project},
+            {"memories": memories, "agent_id": agent_id, "user_id": user_id, "project": project},
             is_read=False,
         )
 
@@ -2718,7 +2963,7 @@ class BlockingApi:
         )
 
     def remove_alias(
-        self, entity: str, alias_id: str, *, agent_id: str | None = None
+        self, entity: str, alias_id: str, *, agent_id: str | None = None, user_id: str | None = None
     ) -> types.AliasRemoved:
         """Remove another name of an entity.
 
@@ -2727,7 +2972,7 @@ class BlockingApi:
         return self._invoke(
             "remove_alias",
             mnemesh.types.AliasRemoved,
-            {"entity": entity, "alias_id": alias_id, "agent_id": agent_id},
+            {"entity": entity, "alias_id": alias_id, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
 
@@ -2741,7 +2986,12 @@ class BlockingApi:
         return self._invoke("reopen", mnemesh.types.Reopened, {"scope": scope}, is_read=False)
 
     def repair_duplicates(
-        self, *, agent_id: str | None = None, propose: bool | None = None, limit: int | None = None
+        self,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        propose: bool | None = None,
+        limit: int | None = None,
     ) -> types.GraphReview:
         """Find entities to merge, and optionally propose the merges.
 
@@ -2753,7 +3003,7 @@ class BlockingApi:
         return self._invoke(
             "repair_duplicates",
             mnemesh.types.GraphReview,
-            {"agent_id": agent_id, "propose": propose, "limit": limit},
+            {"agent_id": agent_id, "user_id": user_id, "propose": propose, "limit": limit},
             is_read=False,
         )
 
@@ -2870,6 +3120,9 @@ class BlockingApi:
         kind: Sequence[Literal["beacon", "cell", "l1", "l2"]] | None = None,
         as_of: datetime | str | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
+        include_general: bool | None = None,
+        all_users: bool | None = None,
         session_key: str | None = None,
         about: str | None = None,
         limit: int | None = None,
@@ -2883,7 +3136,7 @@ class BlockingApi:
     ) -> types.Recalled:
         """Answer a question in the query string from memory.
 
-        Defaults: `limit=10`.
+        Defaults: `include_general=True`, `limit=10`.
         HTTP: `GET /api/memory/search`. Access: recall.
         """
         return self._invoke(
@@ -2909,6 +3162,9 @@ class BlockingApi:
                 "as_of": as_of,
                 "q": q,
                 "agent_id": agent_id,
+                "user_id": user_id,
+                "include_general": include_general,
+                "all_users": all_users,
                 "session_key": session_key,
                 "about": about,
                 "limit": limit,
@@ -2933,6 +3189,7 @@ class BlockingApi:
         offset: int | None = None,
         refresh_ttl: bool | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
     ) -> types.ItemList:
         """Search items by text and by conditions on their fields.
 
@@ -2952,6 +3209,7 @@ class BlockingApi:
                 "offset": offset,
                 "refresh_ttl": refresh_ttl,
                 "agent_id": agent_id,
+                "user_id": user_id,
             },
             is_read=False,
         )
@@ -3010,7 +3268,7 @@ class BlockingApi:
         )
 
     def settle_decision(
-        self, id: str, *, replace: bool, agent_id: str | None = None
+        self, id: str, *, replace: bool, agent_id: str | None = None, user_id: str | None = None
     ) -> types.DecisionInfo:
         """Let a new memory replace the earlier one that it is about, or keep both.
 
@@ -3021,7 +3279,7 @@ class BlockingApi:
         return self._invoke(
             "settle_decision",
             mnemesh.types.DecisionInfo,
-            {"id": id, "replace": replace, "agent_id": agent_id},
+            {"id": id, "replace": replace, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
 
@@ -3072,6 +3330,7 @@ class BlockingApi:
         *,
         content: str,
         agent_id: str | None = None,
+        user_id: str | None = None,
         predicate: Literal[
             "claims", "believes", "observed", "decided", "prefers", "denies", "questions"
         ]
@@ -3090,6 +3349,7 @@ class BlockingApi:
             {
                 "assertion": assertion,
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "content": content,
                 "predicate": predicate,
                 "speaker": speaker,
@@ -3097,7 +3357,9 @@ class BlockingApi:
             is_read=False,
         )
 
-    def unpin_entity(self, entity: str, *, agent_id: str | None = None) -> types.EntityPin:
+    def unpin_entity(
+        self, entity: str, *, agent_id: str | None = None, user_id: str | None = None
+    ) -> types.EntityPin:
         """Unpin an entity.
 
         HTTP: `DELETE /api/knowledge/entities/{entity}/pin`. Access: modify.
@@ -3105,7 +3367,7 @@ class BlockingApi:
         return self._invoke(
             "unpin_entity",
             mnemesh.types.EntityPin,
-            {"entity": entity, "agent_id": agent_id},
+            {"entity": entity, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
 

@@ -24,7 +24,7 @@ class Api:
         self._invoke = invoke
 
     async def add_alias(
-        self, entity: str, *, alias: str, agent_id: str | None = None
+        self, entity: str, *, alias: str, agent_id: str | None = None, user_id: str | None = None
     ) -> types.AliasAdded:
         """Add another name of an entity.
 
@@ -35,7 +35,7 @@ class Api:
         return await self._invoke(
             "add_alias",
             mnemesh.types.AliasAdded,
-            {"entity": entity, "agent_id": agent_id, "alias": alias},
+            {"entity": entity, "agent_id": agent_id, "user_id": user_id, "alias": alias},
             is_read=False,
         )
 
@@ -48,6 +48,7 @@ class Api:
         ],
         content: str,
         agent_id: str | None = None,
+        user_id: str | None = None,
         speaker: str | None = None,
         asserted_at: str | None = None,
         attribute: str | None = None,
@@ -68,6 +69,7 @@ class Api:
             mnemesh.types.AssertionAdded,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "entity": entity,
                 "predicate": predicate,
                 "content": content,
@@ -241,7 +243,7 @@ class Api:
         )
 
     async def approve_proposal(
-        self, proposal: str, *, agent_id: str | None = None
+        self, proposal: str, *, agent_id: str | None = None, user_id: str | None = None
     ) -> types.ProposalInfo:
         """Apply a pending operation.
 
@@ -252,12 +254,12 @@ class Api:
         return await self._invoke(
             "approve_proposal",
             mnemesh.types.ProposalInfo,
-            {"proposal": proposal, "agent_id": agent_id},
+            {"proposal": proposal, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
 
     async def archive_assertion(
-        self, assertion: str, *, agent_id: str | None = None
+        self, assertion: str, *, agent_id: str | None = None, user_id: str | None = None
     ) -> types.AssertionArchived:
         """Delete an assertion.
 
@@ -268,7 +270,7 @@ class Api:
         return await self._invoke(
             "archive_assertion",
             mnemesh.types.AssertionArchived,
-            {"assertion": assertion, "agent_id": agent_id},
+            {"assertion": assertion, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
 
@@ -284,7 +286,12 @@ class Api:
         )
 
     async def browse_aspects(
-        self, entity: str, *, agent_id: str | None = None, as_of: datetime | str | None = None
+        self,
+        entity: str,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        as_of: datetime | str | None = None,
     ) -> types.AspectList:
         """The aspects of the entity in the query string.
 
@@ -293,7 +300,7 @@ class Api:
         return await self._invoke(
             "browse_aspects",
             mnemesh.types.AspectList,
-            {"agent_id": agent_id, "entity": entity, "as_of": as_of},
+            {"agent_id": agent_id, "user_id": user_id, "entity": entity, "as_of": as_of},
             is_read=True,
         )
 
@@ -304,6 +311,7 @@ class Api:
         aspect: str,
         group: str,
         agent_id: str | None = None,
+        user_id: str | None = None,
         as_of: datetime | str | None = None,
     ) -> types.ClaimList:
         """The claims of a group.
@@ -315,6 +323,7 @@ class Api:
             mnemesh.types.ClaimList,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "entity": entity,
                 "as_of": as_of,
                 "aspect": aspect,
@@ -327,6 +336,7 @@ class Api:
         self,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         type: Literal[
             "person",
             "organization",
@@ -367,6 +377,7 @@ class Api:
             mnemesh.types.EntityPage,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "type": type,
                 "q": q,
                 "pinned": pinned,
@@ -377,7 +388,7 @@ class Api:
         )
 
     async def browse_entity(
-        self, entity: str, *, agent_id: str | None = None
+        self, entity: str, *, agent_id: str | None = None, user_id: str | None = None
     ) -> types.EntityOverview:
         """The entity with a name or an alias.
 
@@ -386,7 +397,7 @@ class Api:
         return await self._invoke(
             "browse_entity",
             mnemesh.types.EntityOverview,
-            {"agent_id": agent_id, "entity": entity},
+            {"agent_id": agent_id, "user_id": user_id, "entity": entity},
             is_read=True,
         )
 
@@ -396,6 +407,7 @@ class Api:
         entity: str,
         aspect: str,
         agent_id: str | None = None,
+        user_id: str | None = None,
         as_of: datetime | str | None = None,
     ) -> types.GroupList:
         """The groups of claims in an aspect.
@@ -405,7 +417,13 @@ class Api:
         return await self._invoke(
             "browse_groups",
             mnemesh.types.GroupList,
-            {"agent_id": agent_id, "entity": entity, "as_of": as_of, "aspect": aspect},
+            {
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "entity": entity,
+                "as_of": as_of,
+                "aspect": aspect,
+            },
             is_read=True,
         )
 
@@ -415,6 +433,7 @@ class Api:
         entity: str,
         aspect: str,
         agent_id: str | None = None,
+        user_id: str | None = None,
         as_of: datetime | str | None = None,
         group: str | None = None,
         claim: str | None = None,
@@ -434,6 +453,7 @@ class Api:
             mnemesh.types.ValuePage,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "entity": entity,
                 "as_of": as_of,
                 "aspect": aspect,
@@ -462,6 +482,7 @@ class Api:
         confidence: float | None = None,
         risk: Literal["low", "medium", "high", "review_required", "blocked"] | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
         dry_run: bool | None = None,
         propose: bool | None = None,
     ) -> types.ChangeMade:
@@ -486,6 +507,7 @@ class Api:
                 "confidence": confidence,
                 "risk": risk,
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "dry_run": dry_run,
                 "propose": propose,
             },
@@ -501,6 +523,7 @@ class Api:
         source_path: str | None = None,
         source_root: str | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
         dry_run: bool | None = None,
         propose: bool | None = None,
     ) -> types.ChangesMade:
@@ -522,6 +545,7 @@ class Api:
                 "source_root": source_root,
                 "operations": operations,
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "dry_run": dry_run,
                 "propose": propose,
             },
@@ -572,7 +596,7 @@ class Api:
         )
 
     async def check_graph(
-        self, *, agent_id: str | None = None, limit: int | None = None
+        self, *, agent_id: str | None = None, user_id: str | None = None, limit: int | None = None
     ) -> types.GraphHygiene:
         """Doubtful and duplicate entities of the knowledge graph.
 
@@ -582,7 +606,7 @@ class Api:
         return await self._invoke(
             "check_graph",
             mnemesh.types.GraphHygiene,
-            {"agent_id": agent_id, "limit": limit},
+            {"agent_id": agent_id, "user_id": user_id, "limit": limit},
             is_read=True,
         )
 
@@ -617,6 +641,7 @@ class Api:
         group: str,
         claim: str,
         agent_id: str | None = None,
+        user_id: str | None = None,
         as_of: datetime | str | None = None,
         kind: Literal["attribute", "constraint"] | None = None,
         status: Literal["active", "superseded", "deleted", "all"] | None = None,
@@ -633,6 +658,7 @@ class Api:
             mnemesh.types.EvidencePage,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "entity": entity,
                 "as_of": as_of,
                 "aspect": aspect,
@@ -655,6 +681,7 @@ class Api:
         claim: str,
         version: int,
         agent_id: str | None = None,
+        user_id: str | None = None,
         as_of: datetime | str | None = None,
         kind: Literal["attribute", "constraint"] | None = None,
     ) -> types.ClaimInfo:
@@ -668,6 +695,7 @@ class Api:
             mnemesh.types.ClaimInfo,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "entity": entity,
                 "as_of": as_of,
                 "aspect": aspect,
@@ -687,6 +715,7 @@ class Api:
         group: str,
         claim: str,
         agent_id: str | None = None,
+        user_id: str | None = None,
         as_of: datetime | str | None = None,
         kind: Literal["attribute", "constraint"] | None = None,
     ) -> types.ValuePage:
@@ -700,6 +729,7 @@ class Api:
             mnemesh.types.ValuePage,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "entity": entity,
                 "as_of": as_of,
                 "aspect": aspect,
@@ -722,7 +752,12 @@ class Api:
         )
 
     async def consolidate(
-        self, *, agent_id: str | None = None, propose: bool | None = None, limit: int | None = None
+        self,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        propose: bool | None = None,
+        limit: int | None = None,
     ) -> types.GraphReview:
         """Find entities to merge, and waiting proposals that exclude each other.
 
@@ -734,7 +769,7 @@ class Api:
         return await self._invoke(
             "consolidate",
             mnemesh.types.GraphReview,
-            {"agent_id": agent_id, "propose": propose, "limit": limit},
+            {"agent_id": agent_id, "user_id": user_id, "propose": propose, "limit": limit},
             is_read=False,
         )
 
@@ -765,6 +800,7 @@ class Api:
         filters: types.OwnFilters | None = None,
         dry_run: bool | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
         reason: str | None = None,
     ) -> types.DeletedIds | types.Matches | types.Candidates:
         """Delete memories, which can be recovered for a time; peers delete their copies at once.
@@ -786,13 +822,18 @@ class Api:
                 "filters": filters,
                 "dry_run": dry_run,
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "reason": reason,
             },
             is_read=False,
         )
 
     async def delete_items(
-        self, keys: Sequence[types.KeyInput], *, agent_id: str | None = None
+        self,
+        keys: Sequence[types.KeyInput],
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
     ) -> types.Count:
         """Delete items by key; returns how many existed.
 
@@ -801,7 +842,10 @@ class Api:
         HTTP: `POST /api/items/delete`. Access: forget.
         """
         return await self._invoke(
-            "delete_items", mnemesh.types.Count, {"keys": keys, "agent_id": agent_id}, is_read=False
+            "delete_items",
+            mnemesh.types.Count,
+            {"keys": keys, "agent_id": agent_id, "user_id": user_id},
+            is_read=False,
         )
 
     async def describe(self) -> dict[str, Any]:
@@ -822,6 +866,7 @@ class Api:
         self,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         limit: int | None = None,
         max_aspects_per_entity: int | None = None,
         max_attributes_per_aspect: int | None = None,
@@ -867,6 +912,7 @@ class Api:
             mnemesh.types.GraphSketch,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "limit": limit,
                 "max_aspects_per_entity": max_aspects_per_entity,
                 "max_attributes_per_aspect": max_attributes_per_aspect,
@@ -882,6 +928,7 @@ class Api:
         self,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         limit: int | None = None,
         link_limit: int | None = None,
     ) -> types.GraphNetwork:
@@ -893,7 +940,7 @@ class Api:
         return await self._invoke(
             "draw_network",
             mnemesh.types.GraphNetwork,
-            {"agent_id": agent_id, "limit": limit, "link_limit": link_limit},
+            {"agent_id": agent_id, "user_id": user_id, "limit": limit, "link_limit": link_limit},
             is_read=True,
         )
 
@@ -1121,6 +1168,7 @@ class Api:
         entity: str,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         as_of: datetime | str | None = None,
         aspect: str | None = None,
         max_tokens: int | None = None,
@@ -1137,6 +1185,7 @@ class Api:
             mnemesh.types.ExpandedEntity,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "entity": entity,
                 "as_of": as_of,
                 "aspect": aspect,
@@ -1153,6 +1202,7 @@ class Api:
         group: str,
         claim: str,
         agent_id: str | None = None,
+        user_id: str | None = None,
         as_of: datetime | str | None = None,
         kind: Literal["attribute", "constraint"] | None = None,
     ) -> types.ClaimExplanation:
@@ -1166,6 +1216,7 @@ class Api:
             mnemesh.types.ClaimExplanation,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "entity": entity,
                 "as_of": as_of,
                 "aspect": aspect,
@@ -1176,13 +1227,22 @@ class Api:
             is_read=True,
         )
 
-    async def export_memories(self, *, agent_id: str | None = None) -> Sequence[types.ExportLine]:
-        """Export all memories of an agent.
+    async def export_memories(
+        self,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        all_users: bool | None = None,
+    ) -> Sequence[types.ExportLine]:
+        """Export the general memories of an agent, those of one user, or with `all_users` all.
 
         HTTP: `GET /api/memory/export`. Access: recall.
         """
         return await self._invoke(
-            "export_memories", list[mnemesh.types.ExportLine], {"agent_id": agent_id}, is_read=True
+            "export_memories",
+            list[mnemesh.types.ExportLine],
+            {"agent_id": agent_id, "user_id": user_id, "all_users": all_users},
+            is_read=True,
         )
 
     async def extract_facts(
@@ -1190,6 +1250,7 @@ class Api:
         source: str,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         propose: bool | None = None,
         limit: int | None = None,
     ) -> types.ExtractedFacts:
@@ -1205,7 +1266,13 @@ class Api:
         return await self._invoke(
             "extract_facts",
             mnemesh.types.ExtractedFacts,
-            {"agent_id": agent_id, "source": source, "propose": propose, "limit": limit},
+            {
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "source": source,
+                "propose": propose,
+                "limit": limit,
+            },
             is_read=False,
         )
 
@@ -1218,6 +1285,7 @@ class Api:
         filters: types.OwnFilters | None = None,
         dry_run: bool | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
         reason: str | None = None,
     ) -> types.ForgottenIds | types.Matches | types.Candidates:
         """Remove memories permanently, here and at every peer.
@@ -1239,6 +1307,7 @@ class Api:
                 "filters": filters,
                 "dry_run": dry_run,
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "reason": reason,
             },
             is_read=False,
@@ -1258,13 +1327,18 @@ class Api:
             is_read=False,
         )
 
-    async def get(self, id: str, *, agent_id: str | None = None) -> types.MemoryInfo:
+    async def get(
+        self, id: str, *, agent_id: str | None = None, user_id: str | None = None
+    ) -> types.MemoryInfo:
         """One memory.
 
         HTTP: `GET /api/memory/{id}`. Access: recall.
         """
         return await self._invoke(
-            "get", mnemesh.types.MemoryInfo, {"id": id, "agent_id": agent_id}, is_read=True
+            "get",
+            mnemesh.types.MemoryInfo,
+            {"id": id, "agent_id": agent_id, "user_id": user_id},
+            is_read=True,
         )
 
     async def get_agent(self, name: str) -> types.AgentInfo:
@@ -1277,7 +1351,7 @@ class Api:
         )
 
     async def get_assertion(
-        self, assertion: str, *, agent_id: str | None = None
+        self, assertion: str, *, agent_id: str | None = None, user_id: str | None = None
     ) -> types.AssertionInfo:
         """What somebody said, by its id.
 
@@ -1286,12 +1360,12 @@ class Api:
         return await self._invoke(
             "get_assertion",
             mnemesh.types.AssertionInfo,
-            {"assertion": assertion, "agent_id": agent_id},
+            {"assertion": assertion, "agent_id": agent_id, "user_id": user_id},
             is_read=True,
         )
 
     async def get_contradiction(
-        self, contradiction: str, *, agent_id: str | None = None
+        self, contradiction: str, *, agent_id: str | None = None, user_id: str | None = None
     ) -> types.ContradictionInfo:
         """A contradiction by its id.
 
@@ -1300,11 +1374,13 @@ class Api:
         return await self._invoke(
             "get_contradiction",
             mnemesh.types.ContradictionInfo,
-            {"contradiction": contradiction, "agent_id": agent_id},
+            {"contradiction": contradiction, "agent_id": agent_id, "user_id": user_id},
             is_read=True,
         )
 
-    async def get_entity(self, entity: str, *, agent_id: str | None = None) -> types.EntityOverview:
+    async def get_entity(
+        self, entity: str, *, agent_id: str | None = None, user_id: str | None = None
+    ) -> types.EntityOverview:
         """One entity with the numbers of its aspects, claims and links.
 
         HTTP: `GET /api/knowledge/entities/{entity}`. Access: recall.
@@ -1312,7 +1388,7 @@ class Api:
         return await self._invoke(
             "get_entity",
             mnemesh.types.EntityOverview,
-            {"entity": entity, "agent_id": agent_id},
+            {"entity": entity, "agent_id": agent_id, "user_id": user_id},
             is_read=True,
         )
 
@@ -1326,7 +1402,7 @@ class Api:
         )
 
     async def get_evidence(
-        self, proposal: str, *, agent_id: str | None = None
+        self, proposal: str, *, agent_id: str | None = None, user_id: str | None = None
     ) -> types.ProposalEvidence:
         """What an operation is based on: its quotes, and the texts that they are from.
 
@@ -1335,7 +1411,7 @@ class Api:
         return await self._invoke(
             "get_evidence",
             mnemesh.types.ProposalEvidence,
-            {"proposal": proposal, "agent_id": agent_id},
+            {"proposal": proposal, "agent_id": agent_id, "user_id": user_id},
             is_read=True,
         )
 
@@ -1344,6 +1420,7 @@ class Api:
         keys: Sequence[types.KeyInput],
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         refresh_ttl: bool | None = None,
     ) -> types.ItemList:
         """Items by key; missing ones are left out.
@@ -1356,11 +1433,13 @@ class Api:
         return await self._invoke(
             "get_items",
             mnemesh.types.ItemList,
-            {"keys": keys, "agent_id": agent_id, "refresh_ttl": refresh_ttl},
+            {"keys": keys, "agent_id": agent_id, "user_id": user_id, "refresh_ttl": refresh_ttl},
             is_read=False,
         )
 
-    async def get_link(self, link: str, *, agent_id: str | None = None) -> types.LinkHistory:
+    async def get_link(
+        self, link: str, *, agent_id: str | None = None, user_id: str | None = None
+    ) -> types.LinkHistory:
         """A link with its changes and their evidence.
 
         HTTP: `GET /api/ontology/links/{link}/evidence`. Access: recall.
@@ -1368,12 +1447,17 @@ class Api:
         return await self._invoke(
             "get_link",
             mnemesh.types.LinkHistory,
-            {"link": link, "agent_id": agent_id},
+            {"link": link, "agent_id": agent_id, "user_id": user_id},
             is_read=True,
         )
 
     async def get_many(
-        self, ids: Sequence[str], *, agent_id: str | None = None
+        self,
+        ids: Sequence[str],
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        all_users: bool | None = None,
     ) -> types.MemoriesById:
         """Up to 200 memories by id.
 
@@ -1384,12 +1468,12 @@ class Api:
         return await self._invoke(
             "get_many",
             mnemesh.types.MemoriesById,
-            {"ids": ids, "agent_id": agent_id},
+            {"ids": ids, "agent_id": agent_id, "user_id": user_id, "all_users": all_users},
             is_read=False,
         )
 
     async def get_proposal(
-        self, proposal: str, *, agent_id: str | None = None
+        self, proposal: str, *, agent_id: str | None = None, user_id: str | None = None
     ) -> types.ProposalInfo:
         """One operation of the log.
 
@@ -1398,7 +1482,7 @@ class Api:
         return await self._invoke(
             "get_proposal",
             mnemesh.types.ProposalInfo,
-            {"proposal": proposal, "agent_id": agent_id},
+            {"proposal": proposal, "agent_id": agent_id, "user_id": user_id},
             is_read=True,
         )
 
@@ -1431,13 +1515,18 @@ class Api:
             is_read=True,
         )
 
-    async def graph_totals(self, *, agent_id: str | None = None) -> types.GraphStats:
+    async def graph_totals(
+        self, *, agent_id: str | None = None, user_id: str | None = None
+    ) -> types.GraphStats:
         """The size of an agent's knowledge graph.
 
         HTTP: `GET /api/knowledge/stats`. Access: recall.
         """
         return await self._invoke(
-            "graph_totals", mnemesh.types.GraphStats, {"agent_id": agent_id}, is_read=True
+            "graph_totals",
+            mnemesh.types.GraphStats,
+            {"agent_id": agent_id, "user_id": user_id},
+            is_read=True,
         )
 
     async def health(self) -> types.Health:
@@ -1452,6 +1541,7 @@ class Api:
         id: str,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         cursor: str | None = None,
         offset: int | None = None,
         limit: int | None = None,
@@ -1464,7 +1554,14 @@ class Api:
         return await self._invoke(
             "history",
             mnemesh.types.MemoryHistory,
-            {"id": id, "agent_id": agent_id, "cursor": cursor, "offset": offset, "limit": limit},
+            {
+                "id": id,
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "cursor": cursor,
+                "offset": offset,
+                "limit": limit,
+            },
             is_read=True,
         )
 
@@ -1486,17 +1583,29 @@ class Api:
         scope: Literal["all"] | Mapping[str, Any],
         ttl_seconds: int | None = None,
         label: str | None = None,
+        user_id: str | None = None,
+        all_users: bool | None = None,
     ) -> types.NewToken:
         """Issue a bearer token; its text is not stored.
 
         A token to issue; `ttlSeconds` counts from now, a year at most.
+
+        With `user_id` it acts for that end user only. With `all_users` it may list and search
+        across users.
 
         HTTP: `POST /api/auth/token`. Access: admin.
         """
         return await self._invoke(
             "issue_token",
             mnemesh.types.NewToken,
-            {"role": role, "scope": scope, "ttlSeconds": ttl_seconds, "label": label},
+            {
+                "role": role,
+                "scope": scope,
+                "ttlSeconds": ttl_seconds,
+                "label": label,
+                "user_id": user_id,
+                "all_users": all_users,
+            },
             is_read=False,
         )
 
@@ -1511,13 +1620,18 @@ class Api:
             "join_project", mnemesh.types.Joined, {"invitation": invitation}, is_read=False
         )
 
-    async def last_walk(self, *, agent_id: str | None = None) -> types.LastWalk:
+    async def last_walk(
+        self, *, agent_id: str | None = None, user_id: str | None = None
+    ) -> types.LastWalk:
         """The knowledge graph traversal of the agent's last recall.
 
         HTTP: `GET /api/knowledge/traversal/status`. Access: recall.
         """
         return await self._invoke(
-            "last_walk", mnemesh.types.LastWalk, {"agent_id": agent_id}, is_read=True
+            "last_walk",
+            mnemesh.types.LastWalk,
+            {"agent_id": agent_id, "user_id": user_id},
+            is_read=True,
         )
 
     async def latency(self) -> dict[str, types.Latency]:
@@ -1570,7 +1684,12 @@ class Api:
         )
 
     async def link_assertion(
-        self, assertion: str, *, attribute: str, agent_id: str | None = None
+        self,
+        assertion: str,
+        *,
+        attribute: str,
+        agent_id: str | None = None,
+        user_id: str | None = None,
     ) -> types.AssertionLinked:
         """Say which claim an assertion is about.
 
@@ -1581,7 +1700,12 @@ class Api:
         return await self._invoke(
             "link_assertion",
             mnemesh.types.AssertionLinked,
-            {"assertion": assertion, "agent_id": agent_id, "attribute": attribute},
+            {
+                "assertion": assertion,
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "attribute": attribute,
+            },
             is_read=False,
         )
 
@@ -1613,6 +1737,9 @@ class Api:
         kind: Sequence[Literal["beacon", "cell", "l1", "l2"]] | None = None,
         as_of: datetime | str | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
+        include_general: bool | None = None,
+        all_users: bool | None = None,
         about: str | None = None,
         cursor: str | None = None,
         offset: int | None = None,
@@ -1620,7 +1747,7 @@ class Api:
     ) -> types.MemoryList:
         """A page of memories, newest first; those of a sequence in its order.
 
-        Defaults: `limit=50`.
+        Defaults: `include_general=True`, `limit=50`.
         HTTP: `GET /api/memories`. Access: recall.
         """
         return await self._invoke(
@@ -1645,6 +1772,9 @@ class Api:
                 "kind": kind,
                 "as_of": as_of,
                 "agent_id": agent_id,
+                "user_id": user_id,
+                "include_general": include_general,
+                "all_users": all_users,
                 "about": about,
                 "cursor": cursor,
                 "offset": offset,
@@ -1660,7 +1790,9 @@ class Api:
         """
         return await self._invoke("list_agents", mnemesh.types.AgentList, {}, is_read=True)
 
-    async def list_aliases(self, entity: str, *, agent_id: str | None = None) -> types.AliasList:
+    async def list_aliases(
+        self, entity: str, *, agent_id: str | None = None, user_id: str | None = None
+    ) -> types.AliasList:
         """The other names of an entity.
 
         HTTP: `GET /api/ontology/entities/{entity}/aliases`. Access: recall.
@@ -1668,12 +1800,17 @@ class Api:
         return await self._invoke(
             "list_aliases",
             mnemesh.types.AliasList,
-            {"entity": entity, "agent_id": agent_id},
+            {"entity": entity, "agent_id": agent_id, "user_id": user_id},
             is_read=True,
         )
 
     async def list_aspects(
-        self, entity: str, *, agent_id: str | None = None, as_of: datetime | str | None = None
+        self,
+        entity: str,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        as_of: datetime | str | None = None,
     ) -> types.AspectList:
         """The aspects of an entity.
 
@@ -1682,7 +1819,7 @@ class Api:
         return await self._invoke(
             "list_aspects",
             mnemesh.types.AspectList,
-            {"entity": entity, "agent_id": agent_id, "as_of": as_of},
+            {"entity": entity, "agent_id": agent_id, "user_id": user_id, "as_of": as_of},
             is_read=True,
         )
 
@@ -1690,6 +1827,7 @@ class Api:
         self,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         assertion: str | None = None,
         entity: str | None = None,
         predicate: str | None = None,
@@ -1708,6 +1846,7 @@ class Api:
             mnemesh.types.AssertionPage,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "assertion": assertion,
                 "entity": entity,
                 "predicate": predicate,
@@ -1720,16 +1859,29 @@ class Api:
         )
 
     async def list_by_source(
-        self, id: str, *, type: str | None = None, agent_id: str | None = None
+        self,
+        id: str,
+        *,
+        type: str | None = None,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        include_general: bool | None = None,
     ) -> types.MemoryList:
         """The memories from one source, such as a file.
 
+        Defaults: `include_general=True`.
         HTTP: `GET /api/memory/by-source`. Access: recall.
         """
         return await self._invoke(
             "list_by_source",
             mnemesh.types.MemoryList,
-            {"type": type, "id": id, "agent_id": agent_id},
+            {
+                "type": type,
+                "id": id,
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "include_general": include_general,
+            },
             is_read=True,
         )
 
@@ -1739,6 +1891,7 @@ class Api:
         aspect: str,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         as_of: datetime | str | None = None,
         group: str | None = None,
         claim: str | None = None,
@@ -1760,6 +1913,7 @@ class Api:
                 "entity": entity,
                 "aspect": aspect,
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "as_of": as_of,
                 "group": group,
                 "claim": claim,
@@ -1773,7 +1927,12 @@ class Api:
         )
 
     async def list_communities(
-        self, *, agent_id: str | None = None, limit: int | None = None, offset: int | None = None
+        self,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        limit: int | None = None,
+        offset: int | None = None,
     ) -> types.CommunityPage:
         """Groups of entities that are linked with each other, the largest first.
 
@@ -1783,12 +1942,12 @@ class Api:
         return await self._invoke(
             "list_communities",
             mnemesh.types.CommunityPage,
-            {"agent_id": agent_id, "limit": limit, "offset": offset},
+            {"agent_id": agent_id, "user_id": user_id, "limit": limit, "offset": offset},
             is_read=True,
         )
 
     async def list_conflicts(
-        self, *, agent_id: str | None = None, limit: int | None = None
+        self, *, agent_id: str | None = None, user_id: str | None = None, limit: int | None = None
     ) -> types.ConflictList:
         """Claims for which waiting operations give several values.
 
@@ -1798,7 +1957,7 @@ class Api:
         return await self._invoke(
             "list_conflicts",
             mnemesh.types.ConflictList,
-            {"agent_id": agent_id, "limit": limit},
+            {"agent_id": agent_id, "user_id": user_id, "limit": limit},
             is_read=True,
         )
 
@@ -1806,6 +1965,7 @@ class Api:
         self,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         contradiction: str | None = None,
         status: Literal["active", "resolved", "all"] | None = None,
         limit: int | None = None,
@@ -1821,6 +1981,7 @@ class Api:
             mnemesh.types.ContradictionPage,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "contradiction": contradiction,
                 "status": status,
                 "limit": limit,
@@ -1833,6 +1994,7 @@ class Api:
         self,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         review: bool | None = None,
         limit: int | None = None,
         offset: int | None = None,
@@ -1845,7 +2007,13 @@ class Api:
         return await self._invoke(
             "list_decisions",
             mnemesh.types.DecisionPage,
-            {"agent_id": agent_id, "review": review, "limit": limit, "offset": offset},
+            {
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "review": review,
+                "limit": limit,
+                "offset": offset,
+            },
             is_read=True,
         )
 
@@ -1853,6 +2021,7 @@ class Api:
         self,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         type: Literal[
             "person",
             "organization",
@@ -1893,6 +2062,7 @@ class Api:
             mnemesh.types.EntityPage,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "type": type,
                 "q": q,
                 "pinned": pinned,
@@ -1959,6 +2129,7 @@ class Api:
         entity: str,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         as_of: datetime | str | None = None,
         direction: Literal["incoming", "outgoing", "both"] | None = None,
     ) -> types.LinkList:
@@ -1970,7 +2141,13 @@ class Api:
         return await self._invoke(
             "list_links",
             mnemesh.types.LinkList,
-            {"entity": entity, "agent_id": agent_id, "as_of": as_of, "direction": direction},
+            {
+                "entity": entity,
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "as_of": as_of,
+                "direction": direction,
+            },
             is_read=True,
         )
 
@@ -1983,6 +2160,7 @@ class Api:
         limit: int | None = None,
         offset: int | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
     ) -> types.NamespaceList:
         """The namespaces with items of the agent.
 
@@ -2001,17 +2179,23 @@ class Api:
                 "limit": limit,
                 "offset": offset,
                 "agent_id": agent_id,
+                "user_id": user_id,
             },
             is_read=False,
         )
 
-    async def list_pinned_entities(self, *, agent_id: str | None = None) -> types.EntityPage:
+    async def list_pinned_entities(
+        self, *, agent_id: str | None = None, user_id: str | None = None
+    ) -> types.EntityPage:
         """The pinned entities.
 
         HTTP: `GET /api/knowledge/entities/pinned`. Access: recall.
         """
         return await self._invoke(
-            "list_pinned_entities", mnemesh.types.EntityPage, {"agent_id": agent_id}, is_read=True
+            "list_pinned_entities",
+            mnemesh.types.EntityPage,
+            {"agent_id": agent_id, "user_id": user_id},
+            is_read=True,
         )
 
     async def list_projects(self) -> types.ProjectList:
@@ -2025,6 +2209,7 @@ class Api:
         self,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         status: Literal["pending", "applied", "rejected", "failed"] | None = None,
         operation: str | None = None,
         limit: int | None = None,
@@ -2040,6 +2225,7 @@ class Api:
             mnemesh.types.ProposalPage,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "status": status,
                 "operation": operation,
                 "limit": limit,
@@ -2122,6 +2308,8 @@ class Api:
         sequence: str | None = None,
         metadata: Mapping[str, Any] | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
+        include_general: bool | None = None,
         dimensions: Literal[2, 3] | None = None,
         others: bool | None = None,
         q: str | None = None,
@@ -2131,7 +2319,7 @@ class Api:
     ) -> types.MapPage | types.MapPending:
         """The memories of an agent as points, similar ones close together; poll until computed.
 
-        Defaults: `dimensions=2`, `limit=5000`.
+        Defaults: `include_general=True`, `dimensions=2`, `limit=5000`.
         HTTP: `GET /api/embeddings/projection`. Access: recall.
         """
         return await self._invoke(
@@ -2153,6 +2341,8 @@ class Api:
                 "sequence": sequence,
                 "metadata": metadata,
                 "agent_id": agent_id,
+                "user_id": user_id,
+                "include_general": include_general,
                 "dimensions": dimensions,
                 "others": others,
                 "q": q,
@@ -2183,6 +2373,7 @@ class Api:
         id: str | None = None,
         filters: types.OwnFilters | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
         if_version: str | None = None,
         content: str | None = None,
         type: str | None = None,
@@ -2210,6 +2401,7 @@ class Api:
                 "id": id,
                 "filters": filters,
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "if_version": if_version,
                 "content": content,
                 "type": type,
@@ -2261,6 +2453,7 @@ class Api:
         entity: str,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         as_of: datetime | str | None = None,
         aspect: str | None = None,
         group: str | None = None,
@@ -2279,6 +2472,7 @@ class Api:
             mnemesh.types.EntityTree,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "entity": entity,
                 "as_of": as_of,
                 "aspect": aspect,
@@ -2291,7 +2485,9 @@ class Api:
             is_read=True,
         )
 
-    async def pin_entity(self, entity: str, *, agent_id: str | None = None) -> types.EntityPin:
+    async def pin_entity(
+        self, entity: str, *, agent_id: str | None = None, user_id: str | None = None
+    ) -> types.EntityPin:
         """Pin an entity: it is listed first.
 
         One entity.
@@ -2301,7 +2497,7 @@ class Api:
         return await self._invoke(
             "pin_entity",
             mnemesh.types.EntityPin,
-            {"entity": entity, "agent_id": agent_id},
+            {"entity": entity, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
 
@@ -2354,6 +2550,7 @@ class Api:
         entity: str,
         sources: Sequence[str],
         agent_id: str | None = None,
+        user_id: str | None = None,
         force: bool | None = None,
     ) -> types.MergePlan:
         """Say what a merge of entities would move, without changing anything.
@@ -2365,7 +2562,13 @@ class Api:
         return await self._invoke(
             "plan_merge",
             mnemesh.types.MergePlan,
-            {"agent_id": agent_id, "entity": entity, "sources": sources, "force": force},
+            {
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "entity": entity,
+                "sources": sources,
+                "force": force,
+            },
             is_read=False,
         )
 
@@ -2383,6 +2586,7 @@ class Api:
         confidence: float | None = None,
         risk: Literal["low", "medium", "high", "review_required", "blocked"] | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
     ) -> types.ProposalInfo:
         """Store an operation for a later decision.
 
@@ -2405,12 +2609,17 @@ class Api:
                 "confidence": confidence,
                 "risk": risk,
                 "agent_id": agent_id,
+                "user_id": user_id,
             },
             is_read=False,
         )
 
     async def propose_changes(
-        self, proposals: Sequence[types.ChangeItem], *, agent_id: str | None = None
+        self,
+        proposals: Sequence[types.ChangeItem],
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
     ) -> types.ProposalList:
         """Store operations for a later decision.
 
@@ -2421,7 +2630,7 @@ class Api:
         return await self._invoke(
             "propose_changes",
             mnemesh.types.ProposalList,
-            {"agent_id": agent_id, "proposals": proposals},
+            {"agent_id": agent_id, "user_id": user_id, "proposals": proposals},
             is_read=False,
         )
 
@@ -2461,6 +2670,7 @@ class Api:
         *,
         visibility: Literal["global", "private", "archived"] | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
     ) -> types.Count:
         """Store JSON objects under keys, replacing existing ones.
 
@@ -2472,7 +2682,7 @@ class Api:
         return await self._invoke(
             "put_items",
             mnemesh.types.Count,
-            {"items": items, "visibility": visibility, "agent_id": agent_id},
+            {"items": items, "visibility": visibility, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
 
@@ -2488,6 +2698,9 @@ class Api:
         *,
         query: str | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
+        include_general: bool | None = None,
+        all_users: bool | None = None,
         session_key: str | None = None,
         about: str | None = None,
         project: str | None = None,
@@ -2519,7 +2732,7 @@ class Api:
         answers from what was true at that time. `now` is the moment and time zone from which
         "yesterday" counts.
 
-        Defaults: `limit=10`.
+        Defaults: `include_general=True`, `limit=10`.
         HTTP: `POST /api/memory/recall`. Access: recall.
         """
         return await self._invoke(
@@ -2528,6 +2741,9 @@ class Api:
             {
                 "query": query,
                 "agent_id": agent_id,
+                "user_id": user_id,
+                "include_general": include_general,
+                "all_users": all_users,
                 "session_key": session_key,
                 "about": about,
                 "project": project,
@@ -2553,6 +2769,8 @@ class Api:
         self,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
+        all_users: bool | None = None,
         no_hits: bool | None = None,
         since: datetime | str | None = None,
         limit: int | None = None,
@@ -2568,6 +2786,8 @@ class Api:
             mnemesh.types.RecallLogPage,
             {
                 "agent_id": agent_id,
+                "user_id": user_id,
+                "all_users": all_users,
                 "no_hits": no_hits,
                 "since": since,
                 "limit": limit,
@@ -2586,7 +2806,9 @@ class Api:
             "recent_errors", mnemesh.types.RecentErrors, {"limit": limit}, is_read=True
         )
 
-    async def recover(self, id: str, *, agent_id: str | None = None) -> types.ChangedMemory:
+    async def recover(
+        self, id: str, *, agent_id: str | None = None, user_id: str | None = None
+    ) -> types.ChangedMemory:
         """Restore a deleted memory.
 
         One memory by id.
@@ -2594,7 +2816,10 @@ class Api:
         HTTP: `POST /api/memory/recover`. Access: recover.
         """
         return await self._invoke(
-            "recover", mnemesh.types.ChangedMemory, {"id": id, "agent_id": agent_id}, is_read=False
+            "recover",
+            mnemesh.types.ChangedMemory,
+            {"id": id, "agent_id": agent_id, "user_id": user_id},
+            is_read=False,
         )
 
     async def refresh_items(
@@ -2614,7 +2839,12 @@ class Api:
         )
 
     async def refuse_proposal(
-        self, proposal: str, *, agent_id: str | None = None, reason: str | None = None
+        self,
+        proposal: str,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        reason: str | None = None,
     ) -> types.ProposalInfo:
         """Reject a pending operation.
 
@@ -2625,7 +2855,7 @@ class Api:
         return await self._invoke(
             "refuse_proposal",
             mnemesh.types.ProposalInfo,
-            {"proposal": proposal, "agent_id": agent_id, "reason": reason},
+            {"proposal": proposal, "agent_id": agent_id, "user_id": user_id, "reason": reason},
             is_read=False,
         )
 
@@ -2648,6 +2878,7 @@ class Api:
         *,
         content: str | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
         project: str | None = None,
         type: str | None = None,
         tags: Sequence[str] | None = None,
@@ -2675,7 +2906,7 @@ class Api:
 
         One memory, or several: a text in `chunks`, or `messages`, in place of `content`.
 
-        Defaults: `type='fact'`, `importance=0.5`, `visibility='global'`.
+        Defaults: `type='fact'`, `importance=0.5`.
         HTTP: `POST /api/memory/remember`. Access: remember.
         """
         return await self._invoke(
@@ -2687,6 +2918,7 @@ class Api:
             {
                 "content": content,
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "project": project,
                 "type": type,
                 "tags": tags,
@@ -2718,18 +2950,19 @@ class Api:
         memories: Sequence[types.MemoryInput],
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         project: str | None = None,
     ) -> types.StoredBatch:
         """Store up to 500 memories; each has its own result.
 
-        Memories to store; `agent_id` and `project` are defaults for items without them.
+        Memories to store; `agent_id` and `project` are defaults, and `user_id` is that of all.
 
         HTTP: `POST /api/memory/remember/batch`. Access: remember.
         """
         return await self._invoke(
             "remember_batch",
             mnemesh.types.StoredBatch,
-            {"memories": memories, "agent_id": agent_id, "project": project},
+            {"memories": memories, "agent_id": agent_id, "user_id": user_id, "project": project},
             is_read=False,
         )
 
@@ -2746,7 +2979,7 @@ class Api:
         )
 
     async def remove_alias(
-        self, entity: str, alias_id: str, *, agent_id: str | None = None
+        self, entity: str, alias_id: str, *, agent_id: str | None = None, user_id: str | None = None
     ) -> types.AliasRemoved:
         """Remove another name of an entity.
 
@@ -2755,7 +2988,7 @@ class Api:
         return await self._invoke(
             "remove_alias",
             mnemesh.types.AliasRemoved,
-            {"entity": entity, "alias_id": alias_id, "agent_id": agent_id},
+            {"entity": entity, "alias_id": alias_id, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
 
@@ -2769,7 +3002,12 @@ class Api:
         return await self._invoke("reopen", mnemesh.types.Reopened, {"scope": scope}, is_read=False)
 
     async def repair_duplicates(
-        self, *, agent_id: str | None = None, propose: bool | None = None, limit: int | None = None
+        self,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        propose: bool | None = None,
+        limit: int | None = None,
     ) -> types.GraphReview:
         """Find entities to merge, and optionally propose the merges.
 
@@ -2781,7 +3019,7 @@ class Api:
         return await self._invoke(
             "repair_duplicates",
             mnemesh.types.GraphReview,
-            {"agent_id": agent_id, "propose": propose, "limit": limit},
+            {"agent_id": agent_id, "user_id": user_id, "propose": propose, "limit": limit},
             is_read=False,
         )
 
@@ -2900,6 +3138,9 @@ class Api:
         kind: Sequence[Literal["beacon", "cell", "l1", "l2"]] | None = None,
         as_of: datetime | str | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
+        include_general: bool | None = None,
+        all_users: bool | None = None,
         session_key: str | None = None,
         about: str | None = None,
         limit: int | None = None,
@@ -2913,7 +3154,7 @@ class Api:
     ) -> types.Recalled:
         """Answer a question in the query string from memory.
 
-        Defaults: `limit=10`.
+        Defaults: `include_general=True`, `limit=10`.
         HTTP: `GET /api/memory/search`. Access: recall.
         """
         return await self._invoke(
@@ -2939,6 +3180,9 @@ class Api:
                 "as_of": as_of,
                 "q": q,
                 "agent_id": agent_id,
+                "user_id": user_id,
+                "include_general": include_general,
+                "all_users": all_users,
                 "session_key": session_key,
                 "about": about,
                 "limit": limit,
@@ -2963,6 +3207,7 @@ class Api:
         offset: int | None = None,
         refresh_ttl: bool | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
     ) -> types.ItemList:
         """Search items by text and by conditions on their fields.
 
@@ -2982,6 +3227,7 @@ class Api:
                 "offset": offset,
                 "refresh_ttl": refresh_ttl,
                 "agent_id": agent_id,
+                "user_id": user_id,
             },
             is_read=False,
         )
@@ -3040,7 +3286,7 @@ class Api:
         )
 
     async def settle_decision(
-        self, id: str, *, replace: bool, agent_id: str | None = None
+        self, id: str, *, replace: bool, agent_id: str | None = None, user_id: str | None = None
     ) -> types.DecisionInfo:
         """Let a new memory replace the earlier one that it is about, or keep both.
 
@@ -3051,7 +3297,7 @@ class Api:
         return await self._invoke(
             "settle_decision",
             mnemesh.types.DecisionInfo,
-            {"id": id, "replace": replace, "agent_id": agent_id},
+            {"id": id, "replace": replace, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
 
@@ -3102,6 +3348,7 @@ class Api:
         *,
         content: str,
         agent_id: str | None = None,
+        user_id: str | None = None,
         predicate: Literal[
             "claims", "believes", "observed", "decided", "prefers", "denies", "questions"
         ]
@@ -3120,6 +3367,7 @@ class Api:
             {
                 "assertion": assertion,
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "content": content,
                 "predicate": predicate,
                 "speaker": speaker,
@@ -3127,7 +3375,9 @@ class Api:
             is_read=False,
         )
 
-    async def unpin_entity(self, entity: str, *, agent_id: str | None = None) -> types.EntityPin:
+    async def unpin_entity(
+        self, entity: str, *, agent_id: str | None = None, user_id: str | None = None
+    ) -> types.EntityPin:
         """Unpin an entity.
 
         HTTP: `DELETE /api/knowledge/entities/{entity}/pin`. Access: modify.
@@ -3135,7 +3385,7 @@ class Api:
         return await self._invoke(
             "unpin_entity",
             mnemesh.types.EntityPin,
-            {"entity": entity, "agent_id": agent_id},
+            {"entity": entity, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
 

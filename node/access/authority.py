@@ -25,6 +25,7 @@ from node.config.sections import AuthSection, RateLimit, VolumeLimit
 from node.config.units import format_duration
 from storage.errors import InvalidInput
 from storage.model import AgentId, ProjectId, Scope, ScopeKind
+from storage.users import UserId
 
 OPEN: Final = "open"
 """Needs no credential."""
@@ -36,6 +37,9 @@ Need = Literal["open", "authenticated"] | Permission | tuple[Permission, ...]
 
 Reach: TypeAlias = Literal["node", "within", "exact"]
 """The scope that a credential needs: the node, one containing the target, or the target."""
+
+USER_ROLES: Final = ("agent", "readonly")
+"""The roles of a token that is bound to an end user."""
 
 OUTSIDE: Final = "outside the scope of the credential"
 """The error text for out-of-scope agents and projects, whether they exist or not."""
@@ -64,6 +68,11 @@ class Credential:
         """The agent or project that the credential is restricted to."""
         return self.scope if isinstance(self.scope, Scope) else None
 
+    @property
+    def user_id(self) -> UserId | None:
+        """The end user that the credential is restricted to."""
+        return None if self.claims is None else self.claims.user_id
+
 
 class AccessTarget(NamedTuple):
     """The agent that a request acts on, and its project; for a project `agent` is None.
@@ -82,6 +91,8 @@ class ProtectedOperation(Protocol):
     def need(self) -> Need: ...
     @property
     def reach(self) -> Reach: ...
+    @property
+    def knows_users(self) -> bool: ...
 
 
 def authorize(
@@ -100,6 +111,8 @@ def authorize(
         wanted = need if isinstance(need, tuple) else (need,)
         if not any(each in credential.permissions for each in wanted):
             raise AccessDenied(f"role '{credential.role}' lacks '{wanted[0]}' permission")
+    if credential.user_id is not None and not operation.knows_users:
+        raise AccessDenied("the operation is not available to a token that is bound to a user")
     scope = credential.scope
     if scope == ALL:
         return
@@ -216,7 +229,7 @@ class Authority:
     def _of_token(self, token: str) -> Credential:
         secret = self._secret.current()
         claims = tokens.verify(token, secret, self._wall().timestamp())
-        permissions = ROLES[claims.role]
+        permissions = claims.permissions
         credential = Credential(claims.id, claims.role, permissions, claims.scope, claims, secret)
         self.check(credential)
         return credential
@@ -264,16 +277,30 @@ class Authority:
         """
         self._watches.add(None if credential.claims is None else credential.actor, watch)
 
-    def issue(self, role: str, scope: TokenScope, ttl_s: int | None) -> tuple[Claims, str]:
+    def issue(
+        self,
+        role: str,
+        scope: TokenScope,
+        ttl_s: int | None,
+        user_id: UserId | None = None,
+        *,
+        all_users: bool = False,
+    ) -> tuple[Claims, str]:
         """The claims and the text of a new token. Raises InvalidInput."""
         if role not in ROLES:
             raise not_allowed("role", one_of(ROLES), role)
         if role == "admin" and scope != ALL:
             raise InvalidInput("scope must be 'all' for the role admin")
+        if user_id is not None and all_users:
+            raise InvalidInput("user_id and all_users cannot be combined")
+        if user_id is not None and role not in USER_ROLES:
+            raise not_allowed("role", f"{one_of(USER_ROLES)} for a token of one user", role)
         if ttl_s is None:
             ttl_s = max(1, self._settings().default_token_ttl // 1000)
         now = int(self._wall().timestamp())
-        claims = Claims(f"tok_{secrets.token_hex(8)}", role, scope, now, now + ttl_s)
+        claims = Claims(
+            f"tok_{secrets.token_hex(8)}", role, scope, now, now + ttl_s, user_id, all_users
+        )
         return claims, tokens.sign(claims, self._secret.current())
 
     def revoke(self, token_ids: Iterable[str]) -> None:

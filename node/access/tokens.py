@@ -26,6 +26,7 @@ from node.access.refusals import Unauthenticated
 from storage.durable_files import write_file
 from storage.errors import InvalidInput, Unavailable
 from storage.model import OWNERS, Scope, ScopeKind, id_text, parse_id
+from storage.users import UserId, user_id_problem
 
 log = logging.getLogger(__name__)
 
@@ -54,13 +55,14 @@ class Permission(StrEnum):
     ANALYTICS = "analytics"
     ERASE = "erase"  # remove data for good, with a certificate
     AUDIT = "audit"
+    ALL_USERS = "all_users"  # list and search the memories of all end users at once
 
 
 _OFFICER = frozenset({Permission.ERASE, Permission.AUDIT})
 
 ROLES: Final[Mapping[str, frozenset[Permission]]] = {
     "admin": frozenset(Permission),
-    "operator": frozenset(Permission) - _OFFICER - {Permission.ADMIN},
+    "operator": frozenset(Permission) - _OFFICER - {Permission.ADMIN, Permission.ALL_USERS},
     "agent": frozenset(
         {
             Permission.REMEMBER,
@@ -85,6 +87,13 @@ class Claims:
     scope: TokenScope
     iat: int  # issued at, in seconds since 1970
     exp: int  # expires at, in seconds since 1970
+    user_id: UserId | None = None  # the only end user that it acts for
+    all_users: bool = False
+
+    @property
+    def permissions(self) -> frozenset[Permission]:
+        """Those of its role, and ALL_USERS if it was issued with that."""
+        return ROLES[self.role] | {Permission.ALL_USERS} if self.all_users else ROLES[self.role]
 
     def as_dict(self) -> dict[str, Any]:
         """The claims in the order in which they are written."""
@@ -95,6 +104,8 @@ class Claims:
             "role": self.role,
             "iat": self.iat,
             "exp": self.exp,
+            **({} if self.user_id is None else {"user_id": self.user_id}),
+            **({"all_users": True} if self.all_users else {}),
         }
 
 
@@ -193,7 +204,11 @@ def _parse_claims(payload: str) -> Claims:
         raise Unauthenticated("invalid role")
     if not all(_is_time(raw.get(key)) for key in ("iat", "exp")):
         raise Unauthenticated("invalid timestamps")
-    return Claims(token_id, role, _parse_scope(raw.get("scope")), raw["iat"], raw["exp"])
+    user_id = raw.get("user_id")
+    if "user_id" in raw and (not isinstance(user_id, str) or user_id_problem(user_id)):
+        raise Unauthenticated("invalid user")
+    scope, all_users = _parse_scope(raw.get("scope")), raw.get("all_users") is True
+    return Claims(token_id, role, scope, raw["iat"], raw["exp"], user_id, all_users)
 
 
 def _parse_scope(raw: object) -> TokenScope:

@@ -238,4 +238,5 @@ class AgentDirectory:
             self._access.current.project_ids,
             agent.project_id,
             agent.confined,  # reads only within its project
+            agent.users,
         )

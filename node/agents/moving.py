@@ -60,6 +60,7 @@ PAGE = 200
 ACTOR = "move"
 FIXED = (
     "agent_id",
+    "user_id",
     "project_id",
     "idempotency_key",
     "created_at",

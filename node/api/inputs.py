@@ -17,6 +17,7 @@ from zoneinfo import ZoneInfo
 import numpy as np
 from numpy.typing import NDArray
 from pydantic import (
+    AfterValidator,
     BeforeValidator,
     ConfigDict,
     Field,
@@ -36,6 +37,7 @@ from storage.errors import InvalidInput
 from storage.identity.records import MAX_TAGS
 from storage.metadata import COMPARISONS, conditions_text, metadata_text
 from storage.model import ID_FORM, LAST_POSITION, Hlc, MemoryId, NodeId, Visibility, parse_id
+from storage.users import MAX_USER_BYTES, user_id_problem
 
 MAX_NAME: Final = 256  # characters
 MAX_VALUES: Final = 32  # of one filter
@@ -269,6 +271,12 @@ def _read_id(text: str) -> bytes:
         raise expected("a UUID") from None
 
 
+def _read_user(text: str) -> str:
+    if problem := user_id_problem(text):
+        raise field_error(problem)
+    return text
+
+
 def _read_version(text: str) -> Hlc:
     return int(text, 16)
 
@@ -381,6 +389,19 @@ Quotation: TypeAlias = Annotated[dict[StorableText, StorableText], described(**_
 Position: TypeAlias = Annotated[int, WHOLE, described(minimum=0, maximum=LAST_POSITION)]
 """The index of a memory in its conversation or file."""
 Name: TypeAlias = Annotated[str, Field(min_length=1, max_length=MAX_NAME)]
+_USER_FORM: Final = r"^(?=.*\S)[^\x00-\x1f\x7f-\x9f]+$"
+UserName: TypeAlias = Annotated[
+    str,
+    described(minLength=1, maxLength=MAX_USER_BYTES, pattern=_USER_FORM),
+    AfterValidator(_read_user),
+]
+User: TypeAlias = UserName | None
+"""The type of `user_id`: the end user that a call acts for. `Call.run` applies it, and the next
+two, so a handler need not read them."""
+IncludeGeneral: TypeAlias = Flag
+"""The type of `include_general`: whether a call for a user also sees memories without a user."""
+AllUsers: TypeAlias = Flag
+"""The type of `all_users`: whether a call sees the memories of every user."""
 _Listed: TypeAlias = Annotated[Name, described(pattern="^[^,\x00]*[^, \x00][^,\x00]*$")]
 Names: TypeAlias = Annotated[
     tuple[_Listed, ...],

@@ -18,6 +18,7 @@ import trio
 from prometheus_client import Histogram
 
 from node.access.authority import OPEN, AccessTarget, Authority, Credential, Need, Reach, authorize
+from node.access.refusals import AccessDenied
 from node.access.tokens import Permission
 from node.api.route import Reply, Route
 from node.runtime.services import Services
@@ -25,6 +26,7 @@ from storage.errors import InvalidInput, MnemeshError, NotFound, NotHome, Unavai
 from storage.foreground import ANSWER_S, RECALL_S
 from storage.model import AgentId, AgentProfile, ProjectId, find_id, id_text, name_key
 from storage.postgres.pool import CALLER
+from storage.users import GENERAL, UserId, UserView, check_user_id
 
 I = TypeVar("I")  # noqa: E741 - input
 R = TypeVar("R")
@@ -78,6 +80,11 @@ class Operation(msgspec.Struct, Generic[I, R], frozen=True):
         return (self.about or self.handler.__doc__ or "").strip().splitlines()[0].rstrip(".")
 
     @property
+    def knows_users(self) -> bool:
+        """Whether its input has a `user_id`. A token that is bound to a user can call no other."""
+        return hasattr(self.input_type, "user_id")
+
+    @property
     def result_type(self) -> Any:
         """A Result class or a union of them; `bytes` for a result that is not JSON."""
         kind = get_type_hints(self.view or self.handler)["return"]
@@ -91,7 +98,8 @@ class Call(msgspec.Struct, frozen=True):
     """One call of an operation: its caller and the services of the node.
 
     Handlers look agents and projects up with `agent`, `reader` and `project` only, which check
-    that the caller may access them.
+    that the caller may access them. The profile that they return carries the call's end user, and
+    every read and write of memories goes through a profile, so handlers need not check users.
     """
 
     services: Services
@@ -102,6 +110,57 @@ class Call(msgspec.Struct, frozen=True):
     """The agent of the connection, for inputs that name none."""
     headers: Mapping[str, str] = NO_HEADERS
     """Those of the HTTP request, for conditional requests and content negotiation."""
+    chosen: UserView = GENERAL
+    """Whose memories the caller asked for; see `users`."""
+
+    @property
+    def users(self) -> UserView:
+        """Whose memories the call sees: the token's user, if it has one, else `chosen`."""
+        bound = self.credential.user_id
+        return self.chosen if bound is None else UserView(bound, self.chosen.general)
+
+    @property
+    def user_id(self) -> UserId | None:
+        """The end user that the call acts for."""
+        return self.users.user_id
+
+    def for_user(
+        self, user_id: UserId | None, *, general: bool = True, all_users: bool = False
+    ) -> Call:
+        """The call for an end user; None keeps its user. Once it has one, that cannot change.
+
+        Raises InvalidInput, AccessDenied.
+        """
+        if user_id is None and general and not all_users:
+            return self
+        known = self.users
+        if user_id is not None:
+            check_user_id(user_id)
+        if known.user_id is not None and (all_users or user_id not in (None, known.user_id)):
+            raise AccessDenied("the call is bound to one user, and cannot act for another")
+        view = UserView(
+            user_id or known.user_id, general and known.general, all_users or known.all_users
+        )
+        if view.all_users and view.user_id is not None:
+            raise InvalidInput("user_id and all_users cannot be combined")
+        if view.all_users and Permission.ALL_USERS not in self.credential.permissions:
+            raise AccessDenied("all_users needs an admin token, or one issued with all_users")
+        if not (view.general or view.all_users or view.user_id):
+            raise InvalidInput("include_general can be false only with a user_id or all_users")
+        return msgspec.structs.replace(self, chosen=view)
+
+    def _for_input(self, given: object) -> Call:
+        """The call for the users that an input names."""
+        if self.chosen != GENERAL:  # by the transport
+            if not self.operation.knows_users:
+                raise InvalidInput(f"{self.operation.name} cannot be called for a user")
+            if self.chosen.all_users and not hasattr(given, "all_users"):
+                raise InvalidInput(f"{self.operation.name} cannot be called for all users")
+        return self.for_user(
+            getattr(given, "user_id", None),
+            general=getattr(given, "include_general", True),
+            all_users=getattr(given, "all_users", False),
+        )
 
     def admit(self, calls: int = 1, size: int = 0) -> None:
         """Check access and rate limit, before the input is read.
@@ -123,16 +182,16 @@ class Call(msgspec.Struct, frozen=True):
         """Run the handler and count the call. Raises what the handler raises."""
         self.set_database_caller()
         if not self.operation.counted:
-            return await self.operation.handler(self, given)
+            return await self.operation.handler(self._for_input(given), given)
         with count_call(self.services, self.operation.name):
-            return await self.operation.handler(self, given)
+            return await self.operation.handler(self._for_input(given), given)
 
     async def reply(self, given: Any) -> Reply[Any]:
         """Run the operation and return its public result."""
         operation = self.operation
         result = await self.run(given)
         if operation.view is not None:
-            result = operation.view(self, given, result)
+            result = operation.view(self._for_input(given), given, result)
         if isinstance(result, Reply):
             return result
         return Reply(result, 200 if operation.route is None else operation.route.statuses[0])
@@ -153,11 +212,11 @@ class Call(msgspec.Struct, frozen=True):
         """As `agent`, for reads: also takes an unknown UUID, which sees only its own memories."""
         if name is None:
             if self.connection_agent is not None:
-                return self.connection_agent
+                return self._with_users(self.connection_agent)
             own_id = None if self.credential.bound is None else self.credential.bound.agent_id
             if own_id is not None:
                 own = self.services.agents.get(own_id)
-                return own or AgentProfile(id=own_id, name=id_text(own_id))
+                return self._with_users(own or AgentProfile(id=own_id, name=id_text(own_id)))
             if not self.credential.is_admin:
                 raise InvalidInput("agent_id is required")
             name = self.services.reloader.current.agent.name
@@ -191,12 +250,16 @@ class Call(msgspec.Struct, frozen=True):
         return self._admitted(agent)
 
     def _admitted(self, agent: AgentProfile) -> AgentProfile:
-        """The agent's profile, limited to the credential's project if it has one."""
+        """The agent's profile, limited to the call's users and to the credential's project."""
         authorize(self.credential, self.operation, AccessTarget(agent.id, agent.project_id))
-        bound = self.credential.bound
+        agent, bound = self._with_users(agent), self.credential.bound
         if bound is None or bound.project_id is None:
             return agent
         return replace(agent, confined=True)
+
+    def _with_users(self, agent: AgentProfile) -> AgentProfile:
+        users = self.users
+        return agent if agent.users == users else replace(agent, users=users)
 
     def named_agent(self, name: str, field_name: str) -> AgentId:
         """The id of any agent by its name on this node or by its UUID, for filters.

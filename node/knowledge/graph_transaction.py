@@ -140,7 +140,8 @@ class GraphTransaction:
             return None
         if source_id not in self.sources:
             rows = await memories.by_ids(self.tx, [source_id], lock=True)
-            own = [each for each in rows if each.agent_id == self.agent.id]
+            owner = self.agent.id, self.agent.user_id
+            own = [each for each in rows if (each.agent_id, each.user_id) == owner]
             if own and own[0].project_id != self.agent.project_id:
                 raise Conflict("the source belongs to another project")
             self.sources[source_id] = own[0] if own else None

@@ -32,7 +32,7 @@ from node.memory.context import MemoryContext
 from node.memory.drafts import Draft, normal_content, prepare
 from storage.content import check_text
 from storage.errors import InvalidInput, MnemeshError
-from storage.model import AgentProfile, MemoryId, find_id
+from storage.model import AgentProfile, MemoryId, default_visibility, find_id
 from storage.postgres.pool import Tx
 from storage.rows.knowledge import proposals
 from storage.rows.knowledge.proposals import FAILED, PENDING, REJECTED, Proposal
@@ -256,7 +256,14 @@ async def prepare_changes(
 
 def _draft(agent: AgentProfile, text: str, actor: str) -> Draft:
     """A draft memory for an operation's text; the operation's handler sets the other fields."""
-    return Draft(text, agent.id, agent.project_id, actor=actor)
+    return Draft(
+        text,
+        agent.id,
+        agent.project_id,
+        user_id=agent.user_id,
+        visibility=default_visibility(agent.user_id),
+        actor=actor,
+    )
 
 
 async def _apply(

@@ -26,7 +26,8 @@ async def link_names(tx: Tx, context: MemoryContext, stored: Sequence[Memory]) -
     for each in stored:
         if each.agent_id in context.graph_owners and each.source_type != ITEM:
             # An epoch counts the erasures of an agent or project.
-            scope = each.agent_id, each.project_id, each.agent_epoch, each.project_epoch
+            epochs = each.agent_epoch, each.project_epoch
+            scope = each.agent_id, each.user_id, each.project_id, epochs
             scopes.setdefault(scope, []).append(each)
     for batch in scopes.values():
         # Only the first SEARCHED characters of a text are scanned.

@@ -256,8 +256,10 @@ class OntologyChange:
                 tags=with_source_tags(draft.tags, self.source.tags),
                 who=draft.who or self.source.who,
             )
-            if self.source.visibility is not Visibility.GLOBAL:
-                draft = replace(draft, visibility=Visibility.PRIVATE)
+            is_shared = self.source.visibility is Visibility.GLOBAL
+            draft = replace(
+                draft, visibility=Visibility.GLOBAL if is_shared else Visibility.PRIVATE
+            )
         prepared = replace(self.statement, draft=draft)
         made = await new_row(self.tx, self.context, prepared, self.epochs, self.now)
         memory = made.memory

@@ -120,7 +120,7 @@ async def _memories_of_source(
         for filters in (Filters(agents, source_id=source), Filters(agents, sequence=source)):
             if not found:
                 found, _ = await reads.page(context, agent, limit=MAX_TEXTS, filters=filters)
-    own = [each for each in found if agent.owns(each.agent_id, each.project_id)]
+    own = [each for each in found if agent.owns(each)]
     if not own:
         raise NotFound("no memory of the agent has this id or source")
     return own

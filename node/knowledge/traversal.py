@@ -78,6 +78,7 @@ class GraphWalk:
             sum(each.kind == "constraint" for each in self.claims),
             is_whole,
             self.timed_out,
+            self.agent.user_id,
         )
 
 

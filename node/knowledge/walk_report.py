@@ -21,3 +21,5 @@ class WalkReport(msgspec.Struct, frozen=True):
     is_whole: bool
     """False when the walk failed or took too long."""
     timed_out: bool
+    user_id: str | None = None
+    """The end user of the recall; only calls for this user get the report."""

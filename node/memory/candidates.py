@@ -10,6 +10,7 @@ import numpy as np
 from node.memory.context import MemoryContext
 from node.memory.prepared_query import PreparedQuery
 from node.memory.ranking import RecallHit, scored_hit
+from node.memory.recall_query import has_words
 from node.memory.resident_search import Labels, Matches, Near, passing
 from node.ranking.context import CONTEXT, REACH, Floats, context_signals, is_ordered
 from node.ranking.recency import SAME_TEXT
@@ -83,7 +84,9 @@ class Candidates:
                 question = self.question
                 self._add_periods()
         if question.speakers and said_by(self.memories, question).sum() < limit:
-            self._add_nearest(lookup.said_by(question.speakers))
+            self._add_nearest(
+                lookup.said_by(question.speakers, self._context.masks.of(self._search))
+            )
         if question.is_plain and not any(map(is_ordered, self.memories)):
             return []
         if question.aside or question.periods:
@@ -153,14 +156,16 @@ class Candidates:
         self._words += [0.0] * len(records)
 
     def _add_periods(self) -> None:
+        mask = self._context.masks.of(self._search)
         for period in self.question.periods:
-            self._add_nearest(self._lookup.created_between(*period))
+            self._add_nearest(self._lookup.created_between(*period, mask))
 
     def _add_nearest(self, labels: Labels) -> None:
         """Add those of these residents that the reader may see and that are nearest the query."""
-        if (chosen := self._lookup.selected(self._search.filters)) is not None:
+        mask = self._context.masks.of(self._search)
+        if (chosen := self._lookup.selected(self._search.filters, mask)) is not None:
             labels = labels[in_rows_of(chosen)(labels)]
-        labels = labels[self._lookup.readable(labels, self._context.masks.of(self._search))]
+        labels = labels[self._lookup.readable(labels, mask)]
         if not 0 < len(labels) <= MOST_COMPARED:
             return
         cosines = self._lookup.near_cosines(labels, self._search.vector)
@@ -190,7 +195,9 @@ class Candidates:
         residency, labels = self._context.residency, np.array(self._labels, np.int64)
         by_term = matches.by_term.of(labels)
         unindexed = (
-            np.flatnonzero(labels == 0).tolist() if residency.has_words else range(len(labels))
+            np.flatnonzero(labels == 0).tolist()
+            if has_words(self._context, self._search)
+            else range(len(labels))
         )
         if unindexed:
             terms = [term for forms in matches.words for term in forms]

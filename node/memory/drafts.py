@@ -38,6 +38,7 @@ from storage.model import (
 from storage.rows.new_memories import CHUNK
 from storage.rows.privacy import suppressed_texts
 from storage.rows.scopes import Epochs, ScopeKey
+from storage.users import UserId, check_user_id
 from storage.words.terms import TextTerms, long_text_terms
 
 INLINE_CHARACTERS = 1 << 16
@@ -100,6 +101,7 @@ class Draft:
     """The actor recorded in the history."""
     exported: ExportedMemory | None = None
     """Set for a line of an export; only `remember_batch` accepts it."""
+    user_id: UserId | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,6 +121,11 @@ class PreparedDraft:
     def scope(self) -> ScopeKey:
         """The agent and project that the memory is written in."""
         return self.draft.agent_id, self.draft.project_id
+
+    @property
+    def owner(self) -> tuple[AgentId, ProjectId | None, UserId | None]:
+        """`scope` with the user."""
+        return *self.scope, self.draft.user_id
 
     @property
     def request_digest(self) -> bytes | None:
@@ -254,9 +261,10 @@ def new_memory(
     """Build the row of a draft; `epochs` are the erasure generations of its agent and project."""
     draft, content = prepared.draft, prepared.content
     exported = draft.exported
-    successor = None if exported is None else exported.successor_id(*prepared.scope)
+    successor = None if exported is None else exported.successor_id(*prepared.owner)
     is_announced = (
         successor is None
+        and draft.user_id is None
         and draft.project_id is not None
         and draft.visibility is Visibility.GLOBAL
         and prepared.vector is not None
@@ -265,10 +273,11 @@ def new_memory(
     return Memory(
         id=make_memory_id(draft.agent_id, context.node.random_bytes(8))
         if draft.exported is None
-        else draft.exported.copy_id(draft.agent_id, draft.project_id),
+        else draft.exported.copy_id(*prepared.owner),
         kind=MemoryKind.CELL,  # an ordinary memory, not a summary
         agent_id=draft.agent_id,
         project_id=draft.project_id,
+        user_id=draft.user_id,
         scope_label=draft.scope_label,
         content=content.given,
         storage_form=content.storage_form,
@@ -311,6 +320,8 @@ def as_stored(vectors: NDArray[np.float32]) -> NDArray[np.float32]:
 def _check(context: MemoryContext, draft: Draft) -> Draft:
     """The draft with labels in their normal form. Raises InvalidInput that names the field."""
     kind, tags = check_type_and_tags(draft.type, draft.tags, draft.importance)
+    if draft.user_id is not None:
+        check_user_id(draft.user_id)
     is_item = draft.source_type == ITEM
     labels: dict[str, Any] = {
         name: _label(field, getattr(draft, name), is_exact=is_item)

@@ -21,6 +21,7 @@ from storage.filters import readable_agents
 from storage.hot.fast_search import FastHits, FastQuery
 from storage.identity.access_list import AccessList
 from storage.model import Resident
+from storage.users import GENERAL
 
 CACHE_BYTES: Final = 32 << 20
 """Capacity of the cache in bytes, including its overhead."""
@@ -89,6 +90,8 @@ class EncodedRecords:
             self._searcher.count_accesses(labels, now_ms(self._context))
 
     def _answer(self, group: Sequence[PreparedQuery]) -> list[EncodedAnswer]:
+        if group[0].reader.users != GENERAL:
+            return self._by_records(group)
         query = self._query(group[0])
         vectors = np.concatenate([search.vector for search in group]).reshape(len(group), -1)
         found = self._searcher.search(vectors, query)
@@ -99,14 +102,21 @@ class EncodedRecords:
             for start, stop in zip(found.offsets, found.offsets[1:], strict=False)
         ]
         if found.incomplete:
-            others = search_hot_blocking(
-                self._context, [group[position] for position in found.incomplete]
-            )
-            for position, (hits, weak) in zip(found.incomplete, others, strict=True):
-                cosines = np.array([hit.score for hit in hits], np.float32)
-                records = self.records([hit.resident for hit in hits])
-                answers[position] = EncodedAnswer(cosines, records, weak)
+            others = self._by_records([group[position] for position in found.incomplete])
+            for position, answer in zip(found.incomplete, others, strict=True):
+                answers[position] = answer
         return answers
+
+    def _by_records(self, searches: Sequence[PreparedQuery]) -> list[EncodedAnswer]:
+        """The answers of searches that access classes alone cannot decide."""
+        return [
+            EncodedAnswer(
+                np.array([hit.score for hit in hits], np.float32),
+                self.records([hit.resident for hit in hits]),
+                weak,
+            )
+            for hits, weak in search_hot_blocking(self._context, searches)
+        ]
 
     def _query(self, search: PreparedQuery) -> FastQuery:
         settings = self._context.settings

@@ -1,8 +1,8 @@
 """Imported copies of memories, refused when the memory or its agent or project was deleted here.
 
-The id of a copy is derived from the ids of the memory, the agent and its project, so a repeated
-import finds it, even if changed or deleted. The id in the file is not used itself, since a
-file could contain that of another agent's memory.
+The id of a copy is derived from the ids of the memory, the agent, its project and the user, so a
+repeated import finds it, even if changed or deleted. The id in the file is not used itself, since
+a file could contain that of another agent's memory.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from datetime import datetime
 from hashlib import blake2b
-from typing import Final
+from typing import Final, TypeAlias
 
 import msgspec
 
@@ -29,9 +29,11 @@ from storage.model import (
 from storage.postgres.pool import Tx
 from storage.rows import history, memories, tombstones
 from storage.rows.new_memories import SourceState
-from storage.rows.scopes import ScopeKey
+from storage.users import UserId
 
 _HASH_DOMAIN: Final = b"mnemesh/copy/v1"
+
+Owner: TypeAlias = tuple[AgentId, ProjectId | None, UserId | None]
 
 
 class ExportedMemory(msgspec.Struct, frozen=True):
@@ -49,25 +51,34 @@ class ExportedMemory(msgspec.Struct, frozen=True):
     superseded_by: MemoryId | None = None  # the exported id of its successor
     superseded_at: datetime | None = None
 
-    def copy_id(self, agent_id: AgentId, project_id: ProjectId | None) -> MemoryId:
+    def copy_id(
+        self, agent_id: AgentId, project_id: ProjectId | None, user_id: UserId | None = None
+    ) -> MemoryId:
         """The id of an agent's copy in a project."""
         whose = self.id + agent_id + (project_id or b"")
+        if user_id is not None:
+            whose += blake2b(user_id.encode(), digest_size=32).digest()
         digest = blake2b(whose, digest_size=8, person=_HASH_DOMAIN).digest()
         return make_memory_id(agent_id, digest)
 
-    def successor_id(self, agent_id: AgentId, project_id: ProjectId | None) -> MemoryId | None:
+    def successor_id(
+        self, agent_id: AgentId, project_id: ProjectId | None, user_id: UserId | None = None
+    ) -> MemoryId | None:
         """The id of the copy of the memory that replaced it, if any."""
         if self.superseded_by is None:
             return None
-        return ExportedMemory(self.superseded_by).copy_id(agent_id, project_id)
+        return ExportedMemory(self.superseded_by).copy_id(agent_id, project_id, user_id)
 
     def is_same(self, memory: Memory) -> bool:
         """Whether it is this memory or a copy of it."""
-        return memory.id in (self.id, self.copy_id(memory.agent_id, memory.project_id))
+        return memory.id in (
+            self.id,
+            self.copy_id(memory.agent_id, memory.project_id, memory.user_id),
+        )
 
 
 async def find_copies(
-    tx: Tx, node: LocalNode, copies: Mapping[int, tuple[ExportedMemory, ScopeKey | None]]
+    tx: Tx, node: LocalNode, copies: Mapping[int, tuple[ExportedMemory, Owner | None]]
 ) -> dict[int, Memory | MnemeshError]:
     """The stored memory of each copy that exists, or the error for one that must not be imported.
 
@@ -101,7 +112,7 @@ async def find_copies(
             found[position] = Tombstoned("the memory was deleted")
         elif whose is not None:
             here = [rows[each] for each in ids[position] if each in rows]
-            own = [row for row in here if (row.agent_id, row.project_id) == whose]
+            own = [row for row in here if (row.agent_id, row.project_id, row.user_id) == whose]
             if own:
                 found[position] = own[0]
     return found

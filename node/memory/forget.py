@@ -1,6 +1,6 @@
 """Soft delete, which can be undone, and forget, which removes memories here and at every peer.
 
-All functions change only memories of the given agent.
+All functions change only memories of the given agent and of the user that it acts for.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from storage.postgres.pool import Tx
 from storage.rows import history, memories, memory_lists, tombstones
 from storage.rows.knowledge import derived_memories, graphs
 from storage.rows.privacy import restrictions
+from storage.users import EVERYONE
 
 MAX_IDS = 500
 """Maximum memories per transaction."""
@@ -123,7 +124,7 @@ async def forget_matching(
 
 async def forget_all(context: MemoryContext, agent: AgentProfile, *, actor: str) -> int:
     """`forget` all of the agent's memories; returns the count, without those under legal hold."""
-    total, after = 0, b""
+    total, after, agent = 0, b"", replace(agent, users=EVERYONE)
     while ids := await context.db.read(memory_lists.ids_of_agent, agent.id, MAX_IDS, after=after):
         done = await _forget_ids(context, agent, ids, actor, None, skip_missing=True)
         total, after = total + len(ids) - len(done.kept), ids[-1]
@@ -138,7 +139,9 @@ async def count_matching(
     Raises InvalidInput without a filter.
     """
     filters = checked_filters(agent, filters)
-    found = await context.db.read(memory_lists.matching, agent.id, filters, limit, deleted=deleted)
+    found = await context.db.read(
+        memory_lists.matching, agent.id, filters, limit, deleted=deleted, users=agent.users
+    )
     return len(found)
 
 
@@ -157,7 +160,13 @@ async def _for_matching(
     while total > before:
         before, after = total, b""
         while ids := await context.db.read(
-            memory_lists.matching, agent.id, filters, MAX_IDS, after=after, deleted=deleted
+            memory_lists.matching,
+            agent.id,
+            filters,
+            MAX_IDS,
+            after=after,
+            deleted=deleted,
+            users=agent.users,
         ):
             check()  # raises when the caller lost its access
             total, after = total + await delete(ids), ids[-1]
@@ -196,8 +205,10 @@ async def _forget_ids(
 
     async def work(tx: Tx) -> ForgetResult:
         has_graph = agent.id in context.graph_owners
-        if has_graph:  # lock order: knowledge graph first, then memory rows
+        if has_graph and agent.users.all_users:  # lock order: knowledge graph, then memory rows
             await graphs.lock_all(tx, agent.id)
+        elif has_graph:
+            await graphs.lock_user(tx, agent.id, agent.user_id)
         rows = await _own_rows(tx, agent, ids)
         missing = [] if skip_missing else sorted(set(ids) - {row.id for row in rows})
         if has_graph:
@@ -267,7 +278,7 @@ async def _own_rows(tx: Tx, agent: AgentProfile, ids: Sequence[MemoryId]) -> lis
     rows = await memories.by_ids(tx, ids, lock=True)
     deleted = [row.id for row in rows if row.deleted_at]
     restricted = await restrictions.among(tx, deleted)
-    owned = (row for row in rows if agent.owns(row.agent_id, row.project_id))
+    owned = (row for row in rows if agent.owns(row))
     return [row for row in owned if row.id not in restricted]
 
 
@@ -278,11 +289,7 @@ async def _check_forgotten(tx: Tx, agent: AgentProfile, ids: Sequence[MemoryId])
     forgotten = await tombstones.existing(tx, ids)
     for memory_id in ids:
         events = await history.of_memory(tx, memory_id, limit=1)
-        if (
-            memory_id not in forgotten
-            or not events
-            or not agent.owns(events[0].agent_id, events[0].project_id)
-        ):
+        if memory_id not in forgotten or not events or not agent.owns(events[0]):
             raise NotFound("memory not found")
 
 

@@ -51,6 +51,7 @@ from storage.postgres.pool import Tx
 from storage.rows import history, memories, memory_lists, new_memories, tombstones
 from storage.rows.knowledge import derived_memories, graphs
 from storage.rows.maintenance import memory_jobs
+from storage.users import UserId
 
 T = TypeVar("T")
 
@@ -160,12 +161,13 @@ async def modify(
             raise VersionConflict(old.hlc)
         return [await _change(tx, context, old, changes, text, actor)]
 
-    return (await _commit(context, agent.id, [memory_id], actor, work))[0].memory
+    return (await _commit(context, agent.id, agent.user_id, [memory_id], actor, work))[0].memory
 
 
 async def _commit(
     context: MemoryContext,
     agent_id: AgentId,
+    user_id: UserId | None,
     ids: Sequence[MemoryId],
     actor: str,
     work: Callable[[Tx], Awaitable[list[Changed]]],
@@ -180,7 +182,7 @@ async def _commit(
     async def with_derived(tx: Tx) -> tuple[list[Changed], list[Changed]]:
         if agent_id not in context.graph_owners:
             return await work(tx), []
-        await graphs.lock_all(tx, agent_id)  # before any memory
+        await graphs.lock_user(tx, agent_id, user_id)  # before any memory
         texts, derived = [], []
         for one in await work(tx):
             old, new, withdrawn = one.before, one.memory, []
@@ -277,7 +279,7 @@ async def merge(
     planned = changes_from(context, found, draft, last_digest)
     if digest in (None, last_digest) and planned == Changes():
         return RememberResult(found, deduped=True)
-    done = await _commit(context, found.agent_id, [found.id], actor, work, keep)
+    done = await _commit(context, found.agent_id, found.user_id, [found.id], actor, work, keep)
     old, new = (rows[0], done[0].memory) if done else (found, found)
     merged = tuple(name for name in RECORDED if getattr(old, name) != getattr(new, name))
     return RememberResult(new, deduped=True, merged=merged)
@@ -305,7 +307,7 @@ async def change_items(
     for first in range(0, len(drafts), BATCH_ROWS):
         ids = [*drafts][first : first + BATCH_ROWS]
         given = drafts[ids[0]].draft
-        await _commit(context, given.agent_id, ids, given.actor, work)
+        await _commit(context, given.agent_id, given.user_id, ids, given.actor, work)
 
 
 def changes_from(
@@ -389,10 +391,16 @@ async def modify_matching(
         return changed
 
     while ids := await context.db.read(
-        memory_lists.matching, agent.id, filters, BATCH_ROWS, after=after, deleted=False
+        memory_lists.matching,
+        agent.id,
+        filters,
+        BATCH_ROWS,
+        after=after,
+        deleted=False,
+        users=agent.users,
     ):
         check()
-        done = await _commit(context, agent.id, ids, actor, work)
+        done = await _commit(context, agent.id, agent.user_id, ids, actor, work)
         total, after = total + len(done), ids[-1]
     return total
 
@@ -453,7 +461,7 @@ async def _modifiable(
     """
     rows = await memories.by_ids(tx, [memory_id], lock=True)
     row = rows[0] if rows else None
-    if row is None or not agent.owns(row.agent_id, row.project_id):
+    if row is None or not agent.owns(row):
         raise await missing(tx, context, agent, [memory_id])
     if (
         row.kind is not MemoryKind.CELL  # not stored by an agent: a summary, for example

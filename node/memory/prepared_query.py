@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import datetime
 from typing import TypeAlias
 
@@ -11,8 +12,10 @@ from numpy.typing import NDArray
 
 from node.ranking.question import NO_QUESTION, Question
 from storage.filters import NO_FILTERS, Filters, passes, visible
-from storage.hot.access_mask import AccessMask
+from storage.hot.access_mask import AccessMask, UserMask
+from storage.hot.residents import SOME_USER
 from storage.model import AgentId, MemoryKind, Reader, Resident
+from storage.users import UserView
 
 MAX_MASKS = 256
 """Maximum cached access masks; the cache is cleared when it is full."""
@@ -81,19 +84,31 @@ class SearchAbandoned(Exception):
 
 
 class AccessMasks:
-    """A cache of access masks by reader; of a query's filters, a mask covers only `agents`."""
+    """A cache of access masks by reader; of a query's filters, a mask covers only `agents`.
+
+    Its keys have no user id, so it does not grow with the number of users.
+    """
 
     def __init__(self) -> None:
         self._masks: dict[Rights, AccessMask] = {}
 
     def of(self, search: PreparedQuery) -> AccessMask:
         """The mask for the reader of a query."""
-        rights = rights_of(search)
+        reader = search.reader
+        if reader.user_id is None:
+            return self._of(search, reader)
+        general = replace(reader, users=UserView(general=reader.users.general))
+        personal = replace(reader, users=UserView(SOME_USER, general=False))
+        return UserMask(self._of(search, general), self._of(search, personal), reader.user_id)
+
+    def _of(self, search: PreparedQuery, reader: Reader) -> AccessMask:
+        rights = reader, search.superseded, search.filters.agents
         mask = self._masks.get(rights)
         if mask is None:
             if len(self._masks) >= MAX_MASKS:
                 self._masks.clear()
-            plain = msgspec.structs.replace(search, filters=Filters(agents=search.filters.agents))
+            filters = Filters(agents=search.filters.agents)
+            plain = msgspec.structs.replace(search, reader=reader, filters=filters)
             mask = self._masks[rights] = AccessMask(ResidentFilter(plain, 0))
         return mask
 

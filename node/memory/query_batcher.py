@@ -48,7 +48,7 @@ class QueryBatcher:
         was_idle = now - self._last_query_s > IDLE_GAP_S
         self._last_query_s = now
         is_free = not (self._searching or self._pending or self._graph.is_busy)
-        if was_idle and is_free:
+        if was_idle and is_free and query.also is None:
             return self._graph.search(
                 query.vector, query.k, agents=query.agents, accept=query.accept
             )

@@ -76,7 +76,7 @@ async def events(context: MemoryContext, agent: AgentProfile, memory_id: MemoryI
     Raises NotFound, also for a memory of another agent.
     """
     found = await context.db.read(history.of_memory, memory_id)
-    if not found or not agent.owns(found[0].agent_id, found[0].project_id):
+    if not found or not agent.owns(found[0]):
         raise NotFound("memory not found")
     return found
 

@@ -27,6 +27,7 @@ from storage.filters import NO_FILTERS, Filters, readable_agents
 from storage.hot.reports import HotHit
 from storage.hot.searcher import VectorQuery
 from storage.model import AgentId, AgentProfile, Reader
+from storage.users import GENERAL, UserView
 
 MAX_LIMIT = 50
 MAX_QUERY_CHARACTERS = 16 * 1024
@@ -91,14 +92,15 @@ async def prepare_queries(
     what the embedder raises.
     """
     searches: list[PreparedQuery | MnemeshError] = []
-    readers: dict[AgentId, Reader] = {}
+    readers: dict[tuple[AgentId, UserView], Reader] = {}
     texts: dict[int, str] = {}
     for query in queries:
-        if query.agent.id not in readers:
-            readers[query.agent.id] = context.agents.reader(query.agent)
+        whose = query.agent.id, query.agent.users
+        if whose not in readers:
+            readers[whose] = context.agents.reader(query.agent)
         try:
             text = check_query(query)
-            search = prepare_query(context, query, query.vector, readers[query.agent.id])
+            search = prepare_query(context, query, query.vector, readers[whose])
         except InvalidInput as error:
             searches.append(error)
             continue
@@ -171,6 +173,11 @@ def reads_graph(context: MemoryContext, agent: AgentProfile) -> bool:
     return context.settings.graph_weight > 0 and agent.id in context.graph_owners
 
 
+def has_words(context: MemoryContext, search: PreparedQuery) -> bool:
+    """Whether a search in memory finds the words of all residents that the reader may see."""
+    return context.residency.has_words and not search.reader.users.all_users
+
+
 def degraded_searches(context: MemoryContext) -> tuple[str, ...]:
     """Why answers from the hot graph alone are incomplete now; empty when they are complete."""
     return ("hot: being filled",) if context.residency.degraded else ()
@@ -186,7 +193,9 @@ async def search_hot(context: MemoryContext, search: PreparedQuery) -> list[HotH
     if not search.filters.has_other_filters:
         return await context.queries.search(query)
     accept = ResidentFilter(search, now_ms(context))
-    query = msgspec.structs.replace(query, accept=accept, among=selected(context, search))
+    query = msgspec.structs.replace(query, accept=accept)
+    if (among := selected(context, search)) is not None:
+        query = VectorQuery(query.vector, query.k, accept=accept, among=among)
     if is_inline(context, query.among):
         await trio.lowlevel.checkpoint()
         return context.residency.graph.search_many([query])[0]
@@ -201,7 +210,7 @@ async def search_hot(context: MemoryContext, search: PreparedQuery) -> list[HotH
 
 def selected(context: MemoryContext, search: PreparedQuery) -> NDArray[np.int64] | None:
     """The labels of the residents that can pass a query's filters, if these are selective."""
-    return context.residency.graph.lookup.selected(search.filters)
+    return context.residency.graph.lookup.selected(search.filters, context.masks.of(search))
 
 
 def is_inline(context: MemoryContext, chosen: NDArray[np.int64] | None) -> bool:
@@ -257,9 +266,10 @@ def vector_query(context: MemoryContext, search: PreparedQuery) -> VectorQuery:
 
     If the reader sees few residents, it is limited to their agents, to avoid filtering each record.
     """
-    agents = readable_agents(search.reader, search.filters.agents)
-    if agents is None:
-        agents = context.residency.graph.lookup.agents(context.masks.of(search))
-    return VectorQuery(
-        search.vector, search.wanted, agents, ResidentFilter(search, now_ms(context))
-    )
+    lookup, reader = context.residency.graph.lookup, search.reader
+    agents = readable_agents(reader, search.filters.agents)
+    if agents is None or reader.users != GENERAL:
+        agents = lookup.agents(context.masks.of(search))
+    own = None if reader.user_id is None else lookup.of_user(reader.user_id)
+    accept = ResidentFilter(search, now_ms(context))
+    return VectorQuery(search.vector, search.wanted, agents, accept, also=own)

@@ -275,7 +275,7 @@ async def _occurrence(
     `first_source` gives the source id of the first member of a named group.
     """
     label = normal_label(draft.scope_label or "", "scope") or None
-    owner = draft.agent_id, draft.project_id, label, draft.visibility
+    owner = draft.agent_id, draft.project_id, draft.user_id, label, draft.visibility
     metadata = json.dumps(metadata_object(draft.metadata), sort_keys=True)
 
     async def first_of(name: str) -> Memory | None:

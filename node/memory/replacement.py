@@ -32,6 +32,7 @@ async def lock_replaced(
             row is None
             or row.kind is not MemoryKind.CELL
             or (row.agent_id, row.project_id) != (new.agent_id, new.project_id)
+            or row.user_id != new.user_id
         ):
             return NotFound(f"replaces: the agent has no memory {name} in its project")
         if row.source_type == ITEM:

@@ -31,6 +31,7 @@ from storage.postgres.database_errors import CommitUnknown
 from storage.postgres.pool import Database, Tx
 from storage.rows import memories
 from storage.rows.memories import StoredMemory
+from storage.words.user_words import resident_of
 from storage.words.word_index import Document, WordIndex
 
 log = logging.getLogger(__name__)
@@ -152,7 +153,7 @@ class Residency:
         self.graph.restore(image)
         self.words.restore(image.words)
         missing = np.setdiff1d(
-            self.graph.lookup.all_labels(), self.words.labels(), assume_unique=True
+            self.graph.lookup.general_labels(), self.words.labels(), assume_unique=True
         )
         self._unindexed = missing if len(missing) else None
 
@@ -387,7 +388,7 @@ class Residency:
         return [
             row
             for row in rows
-            if not (row.vector.any() and holds(Resident.of(row.memory, node_id), row.vector))
+            if not (row.vector.any() and holds(resident_of(row.memory, node_id), row.vector))
         ]
 
     def _is_equal(self, one: StoredMemory, other: StoredMemory) -> bool:
@@ -454,17 +455,19 @@ class Residency:
         if not live:
             return InsertReport(0, 0, (), ())
         report = self.graph.insert(
-            [Resident.of(row.memory, self._node.node_id) for row in live],
+            [resident_of(row.memory, self._node.node_id) for row in live],
             np.array([row.vector for row in live]),
             only_absent=only_absent,
         )
+        added = [row.memory for row in live if row.memory.id in report.labels]
         self.words.add(
             [
-                Document(report.labels[row.memory.id], row.memory.id, row.memory.searched_text)
-                for row in live
-                if row.memory.id in report.labels
+                Document(report.labels[each.id], each.id, each.searched_text)
+                for each in added
+                if each.user_id is None
             ]
         )
+        self.words.count_languages(each.searched_text for each in added if each.user_id)
         return report
 
     def _insert_in_thread(self, rows: Sequence[StoredMemory], only_absent: bool) -> InsertReport:

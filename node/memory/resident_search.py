@@ -22,6 +22,7 @@ from node.memory.recall_query import is_inline, now_ms, search_hot, selected, ve
 from storage.filters import readable_agents
 from storage.hot.lookup import ResidentLookup, in_rows_of
 from storage.hot.reports import HotHit
+from storage.words.user_words import UserWords
 from storage.words.word_index import TermScores, term_weights, word_frequencies
 
 GROWTH: Final = 8
@@ -92,6 +93,8 @@ def _nearest_by_mask(context: MemoryContext, alike: Sequence[PreparedQuery]) -> 
     few = lookup.few_visible(context.masks.of(first), now_ms(context), SCANNED)
     if few is not None:
         return [_scan(lookup, few, each) for each in alike]
+    if first.reader.user_id is not None:  # a user's residents are compared exactly
+        return [None] * len(alike)
     units = np.array([each.vector for each in alike])
     found = lookup.nearest(units, first.wanted, context.masks.of(first), now_ms(context))
     return [each and Near(*each) for each in found]
@@ -143,13 +146,18 @@ def search_words_blocking(
     residency, lookup = context.residency, context.residency.graph.lookup
     mask = context.masks.of(search)
     visible = lookup.count_visible(mask)
-    # Pre-filter only if the reader sees under half of the residents; `passing` post-filters.
-    allowed = None if 2 * visible >= len(lookup) else partial(lookup.readable, mask=mask)
+    # Pre-filter only if the reader sees under half of the indexed ones; `passing` post-filters.
+    allowed = None if 2 * visible >= lookup.general else partial(lookup.readable, mask=mask)
+    own = None
+    if search.reader.user_id is not None:
+        labels = lookup.of_user(search.reader.user_id, mask)
+        own = UserWords(labels, lookup.records(labels))
+        visible += own.size
     count = search.wanted * word_pool(visible)
-    chosen = lookup.selected(search.filters)
+    chosen = lookup.selected(search.filters, mask)
     among = None if chosen is None else in_rows_of(chosen[lookup.readable(chosen, mask)])
     while True:
-        found = residency.words.search(words, count, visible, allowed, given, among)
+        found = residency.words.search(words, count, visible, allowed, given, among, own)
         passed = passing(context, search, found.labels, accept)
         if passed.sum() >= search.wanted or len(found.labels) < count:
             weights = {term: weight for term, weight in found.weights.items() if weight > 0}
@@ -176,15 +184,21 @@ def _kept(
 
 
 def with_row_counts(
-    context: MemoryContext, search: PreparedQuery, found: Matches, counts: Mapping[str, int]
+    context: MemoryContext,
+    search: PreparedQuery,
+    found: Matches,
+    counts: Mapping[str, int],
+    total: int | None = None,
 ) -> Matches:
     """Repeat the search with document frequencies over all rows that the reader may see.
 
     `counts` come from `full_text.search` and are exact for rare terms. For terms whose count
-    reached the cap, the frequency is extrapolated from the residents.
+    reached the cap, the frequency is extrapolated from the residents. `total` is the number of
+    those rows, by default that of the readable agents.
     """
     cap = context.settings.word_candidates
-    total = context.cold.count_rows(readable_agents(search.reader, search.filters.agents))
+    if total is None:
+        total = context.cold.count_rows(readable_agents(search.reader, search.filters.agents))
     terms = [term for word in found.words for term in word]
     rows = [
         counts[term]

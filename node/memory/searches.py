@@ -19,6 +19,7 @@ from node.memory.context import MemoryContext
 from node.memory.prepared_query import PreparedQuery, ResidentFilter
 from node.memory.ranking import word_pool
 from node.memory.recall_query import (
+    has_words,
     now_ms,
 )
 from node.memory.resident_search import (
@@ -31,11 +32,12 @@ from node.memory.resident_search import (
 from node.ranking.context import REACH, is_ordered
 from storage.errors import MnemeshError
 from storage.filters import Filters
-from storage.model import EPOCH, MemoryId, Resident
+from storage.model import EPOCH, MemoryId, Reader, Resident
 from storage.postgres.pool import CALLER
-from storage.rows import full_text, neighbours
+from storage.rows import full_text, memories, neighbours
 from storage.rows.knowledge.graph_walk import WalkedClaim
 from storage.rows.memories import FoundRow
+from storage.users import GENERAL
 
 _Work: TypeAlias = Callable[[], Awaitable[None]]
 
@@ -96,7 +98,7 @@ class _Searches:
         in_sql: dict[str, _Work] = {}
         if search.question.words:
             in_memory["words"] = self.words
-            if not residency.is_complete:
+            if residency.has_cold or not has_words(self.context, search):
                 in_sql["text"] = self.text
         if by_vector and residency.has_cold:
             in_sql["cold"] = self.cold
@@ -143,13 +145,34 @@ class _Searches:
         self.found.around = [row for row in rows if accept(Resident.of(row.memory, node_id))]
 
     async def _nearest_rows(self, filters: Filters, limit: int) -> Sequence[FoundRow]:
+        """The nearest general rows, and the nearest of the user's, which are compared exactly."""
+        context, search, reader = self.context, self.search, self.search.reader
+        rows: list[FoundRow] = []
+        if reader.users.general:
+            rows += await self._nearest_general(replace(reader, users=GENERAL), filters, limit)
+        if reader.users != GENERAL:
+            rows += await context.db.read(
+                memories.search_vectors,
+                search.vector,
+                context.embedder.model_id,
+                replace(reader, users=reader.users._replace(general=False)),
+                context.now(),
+                limit=limit,
+                filters=filters,
+                superseded=search.superseded,
+            )
+        return rows
+
+    async def _nearest_general(
+        self, reader: Reader, filters: Filters, limit: int
+    ) -> Sequence[FoundRow]:
         context, search, found = self.context, self.search, self.found
         lookup = context.residency.graph.lookup
         return await context.db.read(
             context.cold.search,
             search.vector,
             context.embedder.model_id,
-            search.reader,
+            reader,
             context.now(),
             limit=limit,
             filters=filters,
@@ -161,7 +184,10 @@ class _Searches:
         context, search, found = self.context, self.search, self.found
         if not found.words.weights:
             return
-        read = context.db.read if search.filters.is_indexed else context.db.read_committed
+        user_id = search.reader.user_id
+        read = (
+            context.db.read if search.filters.is_indexed or user_id else context.db.read_committed
+        )
         found.text, counts = await read(
             full_text.search,
             found.words.weights,
@@ -175,10 +201,13 @@ class _Searches:
             pool=word_pool(context.cold.count_rows(None)),
             filters=search.filters,
             superseded=search.superseded,
-            resident=context.residency.graph if context.residency.has_words else (),
+            resident=context.residency.graph if has_words(context, search) else (),
         )
         if counts and not search.filters.has_other_filters:
-            found.words = with_row_counts(context, search, found.words, counts)
+            total = None
+            if user_id is not None:
+                total = await context.db.read(memories.count_for_user, search.reader, context.now())
+            found.words = with_row_counts(context, search, found.words, counts, total)
 
     async def graph(self, walk: GraphWalk) -> None:
         await walk.run(self.context)

@@ -272,7 +272,7 @@ async def _admit(
         memory = new_memory(context, draft, epochs, now)
         old: list[Memory] | MnemeshError = []
         if draft.draft.replaces:
-            await graphs.lock_all(tx, memory.agent_id)  # before any memory
+            await graphs.lock_user(tx, memory.agent_id, memory.user_id)  # before any memory
             old = await lock_replaced(tx, memory, draft.draft.replaces, taken)
         if isinstance(old, MnemeshError):
             outcomes[position] = old
@@ -357,7 +357,7 @@ async def _find_imported(
     Blocks new tombstones and erasures of agents or projects until the commit, so none is missed.
     """
     copies = {
-        position: (draft.draft.exported, draft.scope)
+        position: (draft.draft.exported, draft.owner)
         for position, draft in enumerate(batch)
         if draft.draft.exported is not None
     }
@@ -470,6 +470,7 @@ async def revise(
     epochs = await node.scopes.epochs_for_write(tx, old.agent_id, old.project_id)
     is_announced = (
         vector is not None
+        and new.user_id is None
         and new.visibility is Visibility.GLOBAL
         and new.superseded_by is None
         and new.project_id in context.access.current.projects
@@ -491,7 +492,8 @@ async def revise(
     if vector is None and has_new_text:
         await memories.purge_vectors(tx, [new.id])
     if vector is not None and (has_new_text or new.visibility is not old.visibility):
-        shared_with = new.project_id if new.visibility is Visibility.GLOBAL else None
+        is_public = new.visibility is Visibility.GLOBAL and new.user_id is None
+        shared_with = new.project_id if is_public else None
         cluster = context.cold.place(vector, shared_with, new.agent_id)
         await memories.replace_vectors(tx, new, context.embedder.model_id, vector, cluster)
     if vector is None or not is_announced:

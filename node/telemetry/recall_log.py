@@ -47,13 +47,17 @@ class RecallLog:
         self._waiting: deque[LoggedRecall] = deque(maxlen=MAX_WAITING)
 
     def add(self, agent: AgentProfile, query: str, found: RecallResult, seconds: float) -> None:
-        """Buffer a recall, if logging is on and it has a query text; never blocks."""
-        if not query or not self.is_on():
+        """Buffer a recall, if logging is on and it has a query text; never blocks.
+
+        A recall across users is left out, since no single user's erasure would find it.
+        """
+        if not query or not self.is_on() or agent.users.all_users:
             return
         self._waiting.append(
             LoggedRecall(
                 agent_id=agent.id,
                 project_id=agent.project_id,
+                user_id=agent.user_id,
                 query=normal_label(query, "query")[:MAX_QUERY],
                 memory_ids=[hit.memory.id for hit in found.hits],
                 scores=[hit.score for hit in found.hits],

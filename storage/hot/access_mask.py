@@ -15,6 +15,7 @@ from numpy.typing import NDArray
 
 from storage.hot.residents import AccessClass, AccessClasses
 from storage.model import Resident
+from storage.users import UserId
 
 HIDDEN: Final = 0
 VISIBLE: Final = 1
@@ -32,9 +33,13 @@ class AccessMask:
         self._is_visible = is_visible
         self._epoch = 0  # changes when the list of classes is compacted
         self._seen = 0
-        self.some_expire = False
-        """Whether any class may be UNTIL_EXPIRY."""
+        self._some_expire = False
         self._mask: NDArray[np.int8] = np.zeros(0, np.int8)
+
+    @property
+    def some_expire(self) -> bool:
+        """Whether any class may be UNTIL_EXPIRY."""
+        return self._some_expire
 
     def of(self, classes: AccessClasses) -> NDArray[np.int8]:
         """HIDDEN, VISIBLE or UNTIL_EXPIRY by class number; evaluates new classes first."""
@@ -57,5 +62,25 @@ class AccessMask:
             return HIDDEN
         if not access_class.expires:
             return VISIBLE
-        self.some_expire = True
+        self._some_expire = True
         return UNTIL_EXPIRY
+
+
+class UserMask(AccessMask):
+    """What a reader may see for one user. Cheap to create, since all users share both masks.
+
+    `of` covers only the general memories, so code that knows no users never shows one's.
+    `personal` has the values for the rows of this user, which `ResidentLookup` knows.
+    """
+
+    def __init__(self, general: AccessMask, personal: AccessMask, user_id: UserId) -> None:
+        self._general = general
+        self.personal = personal
+        self.user_id = user_id
+
+    @property
+    def some_expire(self) -> bool:
+        return self._general.some_expire or self.personal.some_expire
+
+    def of(self, classes: AccessClasses) -> NDArray[np.int8]:
+        return self._general.of(classes)

@@ -70,9 +70,9 @@ class Rows:
     """A table with one entry for each resident, and its int8 codes.
 
     A resident keeps its row when the table grows. `Residents` owns the columns `places` (position
-    in the list of its agent's rows) and `classes` (number of the access class: residents with the
-    same readers); `accesses` counts accesses since the last `take_accesses`. Not thread-safe:
-    guarded by the lock of the HNSW index.
+    in the list of its user's or agent's rows) and `classes` (number of the access class: residents
+    with the same readers); `accesses` counts accesses since the last `take_accesses`. Not
+    thread-safe: guarded by the lock of the HNSW index.
     """
 
     def __init__(self, dim: int, capacity: int) -> None:

@@ -13,11 +13,12 @@ import numpy as np
 from numpy.typing import NDArray
 
 from storage.filters import Filters
-from storage.hot.access_mask import HIDDEN, UNTIL_EXPIRY, AccessMask
+from storage.hot.access_mask import HIDDEN, UNTIL_EXPIRY, AccessMask, UserMask
 from storage.hot.columns import ROW_MASK
 from storage.hot.index import clipped
 from storage.hot.state import FEW_CANDIDATES, GraphState
 from storage.model import AgentId, Resident
+from storage.users import UserId
 
 BLOCK: Final = 1 << 16
 """Labels compared per lock acquisition."""
@@ -64,6 +65,11 @@ class ResidentLookup:
         with self._state.lock:
             return self._state.rows.live_labels()
 
+    def general_labels(self) -> Labels:
+        """The labels of the residents without a user."""
+        with self._state.lock:
+            return self._state.residents.labels_of(lambda each: not each.has_user)
+
     def records(self, labels: Labels) -> list[Resident | None]:
         """The record of each label; None for a removed one."""
         with self._state.lock:
@@ -104,14 +110,27 @@ class ResidentLookup:
 
     def _seen(self, labels: Labels, mask: AccessMask) -> NDArray[np.int8]:
         """The value of each label's class in the mask; HIDDEN for a removed label."""
-        entries = self._state.rows.table.take(labels & ROW_MASK, mode="clip")
-        seen: NDArray[np.int8] = mask.of(self._state.residents.classes).take(
-            entries["class"], mode="clip"
-        )
+        residents, rows = self._state.residents, labels & ROW_MASK
+        entries = self._state.rows.table.take(rows, mode="clip")
+        seen: NDArray[np.int8] = mask.of(residents.classes).take(entries["class"], mode="clip")
+        if isinstance(mask, UserMask):
+            own = mask.personal.of(residents.classes).take(entries["class"], mode="clip")
+            seen = np.where(residents.are_of_user(rows, mask.user_id), own, seen)
         return np.where(entries["label"] == labels, seen, HIDDEN)
 
+    def of_user(self, user_id: UserId, mask: AccessMask | None = None) -> Labels:
+        """The residents of a user; with a mask, the `readable` ones."""
+        with self._state.lock:
+            labels = self._state.rows.labels[self._state.residents.rows_of_user(user_id)]
+            return labels if mask is None else labels[self._seen(labels, mask) != HIDDEN]
+
+    @property
+    def general(self) -> int:
+        """The number of residents without a user."""
+        return self._state.residents.general
+
     def count_visible(self, mask: AccessMask) -> int:
-        """The number of residents of classes that the reader may see."""
+        """The number of residents of classes that the reader may see, without its user's."""
         classes = self._state.residents.classes
         with self._state.lock:
             seen = mask.of(classes)
@@ -120,32 +139,61 @@ class ResidentLookup:
             )
 
     def agents(self, mask: AccessMask) -> frozenset[AgentId] | None:
-        """The agents with residents that the reader may see; None if at least half are visible."""
-        classes = self._state.residents.classes
+        """The agents with general residents that the reader may see.
+
+        None if at least half of all residents are visible, or those of all users.
+        """
         with self._state.lock:
-            seen = zip(classes.by_number, classes.counts, mask.of(classes).tolist(), strict=False)
-            readable = [(each, count) for each, count, value in seen if each and value != HIDDEN]
-            if 2 * sum(count for _, count in readable) >= len(self._state.residents):
-                return None
+            return self._agents(mask)
+
+    def _agents(self, mask: AccessMask) -> frozenset[AgentId] | None:
+        classes = self._state.residents.classes
+        seen = zip(classes.by_number, classes.counts, mask.of(classes).tolist(), strict=False)
+        readable = [(each, count) for each, count, value in seen if each and value != HIDDEN]
+        if not isinstance(mask, UserMask) and (
+            2 * sum(count for _, count in readable) >= len(self._state.residents)
+            or any(each.has_user for each, _ in readable)
+        ):
+            return None
         return frozenset(each.agent_id for each, _ in readable)
 
+    def _within_reach(self, mask: AccessMask, most: int) -> NDArray[np.intp] | None:
+        """A superset of the rows that the reader may see; None unless there are at most `most`."""
+        agents, residents = self._agents(mask), self._state.residents
+        if agents is None:
+            return None
+        count = residents.count_of_agents(agents)
+        if not isinstance(mask, UserMask):
+            return residents.rows_of_agents(agents) if count <= most else None
+        if count + residents.count_of_user(mask.user_id) > most:
+            return None
+        own = residents.rows_of_user(mask.user_id)
+        return np.concatenate([residents.rows_of_agents(agents), own]) if count else own
+
+    def _selective_rows(self) -> int:
+        return max(SELECTIVE_ROWS, len(self._state.residents) // SELECTIVE_SHARE)
+
     def few_visible(self, mask: AccessMask, now_ms: int, most: int) -> Labels | None:
-        """The visible residents, if they are under half of all and their agents have `most`."""
-        agents, residents = self.agents(mask), self._state.residents
+        """The visible residents, if their agents and user have `most` and they are a minority."""
         with self._state.lock:
-            if agents is None or residents.count_of_agents(agents) > most:
+            rows = self._within_reach(mask, most)
+            if rows is None:
                 return None
-            labels = self._state.rows.labels[residents.rows_of_agents(agents)]
+            labels = self._state.rows.labels[rows]
             return labels[self._visible(labels, mask, now_ms)]
 
-    def selected(self, filters: Filters) -> Labels | None:
-        """A superset of the residents that pass the filters; None unless these are selective."""
-        if not filters.is_indexed:
+    def selected(self, filters: Filters, mask: AccessMask | None = None) -> Labels | None:
+        """A superset of the residents that pass the filters; None unless these are selective.
+
+        For the mask of a user it may be what the reader sees instead, if that is less.
+        """
+        if not (filters.is_indexed or (isinstance(mask, UserMask) and filters.has_other_filters)):
             return None
-        residents = self._state.residents
         with self._state.lock:
-            most = max(SELECTIVE_ROWS, len(residents) // SELECTIVE_SHARE)
-            rows = residents.fields.rows(filters, most)
+            most = self._selective_rows()
+            own = self._within_reach(mask, most) if isinstance(mask, UserMask) else None
+            rows = self._state.residents.fields.rows(filters, most if own is None else len(own))
+            rows = own if rows is None else rows
             return None if rows is None else self._state.rows.labels[rows]
 
     def nearest(
@@ -170,32 +218,39 @@ class ResidentLookup:
             for labels, cosines, passed in zip(*found, visible, strict=True)
         ]
 
-    def speakers(self, words: Iterable[str], mask: AccessMask) -> set[str]:
+    def speakers(self, words: Collection[str], mask: AccessMask) -> set[str]:
         """The speakers of readable residents who have one of these words in their name."""
         residents = self._state.residents
         with self._state.lock:
             seen = mask.of(residents.classes)
-            return {
+            found = {
                 who
                 for who, classes in residents.timeline.speakers(words)
                 if any(seen[each] != HIDDEN for each in classes)
             }
+            if isinstance(mask, UserMask):
+                seen = mask.personal.of(residents.classes)
+                own = residents.timeline.speakers_of(mask.user_id, words)
+                found.update(who for who, number in own if seen[number] != HIDDEN)
+            return found
 
     def around(self, memories: Iterable[Resident], reach: int) -> Labels:
         """The residents up to `reach` positions from these memories in their sequences."""
         with self._state.lock:
             return self._state.rows.labels[self._state.residents.timeline.around(memories, reach)]
 
-    def created_between(self, start_ms: int, end_ms: int) -> Labels:
-        """The residents created from `start_ms` up to, but not at, `end_ms`."""
+    def created_between(self, start_ms: int, end_ms: int, mask: AccessMask) -> Labels:
+        """The residents created from `start_ms` up to, but not at, `end_ms`; some may be hidden."""
         with self._state.lock:
-            rows = self._state.residents.timeline.rows_between(start_ms, end_ms)
+            among = self._within_reach(mask, self._selective_rows())
+            rows = self._state.residents.timeline.rows_between(start_ms, end_ms, among)
             return self._state.rows.labels[rows]
 
-    def said_by(self, speakers: Collection[str]) -> Labels:
-        """The residents of these speakers, and rarely a few more."""
+    def said_by(self, speakers: Collection[str], mask: AccessMask) -> Labels:
+        """The residents of these speakers, and rarely a few more; some may be hidden."""
         with self._state.lock:
-            return self._state.rows.labels[self._state.residents.timeline.rows_of(speakers)]
+            among = self._within_reach(mask, self._selective_rows())
+            return self._state.rows.labels[self._state.residents.timeline.rows_of(speakers, among)]
 
     def near_cosines(self, labels: Labels, unit: NDArray[np.float32]) -> NDArray[np.float32]:
         """Cosines to a unit vector by int8 quantisation, within 0.01; undefined if removed."""

@@ -1,7 +1,9 @@
 """The resident records by memory id and row, the rows of each agent, access classes and counts.
 
 An access class groups the memories that `storage.filters.visible` treats alike: a graph has one for
-each combination of agent, project, kind and visibility, far fewer than memories.
+each combination of agent, project, kind and visibility, far fewer than memories. There are
+too many end users for a class each, so a class only tells whether its memories have a user, and
+each user has a list of rows.
 
 A resident is a memory loaded into the in-memory index (the graph). Its heat scores how recent and
 frequent its accesses are; the coldest is evicted first. Its row is its position in the table
@@ -33,6 +35,7 @@ from storage.model import (
     Resident,
     Visibility,
 )
+from storage.users import UserId
 
 OBJECT_BYTES: Final = 328
 """Bytes of a record without its text, its id and their entries in the tables here; measured."""
@@ -46,6 +49,9 @@ LONG_TEXT: Final = 1 << 16
 SPARE_ENTRIES: Final = 1_024
 """Entries that `AccessClasses.added` may have beyond four for each class."""
 _EPOCHS: Final = itertools.count(1)
+
+SOME_USER: Final = ""
+"""Stands for any user of an access class; no real id is empty."""
 
 PLANNED_DIVISOR: Final = 64
 """An eviction plan covers at least 1/64 of the residents."""
@@ -64,6 +70,7 @@ class AccessClass(NamedTuple):
     visibility: Visibility
     superseded: bool
     expires: bool
+    has_user: bool = False
 
     @classmethod
     def of(cls, memory: Resident) -> AccessClass:
@@ -71,7 +78,10 @@ class AccessClass(NamedTuple):
         return cls(*_key(memory))
 
     def unexpired(self) -> Resident:
-        """A memory of this class without an expiry, as an argument of `visible`."""
+        """A memory of this class without an expiry, as an argument of `visible`.
+
+        Its user, if it has one, is SOME_USER.
+        """
         return Resident(
             id=b"",
             kind=self.kind,
@@ -80,13 +90,15 @@ class AccessClass(NamedTuple):
             visibility=self.visibility,
             content="",
             created_ms=0,
-            details=Details(superseded=self.superseded),
+            details=Details(
+                superseded=self.superseded, user_id=SOME_USER if self.has_user else None
+            ),
         )
 
 
 def _key(
     memory: Resident,
-) -> tuple[MemoryKind, AgentId, ProjectId | None, Visibility, bool, bool]:
+) -> tuple[MemoryKind, AgentId, ProjectId | None, Visibility, bool, bool, bool]:
     """A memory's access class as a plain tuple, which compares equal and is faster to build."""
     details = memory.details
     return (
@@ -96,6 +108,7 @@ def _key(
         memory.visibility,
         details is not None and details.superseded,
         details is not None and details.expires_ms is not None,
+        details is not None and details.user_id is not None,
     )
 
 
@@ -162,14 +175,16 @@ class ResidentEntry(NamedTuple):
 
 
 class _AgentRows:
-    """The rows of one agent, unordered, and the id objects that its records share."""
+    """The general rows of one agent, unordered, and the id objects that its records share."""
 
-    __slots__ = ("agent_id", "project_id", "rows")
+    __slots__ = ("agent_id", "of_users", "project_id", "rows")
 
     def __init__(self, agent_id: bytes) -> None:
         self.agent_id = agent_id
         self.project_id: bytes | None = None
         self.rows = array("i")
+        self.of_users = 0
+        """The number of its other rows."""
 
 
 class Residents:
@@ -191,6 +206,10 @@ class Residents:
         self._records: list[Resident | None] = []
         self._rows_by_id: dict[bytes, int] = {}
         self._agents: dict[bytes, _AgentRows] = {}
+        self._users: dict[UserId, array[int]] = {}
+        """The rows of each user, unordered; a row is either here or among its agent's."""
+        self.general = 0
+        """Residents without a user."""
         self._planned: tuple[NDArray[np.int64], NDArray[np.float64]] = _NO_PLAN
         """Labels of the residents to evict next, and their heats when that was planned."""
         self._other_accesses: Counter[bytes] = Counter()
@@ -262,18 +281,22 @@ class Residents:
         self.exempt += len(others) * (record.kind in EXEMPT_KINDS)
         table.evictable[rows], table.classes[rows] = table.evictable[first], table.classes[first]
         self.classes.counts[table.classes[first]] += len(others)
-        own = self._agents[record.agent_id].rows
-        table.places[rows] = len(own) + np.arange(len(others))
-        own.extend(others)
+        agent = self._agents[record.agent_id]
+        if record.user_id is None:
+            table.places[rows] = len(agent.rows) + np.arange(len(others))
+            agent.rows.extend(others)
+            self.general += len(others)
         access_class = int(table.classes[first])
         for row in others:
             if (other := self._records[row]) is not None:
                 self.timeline.add(other, row, access_class)
                 self.fields.add(other, row)
+                if other.user_id is not None:
+                    self._list(other, row, agent)
 
     def shrink(self) -> None:
         """Free the slots of removed ids, which a dict keeps."""
-        self._rows_by_id = dict(self._rows_by_id)
+        self._rows_by_id, self._users = dict(self._rows_by_id), dict(self._users)
 
     def remove(self, row: int) -> None:
         """Remove the resident of this row and zero the row; its access count is kept."""
@@ -400,15 +423,43 @@ class Residents:
         return live, index.vectors(live)
 
     def rows_of_agents(self, agents: Iterable[bytes]) -> NDArray[np.intp]:
-        """The rows of the residents of these agents, unordered."""
+        """The rows of the general residents of these agents, unordered."""
         found = [self._agents[agent] for agent in agents if agent in self._agents]
         parts = [np.frombuffer(each.rows, np.int32) for each in found]
         return np.concatenate([np.empty(0, np.int32), *parts]).astype(np.intp)
 
     def count_of_agents(self, agents: Iterable[bytes]) -> int:
-        """The number of residents of these agents."""
+        """The number of general residents of these agents."""
         known = self._agents
         return sum(len(known[agent].rows) for agent in agents if agent in known)
+
+    def rows_of_user(self, user_id: UserId) -> NDArray[np.intp]:
+        """The rows of the residents of a user, unordered."""
+        return np.array(self._users.get(user_id, ()), np.intp)
+
+    def count_of_user(self, user_id: UserId) -> int:
+        """The number of residents of a user."""
+        return len(self._users.get(user_id, ()))
+
+    def are_of_user(self, rows: NDArray[np.int64], user_id: UserId) -> NDArray[np.bool_]:
+        """Which rows belong to a user; the time does not depend on how many the user has."""
+        if user_id not in self._users:
+            return np.zeros(len(rows), np.bool_)
+        places = self.rows.table.take(rows, mode="clip")["place"]
+        own = np.frombuffer(self._users[user_id], np.int32)
+        found: NDArray[np.bool_] = own.take(places, mode="clip") == rows
+        return found
+
+    def _list(self, resident: Resident, row: int, agent: _AgentRows) -> None:
+        """Add a row to those of its user, or else of its agent."""
+        if (user_id := resident.user_id) is None:
+            rows = agent.rows
+            self.general += 1
+        else:
+            rows = self._users.setdefault(user_id, array("i"))
+            agent.of_users += 1
+        self.rows.places[row] = len(rows)
+        rows.append(row)
 
     def _put_record(self, resident: Resident, row: int) -> None:
         record = self._link(resident, row)
@@ -436,8 +487,7 @@ class Residents:
             agent = self._agents[resident.agent_id] = _AgentRows(resident.agent_id)
         if agent.project_id != resident.project_id:
             agent.project_id = resident.project_id
-        self.rows.places[row] = len(agent.rows)
-        agent.rows.append(row)
+        self._list(resident, row, agent)
         if resident.agent_id is agent.agent_id and resident.project_id is agent.project_id:
             return resident
         return msgspec.structs.replace(
@@ -454,11 +504,19 @@ class Residents:
         self.timeline.remove(record, row, access_class)
         self.fields.remove(record, row)
         agent = self._agents[record.agent_id]
-        place, last = int(self.rows.places[row]), agent.rows.pop()
+        if (user_id := record.user_id) is None:
+            rows = agent.rows
+            self.general -= 1
+        else:
+            rows = self._users[user_id]
+            agent.of_users -= 1
+            if len(rows) == 1:
+                del self._users[user_id]
+        place, last = int(self.rows.places[row]), rows.pop()
         if last != row:
-            agent.rows[place] = last
+            rows[place] = last
             self.rows.places[last] = place
-        if not agent.rows:
+        if not (agent.rows or agent.of_users):
             del self._agents[record.agent_id]
 
 

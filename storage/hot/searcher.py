@@ -44,7 +44,8 @@ class VectorQuery(msgspec.Struct, frozen=True, eq=False):
 
     `vector` has the shape (dim,), `k` is 1 to MAX_K. Hits belong to one of `agents`, None for any
     agent, and pass `accept`, which runs without the lock and may call the graph. `among` has
-    the labels of all that can pass, if they are known; only their rows are then compared.
+    the labels of all that can pass, if they are known; only their rows are then compared. `agents`
+    selects general residents only; `also` has those of a user, which are always compared exactly.
     """
 
     vector: NDArray[np.float32]
@@ -52,6 +53,7 @@ class VectorQuery(msgspec.Struct, frozen=True, eq=False):
     agents: frozenset[bytes] | None = None
     accept: Accept | None = None
     among: NDArray[np.int64] | None = None
+    also: NDArray[np.int64] | None = None
 
     @property
     def is_unfiltered(self) -> bool:
@@ -118,6 +120,12 @@ class Searcher:
             found = self._search_group(group, units[positions], counts)
             for position, hits in zip(positions, found, strict=True):
                 answers[position] = hits
+        for position, query in enumerate(queries):
+            if query.also is not None and len(query.also):
+                own = VectorQuery(query.vector, query.k, accept=query.accept, among=query.also)
+                both = (*answers[position], *self._exact(own, units[position]))
+                distinct = {hit.resident.id: hit for hit in both}.values()
+                answers[position] = sorted(distinct, key=lambda hit: -hit.score)[: query.k]
         return answers
 
     def touch(self, ids: Iterable[bytes], now_ms: int) -> None:

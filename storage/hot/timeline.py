@@ -11,6 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from storage.model import AgentId, Resident
+from storage.users import UserId
 
 _NAME_WORD: Final = re.compile(r"[^\W_]+")
 _NEVER: Final = np.iinfo(np.int64).min
@@ -32,11 +33,13 @@ class Timeline:
     def __init__(self) -> None:
         self._created_ms = np.full(0, _NEVER)
         self._speaker_keys = np.zeros(0, np.int32)
-        self._sequences: dict[tuple[AgentId, str], dict[int, tuple[int, ...]]] = {}
+        self._sequences: dict[tuple[AgentId, UserId | None, str], dict[int, tuple[int, ...]]] = {}
         """The rows at each position; several if scopes share the name of a sequence."""
         self._classes: dict[str, Counter[int]] = {}
-        """For each speaker, the number of residents in each access class."""
+        """For each speaker, the number of general residents in each access class."""
         self._by_word: dict[str, set[str]] = {}
+        self._of_users: dict[UserId, dict[tuple[str, int], int]] = {}
+        """For each user, the number of residents by speaker and access class."""
 
     def add(self, memory: Resident, row: int, access_class: int) -> None:
         """Index a resident."""
@@ -49,10 +52,16 @@ class Timeline:
         if details is None:
             return
         if details.sequence is not None and details.position is not None:
-            rows = self._sequences.setdefault((memory.agent_id, details.sequence), {})
+            rows = self._sequences.setdefault(
+                (memory.agent_id, details.user_id, details.sequence), {}
+            )
             rows[details.position] = (*rows.get(details.position, ()), row)
         if who := details.who:
             self._speaker_keys[row] = _speaker_key(who)
+            if details.user_id is not None:
+                own = self._of_users.setdefault(details.user_id, {})
+                own[who, access_class] = own.get((who, access_class), 0) + 1
+                return
             if who not in self._classes:
                 self._classes[who] = Counter()
                 for word in name_words(who):
@@ -66,12 +75,18 @@ class Timeline:
         if details is None:
             return
         if details.sequence is not None and details.position is not None:
-            rows = self._sequences[memory.agent_id, details.sequence]
+            rows = self._sequences[memory.agent_id, details.user_id, details.sequence]
             if others := tuple(each for each in rows.pop(details.position) if each != row):
                 rows[details.position] = others
             elif not rows:
-                del self._sequences[memory.agent_id, details.sequence]
-        if who := details.who:
+                del self._sequences[memory.agent_id, details.user_id, details.sequence]
+        if details.who and details.user_id is not None:
+            own = self._of_users[details.user_id]
+            if left := own.pop((details.who, access_class)) - 1:
+                own[details.who, access_class] = left
+            elif not own:
+                del self._of_users[details.user_id]
+        elif who := details.who:
             classes = self._classes[who]
             classes[access_class] -= 1
             if not classes[access_class]:
@@ -89,6 +104,11 @@ class Timeline:
             for who in self._by_word.get(word, ()):
                 yield who, self._classes[who]
 
+    def speakers_of(self, user_id: UserId, words: Iterable[str]) -> list[tuple[str, int]]:
+        """As `speakers` among the residents of a user, once for each access class."""
+        wanted, own = set(words), self._of_users.get(user_id, ())
+        return [(who, number) for who, number in own if not wanted.isdisjoint(name_words(who))]
+
     def around(self, memories: Iterable[Resident], reach: int) -> list[int]:
         """The rows up to `reach` positions from these memories, each once, without their own."""
         rows: dict[int, None] = {}
@@ -97,17 +117,24 @@ class Timeline:
             details = memory.details
             if details is None or details.sequence is None or details.position is None:
                 continue
-            if at := self._sequences.get((memory.agent_id, details.sequence)):
+            if at := self._sequences.get((memory.agent_id, details.user_id, details.sequence)):
                 for offset in offsets:
                     for row in at.get(details.position + offset, ()):
                         rows[row] = None
         return list(rows)
 
-    def rows_between(self, start_ms: int, end_ms: int) -> NDArray[np.intp]:
+    def rows_between(
+        self, start_ms: int, end_ms: int, among: NDArray[np.intp] | None = None
+    ) -> NDArray[np.intp]:
         """The rows of the memories created from `start_ms` up to, but not at, `end_ms`."""
-        return np.flatnonzero((self._created_ms >= start_ms) & (self._created_ms < end_ms))
+        created = self._created_ms if among is None else self._created_ms[among]
+        found = np.flatnonzero((created >= start_ms) & (created < end_ms))
+        return found if among is None else among[found]
 
-    def rows_of(self, speakers: Collection[str]) -> NDArray[np.intp]:
+    def rows_of(
+        self, speakers: Collection[str], among: NDArray[np.intp] | None = None
+    ) -> NDArray[np.intp]:
         """The rows of what these speakers said, and rarely a few more."""
-        found = [np.flatnonzero(self._speaker_keys == _speaker_key(each)) for each in speakers]
-        return np.concatenate(found)
+        keys = self._speaker_keys if among is None else self._speaker_keys[among]
+        found = np.concatenate([np.flatnonzero(keys == _speaker_key(each)) for each in speakers])
+        return found if among is None else among[found]

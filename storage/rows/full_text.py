@@ -63,10 +63,10 @@ async def search(
 
     `terms` maps each term to a weight above 0. Each term contributes at most `cap` rows. Among the
     best `pool` * `limit` candidates, the cosine to `vector` has the weight `alpha`.
-    `superseded` includes memories that another memory has replaced. Indexed filters are fast only
-    inside a transaction.
+    `superseded` includes memories that another memory has replaced. Indexed filters and
+    a user's rows are fast only inside a transaction.
     """
-    if filters.is_indexed:
+    if filters.is_indexed or reader.user_id is not None:
         await tx.execute(memories.SQL.plan_for_values)
     seen = reader_arguments(reader, now, superseded)
     best = await tx.fetch(

@@ -11,6 +11,7 @@ from typing import Any, Final, TypeAlias
 from storage.model import EPOCH, AgentId, AgentProfile, Memory, MemoryId, ProjectId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
+from storage.users import UserId
 
 SQL = load("history")
 
@@ -28,6 +29,7 @@ class Event:
     memory_id: MemoryId
     agent_id: AgentId
     project_id: ProjectId | None
+    user_id: UserId | None
     event: str
     old_content: str | None
     new_content: str | None
@@ -62,6 +64,7 @@ async def record(
         memory_id=memory.id,
         agent_id=memory.agent_id,
         project_id=memory.project_id,
+        user_id=memory.user_id,
         event=event,
         old_content=old_content,
         new_content=new_content,
@@ -98,7 +101,7 @@ async def page_of_memory(
 ) -> list[Event] | None:
     """Events after a cursor, oldest first; None unless the memory is or was the agent's."""
     first = await _events(tx, memory_id, 1, START, 0)
-    if not first or not agent.owns(first[0].agent_id, first[0].project_id):
+    if not first or not agent.owns(first[0]):
         return None
     return await _events(tx, memory_id, limit, after or START, offset)
 
@@ -124,6 +127,7 @@ async def _events(
             memory_id=row["memory_id"],
             agent_id=row["agent_id"],
             project_id=row["project_id"],
+            user_id=row["user_id"],
             event=row["event"],
             old_content=row["old_content"],
             new_content=row["new_content"],

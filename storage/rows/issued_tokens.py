@@ -26,6 +26,7 @@ class IssuedToken(msgspec.Struct, frozen=True):
     created_at: datetime
     expires_at: datetime
     revoked_at: datetime | None
+    user_id: str | None = None
 
 
 async def put(
@@ -37,6 +38,7 @@ async def put(
     label: str,
     created_at: datetime,
     expires_at: datetime,
+    user_id: str | None = None,
 ) -> None:
     """Insert a token; `scope_id` is the row in `scopes` of its agent or project."""
     await tx.execute(
@@ -47,6 +49,7 @@ async def put(
         label=label,
         created_at=created_at,
         expires_at=expires_at,
+        user_id=user_id,
     )
 
 
@@ -75,6 +78,7 @@ async def tokens(tx: Tx, limit: int) -> list[IssuedToken]:
             created_at=row["created_at"],
             expires_at=row["expires_at"],
             revoked_at=row["revoked_at"],
+            user_id=row["user_id"],
         )
         for row in await tx.fetch(SQL.tokens, limit=limit)
     ]

@@ -1,7 +1,7 @@
 """Rows of `memories` that are items of the key-value store; see `storage/item_values.py`.
 
-An item belongs to an agent in one project, and only that agent reads it by its key. Its namespace
-is a path of labels, stored as one text with dots between them.
+An item belongs to an agent in one project, and to one user or none; each has its own keys. Its
+namespace is a path of labels, stored as one text with dots between them.
 """
 
 from __future__ import annotations
@@ -179,7 +179,12 @@ def _is_code(word: str) -> bool:
 
 
 def _owner(agent: AgentProfile, now: datetime) -> dict[str, Any]:
-    return {"agent_id": agent.id, "project_id": agent.project_id, "now": now}
+    return {
+        "agent_id": agent.id,
+        "project_id": agent.project_id,
+        "user_id": agent.user_id,
+        "now": now,
+    }
 
 
 def _found(row: Record) -> FoundItem:

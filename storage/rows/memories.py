@@ -33,11 +33,13 @@ from storage.model import (
 )
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
+from storage.users import UserId
 from storage.words.terms import INLINE_CHARACTERS, full_text_part, lexemes
 
 SQL = load("memories")
 MERGE_CANDIDATES: Final = 100
 """Memories with the same text whose metadata a new one is compared with, besides an equal one."""
+MAX_COUNTED: Final = 5_000
 
 
 class StoredMemory(msgspec.Struct, frozen=True):
@@ -89,6 +91,7 @@ def from_row(row: Record) -> Memory:
         superseded_at=row["superseded_at"],
         dated=row["dated"],
         restated_at=row["restated_at"],
+        user_id=row["user_id"],
     )
 
 
@@ -148,6 +151,7 @@ def _columns(memory: Memory) -> dict[str, Any]:
         "restated_at": memory.restated_at,
         "superseded_by": memory.superseded_by,
         "superseded_at": memory.superseded_at,
+        "user_id": memory.user_id,
     }
 
 
@@ -239,6 +243,7 @@ async def find_live_duplicate(tx: Tx, memory: Memory) -> Memory | Tombstoned | N
 async def _duplicate_row(tx: Tx, memory: Memory, *, mergeable: bool) -> Record | None:
     identity = {
         "id": memory.id,
+        "user_id": memory.user_id,
         "agent_id": memory.agent_id,
         "project_id": memory.project_id,
         "scope_label": memory.scope_label,
@@ -267,6 +272,7 @@ async def by_source(
     tx: Tx,
     agent_id: AgentId,
     project_id: ProjectId | None,
+    user_id: UserId | None,
     scope_label: str | None,
     visibility: Visibility,
     source_id: str,
@@ -276,6 +282,7 @@ async def by_source(
         SQL.by_source,
         agent_id=agent_id,
         project_id=project_id,
+        user_id=user_id,
         scope_label=scope_label,
         visibility=visibility.value,
         source_id=source_id,
@@ -335,6 +342,13 @@ async def search_vectors(
         **reader_arguments(reader, now, superseded),
     )
     return [FoundRow(from_row(row), _cosine(row["score"])) for row in rows]
+
+
+async def count_for_user(tx: Tx, reader: Reader, now: datetime) -> int:
+    """The number of rows that the reader of a user sees, at most MAX_COUNTED."""
+    await tx.execute(SQL.plan_for_values)
+    seen = reader_arguments(reader, now, superseded=False)
+    return int(await tx.fetchval(SQL.count_visible, most=MAX_COUNTED, **seen))
 
 
 async def with_vectors(tx: Tx, ids: Sequence[MemoryId], model: str) -> list[StoredMemory]:
@@ -499,6 +513,7 @@ def reader_arguments(reader: Reader, now: datetime, superseded: bool) -> dict[st
         "projects": sorted(reader.projects),
         "project": reader.project,
         "confined": reader.confined,  # reads even its own memories only in its project
+        **reader.users._asdict(),
         "now": now,
         "with_superseded": superseded,
     }

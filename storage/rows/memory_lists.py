@@ -27,6 +27,7 @@ from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows import memories
 from storage.rows.memories import from_row, reader_arguments
+from storage.users import GENERAL, UserView
 
 SQL = load("memory_lists")
 
@@ -85,6 +86,7 @@ async def around(
         SQL.around,
         agents=[each.agent_id for each in found],
         in_projects=[each.project_id for each in found],
+        users=[each.user_id for each in details],
         labels=[each.scope_label for each in details],
         sequences=[each.sequence for each in details],
         positions=[each.position for each in details],
@@ -115,7 +117,7 @@ async def page(
     """
     # These conditions have indexes of their own, and sorting their few rows can be the best plan.
     indexed = filters.agents, filters.projects, filters.sequence, filters.source_id, filters.pinned
-    in_order = not any(indexed) and reader.policy is not ReadPolicy.GROUP
+    in_order = not (any(indexed) or reader.user_id) and reader.policy is not ReadPolicy.GROUP
     await tx.execute(SQL.plan_in_index_order if in_order else memories.SQL.plan_for_values)
     if filters.sequence is None:
         query, bounds = SQL.page, _keyset_arguments("before", after)
@@ -138,7 +140,7 @@ async def export_page(
     tx: Tx, agent_id: AgentId, reader: Reader, now: datetime, *, after: SortKey | None, limit: int
 ) -> list[Memory]:
     """Visible memories of one agent after `after`, oldest first."""
-    await tx.execute(SQL.plan_in_index_order)
+    await tx.execute(memories.SQL.plan_for_values if reader.user_id else SQL.plan_in_index_order)
     rows = await tx.fetch(
         SQL.export_page,
         agent_id=agent_id,
@@ -158,10 +160,12 @@ async def matching(
     after: MemoryId = b"",
     deleted: bool,
     restricted: bool = False,
+    users: UserView = GENERAL,
 ) -> list[MemoryId]:
     """Ids of an agent's memories that match the filters, after `after`, in id order.
 
     Expired, archived and superseded ones too, and `deleted` or `restricted` ones if asked for.
+    Only those that `users` owns.
     """
     await tx.execute(memories.SQL.plan_for_values)
     rows = await tx.fetch(
@@ -170,6 +174,8 @@ async def matching(
         after=after,
         with_deleted=deleted,
         with_restricted=restricted,
+        user_id=users.user_id,
+        all_users=users.all_users,
         limit=limit,
         **arguments(filters),
     )

@@ -33,6 +33,7 @@ async def around(
     rows = await tx.fetch(
         SQL.around,
         agents=[each.agent_id for each in memories],
+        users=[each.user_id for each in details],
         sequences=[each.sequence for each in details],
         positions=[each.position for each in details],
         reach=reach,

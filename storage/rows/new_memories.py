@@ -152,7 +152,7 @@ def _first_of_each_text(memories: Sequence[NewMemory]) -> Collection[NewMemory]:
     for new in memories:
         one = new.memory
         at = one.created_at if one.dated else None
-        text = one.content_hash, one.agent_id, one.scope_label, one.who, at
+        text = one.content_hash, one.agent_id, one.user_id, one.scope_label, one.who, at
         first.setdefault(text if one.source_id is None else (one.id, one.source_id), new)
     return first.values()
 
@@ -217,4 +217,5 @@ def _columns(new: NewMemory, model: str) -> tuple[Any, ...]:
         memory.dated,
         memory.superseded_by,
         memory.superseded_at,
+        memory.user_id,
     )

@@ -1,7 +1,9 @@
 """An inverted index in memory: BM25 over stems and exact forms.
 
-Its documents are the residents: the memories in the hot graph, the HNSW index in RAM, where each
-has an integer label. New documents go to a buffer and are searchable at once. `merge` turns full
+Its documents are the general residents of the hot graph, the HNSW index in RAM, where each has an
+integer label; for those of users see `user_words.py`.
+
+New documents go to a buffer and are searchable at once. `merge` turns full
 buffers into segments and joins segments of similar size, as a log-structured merge tree does
 (O'Neil et al., 1996). Removing a memory from the graph needs no update here: labels are never
 reused, so stale ones are recognised.
@@ -29,6 +31,7 @@ from storage.model import ID_BYTES
 from storage.words import segment, terms
 from storage.words.saved_words import SavedWords
 from storage.words.segment import MAX_WEIGHT, SCALE, IndexPart, Postings, Segment
+from storage.words.user_words import UserWords
 
 BUFFER_ROWS: Final = 2_048
 """Documents of a full buffer."""
@@ -65,6 +68,7 @@ FILTER_SIZE: Final = 1 << 13
 Labels = NDArray[np.int64]
 Allowed = Callable[[Labels], NDArray[np.bool_]]
 """Which labels the querying agent may see."""
+_Searched = IndexPart | UserWords
 
 
 class Document(NamedTuple):
@@ -233,7 +237,7 @@ class WordIndex:
     def languages(self) -> list[str]:
         """The languages of at least a hundredth of the texts."""
         with self._lock:
-            least = LANGUAGE_SHARE * self._documents
+            least = LANGUAGE_SHARE * self._languages.total()
             return [name for name, count in self._languages.items() if count >= least]
 
     def add(self, documents: Iterable[Document]) -> None:
@@ -259,6 +263,12 @@ class WordIndex:
             with self._lock:
                 self._parts += (made,)
 
+    def count_languages(self, texts: Iterable[str]) -> None:
+        """Count the languages of residents that are not documents here: those of users."""
+        found = [terms.text_terms(text).language for text in texts]
+        with self._lock:
+            self._languages.update(found)
+
     def search(
         self,
         words: Sequence[tuple[str, ...]],
@@ -267,28 +277,36 @@ class WordIndex:
         allowed: Allowed | None = None,
         given: NDArray[np.float32] | None = None,
         among: Allowed | None = None,
+        own: UserWords | None = None,
     ) -> WordHits:
         """The `count` best documents for the words of `query_words`; some may have left the graph.
 
         `allowed` selects the labels that the querying agent may see (None: all), `total` is their
         number; only those count for the document frequencies. `given` overrides the computed
-        weights of the terms. `among` selects the hits instead, without changing any weight.
+        weights of the terms. `among` selects the hits instead, without changing any weight. `own`
+        has further documents, which `total` includes and `allowed` need not check.
         """
         every = [term for word in words for term in word]
         keys = np.array([terms.cached_key(term) for term in every], np.int64)
         with self._lock:
-            parts = [part for part in (*self._parts, self._buffer) if part.size]
-            by_part = np.zeros((len(parts), len(keys)), np.int64)
-            for at, part in enumerate(parts):
-                by_part[at] = _count(part, keys, allowed)
+            indexed = (*self._parts, self._buffer) if own is None or own.size < total else ()
+            searched: list[tuple[_Searched, Allowed | None]]
+            searched = [(part, allowed) for part in indexed if part.size]
+            if own is not None and own.size:
+                searched.append((own, None))
+            by_part = np.zeros((len(searched), len(keys)), np.int64)
+            for at, (part, check) in enumerate(searched):
+                by_part[at] = _count(part, keys, check)
             rows = by_part.sum(axis=0).tolist()
             weights = term_weights(words, rows, total) if given is None else given
             counted = weights.nonzero()[0]
             asked = keys[counted], weights[counted] / np.float32(SCALE)
             matched = [
-                _matched(part, *asked, among or allowed)
-                for part, has_any in zip(parts, (by_part @ weights).tolist(), strict=True)
-                if has_any or allowed  # with `allowed` the counts are estimates
+                _matched(part, *asked, among or check)
+                for (part, check), has_any in zip(
+                    searched, (by_part @ weights).tolist(), strict=True
+                )
+                if has_any or check  # with `allowed` the counts are estimates
             ]
             found = [self._best(*each, count) for each in matched]
         labels = np.concatenate([np.empty(0, np.int64), *(each[0] for each in found)])
@@ -426,7 +444,7 @@ class WordIndex:
             smaller += part.size
         if chosen:
             return by_size[:chosen]
-        few_left = len(self) - len(self._residents) <= MOST_DEAD * len(self)
+        few_left = len(self) - self._residents.general <= MOST_DEAD * len(self)
         for part in by_size:
             if few_left and part.size > BUFFER_ROWS:
                 break  # checking all labels of a large segment takes too long
@@ -442,7 +460,7 @@ class WordIndex:
         return segment.merge(segments, [self._residents.are_live(each.labels) for each in segments])
 
     def _best(
-        self, part: IndexPart, matched: _Matched, count: int
+        self, part: _Searched, matched: _Matched, count: int
     ) -> tuple[Labels, NDArray[np.float32]]:
         """Labels and scores of at least the `count` best documents, unordered and repeated."""
         _, documents, addends, ends = matched
@@ -466,8 +484,8 @@ class WordIndex:
 
 
 def _matched(
-    part: IndexPart, keys: NDArray[np.int64], weights: NDArray[np.float32], allowed: Allowed | None
-) -> tuple[IndexPart, _Matched]:
+    part: _Searched, keys: NDArray[np.int64], weights: NDArray[np.float32], allowed: Allowed | None
+) -> tuple[_Searched, _Matched]:
     """A part with its weighted postings of these terms."""
     counts, documents, impacts = part.find(keys)
     addends, ends = weights.repeat(counts), np.cumsum(counts)
@@ -478,7 +496,7 @@ def _matched(
     return part, _Matched(part.labels, documents, addends, ends)
 
 
-def _count(part: IndexPart, keys: NDArray[np.int64], allowed: Allowed | None) -> NDArray[np.int64]:
+def _count(part: _Searched, keys: NDArray[np.int64], allowed: Allowed | None) -> NDArray[np.int64]:
     """The document frequency of each term; with `allowed`, estimated for long posting lists."""
     counts = part.counts(keys)
     if allowed is None:

@@ -20,6 +20,7 @@ from node.api.inputs import (
     Name,
     StorableText,
     Timestamp,
+    User,
     clamped,
     converted,
     cursor_time,
@@ -63,6 +64,7 @@ class TaskInput(Input):
     """One task."""
 
     id: Annotated[StorableText, Field(max_length=64)]
+    user_id: User = None
 
 
 @dataclass(slots=True, kw_only=True)
@@ -70,6 +72,7 @@ class TaskListInput(Input):
     """A page of the tasks of an agent, after a cursor."""
 
     agent_id: Name | None = None
+    user_id: User = None
     state: StorableText | None = None
     context: StorableText | None = None
     since: Timestamp = None
@@ -104,7 +107,7 @@ def _is_readable(call: Call, task: StoredTask) -> bool:
     except AccessDenied:
         return False
     in_reach = not agent.confined or "confined" in task.payload
-    return in_reach and agent.owns(task.agent_id, task.project_id)
+    return in_reach and agent.owns(task)
 
 
 def check_control(call: Call, task: StoredTask) -> None:
@@ -154,6 +157,7 @@ async def keep_task(
         task_id=id_text(node.new_id()),
         agent_id=agent.id,
         project_id=agent.project_id,
+        user_id=agent.user_id,
         state=state,
         payload={
             **payload,

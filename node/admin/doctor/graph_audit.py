@@ -24,6 +24,7 @@ from storage.postgres.pool import Tx
 from storage.rows import memories, resident_rows, tombstones
 from storage.rows.memories import StoredMemory
 from storage.rows.resident_rows import ResidentState
+from storage.words.user_words import resident_of
 
 log = logging.getLogger(__name__)
 
@@ -232,7 +233,7 @@ def _compare(context: MemoryContext, rows: Iterable[StoredMemory], found: _Findi
             expires_at = row.memory.expires_at
             found.cold += expires_at is None or expires_at > context.now()
             continue
-        wanted = Resident.of(row.memory, context.node.node_id)
+        wanted = resident_of(row.memory, context.node.node_id)
         if resident.content != wanted.content:
             found.by_kind[OLD_TEXT].add(memory_id)
         elif resident.superseded != wanted.superseded:

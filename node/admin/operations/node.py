@@ -16,10 +16,12 @@ from node.admin.doctor.graph_audit import audit_graph
 from node.agents.operations.projects import Revoked
 from node.api.inputs import (
     MAX_NAME,
+    Flag,
     Input,
     Name,
     Nothing,
     StorableText,
+    User,
     described,
     int_if_integral,
 )
@@ -64,7 +66,11 @@ ScopeField: TypeAlias = Annotated[
 
 @dataclass(slots=True, kw_only=True)
 class TokenInput(Input):
-    """A token to issue; `ttlSeconds` counts from now, a year at most."""
+    """A token to issue; `ttlSeconds` counts from now, a year at most.
+
+    With `user_id` it acts for that end user only. With `all_users` it may list and search across
+    users.
+    """
 
     role: Annotated[str, described(enum=[*ROLES])]
     scope: ScopeField
@@ -72,6 +78,8 @@ class TokenInput(Input):
         Annotated[int, Field(ge=1, le=MAX_TTL_S), BeforeValidator(int_if_integral)] | None
     ) = None
     label: Annotated[StorableText, Field(max_length=128)] = ""
+    user_id: User = None
+    all_users: Flag = False
 
 
 @dataclass(slots=True, kw_only=True)
@@ -162,6 +170,7 @@ class TokenInfo(Result):
     created: Time
     expires: Time
     revoked: Time | None
+    user_id: Omittable[str] = UNSET
 
 
 class TokenList(Result):
@@ -284,7 +293,9 @@ async def issue_token(call: Call, given: TokenInput) -> NewToken:
             scope = Scope(ScopeKind.AGENT, call.services.agents.resolve(name).id)
         else:
             scope = Scope(ScopeKind.PROJECT, call.project(name))
-    claims, text = call.authority.issue(given.role, scope, given.ttlSeconds)
+    claims, text = call.authority.issue(
+        given.role, scope, given.ttlSeconds, given.user_id, all_users=given.all_users
+    )
     label = check_text(given.label, "label")
     await call.services.db.transact(_record, call.services.local, claims, label)
     return NewToken(text, claims.id, iso_time(datetime.fromtimestamp(claims.exp, UTC)))
@@ -300,6 +311,7 @@ async def _record(tx: Tx, node: LocalNode, claims: Claims, label: str) -> None:
         role=claims.role,
         scope_id=None if row is None else row.scope_id,
         label=label,
+        user_id=claims.user_id,
         created_at=datetime.fromtimestamp(claims.iat, UTC),
         expires_at=datetime.fromtimestamp(claims.exp, UTC),
     )
@@ -315,6 +327,7 @@ async def list_tokens(call: Call, given: Nothing) -> TokenList:
                 role=token.role,
                 scope=_scope_of(call, token),
                 label=token.label,
+                user_id=token.user_id or UNSET,
                 created=iso_time(token.created_at),
                 expires=iso_time(token.expires_at),
                 revoked=iso_time(token.revoked_at),

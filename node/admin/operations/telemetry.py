@@ -6,14 +6,14 @@ The data stays on this node. Reading it needs a node-wide credential.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Annotated, Final
 
 import msgspec
 from msgspec import UNSET
 
 from node.access.tokens import Permission
-from node.api.inputs import Flag, Input, Name, Nothing, Timestamp, clamped
+from node.api.inputs import AllUsers, Flag, Input, Name, Nothing, Timestamp, User, clamped
 from node.api.operation import Call, Operation
 from node.api.results import CamelResult, JsonObject, Omittable, Result, Time
 from node.api.route import Route
@@ -37,6 +37,8 @@ class RecallLogInput(Input):
     """A page of logged recalls, of one agent or all; with `no_hits`, those that found nothing."""
 
     agent_id: Name | None = None
+    user_id: User = None
+    all_users: AllUsers = False
     no_hits: Flag = False
     since: Timestamp = None
     limit: Annotated[int, clamped(100, 1, 500)] = 100
@@ -156,12 +158,15 @@ async def recall_log(call: Call, given: RecallLogInput) -> RecallLogPage:
         since=given.since,
         limit=given.limit,
         offset=given.offset,
+        users=call.users,
     )
     labels: dict[MemoryId, MapLabel] = {}
     for agent_id in {each.agent_id for each in found}:
         if (reader := services.agents.get(agent_id)) is not None:
             ids = {one for each in found if each.agent_id == agent_id for one in each.memory_ids}
-            labels |= await labels_of(services.memory, reader, sorted(ids))
+            labels |= await labels_of(
+                services.memory, replace(reader, users=call.users), sorted(ids)
+            )
     items = [_logged(call, each, labels) for each in found]
     return RecallLogPage(services.recall_log.is_on(), items, given.limit, given.offset)
 

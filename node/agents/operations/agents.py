@@ -25,7 +25,16 @@ from node.agents.moving import (
 )
 from node.agents.registry import MAX_DESCRIPTION
 from node.agents.removal import remove_agent
-from node.api.inputs import Flag, Input, Name, NewName, Nothing, Version, described
+from node.api.inputs import (
+    Flag,
+    Input,
+    Name,
+    NewName,
+    Nothing,
+    User,
+    Version,
+    described,
+)
 from node.api.operation import Call, Operation, project_label
 from node.api.results import JsonObject, Result, encode
 from node.api.route import MAX_IMPORT, NDJSON, Reply, Route
@@ -72,6 +81,7 @@ class ConnectInput(Input):
     """The agent of a connection; None: that of the credential, or the node's own."""
 
     agent_id: Name | None = None
+    user_id: User = None
 
 
 @dataclass(slots=True, kw_only=True)

@@ -14,7 +14,16 @@ from msgspec import structs
 from pydantic import Field
 
 from node.access.tokens import Permission
-from node.api.inputs import MAX_OFFSET, AsOf, Flag, Id, Input, Name, clamped
+from node.api.inputs import (
+    MAX_OFFSET,
+    AsOf,
+    Flag,
+    Id,
+    Input,
+    Name,
+    User,
+    clamped,
+)
 from node.api.operation import Call, I, Operation, R
 from node.api.results import CamelResult, JsonObject, Time
 from node.api.route import Route
@@ -58,6 +67,7 @@ class GraphInput(Input):
     """The graph of an agent; None: that of the caller."""
 
     agent_id: Name | None = None
+    user_id: User = None
 
 
 @dataclass(slots=True, kw_only=True)

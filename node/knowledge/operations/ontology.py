@@ -19,6 +19,7 @@ from node.api.inputs import (
     Input,
     Name,
     Quotation,
+    User,
     clamped,
     described,
     mutually_exclusive,
@@ -85,6 +86,7 @@ class GraphChange(ChangeItem):
     """One operation on the graph of an agent; None: that of the caller."""
 
     agent_id: Name | None = None
+    user_id: User = None
 
 
 @dataclass(slots=True, kw_only=True)
@@ -108,6 +110,7 @@ class ChangeBatchInput(SourceInput):
 
     operations: Annotated[list[ChangeItem], described(minItems=1, maxItems=MAX_OPERATIONS)]
     agent_id: Name | None = None
+    user_id: User = None
     dry_run: Flag = False
     propose: Flag = False
 

@@ -149,7 +149,7 @@ async def check_graph(call: Call, given: HygieneInput) -> GraphHygiene:
 async def last_walk(call: Call, given: GraphInput) -> LastWalk:
     """The knowledge graph traversal of the agent's last recall."""
     report = call.services.memory.last_walks.get(call.reader(given.agent_id).id)
-    if report is None:
+    if report is None or report.user_id != call.user_id:
         return LastWalk(None)
     reasons = dict(report.begun_at)
     existing = await read_graph(call, given, outlines.summaries, [*reasons])

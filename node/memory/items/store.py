@@ -76,6 +76,7 @@ async def put(
             content=draft.value,
             agent_id=agent.id,
             project_id=agent.project_id,
+            user_id=agent.user_id,
             type="item",
             visibility=visibility,
             scope_label=namespace,

@@ -12,7 +12,15 @@ from pydantic import Field
 
 from node.access.authority import authorize
 from node.access.tokens import Permission
-from node.api.inputs import Id, Input, Name, NonBlank, StorableText, described
+from node.api.inputs import (
+    Id,
+    Input,
+    Name,
+    NonBlank,
+    StorableText,
+    User,
+    described,
+)
 from node.api.operation import Call, Operation
 from node.api.results import Omittable, Result
 from node.api.route import Reply, Route
@@ -61,6 +69,7 @@ class DeletionInput(Input):
     filters: Annotated[OwnFilters, described(minProperties=1)] | None = None
     dry_run: bool = False
     agent_id: Name | None = None
+    user_id: User = None
     reason: Annotated[StorableText, Field(max_length=1024)] | None = None
 
 
@@ -190,7 +199,9 @@ async def _candidates(call: Call, agent: AgentProfile, query: str) -> RecallResu
     call.spend("recall")
     # CELL: memories as the agent stored them, not summaries.
     own = Filters(agents=frozenset((agent.id,)), kinds=frozenset((MemoryKind.CELL,)))
-    similar = RecallQuery(query=query, agent=agent, filters=own, limit=MAX_CANDIDATES)
+    similar = RecallQuery(
+        query=query, agent=agent.for_user(agent.user_id), filters=own, limit=MAX_CANDIDATES
+    )
     return await recall(call.services.memory, similar)
 
 

@@ -17,6 +17,7 @@ from node.api.inputs import (
     Lifetime,
     Name,
     NonBlank,
+    User,
     VisibilityField,
     clamped,
     converted,
@@ -107,6 +108,7 @@ class PutItemsInput(Input):
         Visibility.PRIVATE
     )
     agent_id: Name | None = None
+    user_id: User = None
 
 
 @dataclass(slots=True, kw_only=True)
@@ -115,6 +117,7 @@ class DeleteItemsInput(Input):
 
     keys: Annotated[list[KeyInput], Field(min_length=1, max_length=MAX_KEYS)]
     agent_id: Name | None = None
+    user_id: User = None
 
 
 @dataclass(slots=True, kw_only=True)
@@ -135,6 +138,7 @@ class SearchItemsInput(Input):
     offset: Annotated[int, clamped(0, 0, MAX_OFFSET)] = 0
     refresh_ttl: bool = True
     agent_id: Name | None = None
+    user_id: User = None
 
 
 @dataclass(slots=True, kw_only=True)
@@ -147,6 +151,7 @@ class NamespacesInput(Input):
     limit: Annotated[int, clamped(100, 1, MAX_FOUND)] = 100
     offset: Annotated[int, clamped(0, 0, MAX_OFFSET)] = 0
     agent_id: Name | None = None
+    user_id: User = None
 
 
 @dataclass(slots=True, kw_only=True)

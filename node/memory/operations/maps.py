@@ -10,7 +10,15 @@ from msgspec import UNSET
 from pydantic import BeforeValidator, Field
 
 from node.access.tokens import Permission
-from node.api.inputs import Flag, Fraction, Name, StorableText, clamped
+from node.api.inputs import (
+    Flag,
+    Fraction,
+    IncludeGeneral,
+    Name,
+    StorableText,
+    User,
+    clamped,
+)
 from node.api.operation import Call, Operation, project_label
 from node.api.results import CamelResult, Omittable, Result, Time
 from node.api.route import Reply, Route
@@ -35,6 +43,8 @@ class MapInput(OwnFilters):
     """
 
     agent_id: Name | None = None
+    user_id: User = None
+    include_general: IncludeGeneral = True
     dimensions: Annotated[Literal[2, 3], BeforeValidator(_read_dimensions)] = 2
     others: Flag = False
     q: Annotated[StorableText, Field(max_length=256)] = ""

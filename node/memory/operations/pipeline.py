@@ -11,7 +11,7 @@ from typing import Annotated, Final
 import msgspec
 
 from node.access.tokens import Permission
-from node.api.inputs import Flag, Id, Input, Name, Nothing, clamped
+from node.api.inputs import Flag, Id, Input, Name, Nothing, User, clamped
 from node.api.operation import Call, Operation
 from node.api.results import CamelResult, Result, Time
 from node.api.route import Route
@@ -29,6 +29,7 @@ class DecisionListInput(Input):
     """A page of decisions; with `review`, those that wait for an answer."""
 
     agent_id: Name | None = None
+    user_id: User = None
     review: Flag = False
     limit: Annotated[int, clamped(50, 1, 200)] = 50
     offset: Annotated[int, clamped(0, 0, 100_000)] = 0
@@ -41,6 +42,7 @@ class SettleInput(Input):
     id: Id
     replace: bool
     agent_id: Name | None = None
+    user_id: User = None
 
 
 class JobCounts(Result):

@@ -18,9 +18,12 @@ from node.api.inputs import (
     CURSOR,
     EARLIEST,
     MAX_OFFSET,
+    AllUsers,
     Id,
+    IncludeGeneral,
     Input,
     Name,
+    User,
     clamped,
     converted,
     cursor_time,
@@ -103,6 +106,7 @@ class GetInput(Input):
 
     id: Id
     agent_id: Name | None = None
+    user_id: User = None
 
 
 @dataclass(slots=True, kw_only=True)
@@ -111,6 +115,8 @@ class GetManyInput(Input):
 
     ids: Annotated[list[Id], described(minItems=1, maxItems=reads.MAX_PAGE)]
     agent_id: Name | None = None
+    user_id: User = None
+    all_users: AllUsers = False
 
 
 @dataclass(slots=True, kw_only=True)
@@ -127,6 +133,9 @@ class ListInput(HitFilters):
     """A page of memories, after a cursor or an offset; `about` filters by the owning agent."""
 
     agent_id: Name | None = None
+    user_id: User = None
+    include_general: IncludeGeneral = True
+    all_users: AllUsers = False
     about: Name | None = None
     cursor: MemoryCursor | None = None
     offset: Annotated[int, clamped(0, 0, MAX_OFFSET)] = 0
@@ -140,6 +149,8 @@ class SourceQuery(Input):
     type: Name | None = None
     id: Name
     agent_id: Name | None = None
+    user_id: User = None
+    include_general: IncludeGeneral = True
 
 
 class MemoryList(CursorPage):

@@ -21,7 +21,13 @@ from storage.model import NO_DETAILS, Memory, MemoryId, Resident, id_text, iso_t
 from storage.rows.history import Event
 
 
-class MemoryFields(Result):
+class OfUser(Result, kw_only=True):
+    """A result that can belong to an end user."""
+
+    user_id: Omittable[str] = UNSET
+
+
+class MemoryFields(OfUser):
     """What stored memories and hits have in common, except for their tags."""
 
     id: str
@@ -172,6 +178,7 @@ def memory_info(services: Services, memory: Memory) -> MemoryInfo:
         agent_id=services.agents.label(memory.agent_id),
         agent=services.agents.display_name(memory.agent_id),
         project=project_label(services, memory.project_id),
+        user_id=memory.user_id or UNSET,
         scope=memory.scope_label,
         content=memory.content,
         type=memory.type,
@@ -238,6 +245,7 @@ def hit_record(services: Services, memory: Resident) -> HitRecord:
         agent_id=services.agents.label(memory.agent_id),
         agent=services.agents.display_name(memory.agent_id),
         project=project_label(services, memory.project_id),
+        user_id=details.user_id or UNSET,
         scope=details.scope_label,
         type=memory.type,
         tags=list(memory.tags),

@@ -13,11 +13,13 @@ from pydantic import Field
 
 from node.access.tokens import Permission
 from node.api.inputs import (
+    AllUsers,
     AsOf,
     DeadlineMs,
     Flag,
     Fraction,
     Id,
+    IncludeGeneral,
     Input,
     LocalTime,
     MetadataFilter,
@@ -26,6 +28,7 @@ from node.api.inputs import (
     NonBlank,
     StorableText,
     Timestamp,
+    User,
     Vector,
     VisibilityField,
     clamped,
@@ -117,6 +120,9 @@ class RecallInput(Input):
 
     query: Annotated[NonBlank, described(maxLength=MAX_QUERY_CHARACTERS)] = ""
     agent_id: Name | None = None
+    user_id: User = None
+    include_general: IncludeGeneral = True
+    all_users: AllUsers = False
     session_key: Name | None = None
     about: Name | None = None
     project: Name | None = None
@@ -142,6 +148,9 @@ class SearchQuery(HitFilters):
 
     q: Annotated[NonBlank, described(maxLength=MAX_QUERY_CHARACTERS)]
     agent_id: Name | None = None
+    user_id: User = None
+    include_general: IncludeGeneral = True
+    all_users: AllUsers = False
     session_key: Name | None = None
     about: Name | None = None  # only memories of this agent
     limit: Annotated[int, clamped(10, 1, 50)] = 10

@@ -14,11 +14,14 @@ from pydantic import BeforeValidator, Field
 from node.access.tokens import Permission
 from node.api.inputs import (
     WHOLE,
+    AllUsers,
     Id,
+    IncludeGeneral,
     Input,
     Name,
     SequenceNumber,
     Timestamp,
+    User,
     VisibilityField,
     converted,
     described,
@@ -138,6 +141,8 @@ class ExportInput(Input):
     """The agent whose memories are exported."""
 
     agent_id: Name | None = None
+    user_id: User = None
+    all_users: AllUsers = False
 
 
 @dataclass(slots=True, kw_only=True)
@@ -173,6 +178,8 @@ class WatchInput(Input):
     """The agent, and the `seq` of the last delivery received; None: only new deliveries."""
 
     agent_id: Name | None = None
+    user_id: User = None
+    include_general: IncludeGeneral = True
     after: SequenceNumber = None
 
 
@@ -249,8 +256,10 @@ class DeliveryInfo(Result):
 
 
 async def export(call: Call, given: ExportInput) -> Reply[ExportLine]:
-    """Export all memories of an agent."""
-    return Reply(stream=_export_lines(call, call.agent(given.agent_id)), media_type=NDJSON)
+    """Export the general memories of an agent, those of one user, or with `all_users` all."""
+    agent = call.agent(given.agent_id)
+    own = agent if agent.user_id is None else agent.for_user(agent.user_id)
+    return Reply(stream=_export_lines(call, own), media_type=NDJSON)
 
 
 async def _export_lines(call: Call, agent: AgentProfile) -> AsyncGenerator[bytes, None]:

@@ -33,6 +33,7 @@ from node.api.inputs import (
     Tags,
     Timestamp,
     TypeLabel,
+    User,
     Vector,
     Version,
     VisibilityField,
@@ -69,7 +70,7 @@ from node.memory.remember import (
 )
 from node.memory.writer import RememberResult
 from storage.errors import ContentTooLarge, InvalidInput, MnemeshError
-from storage.model import AgentProfile, Memory, ProjectId, Visibility, id_text
+from storage.model import AgentProfile, Memory, ProjectId, default_visibility, id_text
 
 T = TypeVar("T")
 _ETAG: Final = re.compile(r'"([0-9a-f]{16})"')
@@ -86,16 +87,15 @@ class MemoryInput(Input):
 
     content: NonBlank
     agent_id: Name | None = None
+    user_id: User = None
     project: Name | None = None
     type: TypeLabel = "fact"
     tags: Tags = ()
     who: Label | None = None  # the speaker
     importance: Importance = 0.5
     pinned: bool = False  # a flag for filters; also prevents automatic superseding
-    # `global`: other agents and peers may read it.
-    visibility: Annotated[VisibilityField, described(enum=["global", "private"])] = (
-        Visibility.GLOBAL
-    )
+    # `global`: other agents and peers may read it. The default is `private` with a user.
+    visibility: Annotated[VisibilityField, described(enum=["global", "private"])] | None = None
     scope: Label | None = None  # free text; duplicates are detected within one scope
     source_type: Label | None = None
     source_id: Label | None = None
@@ -216,10 +216,11 @@ BatchItem: TypeAlias = Annotated[T, WrapValidator(_item_or_error)] | SkipJsonSch
 
 @dataclass(slots=True, kw_only=True)
 class BatchInput(Input):
-    """Memories to store; `agent_id` and `project` are defaults for items without them."""
+    """Memories to store; `agent_id` and `project` are defaults, and `user_id` is that of all."""
 
     memories: Annotated[list[BatchItem[MemoryInput]], described(minItems=1, maxItems=MAX_BATCH)]
     agent_id: Name | None = None
+    user_id: User = None
     project: Name | None = None
 
 
@@ -259,6 +260,7 @@ class ModifyInput(Input):
     id: Id | None = None
     filters: Annotated[OwnFilters, described(minProperties=1)] | None = None
     agent_id: Name | None = None
+    user_id: User = None
     if_version: Version | None = None
     content: NonBlank | None = None
     type: TypeLabel | None = None
@@ -447,7 +449,7 @@ def count_deduped(call: Call, results: Sequence[object]) -> None:
 def make_draft(call: Call, given: MemoryInput) -> Draft:
     """The unsaved memory for an input. Raises InvalidInput, AccessDenied, NotFound, ScopeErased."""
     context = call.services.memory
-    agent = call.agent(given.agent_id)
+    agent = call.for_user(given.user_id).agent(given.agent_id)
     if len(given.content) > context.settings.max_bytes:  # characters: fewer than bytes
         raise ContentTooLarge(f"content exceeds {context.settings.max_bytes} bytes")
     if given.ttl_seconds is not None and given.expires_at is not None:
@@ -461,7 +463,8 @@ def make_draft(call: Call, given: MemoryInput) -> Draft:
         who=given.who,
         importance=given.importance,
         pinned=given.pinned,
-        visibility=given.visibility,
+        user_id=agent.user_id,
+        visibility=given.visibility or default_visibility(agent.user_id),
         scope_label=given.scope,
         source_type=given.source_type,
         source_id=given.source_id,

@@ -60,7 +60,7 @@ async def resolve(
         rows = await memory_jobs.decisions(tx, agent, memory_id=memory_id)
         if not rows:
             raise NotFound("the pipeline has made no decision about this memory")
-        await graphs.lock_all(tx, agent.id)  # before any memory
+        await graphs.lock_user(tx, agent.id, agent.user_id)  # before any memory
         await memories.by_ids(tx, [memory_id, rows[0].target_id], lock=True)
         found = await _with_memories(tx, context, agent, rows)
         if not found:

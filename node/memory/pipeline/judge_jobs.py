@@ -186,7 +186,7 @@ class Pipeline:
 
         async def work(tx: Tx) -> bool:
             restored.clear()
-            await graphs.lock_all(tx, new.agent_id)  # before any memory
+            await graphs.lock_user(tx, new.agent_id, new.user_id)  # before any memory
             for old in await memories.lock_live(tx, [target]):
                 if (old.superseded_by, old.updated_by) != (new.id, ACTOR):
                     break
@@ -208,7 +208,7 @@ class Pipeline:
         search = PreparedQuery(
             row.vector,
             NEAR,
-            context.agents.reader(agent),
+            context.agents.reader(agent.for_user(new.user_id)),
             Filters(agents=frozenset([agent.id])),
             superseded=False,
         )
@@ -236,7 +236,7 @@ class Pipeline:
         replaced = [old.id]
 
         async def work(tx: Tx) -> None:
-            await graphs.lock_all(tx, new.agent_id)  # before any memory
+            await graphs.lock_user(tx, new.agent_id, new.user_id)  # before any memory
             rows = {row.id: row for row in await memories.by_ids(tx, [new.id, old.id], lock=True)}
             if {*map(_state, rows.values())} != {_state(new), _state(old)}:
                 raise Conflict("a memory changed while it was judged")

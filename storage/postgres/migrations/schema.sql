@@ -61,7 +61,8 @@ CREATE TYPE public.new_memory AS (
 	words text,
 	dated boolean,
 	superseded_by bytea,
-	superseded_at timestamp with time zone
+	superseded_at timestamp with time zone,
+	user_id text
 );
 
 CREATE FUNCTION public.aggregates_deleted() RETURNS trigger
@@ -135,11 +136,13 @@ CREATE TABLE public.memories (
     superseded_at timestamp with time zone,
     dated boolean DEFAULT false NOT NULL,
     restated_at timestamp with time zone,
+    user_id text,
     CONSTRAINT memories_agent_epoch_check CHECK ((agent_epoch >= 1)),
     CONSTRAINT memories_importance_check CHECK (((importance >= (0)::double precision) AND (importance <= (1)::double precision))),
     CONSTRAINT memories_kind_check CHECK ((kind = ANY (ARRAY['cell'::text, 'l1'::text, 'l2'::text, 'beacon'::text, 'agent'::text]))),
     CONSTRAINT memories_position_check CHECK (("position" >= 0)),
     CONSTRAINT memories_project_epoch_check CHECK ((project_epoch >= 0)),
+    CONSTRAINT memories_user_id_check CHECK (((octet_length(user_id) >= 1) AND (octet_length(user_id) <= 256))),
     CONSTRAINT memories_visibility_check CHECK ((visibility = ANY (ARRAY['global'::text, 'private'::text, 'archived'::text])))
 );
 ALTER TABLE ONLY public.memories ALTER COLUMN scope_label SET STATISTICS 0;
@@ -158,6 +161,7 @@ ALTER TABLE ONLY public.memories ALTER COLUMN metadata SET STATISTICS 0;
 ALTER TABLE ONLY public.memories ALTER COLUMN sequence SET STATISTICS 0;
 ALTER TABLE ONLY public.memories ALTER COLUMN source_digest SET STATISTICS 0;
 ALTER TABLE ONLY public.memories ALTER COLUMN words SET STATISTICS 0;
+ALTER TABLE ONLY public.memories ALTER COLUMN user_id SET STATISTICS 0;
 
 CREATE TABLE public.memory_accesses (
     memory_id public.memory_id NOT NULL,
@@ -210,7 +214,8 @@ CREATE VIEW public.memory_rows AS
     COALESCE(source_visibility, visibility) AS source_visibility,
     superseded_at,
     dated,
-    restated_at
+    restated_at,
+    user_id
    FROM public.memories m;
 
 CREATE VIEW public.claims AS
@@ -256,10 +261,10 @@ CREATE FUNCTION public.claims_at(as_of timestamp with time zone) RETURNS SETOF p
     FROM claims WHERE true_at(created_at, NULL, as_of)
 $$;
 
-CREATE FUNCTION public.cluster_group(project_id bytea, visibility text) RETURNS bytea
+CREATE FUNCTION public.cluster_group(project_id bytea, visibility text, user_id text) RETURNS bytea
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
     AS $$
-    SELECT CASE WHEN visibility = 'global' THEN project_id END
+    SELECT CASE WHEN visibility = 'global' AND user_id IS NULL THEN project_id END
 $$;
 
 CREATE FUNCTION public.count_mentions() RETURNS trigger
@@ -325,6 +330,12 @@ BEGIN
     END IF;
     RETURN NEW;
 END $$;
+
+CREATE FUNCTION public.is_general(user_id text) RETURNS boolean
+    LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    AS $$
+    SELECT num_nonnulls(user_id) < 1
+$$;
 
 CREATE TABLE public.erasure_holds (
     hold_id bigint NOT NULL,
@@ -540,7 +551,8 @@ CREATE VIEW public.live_rows AS
     m."position",
     m.superseded_at,
     m.dated,
-    m.restated_at
+    m.restated_at,
+    m.user_id
    FROM (public.memories m
      LEFT JOIN public.memory_accesses a ON (((a.memory_id)::bytea = (m.id)::bytea)))
   WHERE ((m.deleted_at IS NULL) AND (NOT (EXISTS ( SELECT
@@ -555,7 +567,7 @@ CREATE FUNCTION public.memory_announced(m public.live_rows, project bytea, now t
     LANGUAGE sql STABLE
     AS $$
     SELECT m.project_id = project AND m.visibility = 'global' AND m.superseded_by IS NULL
-       AND (m.expires_at IS NULL OR m.expires_at > now)
+       AND (m.expires_at IS NULL OR m.expires_at > now) AND is_general(m.user_id)
 $$;
 
 CREATE FUNCTION public.memory_passes(m public.live_rows, of_agents bytea[], of_projects bytea[], of_kinds text[], of_types text[], with_tags text[], by_who text[], since timestamp with time zone, until timestamp with time zone, importance_min real, is_pinned boolean, of_visibility text, of_label text, of_source_type text, of_source_id text, of_sequence text, of_metadata jsonb) RETURNS boolean
@@ -579,10 +591,11 @@ CREATE FUNCTION public.memory_passes(m public.live_rows, of_agents bytea[], of_p
        AND metadata_passes(m.metadata, of_metadata)
 $$;
 
-CREATE FUNCTION public.memory_visible(m public.live_rows, reader bytea, policy text, reader_group bytea[], reader_projects bytea[], reader_project bytea, confined boolean, now timestamp with time zone, with_superseded boolean) RETURNS boolean
+CREATE FUNCTION public.memory_visible(m public.live_rows, reader bytea, policy text, reader_group bytea[], reader_projects bytea[], reader_project bytea, confined boolean, reader_user text, general boolean, all_users boolean, now timestamp with time zone, with_superseded boolean) RETURNS boolean
     LANGUAGE sql STABLE
     AS $$
-    SELECT (m.expires_at IS NULL OR m.expires_at > now)
+    SELECT user_visible(m.user_id, reader_user, general, all_users)
+       AND (m.expires_at IS NULL OR m.expires_at > now)
        AND (with_superseded OR m.superseded_by IS NULL)
        AND m.visibility <> 'archived'
        AND (m.agent_id = reader
@@ -640,21 +653,34 @@ CREATE FUNCTION public.metadata_passes(metadata json, conditions jsonb) RETURNS 
             AND metadata_matches(metadata, conditions))
 $$;
 
+CREATE FUNCTION public.user_key(user_id text) RETURNS bytea
+    LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    AS $$
+    SELECT coalesce(sha256(decode(replace(user_id, '\', '\\'), 'escape')), ''::bytea)
+$$;
+
 CREATE TABLE public.graphs (
     graph_id integer NOT NULL,
     agent_id public.id16 NOT NULL,
     project_id public.id16,
     agent_epoch integer NOT NULL,
     project_epoch integer NOT NULL,
-    detected_links text
+    detected_links text,
+    user_id text,
+    CONSTRAINT graphs_user_id_check CHECK (((octet_length(user_id) >= 1) AND (octet_length(user_id) <= 256)))
 );
+ALTER TABLE ONLY public.graphs ALTER COLUMN user_id SET STATISTICS 0;
 
-CREATE FUNCTION public.open_graphs(agent bytea, project bytea, projects bytea[], confined boolean) RETURNS integer[]
+CREATE FUNCTION public.open_graphs(agent bytea, project bytea, projects bytea[], confined boolean, reader_user text, general boolean) RETURNS integer[]
     LANGUAGE sql STABLE PARALLEL SAFE
     BEGIN ATOMIC
- SELECT COALESCE(array_agg(g.graph_id ORDER BY g.graph_id), '{}'::integer[]) AS "coalesce"
+ SELECT COALESCE(array_agg(g.graph_id ORDER BY (g.user_id IS NULL), g.graph_id), '{}'::integer[]) AS "coalesce"
     FROM public.graphs g
-   WHERE (((g.agent_id)::bytea = open_graphs.agent) AND ((NOT open_graphs.confined) OR (NOT ((g.project_id)::bytea IS DISTINCT FROM open_graphs.project))) AND ((g.project_id IS NULL) OR ((g.project_id)::bytea = ANY (open_graphs.projects))) AND (NOT (EXISTS ( SELECT
+   WHERE (((g.agent_id)::bytea = open_graphs.agent) AND (public.user_key(g.user_id) = ANY (ARRAY[public.user_key(open_graphs.reader_user),
+         CASE
+             WHEN open_graphs.general THEN public.user_key(NULL::text)
+             ELSE NULL::bytea
+         END])) AND ((g.user_id IS NOT NULL) OR open_graphs.general) AND ((NOT open_graphs.confined) OR (NOT ((g.project_id)::bytea IS DISTINCT FROM open_graphs.project))) AND ((g.project_id IS NULL) OR ((g.project_id)::bytea = ANY (open_graphs.projects))) AND (NOT (EXISTS ( SELECT
             FROM public.scopes s
            WHERE ((s.closed_epoch >=
                  CASE s.kind
@@ -750,6 +776,12 @@ CREATE FUNCTION public.true_at(created_at timestamp with time zone, superseded_a
                              AND (superseded_at IS NULL OR superseded_at >= as_of + interval '1 ms'))
 $$;
 
+CREATE FUNCTION public.user_visible(owner text, reader_user text, general boolean, all_users boolean) RETURNS boolean
+    LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    AS $$
+    SELECT owner = reader_user OR (general AND is_general(owner)) OR (all_users AND (general OR owner IS NOT NULL))
+$$;
+
 CREATE FUNCTION public.witnessed_forward() RETURNS trigger
     LANGUAGE plpgsql
     SET search_path TO 'pg_catalog'
@@ -780,9 +812,12 @@ CREATE TABLE public.a2a_tasks (
     state text NOT NULL,
     payload jsonb DEFAULT '{}'::jsonb NOT NULL,
     created_at timestamp with time zone NOT NULL,
-    updated_at timestamp with time zone NOT NULL
+    updated_at timestamp with time zone NOT NULL,
+    user_id text,
+    CONSTRAINT a2a_tasks_user_id_check CHECK (((octet_length(user_id) >= 1) AND (octet_length(user_id) <= 256)))
 );
 ALTER TABLE ONLY public.a2a_tasks ALTER COLUMN payload SET STATISTICS 0;
+ALTER TABLE ONLY public.a2a_tasks ALTER COLUMN user_id SET STATISTICS 0;
 
 CREATE TABLE public.agent_cards (
     agent_id public.id16 NOT NULL,
@@ -1297,8 +1332,11 @@ CREATE TABLE public.issued_tokens (
     label text NOT NULL,
     created_at timestamp with time zone NOT NULL,
     expires_at timestamp with time zone NOT NULL,
-    revoked_at timestamp with time zone
+    revoked_at timestamp with time zone,
+    user_id text,
+    CONSTRAINT issued_tokens_user_id_check CHECK (((octet_length(user_id) >= 1) AND (octet_length(user_id) <= 256)))
 );
+ALTER TABLE ONLY public.issued_tokens ALTER COLUMN user_id SET STATISTICS 0;
 
 CREATE VIEW public.items AS
  SELECT id,
@@ -1339,7 +1377,8 @@ CREATE VIEW public.items AS
     "position",
     superseded_at,
     dated,
-    restated_at
+    restated_at,
+    user_id
    FROM public.live_rows
   WHERE ((source_type = 'store-item'::text) AND (content_hash IS NOT NULL) AND (visibility <> 'archived'::text) AND (superseded_by IS NULL));
 
@@ -1389,13 +1428,16 @@ CREATE TABLE public.memory_history (
     reason text,
     metadata jsonb DEFAULT '{}'::jsonb NOT NULL,
     created_at timestamp with time zone NOT NULL,
-    CONSTRAINT memory_history_event_check CHECK ((event = ANY (ARRAY['created'::text, 'updated'::text, 'deleted'::text, 'recovered'::text, 'merged'::text, 'none'::text, 'split'::text])))
+    user_id text,
+    CONSTRAINT memory_history_event_check CHECK ((event = ANY (ARRAY['created'::text, 'updated'::text, 'deleted'::text, 'recovered'::text, 'merged'::text, 'none'::text, 'split'::text]))),
+    CONSTRAINT memory_history_user_id_check CHECK (((octet_length(user_id) >= 1) AND (octet_length(user_id) <= 256)))
 );
 ALTER TABLE ONLY public.memory_history ALTER COLUMN old_content SET STATISTICS 0;
 ALTER TABLE ONLY public.memory_history ALTER COLUMN new_content SET STATISTICS 0;
 ALTER TABLE ONLY public.memory_history ALTER COLUMN changed_by SET STATISTICS 0;
 ALTER TABLE ONLY public.memory_history ALTER COLUMN reason SET STATISTICS 0;
 ALTER TABLE ONLY public.memory_history ALTER COLUMN metadata SET STATISTICS 0;
+ALTER TABLE ONLY public.memory_history ALTER COLUMN user_id SET STATISTICS 0;
 
 ALTER TABLE public.memory_history ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY (
     SEQUENCE NAME public.memory_history_id_seq
@@ -1512,9 +1554,12 @@ CREATE TABLE public.recall_log (
     scores real[] NOT NULL,
     duration_ms real NOT NULL,
     created_at timestamp with time zone NOT NULL,
-    question_id public.id16 NOT NULL
+    question_id public.id16 NOT NULL,
+    user_id text,
+    CONSTRAINT recall_log_user_id_check CHECK (((octet_length(user_id) >= 1) AND (octet_length(user_id) <= 256)))
 );
 ALTER TABLE ONLY public.recall_log ALTER COLUMN query SET STATISTICS 0;
+ALTER TABLE ONLY public.recall_log ALTER COLUMN user_id SET STATISTICS 0;
 
 ALTER TABLE public.recall_log ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY (
     SEQUENCE NAME public.recall_log_id_seq
@@ -1805,9 +1850,6 @@ ALTER TABLE ONLY public.gossip_floors
     ADD CONSTRAINT gossip_floors_pkey PRIMARY KEY (project_id);
 
 ALTER TABLE ONLY public.graphs
-    ADD CONSTRAINT graphs_agent_id_project_id_agent_epoch_project_epoch_key UNIQUE NULLS NOT DISTINCT (agent_id, project_id, agent_epoch, project_epoch);
-
-ALTER TABLE ONLY public.graphs
     ADD CONSTRAINT graphs_pkey PRIMARY KEY (graph_id);
 
 ALTER TABLE ONLY public.holders
@@ -1940,6 +1982,8 @@ CREATE INDEX a2a_tasks_agent ON public.a2a_tasks USING btree (agent_id, updated_
 
 CREATE INDEX a2a_tasks_open ON public.a2a_tasks USING btree (agent_id) WHERE (state = 'working'::text);
 
+CREATE INDEX a2a_tasks_user ON public.a2a_tasks USING btree (user_id) WHERE (user_id IS NOT NULL);
+
 CREATE UNIQUE INDEX clusters_aggregate ON public.clusters USING btree (aggregate_id) WHERE (aggregate_id IS NOT NULL);
 
 CREATE INDEX clusters_dirty ON public.clusters USING btree (cluster_id) WHERE dirty;
@@ -2010,7 +2054,12 @@ CREATE INDEX erasure_holds_open ON public.erasure_holds USING btree (memory_id) 
 
 CREATE INDEX fences_home ON public.fences USING btree (home);
 
+CREATE UNIQUE INDEX graphs_owner ON public.graphs USING btree (agent_id, public.user_key(user_id), project_id, agent_epoch, project_epoch) NULLS NOT DISTINCT;
+ALTER INDEX public.graphs_owner ALTER COLUMN 2 SET STATISTICS 0;
+
 CREATE INDEX graphs_project ON public.graphs USING btree (project_id);
+
+CREATE INDEX graphs_user ON public.graphs USING btree (user_id) WHERE (user_id IS NOT NULL);
 
 CREATE INDEX holders_agent ON public.holders USING btree (agent_id, peer_id);
 
@@ -2018,17 +2067,23 @@ CREATE INDEX holders_peer ON public.holders USING btree (peer_id);
 
 CREATE INDEX holders_project ON public.holders USING btree (project_id, peer_id);
 
+CREATE INDEX issued_tokens_user ON public.issued_tokens USING btree (user_id) WHERE (user_id IS NOT NULL);
+
 CREATE INDEX memories_agent ON public.memories USING btree (agent_id, created_at DESC, first_hlc DESC);
 
 CREATE INDEX memories_deleted ON public.memories USING btree (deleted_at, id) WHERE (deleted_at IS NOT NULL);
 
 CREATE INDEX memories_expires ON public.memories USING btree (expires_at) WHERE ((expires_at IS NOT NULL) AND (deleted_at IS NULL));
 
+CREATE INDEX memories_general ON public.memories USING btree (agent_id, created_at DESC, first_hlc DESC) WHERE public.is_general(user_id);
+
 CREATE INDEX memories_hidden ON public.memories USING btree (id) WHERE ((deleted_at IS NOT NULL) OR (superseded_by IS NOT NULL) OR (visibility <> 'global'::text));
 
-CREATE UNIQUE INDEX memories_idempotency ON public.memories USING btree (idempotency_key, agent_id, project_id, scope_label) NULLS NOT DISTINCT WHERE ((idempotency_key IS NOT NULL) AND (deleted_at IS NULL) AND (visibility <> 'archived'::text));
+CREATE UNIQUE INDEX memories_idempotency ON public.memories USING btree (idempotency_key, public.user_key(user_id), agent_id, project_id, scope_label) NULLS NOT DISTINCT WHERE ((idempotency_key IS NOT NULL) AND (deleted_at IS NULL) AND (visibility <> 'archived'::text));
+ALTER INDEX public.memories_idempotency ALTER COLUMN 2 SET STATISTICS 0;
 
-CREATE UNIQUE INDEX memories_items ON public.memories USING btree (agent_id, scope_label COLLATE "C", source_id, project_id) NULLS NOT DISTINCT WHERE ((source_type = 'store-item'::text) AND (deleted_at IS NULL) AND (content_hash IS NOT NULL));
+CREATE UNIQUE INDEX memories_items ON public.memories USING btree (agent_id, public.user_key(user_id), scope_label COLLATE "C", source_id, project_id) NULLS NOT DISTINCT WHERE ((source_type = 'store-item'::text) AND (deleted_at IS NULL) AND (content_hash IS NOT NULL));
+ALTER INDEX public.memories_items ALTER COLUMN 2 SET STATISTICS 0;
 
 CREATE INDEX memories_metadata ON public.memories USING gin (((metadata)::jsonb) jsonb_path_ops) WITH (fastupdate='on', gin_pending_list_limit='64') WHERE (metadata IS NOT NULL);
 ALTER INDEX public.memories_metadata ALTER COLUMN 1 SET STATISTICS 0;
@@ -2043,23 +2098,28 @@ CREATE INDEX memories_restricted ON public.memories USING btree (id) WHERE (rest
 
 CREATE INDEX memories_scope ON public.memories USING btree (scope_label) WHERE (scope_label IS NOT NULL);
 
-CREATE INDEX memories_sequence ON public.memories USING btree (sequence, "position") WHERE (sequence IS NOT NULL);
+CREATE INDEX memories_sequence ON public.memories USING btree (sequence, public.user_key(user_id), "position") WHERE (sequence IS NOT NULL);
+ALTER INDEX public.memories_sequence ALTER COLUMN 2 SET STATISTICS 0;
 
-CREATE UNIQUE INDEX memories_source ON public.memories USING btree (source_id, agent_id, project_id, scope_label, source_type, COALESCE(source_visibility, visibility), who, (
+CREATE UNIQUE INDEX memories_source ON public.memories USING btree (source_id, public.user_key(user_id), agent_id, project_id, scope_label, source_type, COALESCE(source_visibility, visibility), who, (
 CASE
     WHEN (content_hash IS NULL) THEN (id)::bytea
     ELSE NULL::bytea
 END)) NULLS NOT DISTINCT WHERE ((source_id IS NOT NULL) AND (deleted_at IS NULL) AND (COALESCE(source_visibility, visibility) <> 'archived'::text));
+ALTER INDEX public.memories_source ALTER COLUMN 2 SET STATISTICS 0;
 
 CREATE INDEX memories_summaries ON public.memories USING btree (kind, agent_id) WHERE (kind <> 'cell'::text);
 
-CREATE UNIQUE INDEX memories_text ON public.memories USING btree (content_hash, COALESCE(scope_label, ''::text), public.metadata_digest(metadata), agent_id, project_id, hash_version, visibility, who, source_type, (
+CREATE UNIQUE INDEX memories_text ON public.memories USING btree (content_hash, public.user_key(user_id), COALESCE(scope_label, ''::text), public.metadata_digest(metadata), agent_id, project_id, hash_version, visibility, who, source_type, (
 CASE
     WHEN dated THEN created_at
     ELSE NULL::timestamp with time zone
 END), ((scope_label IS NULL))) NULLS NOT DISTINCT WHERE ((kind = 'cell'::text) AND (content_hash IS NOT NULL) AND (source_id IS NULL) AND (deleted_at IS NULL) AND (visibility <> 'archived'::text) AND (dated OR (superseded_by IS NULL)));
 ALTER INDEX public.memories_text ALTER COLUMN 2 SET STATISTICS 0;
 ALTER INDEX public.memories_text ALTER COLUMN 3 SET STATISTICS 0;
+ALTER INDEX public.memories_text ALTER COLUMN 4 SET STATISTICS 0;
+
+CREATE INDEX memories_user ON public.memories USING btree (user_id, created_at DESC, first_hlc DESC) WHERE (user_id IS NOT NULL);
 
 CREATE INDEX memories_words ON public.memories USING gin (words) WITH (fastupdate='on', gin_pending_list_limit='64');
 
@@ -2074,6 +2134,8 @@ CREATE INDEX memory_history_agent ON public.memory_history USING btree (agent_id
 CREATE INDEX memory_history_memory ON public.memory_history USING btree (memory_id, id);
 
 CREATE INDEX memory_history_project ON public.memory_history USING btree (project_id);
+
+CREATE INDEX memory_history_user ON public.memory_history USING btree (user_id) WHERE (user_id IS NOT NULL);
 
 CREATE INDEX memory_jobs_agent ON public.memory_jobs USING btree (agent_id);
 
@@ -2110,6 +2172,8 @@ CREATE INDEX recall_log_project ON public.recall_log USING btree (project_id);
 
 CREATE UNIQUE INDEX recall_log_question ON public.recall_log USING btree (question_id);
 
+CREATE INDEX recall_log_user ON public.recall_log USING btree (user_id) WHERE (user_id IS NOT NULL);
+
 CREATE INDEX scopes_name ON public.scopes USING btree (name_handle) WHERE (name_handle IS NOT NULL);
 
 CREATE INDEX seen_drop ON public.seen USING btree (drop_after);
@@ -2144,6 +2208,8 @@ CREATE INDEX tombstones_unpurged ON public.tombstones USING btree (recv_seq) WHE
 CREATE INDEX withdrawals_agent ON public.withdrawals USING btree (agent_id);
 
 CREATE INDEX withdrawals_project ON public.withdrawals USING btree (project_id, recv_seq);
+
+CREATE STATISTICS public.memories_with_user ON num_nonnulls(user_id) FROM public.memories;
 
 CREATE TRIGGER aggregates_deleted AFTER DELETE ON public.memories FOR EACH ROW WHEN ((old.kind = ANY (ARRAY['l1'::text, 'l2'::text, 'beacon'::text]))) EXECUTE FUNCTION public.aggregates_deleted();
 

@@ -1,11 +1,13 @@
-"""Rows of `graphs`: the knowledge graph of one agent in one project and epoch.
+"""Rows of `graphs`: the knowledge graph of one agent and end user in one project and epoch.
 
 Every row of the graph's other tables has a `graph_id`, so these ids alone decide which rows a
-request may read and which ones an erasure removes.
+request may read and which ones an erasure removes. A call for a user reads that user's graph and
+the general one, but changes only the user's, so nothing that a user says can reach another.
 """
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import msgspec
@@ -14,6 +16,7 @@ from storage.model import AgentId, Reader
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 from storage.rows.scopes import Epochs
+from storage.users import UserId, UserView
 
 SQL = load("graphs")
 
@@ -37,6 +40,8 @@ def reader_arguments(reader: Reader) -> dict[str, Any]:
         "project_id": reader.project,
         "projects": sorted(reader.projects),
         "confined": reader.confined,  # whether it may read in its own project only
+        "user_id": reader.user_id,
+        "general": reader.users.general,
     }
 
 
@@ -55,11 +60,18 @@ async def lock(tx: Tx, reader: Reader, epochs: Epochs) -> OpenGraphs:
         "project_id": reader.project,
         "agent_epoch": epochs.agent,
         "project_epoch": epochs.project,
+        "user_id": reader.user_id,
     }
     await tx.execute(SQL.ensure_graph, **current)
     rows = await tx.fetch(SQL.lock_graphs, **current)
     (own,) = (row["graph_id"] for row in rows if row["is_current"])
-    return OpenGraphs(tuple({own, *await readable(tx, reader)}), own)
+    alone = replace(reader, users=UserView(reader.user_id, general=reader.user_id is None))
+    return OpenGraphs(tuple({own, *await readable(tx, alone)}), own)
+
+
+async def lock_user(tx: Tx, agent_id: AgentId, user_id: UserId | None) -> None:
+    """Lock the graphs of one user of an agent, or its general ones, until the commit."""
+    await tx.execute(SQL.lock_user, agent_id=agent_id, user_id=user_id)
 
 
 async def lock_all(tx: Tx, *agents: AgentId) -> None:

@@ -1,6 +1,6 @@
 """Rows of `memory_entity_mentions`: which memories mention which entities of the knowledge graph.
 
-A memory and its entities have the same agent, project and epoch.
+A memory and its entities have the same agent, user, project and epoch.
 """
 
 from __future__ import annotations
@@ -25,12 +25,13 @@ SEARCHED: Final = 2_048
 async def link_names(tx: Tx, sample: Memory, found: Mapping[MemoryId, Collection[str]]) -> None:
     """Link new memories to the entities whose canonical (normalised) names their texts contain.
 
-    `sample` is one of them; all have its agent, project and epochs.
+    `sample` is one of them; all have its agent, user, project and epochs.
     """
     rows = await tx.fetch(
         SQL.named_entities,
         agent_id=sample.agent_id,
         project_id=sample.project_id,
+        user_id=sample.user_id,
         agent_epoch=sample.agent_epoch,
         project_epoch=sample.project_epoch,
         names=list({name for names in found.values() for name in names}),

@@ -12,6 +12,7 @@ import msgspec
 from storage.model import AgentId, AgentProfile, ProjectId
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
+from storage.users import UserId
 
 SQL = load("a2a_tasks")
 OPEN: Final = "working"
@@ -39,6 +40,7 @@ class StoredTask(msgspec.Struct, frozen=True, kw_only=True):
     payload: Mapping[str, Any]
     created_at: datetime
     updated_at: datetime
+    user_id: UserId | None = None
 
     @property
     def place(self) -> TaskSortKey:
@@ -63,6 +65,7 @@ async def insert(tx: Tx, task: StoredTask) -> bool:
             task_id=task.task_id,
             agent_id=task.agent_id,
             project_id=task.project_id,
+            user_id=task.user_id,
             state=task.state,
             payload=json.dumps(task.payload),
             now=task.created_at,
@@ -90,6 +93,7 @@ async def page(
         "agent_id": agent.id,
         "project_id": agent.project_id,
         "confined": agent.confined,  # limited to its project
+        "user_id": agent.user_id,
         "state": wanted.state,
         "context": wanted.context,
         "since": wanted.since,

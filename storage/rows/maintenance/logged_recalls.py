@@ -10,6 +10,7 @@ from typing import Final
 from storage.model import AgentId, MemoryId, ProjectId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
+from storage.users import GENERAL, UserId, UserView
 
 SQL = load("logged_recalls")
 
@@ -29,6 +30,7 @@ class LoggedRecall:
     scores: Sequence[float]
     duration_ms: float
     created_at: datetime
+    user_id: UserId | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,12 +55,15 @@ async def page(
     since: datetime | None,
     limit: int,
     offset: int,
+    users: UserView = GENERAL,
 ) -> list[StoredRecall]:
     """Logged recalls, newest first; optionally only of one agent, or only those without hits."""
     rows = await tx.fetch(
         SQL.page_of_recalls,
         agent_id=agent_id,
         without_hits=without_hits,
+        user_id=users.user_id,
+        all_users=users.all_users,
         since=since,
         limit=limit,
         offset=offset,

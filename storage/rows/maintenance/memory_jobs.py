@@ -120,6 +120,7 @@ async def decisions(
         agent_id=agent.id,
         memory_id=memory_id,
         review=review,
+        user_id=agent.user_id,
         confined=agent.confined,  # only memories of the agent's project
         project_id=agent.project_id,
         limit=limit,

@@ -3,9 +3,9 @@
 -- name: insert_task
 -- Store a task. An open one is skipped when the agent has `most` open tasks, or half as many made
 -- by the same credential.
-INSERT INTO a2a_tasks (task_id, agent_id, project_id, state, payload, created_at, updated_at)
+INSERT INTO a2a_tasks (task_id, agent_id, project_id, state, payload, created_at, updated_at, user_id)
 SELECT :task_id::text, :agent_id::bytea, :project_id::bytea, :state::text, :payload::jsonb, :now::timestamptz,
-       :now::timestamptz
+       :now::timestamptz, :user_id::text
 WHERE :state::text <> 'working'
    OR (SELECT count(*) < :most
               AND 2 * count(*) FILTER (WHERE payload->>'made_by' = :payload::jsonb->>'made_by') < :most
@@ -19,14 +19,14 @@ DELETE FROM a2a_tasks WHERE task_id IN (
 
 -- name: get_task
 -- A task by its id.
-SELECT task_id, agent_id, project_id, state, payload::text AS payload, created_at, updated_at FROM a2a_tasks
+SELECT task_id, agent_id, project_id, state, payload::text AS payload, created_at, updated_at, user_id FROM a2a_tasks
 WHERE task_id = :task_id;
 
 -- name: page_of_tasks
 -- Tasks of an agent, last changed first. A caller confined to one project sees only the tasks that
 -- confined callers made in that project.
-SELECT task_id, agent_id, project_id, state, payload::text AS payload, created_at, updated_at FROM a2a_tasks
-WHERE agent_id = :agent_id
+SELECT task_id, agent_id, project_id, state, payload::text AS payload, created_at, updated_at, user_id FROM a2a_tasks
+WHERE agent_id = :agent_id AND user_id IS NOT DISTINCT FROM :user_id::text
   AND (NOT :confined::boolean OR project_id = :project_id::bytea AND payload ? 'confined')
   AND (:state::text IS NULL OR state = :state::text)
   AND (:context::text IS NULL OR payload->>'context' = :context::text)
@@ -38,7 +38,7 @@ ORDER BY updated_at DESC, task_id DESC LIMIT :limit;
 -- The number of tasks on all pages of `page_of_tasks`, at most `most`.
 SELECT count(*) FROM (
     SELECT FROM a2a_tasks
-    WHERE agent_id = :agent_id
+    WHERE agent_id = :agent_id AND user_id IS NOT DISTINCT FROM :user_id::text
       AND (NOT :confined::boolean OR project_id = :project_id::bytea AND payload ? 'confined')
       AND (:state::text IS NULL OR state = :state::text)
       AND (:context::text IS NULL OR payload->>'context' = :context::text)

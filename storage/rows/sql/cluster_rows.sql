@@ -48,10 +48,11 @@ SELECT mark_clusters_dirty(:ids::bigint[]);
 WITH moved AS MATERIALIZED (
     SELECT e.memory_id, e.model FROM embeddings e JOIN clusters c ON c.cluster_id = e.cluster_id
     LEFT JOIN LATERAL (
-        SELECT m.visibility FROM memories m WHERE m.id = e.memory_id AND m.visibility <> 'global' OFFSET 0
+        SELECT m.visibility, m.user_id FROM memories m
+        WHERE m.id = e.memory_id AND (m.visibility <> 'global' OR m.user_id IS NOT NULL) OFFSET 0
     ) m ON true
     WHERE e.cluster_id = ANY (:ids::bigint[])
-      AND cluster_group(e.project_id, coalesce(m.visibility, 'global')) IS DISTINCT FROM c.project_id::bytea
+      AND cluster_group(e.project_id, coalesce(m.visibility, 'global'), m.user_id) IS DISTINCT FROM c.project_id::bytea
 )
 UPDATE embeddings e SET cluster_id = NULL FROM moved s
 WHERE e.memory_id = s.memory_id AND e.model = s.model;
@@ -87,7 +88,7 @@ DELETE FROM clusters WHERE cluster_id = ANY (:ids::bigint[]);
 
 -- name: unassigned
 -- Live memories without a cluster, in no order.
-SELECT e.memory_id, e.vector, cluster_group(m.project_id, m.visibility) AS project_id
+SELECT e.memory_id, e.vector, cluster_group(m.project_id, m.visibility, m.user_id) AS project_id
 FROM embeddings e JOIN live_rows m ON m.id = e.memory_id
 WHERE e.cluster_id IS NULL AND e.model = :model AND m.kind = 'cell'
   AND m.superseded_by IS NULL
@@ -133,7 +134,7 @@ SELECT m.content FROM (
     WHERE e.cluster_id = ANY (:ids::bigint[]) OFFSET 0
 ) e CROSS JOIN LATERAL (SELECT m.* FROM live_rows m WHERE m.id = e.memory_id OFFSET 0) m
 WHERE m.superseded_by IS NULL AND m.expires_at IS NULL AND m.visibility = 'global'
-  AND m.project_id = :project_id
+  AND m.project_id = :project_id AND m.user_id IS NULL
 ORDER BY e.distance, e.memory_id LIMIT 1;
 
 -- name: set_summary
@@ -219,7 +220,8 @@ SELECT n.memory_id, n.distance, m.* FROM (
     SELECT r.* FROM live_rows r
     WHERE r.id = CASE WHEN n.memory_id = ANY (:known::bytea[]) THEN NULL ELSE n.memory_id END
       AND r.kind <> 'agent'
-      AND memory_visible(r, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded)
+      AND memory_visible(r, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+                         :all_users, :now, :with_superseded)
     OFFSET 0
 ) m ON true
 WHERE m.id IS NOT NULL OR n.memory_id = ANY (:known::bytea[])
@@ -241,7 +243,8 @@ ORDER BY distance LIMIT :limit;
 WITH near AS MATERIALIZED (SELECT m FROM live_rows m WHERE m.id = ANY (:ids::bytea[]))
 SELECT (n.m).* FROM near n
 WHERE (n.m).kind <> 'agent'
-  AND memory_visible(n.m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded);
+  AND memory_visible(n.m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+                     :all_users, :now, :with_superseded);
 
 -- name: probe_vectors
 -- Stored vectors from an id on, as queries that measure the recall of the routed search.

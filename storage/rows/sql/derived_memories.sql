@@ -33,8 +33,9 @@ WHERE l.memory_id = :id::bytea AND l.archived_at IS NULL;
 SELECT set_config('mnemesh.purging', 'on', true);
 
 -- name: lock_graphs_of_memories
--- Lock the graphs of the agents of the given memories until the commit, in order.
-SELECT graph_id FROM graphs WHERE agent_id IN (SELECT agent_id FROM memories WHERE id = ANY (:ids::bytea[]))
+-- Lock the graphs of the agents and users of the given memories until the commit, in order.
+SELECT graph_id FROM graphs
+WHERE (agent_id, user_key(user_id)) IN (SELECT agent_id, user_key(user_id) FROM memories WHERE id = ANY (:ids::bytea[]))
 ORDER BY graph_id FOR UPDATE;
 
 -- name: traces

@@ -2,9 +2,10 @@
 -- claims (statements); an assertion is a statement with its speaker.
 
 -- name: shared_graphs
--- Graphs of the given agents in one project, or without a project, that were not erased.
+-- General graphs of the given agents in one project, or without a project, that were not erased.
 SELECT g.graph_id FROM graphs g
-WHERE g.agent_id = ANY (:agents::bytea[]) AND g.project_id IS NOT DISTINCT FROM :project::bytea
+WHERE g.agent_id = ANY (:agents::bytea[]) AND user_key(g.user_id) = user_key(NULL)
+  AND g.project_id IS NOT DISTINCT FROM :project::bytea
   AND NOT EXISTS (SELECT FROM scopes s WHERE s.closed_epoch >= CASE s.kind WHEN 'agent' THEN g.agent_epoch ELSE g.project_epoch END
                   AND (s.kind, s.ext_id) IN (('agent', g.agent_id), ('project', g.project_id)))
 ORDER BY g.graph_id;
@@ -39,7 +40,8 @@ WITH placed AS MATERIALIZED (
     FROM placed c CROSS JOIN LATERAL (
         SELECT m.content, m.importance FROM live_rows m
         WHERE m.id = c.id
-          AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded)
+          AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+                             :all_users, :now, :with_superseded)
         LIMIT 1) t
 )
 SELECT c.id, c.aspect_id, c.kind, c.group_key, c.claim_key, c.content, c.importance, c.version, c.version_root_id,
@@ -86,7 +88,8 @@ SELECT s.id, s.entity_id, s.predicate, s.content, s.speaker, s.claim_id,
 FROM placed p CROSS JOIN LATERAL (
     SELECT q.* FROM assertions q JOIN live_rows m ON m.id = q.id
     WHERE q.id = p.id AND q.status = 'active'
-      AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded)
+      AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+                         :all_users, :now, :with_superseded)
     LIMIT 1) s
 LEFT JOIN ontology_proposals o ON o.id = s.proposal_id
 ORDER BY s.asserted_at DESC, s.id LIMIT :limit;

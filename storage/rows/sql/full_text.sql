@@ -7,6 +7,7 @@ WITH matches AS MATERIALIZED (
         SELECT w.id, w.indexed_chars::float8 AS size
         FROM memories w
         WHERE w.words @@ quote_literal(t.term)::tsquery
+          AND user_visible(w.user_id, :user_id, :general, :all_users)
           AND w.deleted_at IS NULL
           AND (w.expires_at IS NULL OR w.expires_at > :now)
           AND (:with_superseded::boolean OR w.superseded_by IS NULL)
@@ -62,7 +63,8 @@ SELECT m.*, b.rank, b.score FROM (
 ) b CROSS JOIN LATERAL (
     SELECT m.* FROM live_rows m
     WHERE m.id = b.id
-      AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded)
+      AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+                         :all_users, :now, :with_superseded)
     OFFSET 0
 ) m
 ORDER BY b.rank DESC, m.id;

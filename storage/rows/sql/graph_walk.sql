@@ -5,7 +5,7 @@
 -- Constraints come first and count toward no limit. Then claims come before the memories that mention
 -- an entity. The filters apply to claims and memories before any limit.
 WITH readable AS MATERIALIZED (
-    SELECT open_graphs(:agent_id, :project_id, :projects, :confined) AS ids
+    SELECT open_graphs(:agent_id, :project_id, :projects, :confined, :user_id, :general) AS ids
 ), starts AS MATERIALIZED (
     SELECT id::bytea AS id, 0 AS kind FROM entities
     WHERE graph_id = ANY ((SELECT ids FROM readable)::integer[]) AND pinned_at IS NOT NULL AND archived_at IS NULL

@@ -1,26 +1,30 @@
--- A row of `graphs` is the knowledge graph of one agent in one project and epoch. An epoch is a
--- generation of an agent or project, ended by an erasure.
+-- A row of `graphs` is the knowledge graph of one agent and user in one project and epoch. An epoch is
+-- a generation of an agent or project, ended by an erasure.
 
 -- name: ensure_graph
 -- Insert the graph of an agent in a project, unless it exists.
-INSERT INTO graphs (agent_id, project_id, agent_epoch, project_epoch)
-VALUES (:agent_id, :project_id, :agent_epoch, :project_epoch)
+INSERT INTO graphs (agent_id, project_id, agent_epoch, project_epoch, user_id)
+VALUES (:agent_id, :project_id, :agent_epoch, :project_epoch, :user_id)
 ON CONFLICT DO NOTHING;
 
 -- name: open_graphs
 -- Graphs of an agent that were not erased, in projects of this node or without one; with
 -- `confined`, only those of `project_id`.
-SELECT open_graphs(:agent_id, :project_id, :projects, :confined);
+SELECT open_graphs(:agent_id, :project_id, :projects, :confined, :user_id, :general);
 
 -- name: owners
 -- All agents with a graph.
 SELECT DISTINCT agent_id FROM graphs;
 
 -- name: lock_graphs
--- Lock the graphs of an agent until the commit, in order; `is_current` marks that of its project.
+-- Lock the graphs of an agent and user until the commit, in order; `is_current` marks that of its project.
 SELECT graph_id, project_id IS NOT DISTINCT FROM :project_id::bytea AND agent_epoch = :agent_epoch
                  AND project_epoch = :project_epoch AS is_current
-FROM graphs WHERE agent_id = :agent_id ORDER BY graph_id FOR UPDATE;
+FROM graphs WHERE agent_id = :agent_id AND user_key(user_id) = user_key(:user_id) ORDER BY graph_id FOR UPDATE;
+
+-- name: lock_user
+-- Lock the graphs of an agent and user until the commit, in order.
+SELECT FROM graphs WHERE agent_id = :agent_id AND user_key(user_id) = user_key(:user_id) ORDER BY graph_id FOR UPDATE;
 
 -- name: lock_all
 -- Lock the graphs of the given agents until the commit, in order.

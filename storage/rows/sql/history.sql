@@ -1,21 +1,22 @@
 -- name: insert_event
 -- Append an event of a memory.
-INSERT INTO memory_history (memory_id, agent_id, project_id, event, old_content, new_content,
+INSERT INTO memory_history (memory_id, agent_id, project_id, user_id, event, old_content, new_content,
                             changed_by, reason, metadata, created_at)
-VALUES (:memory_id, :agent_id, :project_id, :event, :old_content, :new_content,
+VALUES (:memory_id, :agent_id, :project_id, :user_id, :event, :old_content, :new_content,
         :changed_by, :reason, :metadata::jsonb, :created_at);
 
 -- name: insert_deletions
 -- Append a `deleted` event with the present text for each of these memories.
-INSERT INTO memory_history (memory_id, agent_id, project_id, event, old_content, changed_by, reason, created_at)
-SELECT id, agent_id, project_id, 'deleted', coalesce(original, content), :changed_by, :reason, :created_at
+INSERT INTO memory_history (memory_id, agent_id, project_id, user_id, event, old_content, changed_by, reason, created_at)
+SELECT id, agent_id, project_id, user_id, 'deleted', coalesce(original, content), :changed_by, :reason, :created_at
 FROM memories WHERE id = ANY (:ids::bytea[]) ORDER BY id;
 
 -- name: of_memory
 -- Events of a memory after a (time, number within that time) cursor, oldest first; none for a
 -- restricted memory. Ids are not returned, since they would reveal the event counts of all agents.
 -- A legal hold keeps the texts of a memory with a tombstone; they are not returned.
-SELECT memory_id, agent_id, project_id, event, CASE WHEN cause IS NULL THEN old_content END AS old_content,
+SELECT memory_id, agent_id, project_id, user_id, event,
+       CASE WHEN cause IS NULL THEN old_content END AS old_content,
        CASE WHEN cause IS NULL THEN new_content END AS new_content, changed_by,
        CASE WHEN cause IS DISTINCT FROM 'erase' THEN reason END AS reason,
        metadata::text AS metadata, created_at, number

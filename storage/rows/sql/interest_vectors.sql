@@ -1,10 +1,10 @@
 -- name: agent_vectors
--- Vectors of memories that an agent wrote on this node, newest first.
+-- Vectors of general memories that an agent wrote on this node, newest first.
 SELECT e.vector FROM memories m CROSS JOIN LATERAL (
     SELECT vector FROM embeddings WHERE memory_id = m.id AND model = :model OFFSET 0
 ) e
 WHERE m.agent_id = :agent_id AND m.kind = 'cell' AND m.deleted_at IS NULL
-  AND m.origin_node = :origin
+  AND m.origin_node = :origin AND is_general(m.user_id)
 ORDER BY m.created_at DESC LIMIT :limit;
 
 -- name: announced_vectors

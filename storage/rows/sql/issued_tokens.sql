@@ -1,7 +1,7 @@
 -- name: insert_token
 -- Record a token that is about to be signed.
-INSERT INTO issued_tokens (token_id, role, scope_id, label, created_at, expires_at)
-VALUES (:token_id, :role, :scope_id, :label, :created_at, :expires_at);
+INSERT INTO issued_tokens (token_id, role, scope_id, label, created_at, expires_at, user_id)
+VALUES (:token_id, :role, :scope_id, :label, :created_at, :expires_at, :user_id);
 
 -- name: revoke_token
 -- Revoke a token; the first revocation keeps its time.
@@ -14,6 +14,6 @@ SELECT token_id FROM issued_tokens WHERE revoked_at IS NOT NULL AND expires_at >
 
 -- name: tokens
 -- The newest tokens with their scope; the id of an erased agent or project is NULL.
-SELECT t.token_id, t.role, s.kind, s.ext_id, t.label, t.created_at, t.expires_at, t.revoked_at
+SELECT t.token_id, t.role, s.kind, s.ext_id, t.label, t.created_at, t.expires_at, t.revoked_at, t.user_id
 FROM issued_tokens t LEFT JOIN scopes s ON s.scope_id = t.scope_id
 ORDER BY t.created_at DESC, t.token_id LIMIT :limit;

@@ -6,7 +6,8 @@
 SELECT m.* FROM unnest((SELECT :namespaces::text[]), (SELECT :keys::text[])) AS k (namespace, key)
 CROSS JOIN LATERAL (
     SELECT i.* FROM items i
-    WHERE i.agent_id = :agent_id AND i.scope_label COLLATE "C" = k.namespace AND i.source_id = k.key
+    WHERE i.agent_id = :agent_id AND user_key(i.user_id) = user_key(:user_id)
+      AND i.scope_label COLLATE "C" = k.namespace AND i.source_id = k.key
       AND i.project_id IS NOT DISTINCT FROM :project_id AND (i.expires_at IS NULL OR i.expires_at > :now)
     LIMIT 1
 ) m;
@@ -16,7 +17,8 @@ CROSS JOIN LATERAL (
 -- hybrid logical clock, so it holds when the wall clock is set back.
 WITH found AS MATERIALIZED (
     SELECT m.id, m.hlc FROM items m
-    WHERE m.agent_id = :agent_id AND m.project_id IS NOT DISTINCT FROM :project_id
+    WHERE m.agent_id = :agent_id AND user_key(m.user_id) = user_key(:user_id)
+      AND m.project_id IS NOT DISTINCT FROM :project_id
       AND m.scope_label COLLATE "C" BETWEEN :first AND :last AND starts_with(m.scope_label || '.', :prefix)
       AND (m.expires_at IS NULL OR m.expires_at > :now)
       AND (:equal::jsonb IS NULL OR item_value(m.content)::jsonb @> :equal::jsonb)
@@ -35,7 +37,8 @@ ORDER BY f.hlc DESC;
 WITH candidates AS MATERIALIZED (
     SELECT m.id, -(e.vector <#> :vector) AS cosine
     FROM items m JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
-    WHERE m.agent_id = :agent_id AND m.project_id IS NOT DISTINCT FROM :project_id
+    WHERE m.agent_id = :agent_id AND user_key(m.user_id) = user_key(:user_id)
+      AND m.project_id IS NOT DISTINCT FROM :project_id
       AND m.scope_label COLLATE "C" BETWEEN :first AND :last AND starts_with(m.scope_label || '.', :prefix)
       AND (m.expires_at IS NULL OR m.expires_at > :now)
       AND (:equal::jsonb IS NULL OR item_value(m.content)::jsonb @> :equal::jsonb)
@@ -70,17 +73,20 @@ ORDER BY f.score DESC, m.id;
 -- scan of the index avoids reading all items of a namespace.
 WITH RECURSIVE stored AS (
     SELECT min(m.scope_label COLLATE "C") AS name FROM memories m
-    WHERE m.agent_id = :agent_id AND m.source_type = 'store-item' AND m.deleted_at IS NULL AND m.content_hash IS NOT NULL
+    WHERE m.agent_id = :agent_id AND user_key(m.user_id) = user_key(:user_id)
+      AND m.source_type = 'store-item' AND m.deleted_at IS NULL AND m.content_hash IS NOT NULL
     UNION ALL
     SELECT (SELECT min(m.scope_label COLLATE "C") FROM memories m
-            WHERE m.agent_id = :agent_id AND m.source_type = 'store-item' AND m.deleted_at IS NULL AND m.content_hash IS NOT NULL
+            WHERE m.agent_id = :agent_id AND user_key(m.user_id) = user_key(:user_id)
+              AND m.source_type = 'store-item' AND m.deleted_at IS NULL AND m.content_hash IS NOT NULL
               AND m.scope_label COLLATE "C" > s.name)
     FROM stored s WHERE s.name IS NOT NULL
 )
 SELECT DISTINCT (string_to_array(s.name, '.'))[1 : :depth] COLLATE "C" AS labels
 FROM stored s CROSS JOIN LATERAL (
     SELECT FROM memories m
-    WHERE m.agent_id = :agent_id AND m.source_type = 'store-item' AND m.deleted_at IS NULL AND m.content_hash IS NOT NULL
+    WHERE m.agent_id = :agent_id AND user_key(m.user_id) = user_key(:user_id)
+      AND m.source_type = 'store-item' AND m.deleted_at IS NULL AND m.content_hash IS NOT NULL
       AND m.scope_label COLLATE "C" = s.name AND m.visibility <> 'archived' AND m.superseded_by IS NULL
       AND m.project_id IS NOT DISTINCT FROM :project_id AND (m.expires_at IS NULL OR m.expires_at > :now)
       AND (SELECT true FROM live_rows r WHERE r.id = m.id)
@@ -144,7 +150,7 @@ WITH open_scopes AS MATERIALIZED (
     DELETE FROM embeddings e USING replaced r
     WHERE e.memory_id = r.id AND (r.vector IS NULL OR e.model <> r.model)
 ), events AS (
-    INSERT INTO memory_history (memory_id, agent_id, project_id, event, changed_by, metadata, created_at)
-    SELECT id, agent_id, project_id, 'updated', updated_by, changes::jsonb, updated_at FROM replaced
+    INSERT INTO memory_history (memory_id, agent_id, project_id, user_id, event, changed_by, metadata, created_at)
+    SELECT id, agent_id, project_id, user_id, 'updated', updated_by, changes::jsonb, updated_at FROM replaced
 )
 SELECT id FROM changed;

@@ -8,13 +8,13 @@ INSERT INTO memories (
     hash_version, type, tags, who, importance, pinned, visibility, source_type, source_id,
     idempotency_key, expires_at, deleted_at, announced_at, created_at, updated_at, updated_by, origin_node,
     agent_epoch, project_epoch, hlc, first_hlc, words, indexed_chars, original, metadata, sequence, position,
-    dated, superseded_by, superseded_at, restated_at
+    dated, superseded_by, superseded_at, restated_at, user_id
 ) VALUES (
     :id, :kind, :agent_id, :project_id, :scope_label, :content, :normalized_content, :content_hash,
     :hash_version, :type, :tags, :who, :importance, :pinned, :visibility, :source_type, :source_id,
     :idempotency_key, :expires_at, :deleted_at, :announced_at, :created_at, :updated_at, :updated_by, :origin_node,
     :agent_epoch, :project_epoch, :hlc, :first_hlc, :words::text::tsvector, :indexed_chars, :original, :metadata, :sequence, :position,
-    :dated, :superseded_by, :superseded_at, :restated_at
+    :dated, :superseded_by, :superseded_at, :restated_at, :user_id
 ) ON CONFLICT DO NOTHING
 RETURNING id;
 
@@ -33,7 +33,7 @@ ON CONFLICT (memory_id, model) DO UPDATE
 -- since; an item of the key-value store matches with any visibility. An erased row
 -- conflicts until it is removed, which a legal hold delays.
 SELECT m.*, NOT EXISTS (SELECT FROM live_rows l WHERE l.id = m.id) AS is_erased FROM memory_rows m
-WHERE m.agent_id = :agent_id
+WHERE m.agent_id = :agent_id AND user_key(m.user_id) = user_key(:user_id)
   AND m.project_id IS NOT DISTINCT FROM :project_id
   AND m.scope_label IS NOT DISTINCT FROM :scope_label
   AND m.deleted_at IS NULL AND m.id <> :id
@@ -65,6 +65,7 @@ WHERE m.deleted_at IS NULL AND m.id = (
                coalesce(:metadata::text::jsonb, '{}') AS given
         FROM memories o
         WHERE o.content_hash = :content_hash AND coalesce(o.scope_label, '') = coalesce(:scope_label::text, '')
+          AND user_key(o.user_id) = user_key(:user_id)
           AND o.kind = 'cell' AND o.source_id IS NULL AND o.deleted_at IS NULL AND o.visibility <> 'archived'
           AND (o.dated OR o.superseded_by IS NULL)
           AND (o.agent_id, o.project_id, o.who, o.source_type, o.visibility, o.hash_version, o.dated)
@@ -83,7 +84,7 @@ FOR UPDATE OF m;
 SELECT m.* FROM memory_rows m
 WHERE m.source_id = :source_id AND m.agent_id = :agent_id AND m.project_id IS NOT DISTINCT FROM :project_id
   AND m.scope_label IS NOT DISTINCT FROM :scope_label AND m.deleted_at IS NULL AND m.source_visibility = :visibility
-  AND m.source_visibility <> 'archived'
+  AND m.source_visibility <> 'archived' AND user_key(m.user_id) = user_key(:user_id)
 LIMIT 1;
 
 -- name: increment_seen
@@ -121,12 +122,23 @@ WITH near AS MATERIALIZED (
                         :importance_min, :is_pinned, :of_visibility, :of_label, :of_source_type, :of_source_id,
                         :of_sequence, :of_metadata)
       AND true_at(m.created_at, m.superseded_at, :as_of)
-      AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded)
+      AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+                         :all_users, :now, :with_superseded)
     ORDER BY distance
     LIMIT :limit
 )
 SELECT m.*, -n.distance AS score FROM near n JOIN memory_rows m ON m.id = n.id
 ORDER BY n.distance, m.id;
+
+-- name: count_visible
+-- The number of visible rows, at most `most`.
+SELECT count(*) FROM (
+    SELECT FROM live_rows m
+    WHERE m.kind <> 'agent'
+      AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+                         :all_users, :now, :with_superseded)
+    LIMIT :most
+) v;
 
 -- name: with_vectors
 -- Live rows with their vectors, by id.

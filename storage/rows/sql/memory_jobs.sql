@@ -58,7 +58,7 @@ WHERE memory_id = :memory_id AND status = 'completed';
 -- Decisions about live memories of an agent that name an earlier one, newest first.
 SELECT j.memory_id, j.target_id, j.payload::text AS payload, j.completed_at
 FROM memory_jobs j JOIN live_rows m ON m.id = j.memory_id JOIN live_rows t ON t.id = j.target_id
-WHERE j.agent_id = :agent_id AND j.status = 'completed'
+WHERE j.agent_id = :agent_id AND j.status = 'completed' AND m.user_id IS NOT DISTINCT FROM :user_id::text
   AND (:memory_id::bytea IS NULL OR j.memory_id = :memory_id::bytea)
   AND (NOT :review::boolean OR (j.payload->>'review')::boolean)
   AND (NOT :confined::boolean OR j.project_id IS NOT DISTINCT FROM :project_id::bytea)

@@ -6,7 +6,8 @@
 -- that it keeps one generic plan.
 SELECT m.* FROM live_rows m
 WHERE m.id = ANY ((SELECT :ids::bytea[])::bytea[])
-  AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded);
+  AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+                     :all_users, :now, :with_superseded);
 
 -- name: plan_in_index_order
 -- As `plan_for_values`, for a page that an index has in its order. Statistics that are older than
@@ -16,7 +17,8 @@ SELECT set_config('plan_cache_mode', 'force_custom_plan', true), set_config('ena
 -- name: page
 -- Visible memories before a (created_at, first_hlc, id) cursor, newest first.
 SELECT m.* FROM live_rows m
-WHERE memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded)
+WHERE memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+                     :all_users, :now, :with_superseded)
   AND m.kind = 'cell'
   AND memory_passes(m, :of_agents, :of_projects, :of_kinds, :of_types, :with_tags, :by_who, :since, :until,
                     :importance_min, :is_pinned, :of_visibility, :of_label, :of_source_type, :of_source_id,
@@ -31,7 +33,8 @@ LIMIT :limit OFFSET :offset;
 -- Visible memories of a sequence after a (position, first_hlc, id) cursor; those without a position
 -- are last.
 SELECT m.* FROM live_rows m
-WHERE memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded)
+WHERE memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+                     :all_users, :now, :with_superseded)
   AND m.kind = 'cell'
   AND memory_passes(m, :of_agents, :of_projects, :of_kinds, :of_types, :with_tags, :by_who, :since, :until,
                     :importance_min, :is_pinned, :of_visibility, :of_label, :of_source_type, :of_source_id,
@@ -43,19 +46,21 @@ ORDER BY coalesce(m.position, 2147483647), m.first_hlc, m.id
 LIMIT :limit OFFSET :offset;
 
 -- name: around
--- For each given position in a sequence, the visible neighbours with the same agent, project and
--- scope label: the first memory at each position. `place` is the index into the arrays, from 1.
+-- For each given position in a sequence, the visible neighbours with the same agent, project, user
+-- and scope label: the first memory at each position. `place` is the index into the arrays, from 1.
 SELECT p.place, n.*
-FROM unnest(:agents::bytea[], :in_projects::bytea[], :labels::text[], :sequences::text[], :positions::bigint[])
-     WITH ORDINALITY AS p (agent_id, project_id, scope_label, sequence, position, place)
+FROM unnest(:agents::bytea[], :in_projects::bytea[], :users::text[], :labels::text[], :sequences::text[],
+            :positions::bigint[])
+     WITH ORDINALITY AS p (agent_id, project_id, user_id, scope_label, sequence, position, place)
 CROSS JOIN LATERAL (
     SELECT DISTINCT ON (m.position) m.* FROM live_rows m
-    WHERE m.sequence = p.sequence AND m.position <> p.position
+    WHERE m.sequence = p.sequence AND user_key(m.user_id) = user_key(p.user_id) AND m.position <> p.position
       AND m.position BETWEEN p.position - :distance::integer AND p.position + :distance::integer
       AND m.agent_id = p.agent_id AND m.project_id IS NOT DISTINCT FROM p.project_id
       AND m.scope_label IS NOT DISTINCT FROM p.scope_label AND octet_length(m.content) <= :longest
       AND metadata_passes(m.metadata, :of_metadata::jsonb)
-      AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded)
+      AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+                         :all_users, :now, :with_superseded)
     ORDER BY m.position, m.first_hlc, m.id
 ) n
 ORDER BY p.place, n.position;
@@ -63,7 +68,8 @@ ORDER BY p.place, n.position;
 -- name: export_page
 -- Visible memories of an agent after a (created_at, first_hlc, id) cursor, oldest first.
 SELECT m.* FROM live_rows m
-WHERE memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded)
+WHERE memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+                     :all_users, :now, :with_superseded)
   AND m.agent_id = :agent_id AND m.kind = 'cell'
   AND (:after_at::timestamptz IS NULL
        OR (m.created_at, m.first_hlc, m.id) > (:after_at::timestamptz, :after_hlc::bigint, :after_id::bytea))
@@ -74,6 +80,7 @@ ORDER BY m.created_at, m.first_hlc, m.id LIMIT :limit;
 -- ones. Rows with a tombstone are left out.
 SELECT m.id FROM memories m
 WHERE m.agent_id = :agent_id AND m.kind = 'cell' AND m.id::bytea > :after::bytea
+  AND user_visible(m.user_id, :user_id::text, :user_id::text IS NULL, :all_users)
   AND (:with_deleted::boolean OR m.deleted_at IS NULL) AND (:with_restricted::boolean OR m.restricted_at IS NULL)
   AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id)
   AND (:of_agents::bytea[] IS NULL OR m.agent_id = ANY (:of_agents::bytea[]))
@@ -108,7 +115,8 @@ ORDER BY id LIMIT :limit;
 -- The newest visible memories with a vector, of one agent or of all, and their total number.
 SELECT m.id, count(*) OVER () AS total FROM live_rows m
 WHERE (:agent_id::bytea IS NULL OR m.agent_id = :agent_id::bytea) AND m.kind = 'cell'
-  AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded)
+  AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+                     :all_users, :now, :with_superseded)
   AND EXISTS (SELECT FROM embeddings e WHERE e.memory_id = m.id AND e.model = :model)
 ORDER BY m.created_at DESC, m.first_hlc DESC, m.id LIMIT :limit;
 
@@ -116,7 +124,8 @@ ORDER BY m.created_at DESC, m.first_hlc DESC, m.id LIMIT :limit;
 -- Those of the memories on a map that are visible, match the filters and contain `text` in a field.
 SELECT m.id FROM live_rows m
 WHERE m.id = ANY ((SELECT :ids::bytea[])::bytea[])
-  AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded)
+  AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+                     :all_users, :now, :with_superseded)
   AND memory_passes(m, :of_agents, :of_projects, :of_kinds, :of_types, :with_tags, :by_who, :since, :until,
                     :importance_min, :is_pinned, :of_visibility, :of_label, :of_source_type, :of_source_id,
                     :of_sequence, :of_metadata)
@@ -136,23 +145,26 @@ SELECT m.id, left(m.content, :characters) AS content, m.who, m.importance, m.typ
        m.source_type, m.source_id, m.created_at, m.project_id, m.agent_id
 FROM live_rows m
 WHERE m.id = ANY ((SELECT :ids::bytea[])::bytea[])
-  AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded);
+  AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+                     :all_users, :now, :with_superseded);
 
 -- name: for_summary
 -- Memories for the summary of an agent: pinned ones, then the newest `among` by importance and
 -- recall count.
 WITH newest AS MATERIALIZED (
     SELECT m.id FROM memories m
-    WHERE m.agent_id = :agent_id AND m.deleted_at IS NULL ORDER BY m.created_at DESC, m.first_hlc DESC LIMIT :among
+    WHERE m.agent_id = :agent_id AND is_general(m.user_id) AND m.deleted_at IS NULL
+    ORDER BY m.created_at DESC, m.first_hlc DESC LIMIT :among
 ), pinned AS MATERIALIZED (
-    SELECT m.id FROM memories m WHERE m.agent_id = :agent_id AND m.pinned LIMIT :among
+    SELECT m.id FROM memories m WHERE m.agent_id = :agent_id AND is_general(m.user_id) AND m.pinned LIMIT :among
 )
 SELECT m.id, left(m.content, :characters) AS content, m.who, m.importance, m.type, m.tags, m.pinned,
        m.source_type, m.source_id, m.created_at, m.project_id, m.agent_id
 FROM (SELECT id FROM newest UNION SELECT id FROM pinned) c CROSS JOIN LATERAL (
     SELECT m.* FROM live_rows m
     WHERE m.id = c.id
-      AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :now, :with_superseded)
+      AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
+                         :all_users, :now, :with_superseded)
     OFFSET 0
 ) m
 WHERE m.kind = 'cell' AND m.expires_at IS NULL AND m.sequence IS NULL

@@ -10,7 +10,7 @@ CROSS JOIN LATERAL (
     UNION ALL
     SELECT a.entity_id FROM entity_aliases a WHERE a.graph_id = g.graph_id AND a.canonical_alias = n.name
     LIMIT :most) e
-WHERE g.agent_id = :agent_id AND g.project_id IS NOT DISTINCT FROM :project_id::bytea
+WHERE g.agent_id = :agent_id AND user_key(g.user_id) = user_key(:user_id) AND g.project_id IS NOT DISTINCT FROM :project_id::bytea
   AND g.agent_epoch = :agent_epoch AND g.project_epoch = :project_epoch;
 
 -- name: link
@@ -32,6 +32,7 @@ CROSS JOIN LATERAL (
     SELECT w.id FROM memories w
     WHERE w.words @@ n.terms::tsquery AND w.agent_id = g.agent_id AND w.project_id IS NOT DISTINCT FROM g.project_id
       AND w.agent_epoch = g.agent_epoch AND w.project_epoch = g.project_epoch AND w.deleted_at IS NULL
+      AND user_visible(w.user_id, g.user_id, g.user_id IS NULL, false)
       AND w.source_type IS DISTINCT FROM 'store-item'
       AND position(n.name IN w.normalized_content) > 0
       AND position(regexp_replace(' ' || n.name || ' ', p.gap, ' ', 'g')

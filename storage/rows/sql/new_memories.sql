@@ -24,18 +24,19 @@ WITH open_scopes AS MATERIALIZED (
         hash_version, type, tags, who, importance, pinned, visibility, source_type, source_id,
         idempotency_key, expires_at, announced_at, created_at, updated_at, updated_by, origin_node,
         agent_epoch, project_epoch, hlc, first_hlc, words, indexed_chars, request_digest,
-        original, metadata, sequence, position, source_digest, dated, superseded_by, superseded_at
+        original, metadata, sequence, position, source_digest, dated, superseded_by, superseded_at, user_id
     )
     SELECT id, kind, agent_id, project_id, scope_label, content, normalized_content, content_hash,
            hash_version, type, tags, who, importance, pinned, visibility, source_type, source_id,
            idempotency_key, expires_at, announced_at, created_at, updated_at, updated_by, origin_node,
            agent_epoch, project_epoch, hlc, hlc, words::tsvector, indexed_chars, request_digest,
-           original, metadata, sequence, position, source_digest, dated, superseded_by, superseded_at
+           original, metadata, sequence, position, source_digest, dated, superseded_by, superseded_at, user_id
     FROM given g
     WHERE :as_variants::boolean OR g.source_id IS NOT NULL OR NOT EXISTS (
         -- IS NOT DISTINCT FROM keeps the planner from choosing the index of agents.
         SELECT FROM memories m
         WHERE m.content_hash = g.content_hash AND coalesce(m.scope_label, '') = coalesce(g.scope_label, '')
+          AND user_key(m.user_id) = user_key(g.user_id)
           AND m.kind = 'cell' AND m.source_id IS NULL AND m.deleted_at IS NULL AND m.visibility <> 'archived'
           AND (m.dated OR m.superseded_by IS NULL)
           AND m.agent_id IS NOT DISTINCT FROM g.agent_id AND m.who IS NOT DISTINCT FROM g.who
@@ -51,8 +52,8 @@ WITH open_scopes AS MATERIALIZED (
            (SELECT c.cluster_id FROM clusters c WHERE c.cluster_id = inserted.cluster_id FOR KEY SHARE)
     FROM inserted WHERE vector IS NOT NULL
 ), events AS (
-    INSERT INTO memory_history (memory_id, agent_id, project_id, event, new_content, changed_by, created_at)
-    SELECT id, agent_id, project_id, 'created', coalesce(original, content), updated_by, updated_at
+    INSERT INTO memory_history (memory_id, agent_id, project_id, user_id, event, new_content, changed_by, created_at)
+    SELECT id, agent_id, project_id, user_id, 'created', coalesce(original, content), updated_by, updated_at
     FROM inserted
 ), announced AS (
     INSERT INTO diffs (diff_id, kind, project_id, agent_id, agent_epoch, project_epoch, memory_id,
@@ -90,7 +91,7 @@ UPDATE memories m SET source_digest = g.digest,
         WHERE o.source_id = m.source_id AND o.agent_id = m.agent_id AND o.id <> m.id AND o.deleted_at IS NULL
           AND o.project_id IS NOT DISTINCT FROM m.project_id AND o.scope_label IS NOT DISTINCT FROM m.scope_label
           AND o.source_type IS NOT DISTINCT FROM m.source_type AND o.who IS NOT DISTINCT FROM m.who
-          AND o.source_visibility = g.visibility
+          AND o.source_visibility = g.visibility AND user_key(o.user_id) = user_key(m.user_id)
     ) THEN g.visibility ELSE m.source_visibility END
 FROM unnest(:ids::bytea[], :digests::bytea[], :visibilities::text[]) AS g (id, digest, visibility)
 WHERE m.id = g.id;

@@ -99,7 +99,7 @@ WHERE EXISTS (SELECT FROM erasure_holds WHERE released_at IS NULL)
 -- rejected. With `changed_by`, record each deletion as an event. The sub-selects hide the number of
 -- ids from the planner, which would scan a whole table for many.
 WITH gone AS (
-    DELETE FROM memories WHERE id = ANY (:ids::bytea[]) RETURNING id, agent_id, project_id
+    DELETE FROM memories WHERE id = ANY (:ids::bytea[]) RETURNING id, agent_id, project_id, user_id
 ), vectors AS (
     DELETE FROM embeddings WHERE memory_id = ANY (:ids::bytea[])
 ), announcements AS (
@@ -118,8 +118,8 @@ WITH gone AS (
         result = CASE status WHEN 'applied' THEN result ELSE '{"reason":"its text was forgotten"}' END
     WHERE memory_ids && (SELECT :ids::bytea[])
 ), deletions AS (
-    INSERT INTO memory_history (memory_id, agent_id, project_id, event, changed_by, created_at)
-    SELECT id, agent_id, project_id, 'deleted', :changed_by, :now FROM gone
+    INSERT INTO memory_history (memory_id, agent_id, project_id, user_id, event, changed_by, created_at)
+    SELECT id, agent_id, project_id, user_id, 'deleted', :changed_by, :now FROM gone
     WHERE :changed_by::text IS NOT NULL
 )
 SELECT id FROM gone;

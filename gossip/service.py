@@ -21,7 +21,7 @@ from gossip.cores.liveness import LivenessTick, PeerState
 from gossip.cores.moment import Moment
 from gossip.cores.profile import Profile, ProfileCandidate
 from gossip.cores.quarantine import ClockJump, QuarantineCause, QuarantineTick, Started
-from gossip.drivers import dialer, membership, peer_session
+from gossip.drivers import dialer, diff_signing, membership, peer_session
 from gossip.drivers.relay_dialer import RelayDialer
 from gossip.drivers.transport import serve
 from gossip.drivers.walk_driver import WalkDriver
@@ -78,6 +78,7 @@ async def run(
         nursery.start_soon(_every, mesh, "access", REAPPLY_S, partial(reapply_access, mesh))
         nursery.start_soon(dialer.run, mesh, handler)
         nursery.start_soon(relayed.run)
+        nursery.start_soon(_sign_for_new_model, mesh)
         nursery.start_soon(_start_walks, mesh, walks)
         task_status.started(mesh.bound)
 
@@ -159,6 +160,10 @@ async def _publish(mesh: GossipContext, project: ProjectId) -> bool:
         version=mesh.node.clock.now(),
         project=project,
     )
+    agents = {each for each, _ in interests.agent_vectors} & {each.memory_id for each in entries}
+    if old is not None and agents - {each.memory_id for each in old.entries}:
+        for peer in mesh.peers_of(project):  # a new agent also wants the older memories
+            mesh.full_pull_ms.pop((peer, project), None)
     small = replace(fresh, entries=profile.fitting(entries, profile.SMALL_PROFILE))
     published = PublishedProfile(fresh, _signed(mesh, fresh), _signed(mesh, small), mono)
     mesh.published[project] = published
@@ -295,6 +300,15 @@ async def _start_walks(mesh: GossipContext, walks: WalkDriver) -> None:
             pause = (trio.current_time() - begun) / WALK_POLL_SHARE if walks.is_idle else 0.0
             with trio.move_on_after(min(max(pause, WALK_POLL_S), 30 * WALK_POLL_S)):
                 await due.wait()
+
+
+async def _sign_for_new_model(mesh: GossipContext) -> None:
+    """Runs once after each start, and again after a failure."""
+    while True:
+        with mesh.node.health.attempt("gossip.signing"):
+            await diff_signing.sign_for_new_model(mesh)
+            return
+        await trio.sleep(PROFILE_S)
 
 
 async def _every(

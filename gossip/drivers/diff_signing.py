@@ -2,12 +2,13 @@
 
 Diffs expire; memories do not. Once an hour a peer may request all memories that match its
 interests. Local memories that it is not known to have then get a new diff, which is not pushed (its
-energy, the forwarding budget, is 0) but pulled by anti-entropy repair.
+energy, the forwarding budget, is 0) but pulled by anti-entropy repair. So do
+memories that were signed with the vectors of an embedding model that the node no longer uses.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from datetime import datetime, timedelta
 
 import numpy as np
@@ -22,7 +23,7 @@ from storage.errors import InvalidInput, NotHome, ScopeErased, Tombstoned
 from storage.identity import clock, records
 from storage.identity.records import DiffKind
 from storage.local_node import LocalNode
-from storage.model import Memory, NodeId, ProjectId
+from storage.model import Memory, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Tx
 from storage.rows import diffs, memories
 from storage.rows.diffs import DiffRow, SeenRow
@@ -181,12 +182,25 @@ async def reannounce(mesh: GossipContext, project: ProjectId, profile: Profile) 
         after = page[-1].memory.id
 
 
+async def sign_for_new_model(mesh: GossipContext) -> None:
+    """Replace this node's diffs from before a re-embedding; peers refuse their vectors."""
+    after = b""
+    while page := await mesh.db.read(
+        diffs.of_other_models, mesh.node.node_id, mesh.model, mesh.node.wall(), after, PAGE
+    ):
+        revised = {stored.memory.id for stored, is_revision in page if is_revision}
+        await mesh.db.transact(_announce, mesh, [stored for stored, _ in page], revised)
+        after = page[-1][0].memory.id
+
+
 def _wanted(profile: Profile, stored: StoredMemory) -> bool:
     wire = stored.vector.astype(WIRE_DTYPE).tobytes()
     return profile.wants(from_q8(quantise_wire(wire, "f16").raw))
 
 
-async def _announce(tx: Tx, mesh: GossipContext, wanted: Sequence[StoredMemory]) -> int:
+async def _announce(
+    tx: Tx, mesh: GossipContext, wanted: Sequence[StoredMemory], revised: Collection[MemoryId] = ()
+) -> int:
     """Insert new diffs and mark them as seen (outcome `revived`), so that no walk starts."""
     rows = await memories.by_ids(tx, [each.memory.id for each in wanted], lock=True)
     live = {row.id: row for row in rows if row.deleted_at is None}
@@ -205,7 +219,7 @@ async def _announce(tx: Tx, mesh: GossipContext, wanted: Sequence[StoredMemory])
             mesh.node,
             row,
             stored.vector,
-            "add",
+            "revise" if row.id in revised else "add",
             model=mesh.model,
             energy=0,
             ttl_ms=mesh.settings.ttl_s * 1000,
@@ -215,5 +229,6 @@ async def _announce(tx: Tx, mesh: GossipContext, wanted: Sequence[StoredMemory])
         )
         seen = SeenRow(diff.diff_id, diff.hlc, 0, 0, 0, (), (), REVIVED)
         await diffs.save_seen(tx, seen, diff.drop_after)
+        await diffs.purge_other_models(tx, row.id, mesh.model)
         made += await diffs.insert(tx, diff)
     return made

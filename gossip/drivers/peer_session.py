@@ -173,6 +173,7 @@ class PeerSession:
                 del mesh.send_queues[peer]
                 for project in self.synced:  # unsynced projects keep their deadline across links
                     mesh.settled_ms.pop((peer, project), None)
+                    mesh.full_pull_ms.pop((peer, project), None)  # it may be away for days
                 membership.update_liveness(mesh, LinkDown(peer))
                 self.questions.close()
                 end_calls(mesh, peer)

@@ -177,7 +177,7 @@ async def serve_page(mesh: GossipContext, channel: PeerChannel, request: Pull) -
     wanted: list[bytes] = []
     revised: list[tuple[bytes, MemoryId]] = []
     while True:
-        rows = await mesh.db.read(diffs.page, request.project, place, SCAN_PAGE)
+        rows = await _scan(mesh, channel.peer_id, request, place)
         # q8: a diff's int8 vector; tau_ppm: the similarity threshold, in parts per million.
         matching = wants_each(profile.interests, [row.q8 for row in rows], profile.tau_ppm)
         for row, matches in zip(rows, matching, strict=True):
@@ -190,6 +190,19 @@ async def serve_page(mesh: GossipContext, channel: PeerChannel, request: Pull) -
                 return Page(request.project, tuple(wanted), tuple(revised), _cursor(place), False)
         if len(rows) < SCAN_PAGE:
             return Page(request.project, tuple(wanted), tuple(revised), b"", True)
+
+
+async def _scan(
+    mesh: GossipContext, peer: NodeId, request: Pull, place: tuple[int, bytes]
+) -> list[diffs.DiffSummary]:
+    """The next diffs. A full pull includes older copies, as far back as `store_copy` takes them."""
+    if not request.full:
+        return await mesh.db.read(diffs.page, request.project, place, SCAN_PAGE)
+    oldest_ms = clock.wall_ms(mesh.node.wall) - mesh.tombstones_kept_d * DAY_MS + HOUR_MS
+    since = clock.from_millis(max(0, oldest_ms))
+    return await mesh.db.read(
+        diffs.full_page, request.project, place, SCAN_PAGE, peer, since, mesh.node.wall()
+    )
 
 
 async def serve_fetch(mesh: GossipContext, channel: PeerChannel, request: Fetch) -> None:
@@ -236,8 +249,9 @@ async def pull_diffs(
 ) -> Pulled:
     """Fetch the diffs of a project that this node wants and lacks.
 
-    `fetch` requests diffs by id and returns how many were stored. Once an hour the pull is a full
-    one, which includes memories whose diffs have expired. Raises trio.TooSlowError.
+    `fetch` requests diffs by id and returns how many were stored. The first pull of a link, and
+    then one an hour, is full: it includes memories whose diffs have expired.
+    Raises trio.TooSlowError.
     """
     profile = mesh.own_profile(project)
     if profile is None:

@@ -91,7 +91,7 @@ def retention_periods(config: Config) -> list[dict[str, str]]:
             "announcements",
             "copies on other nodes",
             f"{kept.diff_grace_h}h",  # diff or announcement: a signed version of a memory
-            "after their walk ended",  # their forwarding from peer to peer
+            "after their walk ended; that of a copy stays as long as the copy",
             "retention.diff_grace_h",
         ),
         (

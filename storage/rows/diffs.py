@@ -15,6 +15,7 @@ import msgspec
 from storage.model import AgentId, Handle, Hlc, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
+from storage.rows.memories import StoredMemory, from_row
 
 SQL = load("diffs")
 START = (0, b"")
@@ -124,6 +125,44 @@ async def page(
         SQL.page, project_id=project_id, after_hlc=after[0], after_id=after[1], limit=limit
     )
     return [DiffSummary(*row) for row in rows]
+
+
+async def full_page(
+    tx: Tx,
+    project_id: ProjectId,
+    after: tuple[Hlc, bytes],
+    limit: int,
+    peer_id: NodeId,
+    kept_since: Hlc,
+    now: datetime,
+) -> list[DiffSummary]:
+    """As `page`, with the kept diffs of copies that a peer is not known to have."""
+    rows = await tx.fetch(
+        SQL.full_page,
+        project_id=project_id,
+        after_hlc=after[0],
+        after_id=after[1],
+        limit=limit,
+        peer_id=peer_id,
+        kept_since=kept_since,
+        now=now,
+    )
+    return [DiffSummary(*row) for row in rows]
+
+
+async def of_other_models(
+    tx: Tx, node_id: NodeId, model: str, now: datetime, after: bytes, limit: int
+) -> list[tuple[StoredMemory, bool]]:
+    """Shared local memories whose diffs are all of other models, and whether each is a revision."""
+    rows = await tx.fetch(
+        SQL.of_other_models, node_id=node_id, model=model, now=now, after=after, limit=limit
+    )
+    return [(StoredMemory(from_row(row), row["vector"]), row["is_revision"]) for row in rows]
+
+
+async def purge_other_models(tx: Tx, memory_id: MemoryId, model: str) -> None:
+    """Delete the diffs of a memory that have a vector of another model."""
+    await tx.execute(SQL.purge_other_models, memory_id=memory_id, model=model)
 
 
 async def known(tx: Tx, ids: Sequence[bytes]) -> set[bytes]:

@@ -2219,7 +2219,7 @@ CREATE TRIGGER deliveries_keep BEFORE DELETE ON public.deliveries FOR EACH ROW E
 
 CREATE TRIGGER diff_marks_immutable BEFORE UPDATE ON public.diff_marks FOR EACH ROW EXECUTE FUNCTION public.refuse_change();
 
-CREATE TRIGGER diffs_immutable BEFORE UPDATE ON public.diffs FOR EACH ROW EXECUTE FUNCTION public.refuse_change();
+CREATE TRIGGER diffs_immutable BEFORE UPDATE OF diff_id, kind, project_id, agent_id, agent_epoch, project_epoch, memory_id, origin_node, hlc, model, q8, body, sig, expires_at ON public.diffs FOR EACH ROW EXECUTE FUNCTION public.refuse_change();
 
 CREATE TRIGGER embeddings_changed AFTER UPDATE OF vector ON public.embeddings FOR EACH ROW WHEN ((old.cluster_id IS NOT NULL)) EXECUTE FUNCTION public.embeddings_changed();
 

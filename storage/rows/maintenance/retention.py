@@ -148,9 +148,14 @@ async def drop_dead_jobs(tx: Tx, before: datetime, limit: int) -> int:
 
 
 async def drop_diffs(tx: Tx, before: datetime, limit: int) -> int:
-    """Delete expired `seen` rows and diffs, except those a holder lacks; returns diffs deleted."""
+    """Delete expired `seen` rows and diffs, except those a holder lacks; returns diffs deleted.
+
+    A copy keeps its signed diff, so that this node can pass it on while its home is offline.
+    """
     # `seen` has the gossip forwarding state of each diff.
     await tx.execute(SQL.delete_seen, before=before, limit=limit)
+    while await tx.execute(SQL.keep_diffs_of_copies, before=before, limit=limit):
+        pass
     return await tx.execute(SQL.delete_diffs, before=before, limit=limit)
 
 

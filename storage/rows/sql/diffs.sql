@@ -1,5 +1,6 @@
 -- A diff is one signed version of a memory. Its walk forwards it from peer to peer; `seen` has the
--- state of each walk at this node.
+-- state of each walk at this node. An expired diff of a copy is kept, with an infinite `drop_after`:
+-- only its agent could sign it again.
 
 -- name: insert_diff
 -- Store a signed diff; no row when it exists.
@@ -20,14 +21,43 @@ FROM diffs WHERE diff_id = ANY (:ids::bytea[]);
 SELECT diff_id FROM diffs WHERE memory_id = :memory_id AND hlc = :version LIMIT 1;
 
 -- name: page
--- Diffs of a project after an (hlc, id) cursor, those of tombstoned memories left out.
+-- Diffs of a project after an (hlc, id) cursor, kept ones and those of tombstoned memories left out.
+SELECT d.diff_id, d.hlc, d.q8, d.model, d.memory_id, d.kind
+FROM diffs d
+WHERE d.project_id = :project_id AND d.drop_after < 'infinity'
+  AND (d.hlc, d.diff_id) > (:after_hlc, :after_id::bytea)
+  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = d.memory_id)
+ORDER BY d.hlc, d.diff_id
+LIMIT :limit;
+
+-- name: full_page
+-- As `page`, with the kept diffs since a timestamp whose memories a peer is not known to have.
 SELECT d.diff_id, d.hlc, d.q8, d.model, d.memory_id, d.kind
 FROM diffs d
 WHERE d.project_id = :project_id
   AND (d.hlc, d.diff_id) > (:after_hlc, :after_id::bytea)
   AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = d.memory_id)
+  AND (d.drop_after < 'infinity'
+       OR (d.hlc >= :kept_since AND d.origin_node <> :peer_id
+           AND EXISTS (SELECT FROM live_rows m
+                       WHERE m.id = d.memory_id AND m.hlc = d.hlc AND memory_announced(m, :project_id, :now))
+           AND NOT EXISTS (SELECT FROM holders h
+                           WHERE h.memory_id = d.memory_id AND h.peer_id = :peer_id AND h.state = 'stored')))
 ORDER BY d.hlc, d.diff_id
 LIMIT :limit;
+
+-- name: of_other_models
+-- Memories of this node, after an id, whose current version is signed only with a vector of another model.
+SELECT m.*, e.vector, EXISTS (SELECT FROM diffs d WHERE d.memory_id = m.id AND d.kind = 'revise') AS is_revision
+FROM live_rows m JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
+WHERE m.id IN (SELECT memory_id FROM diffs WHERE origin_node = :node_id AND model <> :model)
+  AND m.origin_node = :node_id AND memory_announced(m, m.project_id, :now) AND m.id::bytea > :after::bytea
+  AND NOT EXISTS (SELECT FROM diffs d WHERE d.memory_id = m.id AND d.model = :model)
+ORDER BY m.id LIMIT :limit;
+
+-- name: purge_other_models
+-- Delete the diffs of a memory that have a vector of another model.
+DELETE FROM diffs WHERE memory_id = :memory_id AND model <> :model;
 
 -- name: known
 -- Those of the given diffs that are stored here or were refused permanently.

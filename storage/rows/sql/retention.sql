@@ -140,6 +140,21 @@ WITH due AS MATERIALIZED (
 )
 DELETE FROM memory_jobs j USING due WHERE j.id = due.id AND j.status = 'dead' AND j.failed_at < :before;
 
+-- name: keep_diffs_of_copies
+-- Exempt one due diff of each copy from deletion by age. It goes with its memory, or its next version.
+WITH due AS MATERIALIZED (
+    SELECT d.diff_id, d.memory_id, d.model FROM diffs d
+    WHERE d.drop_after < :before
+      AND NOT EXISTS (SELECT FROM agents a WHERE a.agent_id = d.agent_id)
+      AND EXISTS (SELECT FROM memories m JOIN embeddings e ON e.memory_id = m.id AND e.model = d.model
+                  WHERE m.id = d.memory_id AND m.hlc = d.hlc AND m.deleted_at IS NULL)
+      AND NOT EXISTS (SELECT FROM diffs k
+                      WHERE k.memory_id = d.memory_id AND k.model = d.model AND k.drop_after = 'infinity')
+    ORDER BY d.drop_after, d.diff_id LIMIT :limit FOR UPDATE SKIP LOCKED
+)
+UPDATE diffs SET drop_after = 'infinity'
+WHERE diff_id IN (SELECT DISTINCT ON (memory_id, model) diff_id FROM due ORDER BY memory_id, model, diff_id);
+
 -- name: delete_diffs
 -- Delete diffs past `drop_after`, except new versions of memories that a holder has not received.
 WITH due AS MATERIALIZED (
@@ -168,7 +183,7 @@ SELECT set_config('mnemesh.purging', 'on', true);
 WITH due AS MATERIALIZED (
     SELECT d.seq FROM deliveries d
     WHERE d.at < :before
-      AND NOT EXISTS (SELECT FROM diffs f WHERE f.diff_id = d.diff_id)
+      AND NOT EXISTS (SELECT FROM diffs f WHERE f.diff_id = d.diff_id AND f.drop_after < 'infinity')
       AND (d.diff_id IS NULL OR EXISTS (SELECT FROM diff_marks k WHERE k.diff_id = d.diff_id))
       AND (d.recipient_kind = 'agent' OR EXISTS (
            SELECT FROM holders h WHERE h.memory_id = d.memory_id AND h.peer_id = d.recipient))
@@ -177,14 +192,14 @@ WITH due AS MATERIALIZED (
 )
 DELETE FROM deliveries d USING due
 WHERE d.seq = due.seq
-  AND NOT EXISTS (SELECT FROM diffs f WHERE f.diff_id = d.diff_id)
+  AND NOT EXISTS (SELECT FROM diffs f WHERE f.diff_id = d.diff_id AND f.drop_after < 'infinity')
   AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = d.memory_id);
 
 -- name: delete_marks
 -- Delete marks whose diff and deliveries are deleted.
 WITH due AS MATERIALIZED (
     SELECT k.diff_id, k.mark FROM diff_marks k
-    WHERE NOT EXISTS (SELECT FROM diffs f WHERE f.diff_id = k.diff_id)
+    WHERE NOT EXISTS (SELECT FROM diffs f WHERE f.diff_id = k.diff_id AND f.drop_after < 'infinity')
       AND NOT EXISTS (SELECT FROM deliveries d WHERE d.diff_id = k.diff_id)
     ORDER BY k.diff_id, k.mark LIMIT :limit FOR UPDATE OF k SKIP LOCKED
 )
@@ -316,7 +331,7 @@ WITH exempt AS MATERIALIZED (SELECT memory_id, kind, ext_id FROM retention_exemp
                             AND o.state IN ('ready', 'sent'))
     FROM diffs d WHERE d.drop_after < :now
     UNION ALL
-    SELECT 'deliveries', EXISTS (SELECT FROM diffs f WHERE f.diff_id = d.diff_id)
+    SELECT 'deliveries', EXISTS (SELECT FROM diffs f WHERE f.diff_id = d.diff_id AND f.drop_after < 'infinity')
                          OR EXISTS (SELECT FROM tombstones t WHERE t.memory_id = d.memory_id)
     FROM deliveries d WHERE d.at < :deliveries
     UNION ALL

@@ -11,7 +11,7 @@ ORDER BY m.created_at DESC, m.id LIMIT :limit;
 -- Announced memories with their vectors and, while it is kept, the signed diff of this version.
 SELECT m.*, e.vector, d.body, d.sig
 FROM live_rows m JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
-LEFT JOIN LATERAL (SELECT body, sig FROM diffs WHERE memory_id = m.id AND hlc = m.hlc LIMIT 1) d ON true
+LEFT JOIN LATERAL (SELECT body, sig FROM diffs WHERE memory_id = m.id AND hlc = m.hlc AND model = :model LIMIT 1) d ON true
 WHERE m.id = ANY (:ids::bytea[]) AND memory_announced(m, :project_id, :now) AND m.announced_at IS NOT NULL;
 
 -- name: outdated

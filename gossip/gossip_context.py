@@ -106,11 +106,19 @@ class MemberView(msgspec.Struct, frozen=True):
     projects: tuple[str, ...]  # names of the shared projects, sorted
     linked: bool
     connection: str | None  # `to HOST:PORT` if this node dialled, `from HOST:PORT` or `via NODE`
+    relay: NodeId | None  # the member through which the link runs
     last_contact: datetime | None  # time of the last frame since this node started
     score: int  # points, at most 50; below -100 the peer is disconnected
     profile_entries: int  # 0 to 16 for each shared project
     clock_ahead_s: int | None  # relative to this node, when the link opened; negative: behind
     skipped: Mapping[str, int]  # records of the member that are not applied here, by reason
+
+    @property
+    def route(self) -> str | None:
+        """`direct` or `relayed`; None without a link."""
+        if not self.linked:
+            return None
+        return "direct" if self.relay is None else "relayed"
 
 
 @dataclass(frozen=True, slots=True)
@@ -377,6 +385,7 @@ class GossipContext:
                     projects=tuple(sorted(each.name for each in shared)),
                     linked=channel is not None,
                     connection=channel.place if channel else None,
+                    relay=channel.relay if channel else None,
                     last_contact=self.last_contact.get(node_id),
                     score=self.scores.of(node_id, mono).score(mono) // 1000,
                     profile_entries=sum(len(each.entries) for each in profiles if each),

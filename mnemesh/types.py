@@ -322,8 +322,9 @@ class ChangedMemory(Record, frozen=True, kw_only=True):
     origin_node: str
     superseded_at: datetime | None
     tags: list[str]
-    recovered_from: str
+    unconfirmed: bool | None = None
     user_id: str | None = None
+    recovered_from: str
 
 
 class ChangesMade(Record, frozen=True, kw_only=True):
@@ -1108,6 +1109,7 @@ class HitInfo(Record, frozen=True, kw_only=True):
     home: str | None = None
     via: list[str] | None = None
     verified: bool | None = None
+    unconfirmed: bool | None = None
     explain: dict[str, Signal] | None = None
     user_id: str | None = None
 
@@ -1474,6 +1476,9 @@ class Member(Record, frozen=True, kw_only=True):
     projects: list[str]
     linked: bool
     connection: str | None
+    route: str | None
+    relay: str | None
+    backlog: int
     last_contact: datetime | None
     score: int
     profile_entries: int
@@ -1509,6 +1514,8 @@ class MemoryCopies(Record, frozen=True, kw_only=True):
     holders: list[CopyHolder]
     deliveries: list[SentCopy]
     has_more: bool = field(name="hasMore")
+    home: str | None
+    received_from: list[str] = field(name="receivedFrom")
 
 
 class MemoryGroup(Record, frozen=True, kw_only=True):
@@ -1567,6 +1574,7 @@ class MemoryInfo(Record, frozen=True, kw_only=True):
     origin_node: str
     superseded_at: datetime | None
     tags: list[str]
+    unconfirmed: bool | None = None
     user_id: str | None = None
 
 
@@ -1679,6 +1687,7 @@ class MeshSummary(Record, frozen=True, kw_only=True):
     """The peers that a recall queried; `explain` adds `nodes` and `bestUnasked`."""
 
     members: int
+    unreachable: int
     asked: int
     answered: int
     late: list[LateNode]

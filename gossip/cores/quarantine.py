@@ -110,6 +110,8 @@ class Quarantine:
     # members whose tombstones arrived, or are no longer waited for
     _settled: set[NodeId] = field(default_factory=set)
     _healed: set[NodeId] = field(default_factory=set)
+    # live members whose tombstones have not arrived since the start, directly or through another
+    _unheard: set[NodeId] = field(default_factory=set)
     paused: set[NodeId] = field(default_factory=set)  # no content to and from these peers
     _returns: deque[tuple[int, NodeId]] = field(default_factory=deque)
     _last_sync_ms: int = 0
@@ -124,6 +126,15 @@ class Quarantine:
     def may_take_content(self) -> bool:
         """Whether memories of peers are accepted."""
         return self.cause is not QuarantineCause.JOINED
+
+    @property
+    def is_catching_up(self) -> bool:
+        """Whether copies may be here that their homes have deleted.
+
+        Unlike a quarantine, this also follows a short stop, and the loss of the last live member.
+        """
+        is_behind = not self._alive or not self._alive.isdisjoint(self._unheard | self.paused)
+        return bool(self.members) and (self.cause is not None or is_behind)
 
     @property
     def members(self) -> int:
@@ -161,6 +172,7 @@ class Quarantine:
 
     def _start(self, event: Started, now: Moment) -> None:
         self._alive, self._dead = set(event.alive), set(event.dead)
+        self._unheard = set(event.alive)
         self._last_sync_ms = now.mono_ms
         if event.cause is not None:
             self._enter(event.cause, now)
@@ -183,6 +195,7 @@ class Quarantine:
         self._last_sync_ms = now.mono_ms
         self.paused.discard(event.peer)
         self._new.discard(event.peer)
+        self._unheard = set() if event.in_sync else self._unheard - {event.peer}
         self._settled.add(event.peer)
         if self.cause is not None and (event.in_sync or self.may_take_content):
             self._synced.add(event.peer)
@@ -279,6 +292,15 @@ class Quarantines:
         """False while the project is in quarantine; True for an unknown one."""
         found = self._projects.get(project)
         return found is None or found.may_send_content
+
+    def is_catching_up(self, project: ProjectId | None) -> bool:
+        """Whether this node may lack deletions of a project; False for an unknown one."""
+        found = None if project is None else self._projects.get(project)
+        return found is not None and found.is_catching_up
+
+    def any_catching_up(self) -> bool:
+        """Whether this node may lack deletions of any project. Thread-safe."""
+        return any(each.is_catching_up for each in [*self._projects.values()])
 
     def paused(self, project: ProjectId) -> Collection[NodeId]:
         """Peers with which no content of a project is exchanged now."""

@@ -62,7 +62,7 @@ class MeshAnswer:
     """The members' replies. Their hits are not verified yet, see `remote_hits`."""
 
     members: int
-    """Live members of the project other than this node."""
+    """Members of the project other than this node."""
     partial: bool = False
     """Whether hits may be missing: a member did not answer, could not be asked, or had more than
     fit in a frame."""
@@ -71,6 +71,8 @@ class MeshAnswer:
     """None when no member was asked."""
     reason: str | None = None
     """Why no member was asked, or why the answer has no remote hits."""
+    unreachable: int = 0
+    """Members that could not be asked: offline, cut off or in quarantine."""
 
 
 def members_to_ask(mesh: GossipContext, project: ProjectId) -> list[NodeId]:
@@ -126,35 +128,38 @@ async def ask(
     members: list[NodeId] = []
     with trio.move_on_at(started + LINKS_SHARE * deadline_s):
         members = await _await_links(mesh, project, digests_until)
-    live = len(mesh.peers_of(project) & mesh.liveness.live())
-    if not mesh.peers_of(project):
+    total = len(mesh.peers_of(project))
+    if not total:
         return MeshAnswer(
             0, reason="the project has no other nodes; add one with `mnemesh project admit`"
         )
+    nobody = MeshAnswer(total, True, unreachable=total)
     if not mesh.quarantines.may_send_content(project):
-        return MeshAnswer(live, True, reason="this node is in quarantine; see `mnemesh status`")
+        return replace(nobody, reason="this node is in quarantine; see `mnemesh status`")
     if not members:
-        return MeshAnswer(live, True, reason="no member can answer right now; see `mnemesh status`")
+        return replace(nobody, reason="no member can answer right now; see `mnemesh status`")
     await mesh.digests.refresh(mesh, project, members, digests_until)
     choice = _choose(mesh, question, members)
     if choice.is_weak and await mesh.digests.refresh(
         mesh, project, members, digests_until, again_ms=RENEWED_MS * len(members)
     ):
         choice = _choose(mesh, question, members)
-    is_partial = len(members) < live
+    missing = max(0, total - len(members))
+    answer = MeshAnswer(total, missing > 0, choice, unreachable=missing)
     if not choice.order:
-        return MeshAnswer(live, is_partial, choice, reason="no member has similar memories")
+        who = f"reachable member ({len(members)} of {total})" if missing else "member"
+        return replace(answer, reason=f"no {who} has similar memories")
     if not is_needed(choice):
-        return MeshAnswer(live, choice=choice, reason="the local results are good enough")
+        return replace(answer, reason="the local results are good enough")
     while True:
         finish = await _run(mesh, question, choice, started + deadline_s - trio.current_time())
         if finish is None:
-            return MeshAnswer(live, True, choice, reason="the query was cancelled by an erasure")
+            return replace(answer, partial=True, reason="the query was cancelled by an erasure")
         is_joining = not finish.replies and any(each.status == QUARANTINED for each in finish.asked)
         if not is_joining or trio.current_time() + JOINING_S >= started + deadline_s:
             break
         await trio.sleep(JOINING_S)
-    return MeshAnswer(live, is_partial or finish.partial, choice, finish)
+    return replace(answer, partial=answer.partial or finish.partial, finish=finish)
 
 
 def _choose(

@@ -224,6 +224,7 @@ class AgentSession:
             elif (
                 isinstance(request, messages.Recall)
                 and request.fast
+                and not self._services.memory.is_catching_up(agent.project_id)
                 and request.reach in (None, "local")
                 and not (request.filters or request.around or request.now or request.explain)
             ):  # `reach`: whether to query peers; `around`: add the memories next to each hit
@@ -411,6 +412,7 @@ class AgentSession:
             or request.now
             or request.explain
             or reads_graph(context, agent)
+            or context.is_catching_up(agent.project_id)  # these answers cannot mark copies
             or context.reranker is not None
         )
         return is_plain and context.residency.is_complete and not self._services.recall_log.is_on()

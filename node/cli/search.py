@@ -13,6 +13,7 @@ from node.cli.filter_options import as_of_option, filter_options, given_filters
 from node.cli.highlight import excerpt, highlighted, word_pattern
 from node.cli.node_api import Node, with_node
 from node.cli.terminal import created, print_json, safe, table, writer
+from node.memory.degraded import warnings
 
 ADVICE: Final = {
     "late": "timed out; allow more time with `--deadline`",
@@ -168,8 +169,8 @@ def recall(
         table(("score", "created", "agent", "tier", "text"), [_hit(hit) for hit in hits])
     if "mesh" in answer:
         _print_mesh(answer["mesh"], is_empty=not hits)
-    for failed in answer["meta"]["degraded"]:
-        click.echo(f"incomplete, a search failed: {safe(failed)}", err=True)
+    for line in warnings(answer["meta"]["degraded"]):
+        click.echo(safe(line), err=True)
 
 
 def _print_mesh(mesh: dict[str, Any], *, is_empty: bool) -> None:
@@ -183,6 +184,10 @@ def _print_mesh(mesh: dict[str, Any], *, is_empty: bool) -> None:
     click.echo(
         f"asked {mesh['asked']} of {mesh['members']} other nodes, {mesh['answered']} answered"
     )
+    if unreachable := mesh.get("unreachable"):
+        click.echo(
+            f"{unreachable} of {mesh['members']} could not be reached; see `mnemesh members`"
+        )
     if mesh["reason"]:
         click.echo(f"their answers are missing: {safe(mesh['reason'])}")
     for late in mesh["late"]:
@@ -214,9 +219,15 @@ def _hit(hit: dict[str, Any]) -> tuple[object, ...]:
         f"{hit['score']:.3f}",
         created(hit),
         writer(hit),
-        hit["tier"] if hit.get("verified", True) else "unsigned",
+        _tier(hit),
         hit["content"],
     )
+
+
+def _tier(hit: dict[str, Any]) -> str:
+    if hit.get("unconfirmed"):
+        return "unconfirmed"
+    return str(hit["tier"]) if hit.get("verified", True) else "unsigned"
 
 
 def _explained(hit: dict[str, Any]) -> tuple[object, ...]:

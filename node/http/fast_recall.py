@@ -90,6 +90,8 @@ class FastRecalls:
         services = self._services
         limit = min(max(given.limit, 1), MAX_LIMIT)
         context = services.memory
+        if services.mesh.quarantines.any_catching_up():  # cached records cannot mark copies
+            return None
         with count_call(services, call.operation.name):
             vector = np.asarray(given.vector, np.float32)
             question = RecallQuery(

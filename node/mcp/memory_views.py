@@ -25,7 +25,7 @@ SHOWN: Final = (
         "pinned",
     ),
     *("created_at", "expires_at", "metadata", "sequence", "position", "scope", "superseded_by"),
-    *("superseded_at", "source_type", "source_id", "version"),
+    *("superseded_at", "source_type", "source_id", "version", "unconfirmed"),
 )
 """Memory fields included in results; the other HTTP fields are of little use to a model. `sequence`
 names the conversation or file of a memory, and `scope` is a label of the agent's choice."""
@@ -93,6 +93,8 @@ def as_text(memory: Mapping[str, Any]) -> str:
         facts.append(f"said by {memory['who']}")
     if "superseded_at" in memory:
         facts.append(f"replaced on {memory['superseded_at'][:10]}")
+    if "unconfirmed" in memory:
+        facts.append("unconfirmed copy")
     if "characters" in memory:
         facts.append(
             f"truncated from {memory['characters']} characters; use get_memory for the full text"

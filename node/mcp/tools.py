@@ -34,6 +34,7 @@ from node.mcp.memory_views import (
     without_empty,
 )
 from node.mcp.tool_call import ToolAnswer, ToolCall
+from node.memory.degraded import warnings
 from node.memory.operations.deletion import FORGET, DeletionResult
 from node.memory.operations.reads import GET, HISTORY, LIST, HistoryPage, MemoryPage, write_cursor
 from node.memory.operations.recall_results import mesh_summary
@@ -230,8 +231,7 @@ async def _recall(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     lines += numbered(kept) or ["nothing found" + ("; all matches are weak" * found.weak)]
     if fields["omitted"]:
         lines.append(f"{fields['omitted']} more omitted; raise max_tokens to see them")
-    if found.degraded:
-        lines.append(f"incomplete, a search failed: {', '.join(found.degraded)}")
+    lines += warnings(found.degraded)
     return ToolAnswer(fields, "\n".join(lines))
 
 

@@ -25,7 +25,7 @@ from node.memory.quotas import Usages
 from node.memory.residency import Residency
 from node.memory.settings import MemorySettings
 from storage.local_node import LocalNode
-from storage.model import AgentId, ProjectId
+from storage.model import AgentId, ProjectId, Resident
 from storage.postgres.pool import Database
 from storage.rows.registry import LiveAccess
 from storage.rows.scopes import OpenEpochs, ScopeKey
@@ -61,6 +61,8 @@ class MemoryContext:
     """
     notify_mesh: Callable[[], None]
     """Called after the commit of memory versions or tombstones to gossip; never blocks."""
+    is_catching_up: Callable[[ProjectId | None], bool]
+    """Whether this node may lack deletions that peers made in a project. Thread-safe."""
     reranker: Reranker | None = None
     """Rescores the best hits of a recall, if one is configured."""
     commits: GroupCommit[Any, Any] = field(default_factory=GroupCommit)
@@ -82,3 +84,7 @@ class MemoryContext:
     """Cached quota usage of agents and projects."""
     masks: AccessMasks = field(default_factory=AccessMasks)
     """Cached masks of what each reader may see in the hot graph."""
+
+    def is_unconfirmed(self, memory: Resident) -> bool:
+        """Whether a memory is a copy that its home may have deleted without this node knowing."""
+        return memory.foreign and self.is_catching_up(memory.project_id)

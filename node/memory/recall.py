@@ -14,6 +14,7 @@ from gossip.questions.ask_driver import MeshAnswer
 from node.knowledge.traversal import walk_of, with_claims
 from node.memory.candidates import Candidates
 from node.memory.context import MemoryContext
+from node.memory.degraded import CATCHING_UP
 from node.memory.prepared_query import PreparedQuery
 from node.memory.ranking import RecallHit, Source, current_first
 from node.memory.recall_query import (
@@ -118,7 +119,7 @@ async def recall(
     stages = (*([embedded] if query.vector is None else []), *found.stages, fused)
     result = RecallResult(
         tuple(hits),
-        (*search.degraded, *found.degraded),
+        (*search.degraded, *found.degraded, *_catching_up(context, hits)),
         not hits and found.has_any,
         tuple(found.graph),
         stages=stages,
@@ -146,6 +147,10 @@ async def reranked(
         weak=not hits,
         stages=(*result.stages, Stage("rerank", trio.current_time() - started, len(hits))),
     )
+
+
+def _catching_up(context: MemoryContext, hits: Sequence[RecallHit]) -> tuple[str, ...]:
+    return (CATCHING_UP,) if any(context.is_unconfirmed(hit.memory) for hit in hits) else ()
 
 
 def _cold_speakers(
@@ -207,7 +212,7 @@ async def recall_fast(
                 (found[position],) = visible_hits(context, [await search_hot(context, search)])
         good, weak = found[position]
         hits = tuple(_vector_hit(context.settings.alpha, hit) for hit in good)
-        results.append(RecallResult(hits, degraded, weak))
+        results.append(RecallResult(hits, (*degraded, *_catching_up(context, hits)), weak))
     return results
 
 

@@ -11,6 +11,7 @@ import msgspec
 from msgspec import UNSET
 from pydantic import BeforeValidator, Field
 
+from gossip.drivers.outbox_sync import backlog
 from node.access.tokens import ALL, MAX_TTL_S, ROLES, Claims, Permission, TokenScope
 from node.admin.doctor.graph_audit import audit_graph
 from node.agents.operations.projects import Revoked
@@ -116,6 +117,9 @@ class Member(Result):
     projects: list[str]
     linked: bool  # whether a connection to it is open
     connection: str | None
+    route: str | None  # direct or relayed; null without a link
+    relay: str | None  # the member through which the link runs
+    backlog: int  # copies, deletions and erasure documents that wait for it
     last_contact: Time | None
     score: int  # reputation; a low one disconnects the peer
     profile_entries: int  # interest vectors that it published
@@ -252,6 +256,7 @@ async def identity(call: Call, given: Nothing) -> NodeIdentity:
 async def list_members(call: Call, given: Nothing) -> MemberList:
     """The nodes of the mesh as this one sees them."""
     mesh = call.services.mesh
+    waiting = await backlog(mesh)
     members = [
         Member(
             node_id=each.node_id.hex(),
@@ -260,6 +265,9 @@ async def list_members(call: Call, given: Nothing) -> MemberList:
             projects=list(each.projects),
             linked=each.linked,
             connection=each.connection,
+            route=each.route,
+            relay=each.relay.hex() if each.relay else None,
+            backlog=waiting[each.node_id],
             last_contact=iso_time(each.last_contact),
             score=each.score,
             profile_entries=each.profile_entries,

@@ -22,6 +22,7 @@ from gossip.questions.ask_driver import MeshAnswer, ask
 from gossip.questions.remote_hits import MeshQuestion, forged, outdated
 from gossip.wire.field_limits import MAX_QUESTION, MAX_WORDS_ASKED
 from node.memory.context import MemoryContext
+from node.memory.degraded import MESH_PARTIAL
 from node.memory.mesh.filter_pairs import write_filters
 from node.memory.mesh.ranking import MeshRanking, rank_checked
 from node.memory.prepared_query import PreparedQuery, ResidentFilter
@@ -218,7 +219,7 @@ def _result(
 ) -> RecallResult:
     """The best ranked hits; the local hits unchanged if no member returned any."""
     if answer.partial:
-        own = replace(own, degraded=(*own.degraded, "mesh: partial"))
+        own = replace(own, degraded=(*own.degraded, MESH_PARTIAL))
     if ranking is None or not any(ranking.merged.via):  # via: the members that returned a hit
         hits = [replace(hit, origin=HitOrigin(_home_of(context, hit.memory))) for hit in own.hits]
         return replace(own, hits=tuple(hits), mesh=answer)

@@ -45,7 +45,7 @@ from node.memory.operations.search import HitFilters, resolve_filters
 from storage.errors import InvalidInput
 from storage.model import Memory, MemoryId, SortKey, id_text, iso_time
 from storage.postgres.pool import Tx
-from storage.rows import deliveries, holdings
+from storage.rows import deliveries, diffs, holdings, memories
 from storage.rows.deliveries import RecordedDelivery
 from storage.rows.history import Event, EventSortKey
 
@@ -307,6 +307,8 @@ class MemoryCopies(CamelResult):
     holders: list[CopyHolder]
     deliveries: list[SentCopy]
     has_more: bool
+    home: str | None  # the node that wrote it; null if it is not stored here
+    received_from: list[str]  # the peers that pushed it here, while that is recorded
 
 
 async def copies(call: Call, given: CopiesInput) -> MemoryCopies:
@@ -324,7 +326,11 @@ async def copies(call: Call, given: CopiesInput) -> MemoryCopies:
     async def snapshot(tx: Tx) -> MemoryCopies:
         holders = await holdings.holders(tx, given.id)
         sent = await deliveries.deliveries_of(tx, given.id, MAX_DELIVERIES + 1)
+        rows = await memories.by_ids(tx, [given.id])
+        senders = await diffs.senders_of(tx, [given.id])
         return MemoryCopies(
+            home=rows[0].origin_node.hex() if rows else None,
+            received_from=sorted(each.hex() for each in senders.get(given.id, ())),
             holders=[CopyHolder(each.peer_id.hex(), each.state) for each in holders],
             deliveries=[*map(sent_copy, sent[-MAX_DELIVERIES:])],
             has_more=len(sent) > MAX_DELIVERIES,

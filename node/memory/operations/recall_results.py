@@ -64,6 +64,7 @@ class MeshSummary(CamelResult):
     """The peers that a recall queried; `explain` adds `nodes` and `bestUnasked`."""
 
     members: int
+    unreachable: int  # members that could not be asked
     asked: int
     answered: int
     late: list[LateNode]
@@ -127,6 +128,7 @@ def mesh_summary(answer: RecallResult, mesh: MeshAnswer, *, explain: bool) -> Me
     late = [LateNode(each.member.hex(), each.status) for each in asked if each.status != ANSWERED]
     summary = MeshSummary(
         members=mesh.members,
+        unreachable=mesh.unreachable,
         asked=len(asked),
         answered=len(asked) - len(late),
         late=late,

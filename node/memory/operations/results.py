@@ -6,6 +6,7 @@ Ids of memories and projects are UUID text, of nodes hex; agents and projects ar
 from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
+from typing import Any
 
 from msgspec import UNSET, structs
 
@@ -69,9 +70,10 @@ class MemoryInfo(RowFields):
 
     superseded_at: Time | None
     tags: list[str]
+    unconfirmed: Omittable[bool] = UNSET  # as for a hit
 
 
-class ChangedMemory(MemoryInfo):
+class ChangedMemory(MemoryInfo, kw_only=True):
     """A modified or recovered memory; `recovered_from` is the id that it had before."""
 
     recovered_from: str
@@ -144,6 +146,8 @@ class HitInfo(HitRecord):
     home: Omittable[str] = UNSET  # the node of its agent
     via: Omittable[list[str]] = UNSET  # the peers that returned it
     verified: Omittable[bool] = UNSET  # its agent's signature was checked
+    # a copy that its author may have deleted; set until this node has caught up with its peers
+    unconfirmed: Omittable[bool] = UNSET
     explain: Omittable[dict[str, Signal]] = UNSET
 
 
@@ -172,7 +176,9 @@ def _optional_time(milliseconds: int | None) -> str | None:
 
 
 def memory_info(services: Services, memory: Memory) -> MemoryInfo:
+    is_copy = memory.origin_node != services.local.node_id
     return MemoryInfo(
+        unconfirmed=(is_copy and services.memory.is_catching_up(memory.project_id)) or UNSET,
         id=id_text(memory.id),
         kind=memory.kind.value,
         agent_id=services.agents.label(memory.agent_id),
@@ -206,6 +212,11 @@ def memory_info(services: Services, memory: Memory) -> MemoryInfo:
     )
 
 
+def stored_fields(info: MemoryInfo) -> dict[str, Any]:
+    """The fields that describe the row itself, and not the state of this node."""
+    return {name: value for name, value in structs.asdict(info).items() if name != "unconfirmed"}
+
+
 def changed_memory(call: Call, former_id: MemoryId, memory: Memory) -> Reply[ChangedMemory]:
     """As `tagged_memory`, after a change."""
     info = memory_info(call.services, memory)
@@ -223,7 +234,7 @@ def stored_memory(services: Services, result: RememberResult) -> NewMemory | Dup
     memory = result.memory
     tags = ",".join(memory.tags)
     if not result.deduped:
-        return NewMemory(**structs.asdict(memory_info(services, memory)) | {"tags": tags})
+        return NewMemory(**stored_fields(memory_info(services, memory)) | {"tags": tags})
     return DuplicateMemory(
         id=id_text(memory.id),
         type=memory.type,
@@ -277,6 +288,7 @@ def hit_info(services: Services, hit: RecallHit) -> HitInfo:
         cosine=round(hit.cosine, 6),
         words=round(hit.words, 6),
         claim=hit.claim or UNSET,
+        unconfirmed=(hit.tier != "mesh" and services.memory.is_unconfirmed(hit.memory)) or UNSET,
         around=[memory_info(services, row) for row in hit.around] or UNSET,
     )
     if details is not None and details.superseded:

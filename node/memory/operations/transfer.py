@@ -35,7 +35,7 @@ from node.memory import reads
 from node.memory.delivery_feed import DeliveredMemory, Feed, follow
 from node.memory.drafts import Draft
 from node.memory.exported_memory import ExportedMemory, find_copies
-from node.memory.operations.results import MemoryInfo, RowFields, memory_info
+from node.memory.operations.results import MemoryInfo, RowFields, memory_info, stored_fields
 from node.memory.operations.writes import (
     BatchItem,
     MemoryInput,
@@ -274,7 +274,7 @@ async def _export_lines(call: Call, agent: AgentProfile) -> AsyncGenerator[bytes
 def _export_line(call: Call, row: Memory, source: SourceState | None) -> ExportLine:
     info = memory_info(call.services, row)
     line = ExportLine(
-        **structs.asdict(info), format=FORMAT, epochs=[row.agent_epoch, row.project_epoch]
+        **stored_fields(info), format=FORMAT, epochs=[row.agent_epoch, row.project_epoch]
     )
     line.agent, line.agent_id = info.agent or info.agent_id, id_text(row.agent_id)
     line.project = None if row.project_id is None else id_text(row.project_id)

@@ -1,0 +1,25 @@
+"""The entries of a recall's `degraded`, in words. The CLI imports this, so it imports nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+CATCHING_UP: Final = "copies: catching up"
+"""Some hits are copies, and this node may not have received all deletions of its peers."""
+MESH_PARTIAL: Final = "mesh: partial"
+
+_SENTENCES: Final = {
+    CATCHING_UP: (
+        "this node has not caught up with the others: results marked unconfirmed are copies that "
+        "their authors may have deleted"
+    ),
+    MESH_PARTIAL: "incomplete: answers of other nodes are missing",
+}
+
+
+def warnings(degraded: Sequence[str]) -> list[str]:
+    """One line for the searches that failed, and one for each other entry."""
+    failed = ", ".join(each for each in degraded if each not in _SENTENCES)
+    lines = [f"incomplete, a search failed: {failed}"] if failed else []
+    return lines + [_SENTENCES[each] for each in degraded if each in _SENTENCES]

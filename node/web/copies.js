@@ -1,25 +1,39 @@
 /** Which nodes hold a memory, and the walks of its diffs as this node recorded them. */
 import { html } from "./vendor/preact.js";
 import { get } from "./api.js";
+import { MeshDrawing, NodeName, useMesh } from "./mesh_drawing.js";
 import { Answer, Table, When, short, useAnswer } from "./parts.js";
 import { T } from "./texts.js";
 
 const C = T.copies;
 const code = (id) => (id ? html`<code title=${id}>${short(id)}</code>` : "–");
 
+const TONES = { stored: "done", purged: "done", possible: "open", none: "plain" };
+
+/** What each node has to do with the memory. */
+function marksOf({ holders, home, receivedFrom }, ownId) {
+  const marks = {};
+  for (const id of receivedFrom) marks[id] = { note: C.notes.sender, tone: "done" };
+  for (const { node_id: id, state } of holders) marks[id] ??= { note: C.notes[state], tone: TONES[state] };
+  if (home) marks[home] = { note: home === ownId ? C.notes.own : C.notes.home, tone: "done" };
+  return marks;
+}
+
 export function Copies({ id }) {
+  const { data: mesh } = useMesh();
   const found = useAnswer(() => get(`/api/memory/${encodeURIComponent(id)}/copies`), [id]);
-  return html`<${Answer} of=${found}>${({ holders, deliveries, hasMore }) => html`
+  return html`<${Answer} of=${found}>${({ holders, deliveries, hasMore, ...origin }) => html`
+    <${MeshDrawing} mesh=${mesh} title=${C.path} marks=${marksOf({ holders, ...origin }, mesh?.own.node_id)} />
     <h3>${C.holders}</h3>
     <${Table} name=${C.holders} rows=${holders} none=${C.noHolders} columns=${[
-      [T.mesh.node, (row) => code(row.node_id)],
+      [T.mesh.node, (row) => html`<${NodeName} mesh=${mesh} id=${row.node_id} />`],
       [C.copy, (row) => C.states[row.state]],
     ]} />
     <h3>${C.deliveries}</h3>
     ${hasMore && html`<p class="quiet">${C.newest(deliveries.length)}</p>`}
     <${Table} name=${C.deliveries} rows=${deliveries} none=${C.noDeliveries} columns=${[
       [C.diff, (row) => code(row.diff_id)],
-      [C.to, (row) => row.agent_id || code(row.node_id)],
+      [C.to, (row) => row.agent_id || html`<${NodeName} mesh=${mesh} id=${row.node_id} />`],
       [T.mesh.kind, (row) => C.results[row.status] || row.status],
       [T.memory.when, (row) => html`<${When} at=${row.at} />`],
     ]} />`}<//>`;

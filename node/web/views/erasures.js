@@ -1,7 +1,8 @@
 /** Erasures with their evidence, requests of persons, legal holds, and how long data is kept. */
 import { html, useState } from "../vendor/preact.js";
 import { download, get } from "../api.js";
-import { Answer, Fault, Marked, Table, When, failed, go, isWhole, short, useAnswer } from "../parts.js";
+import { MeshDrawing, NodeName, useMesh } from "../mesh_drawing.js";
+import { Answer, Fault, Marked, Table, When, failed, go, isWhole, may, useAnswer } from "../parts.js";
 import { T } from "../texts.js";
 
 const EVERY_S = 5;
@@ -14,8 +15,14 @@ function filesOf({ certificate, closure, receipts }) {
   return E.files.filter((file) => (file in has ? has[file] : certificate));
 }
 
+const TONES = { acked: "done", never_had: "done", expelled: "plain" };
+
+const marksOf = (recipients) =>
+  Object.fromEntries(recipients.map(({ node_id: id, status }) => [id, { note: E.answers[status] || status, tone: TONES[status] || "open" }]));
+
 /** One erasure: who confirmed it, what it waits for, and its files. */
-function Erasure({ id }) {
+function Erasure({ id, me }) {
+  const { data: mesh } = useMesh(may(me, "diagnostics") && isWhole(me));
   const place = `/api/erasures/${encodeURIComponent(id)}`;
   const found = useAnswer(() => get(place), [id], EVERY_S);
   const [fault, fail] = useState(null);
@@ -30,8 +37,9 @@ function Erasure({ id }) {
       <p>${one.receipts.of ? E.receipts(one.receipts) : E.alone}</p>
       ${one.waits_for && html`<p>${E.waits}: ${one.waits_for}</p>`}
       ${one.held.length > 0 && html`<p>${E.held}: ${one.held.length}</p>`}
-      ${one.recipients.length > 0 && html`<${Table} name=${E.evidence} rows=${one.recipients} none="" columns=${[
-        [E.node, (row) => html`<code title=${row.node_id}>${short(row.node_id)}</code>`],
+      ${one.recipients.length > 0 && html`<${MeshDrawing} mesh=${mesh} title=${E.path} marks=${marksOf(one.recipients)} />
+      <${Table} name=${E.evidence} rows=${one.recipients} none="" columns=${[
+        [E.node, (row) => html`<${NodeName} mesh=${mesh} id=${row.node_id} />`],
         [E.status, (row) => E.answers[row.status] || row.status],
       ]} />`}
       <p class="row">${one.certificate && html`<button onClick=${() => save("page")}>${E.page}</button>`}
@@ -84,6 +92,6 @@ export default function Erasures({ query, me }) {
       [E.evidence, (row) => html`<button class="link" aria-pressed=${row.erasure_id === chosen}
         onClick=${() => go("erasures", { id: row.erasure_id })}>${E.details}</button>`],
     ]} />`}<//>
-    ${chosen && html`<${Erasure} id=${chosen} />`}
+    ${chosen && html`<${Erasure} id=${chosen} me=${me} />`}
     ${isWhole(me) && !failed(erasures) && html`<${Registers} />`}</div>`;
 }

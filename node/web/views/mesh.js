@@ -1,9 +1,10 @@
 /** The other nodes as this one sees them, and what went between them. */
 import { html, useState } from "../vendor/preact.js";
-import { get, getMetrics } from "../api.js";
+import { getMetrics } from "../api.js";
 import { Copies } from "../copies.js";
+import { MeshDrawing, NodeName, useMesh } from "../mesh_drawing.js";
 import { readMetrics } from "../metrics.js";
-import { Answer, Marked, Table, When, failed, go, number, short, useAnswer } from "../parts.js";
+import { Answer, Marked, Table, When, failed, go, number, useAnswer } from "../parts.js";
 import { T } from "../texts.js";
 
 const EVERY_S = 5;
@@ -21,8 +22,8 @@ function traffic(text) {
 const nearness = ({ nearness: of, projects }) =>
   Object.entries(of).map(([name, cosine]) => `${projects.length > 1 ? `${name} ` : ""}${cosine.toFixed(2)}`).join(", ");
 
-const Quarantine = ({ of }) =>
-  html`<li><strong>${of.node_id && html`${T.now.about.peer} <code title=${of.node_id}>${short(of.node_id)}</code>: `}
+const Quarantine = ({ of, mesh }) =>
+  html`<li><strong>${of.node_id && html`${T.now.about.peer} <${NodeName} mesh=${mesh} id=${of.node_id} />: `}
     ${of.project && html`${T.now.about.project} <code>${of.project}</code>: `}${of.text}</strong>
     <p><${Marked} text=${of.todo} /></p></li>`;
 
@@ -44,17 +45,21 @@ function Walk({ id }) {
 }
 
 export default function Mesh({ query }) {
-  const members = useAnswer(() => get("/api/members"), [], EVERY_S);
+  const members = useMesh();
+  const mesh = members.data;
   const counted = useAnswer(async () => traffic(await getMetrics(...Object.keys(T.mesh.counters))), [], EVERY_S);
   return html`<div><h1>${T.mesh.title}</h1>
-    <${Answer} of=${members}>${({ members: rows, quarantines }) => html`<${Table}
+    <${Answer} of=${members}>${({ members: rows, quarantines }) => html`
+      <${MeshDrawing} mesh=${mesh} title=${T.mesh.drawing.title} />
+      <${Table}
       name=${T.mesh.title}
       rows=${rows}
       none=${T.mesh.none}
       columns=${[
-        [T.mesh.node, (row) => html`<code title=${row.node_id}>${short(row.node_id)}</code>`],
+        [T.mesh.node, (row) => html`<${NodeName} mesh=${mesh} id=${row.node_id} />`],
         [T.mesh.status, (row) => html`<span class=${`state ${row.status}`}>${row.status}</span>`],
-        [T.mesh.link, (row) => row.connection || "–"],
+        [T.mesh.link, (row) => (row.relay ? html`${T.mesh.via} <${NodeName} mesh=${mesh} id=${row.relay} />` : row.connection || "–")],
+        [T.mesh.backlog, (row) => number(row.backlog)],
         [T.mesh.contact, (row) => html`<${When} at=${row.last_contact} />`],
         [T.mesh.projects, (row) => row.projects.join(", ")],
         [T.mesh.interests, (row) => row.profile_entries],
@@ -64,7 +69,7 @@ export default function Mesh({ query }) {
       ]} />
       ${rows.length > 0 && html`<p class="quiet">${T.mesh.near}</p>`}
       ${quarantines.length > 0 && html`<h2>${T.mesh.quarantines}</h2>
-        <ul class="problems">${quarantines.map((each) => html`<${Quarantine} of=${each} />`)}</ul>`}`}<//>
+        <ul class="problems">${quarantines.map((each) => html`<${Quarantine} of=${each} mesh=${mesh} />`)}</ul>`}`}<//>
     ${!failed(members) && html`<h2>${T.mesh.traffic}</h2>
     <${Answer} of=${counted}>${(rows) => html`<${Table}
       name=${T.mesh.traffic}

@@ -73,6 +73,7 @@ function Hit({ hit, open }) {
     <p class="quiet">
       ${facts.map((fact) => html`<bdi>${fact}</bdi> · `)}<${When} at=${hit.created_at} />
       ${hit.home && hit.foreign && ` · ${T.recall.foreign} ${short(hit.home)}`}
+      ${hit.unconfirmed && ` · ${T.recall.unconfirmed}`}
       ${hit.verified === false && ` · ${T.recall.unverified}`}
       ${hit.tier !== "mesh" && html` <button class="link" onClick=${() => open(hit.id)}>${T.recall.details}</button>`}
     </p>

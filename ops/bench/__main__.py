@@ -26,6 +26,7 @@ NAMES: Final = {
     "pipeline": "batches with and without the comparison of new memories (2 minutes)",
     "ask": "questions to simulated members by their digests, next to one store (3 minutes)",
     "ask-nodes": "questions to 12 real nodes: answers, times, members that do not help (3 minutes)",
+    "relay": "behind NAT: joining, relayed next to direct questions, a stall (root; 2 minutes)",
     "million": "a node filled up to --rows: pauses, memory, recalls hot and cold (6 minutes)",
     "floor": "the hot graph next to hnswlib alone: time, threads, memory (3 minutes)",
     "filter": "filtered searches next to a comparison with all that pass (2 minutes)",

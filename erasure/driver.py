@@ -11,7 +11,16 @@ import logging
 import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from erasure import issue, journal, ledger_check, removal, supplement, tree_heads, verification
+from erasure import (
+    issue,
+    journal,
+    ledger_check,
+    removal,
+    supplement,
+    tree_heads,
+    users,
+    verification,
+)
 from erasure.erasure_context import ErasureContext, ErasureRun, ResidueFound, Role, State, reached
 from erasure.issue import nodes_to_notify
 from erasure.offline.schema import Graph
@@ -20,7 +29,7 @@ from storage.errors import MnemeshError, NotFound
 from storage.health import TaskKind
 from storage.model import Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import cluster_rows, erasure_items, erasures, tombstones
+from storage.rows import cluster_rows, erasure_items, erasures, tombstones, user_scopes
 from storage.rows.erasures import ErasureRow
 from storage.rows.scopes import Bounds
 
@@ -60,6 +69,7 @@ async def drive(ctx: ErasureContext, erasure_id: str) -> ErasureRow:
     elif run.row.kind == ScopeKind.SELECTION:  # a set of memories
         await supplement.remove_selected_later(ctx, erasure_id)
     ctx.outbox_due.notify()
+    ctx.certified.notify()
     return await ctx.db.read_committed(_load, erasure_id)
 
 
@@ -79,7 +89,12 @@ async def hide(ctx: ErasureContext, erasure_id: str) -> None:
 
 
 async def _hide(ctx: ErasureContext, run: ErasureRun) -> None:
-    if run.bounds.selected:
+    if run.bounds.user is not None:
+        await ctx.db.transact(user_scopes.revoke_tokens, run.bounds.user, ctx.node.wall())
+        await ctx.scope_closed(run.bounds.user)
+        await ctx.user_closed()
+        await removal.hide_user(ctx, run)
+    elif run.bounds.selected:
         await trio.to_thread.run_sync(removal.hide_ids, ctx, run.id, run.bounds.selected)
     elif run.scope is not None and run.whole_scope:
         await ctx.scope_closed(run.scope)  # first, so that no insert follows the removal
@@ -93,8 +108,13 @@ async def _load_run(ctx: ErasureContext, erasure_id: str) -> ErasureRun:
     whole_scope = await ctx.db.read_committed(erasures.is_newest, row)
     # The HMAC key for the Merkle leaves of the erased records.
     leaf_key = await trio.to_thread.run_sync(ctx.node.keys.create_leaf_key, erasure_id)
-    scope = Scope(ScopeKind(row.kind), row.ext_id) if row.ext_id is not None else None
-    selected = await ctx.db.read_committed(tombstones.selected_memories, erasure_id)
+    scope: Scope | None
+    if row.kind == ScopeKind.USER:
+        scope = row.user if row.open_epoch is None else None  # else a later erasure has run
+        selected = await ctx.db.read(users.planned_memories, ctx.node, row)
+    else:
+        scope = Scope(ScopeKind(row.kind), row.ext_id) if row.ext_id is not None else None
+        selected = await ctx.db.read_committed(tombstones.selected_memories, erasure_id)
     bounds = Bounds.of(scope, erasure_id, row.epoch, selected)
     return ErasureRun(row, whole_scope, leaf_key, scope, bounds)
 
@@ -261,6 +281,7 @@ async def _verify(ctx: ErasureContext, run: ErasureRun) -> None:
 
 async def _remove_again(ctx: ErasureContext, run: ErasureRun) -> Graph:
     """Plan and remove the scope's present records; returns how the hot graph was cleaned."""
+    await removal.hide_user(ctx, run)
     await removal.extend_plan(ctx, run)
     await removal.write_tombstones(ctx, run)
     await removal.remove_rows(ctx, run)

@@ -147,6 +147,10 @@ async def _no_scope_caches(scope: Scope) -> None:
     """Default of `scope_closed`."""
 
 
+async def _no_user_caches() -> None:
+    """Default of `user_closed`."""
+
+
 async def _no_clusters() -> None:
     """Default of `clusters_changed`."""
 
@@ -170,6 +174,8 @@ class ErasureContext:
 
     `scope_closed` drops the caches of the layers above for a scope whose last epoch was closed.
     Awaited after the commit; may run twice.
+    `user_closed` follows it for a user, whose tokens are revoked by then.
+
     `clusters_changed` reloads cluster centroids into memory. Awaited after the commit that
     recomputed them; may run twice.
     `checkpoint` is called with the name of each committed state, and with `batch:<step or tier>`
@@ -184,12 +190,14 @@ class ErasureContext:
     ledger_dir: Path  # file copy of the ledger, outside PostgreSQL
     software: Software  # version and commit in every certificate, receipt etc.
     scope_closed: Callable[[Scope], Awaitable[None]] = _no_scope_caches
+    user_closed: Callable[[], Awaitable[None]] = _no_user_caches
     clusters_changed: Callable[[], Awaitable[None]] = _no_clusters
     count: Count = _no_metrics  # called after the commit of what it counts
     not_covered: tuple[str, ...] = ()  # more places that certificates list as out of reach
     checkpoint: Callable[[str], None] = _no_checkpoint
     outbox_due: Notifier = field(default_factory=Notifier)  # outbox rows were committed
     run_due: Notifier = field(default_factory=Notifier)  # a new erasure (intent) was committed
+    certified: Notifier = field(default_factory=Notifier)  # an erasure got its certificate
     # `hidden` has the memories that searches of the hot graph leave out until they are purged.
     hidden: dict[str, frozenset[MemoryId]] = field(default_factory=dict)  # by erasure id
     refusals: dict[bytes, RefusedRecord] = field(default_factory=dict)  # in the ledger, by digest

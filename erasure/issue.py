@@ -31,6 +31,7 @@ from erasure.offline import hashes
 from erasure.offline.schema import (
     LEFT_BYTES,
     NOT_COVERED,
+    NOT_OF_USER,
     NOT_SELECTED,
     Graph,
     ReceiptStatus,
@@ -52,7 +53,7 @@ from storage.identity import clock
 from storage.local_node import LocalNode
 from storage.model import NodeId, ProjectId, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import erasures, ledger, outbox, scopes, tombstones
+from storage.rows import erasures, ledger, outbox, scopes, tombstones, user_scopes
 from storage.rows.erasures import DocumentRow, ErasureRow, RecipientRow
 from storage.rows.outbox import OutboxTopic
 from storage.rows.scopes import Bounds
@@ -118,7 +119,7 @@ async def issue_certificate(
     await issue_notice(tx, ctx, row, key, recipients, certificate_sha256=signed.sha256)
     await send_document(tx, ctx, recipients, signed, now)
     await answer_notices(tx, ctx, row, key)
-    await erasures.set_state(tx, run.id, State.CERTIFIED.value)
+    await _set_certified(tx, ctx.node, row)
 
 
 async def issue_receipt(
@@ -133,8 +134,14 @@ async def issue_receipt(
     if row is None:
         return
     await answer_notices(tx, ctx, row, key)
-    await erasures.set_state(tx, run.id, State.CERTIFIED.value)
+    await _set_certified(tx, ctx.node, row)
     await scopes.clear_raw_id(tx, row.scope_id)
+
+
+async def _set_certified(tx: Tx, node: LocalNode, row: ErasureRow) -> None:
+    await erasures.set_state(tx, row.erasure_id, State.CERTIFIED.value)
+    if row.kind == ScopeKind.USER:  # a person who returns starts empty
+        await user_scopes.reopen(tx, row.scope_id, node.clock.now())
 
 
 async def close_if_due(ctx: ErasureContext, erasure_id: str) -> bool:
@@ -253,7 +260,10 @@ async def nodes_to_notify(
     """The reason by node: members of `projects` or of the rows' projects, and peers with copies."""
     concerned = sorted({*projects, *await erasures.projects_of(tx, bounds)})
     found = await erasures.recipient_nodes(tx, concerned, bounds)
-    return {node_id: source for node_id, source in found.items() if node_id != node.node_id}
+    left_out = {node.node_id}
+    if bounds.user is not None:
+        left_out.update(await user_scopes.without_users(tx, found))
+    return {node_id: source for node_id, source in found.items() if node_id not in left_out}
 
 
 async def send_fence(tx: Tx, ctx: ErasureContext, row: ErasureRow, nodes: list[NodeId]) -> None:
@@ -385,6 +395,11 @@ async def _summary(tx: Tx, ctx: ErasureContext, row: ErasureRow, entry: LedgerRe
         not_covered=(
             *await not_covered(tx, ctx),
             *((*NOT_SELECTED, FORMER_HOMES) if row.kind == ScopeKind.SELECTION else ()),
+            *(NOT_OF_USER if row.kind == ScopeKind.USER else ()),
+            *(
+                f"node {one}, which was not asked: it last ran a release without users"
+                for one in row.config.get("without_users", ())
+            ),
             *((PROJECT_AGENTS,) if row.kind == ScopeKind.PROJECT else ()),
             *(
                 f"node {one}, which was not searched completely"

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import Final
 
-from erasure import journal
+from erasure import journal, users
 from erasure.erasure_context import ErasureContext
 from erasure.log_entries import LedgerKind
 from erasure.tier_registry import has_rows
@@ -19,15 +19,17 @@ from storage.errors import Conflict, NotFound
 from storage.local_node import LocalNode
 from storage.model import MemoryId, Scope, id_text
 from storage.postgres.pool import Tx
+from storage.rows import user_scopes
 from storage.rows.privacy import holds
 from storage.rows.privacy.holds import Hold, HoldFacts
+from storage.user_scope import UserScope
 
 GROUNDS: Final = frozenset({*(f"gdpr-17-3-{letter}" for letter in "abcde"), "law", "other"})
 """Legal grounds of a hold, as stated in certificates: GDPR article 17 (3) a to e, and others."""
 
 
 async def place(ctx: ErasureContext, held: Scope | Sequence[MemoryId], facts: HoldFacts) -> Hold:
-    """Place a hold on an agent, a project or some memories of this node.
+    """Place a hold on an agent, a project, a user or some memories of this node.
 
     Raises NotFound, and places no hold, if this node lacks any of them. Raises Conflict for an
     erased agent or project.
@@ -59,6 +61,9 @@ async def _place(
                 f"the {held.kind} was erased; place a hold on what remains of it as a selection"
             )
         hold_id = await holds.place_on_scope(tx, locked.scope_id, facts, now)
+        if isinstance(held, UserScope):
+            await users.lock(tx, node, held)
+            await holds.extend_to_user(tx, hold_id, held)
     else:
         hold_id, placed = await holds.place_on_memories(tx, held, facts, now)
         missing = next((each for each in held if each not in placed), None)
@@ -71,6 +76,7 @@ async def _place(
 async def _release(tx: Tx, node: LocalNode, hold_id: int, requester: bytes) -> Hold:
     now = node.wall()
     if await holds.release(tx, hold_id, now):
+        await user_scopes.anonymise(tx)
         await _log(tx, node, LedgerKind.HOLD_RELEASED, now, hold_id, requester=requester)
     return await _get(tx, hold_id)
 

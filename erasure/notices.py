@@ -17,7 +17,7 @@ from functools import partial
 import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from erasure import addenda, certificates, driver, journal, removal, selection, supplement
+from erasure import addenda, certificates, driver, journal, removal, selection, supplement, users
 from erasure.certificates import DocumentRefused, ReceivedDocument
 from erasure.erasure_context import ErasureContext, Role, State, reached
 from erasure.log_entries import LedgerKind
@@ -29,7 +29,7 @@ from storage.errors import InvalidInput
 from storage.identity import clock, records
 from storage.identity.access_list import AccessList
 from storage.identity.record_verification import Unverifiable, fence_home, verify_record
-from storage.identity.records import FenceBody, SelectionFence, SignedRecord
+from storage.identity.records import FenceBody, SelectionFence, SignedRecord, UserFence
 from storage.model import Handle, MemoryId, NodeId, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows import erasures, scopes, tombstones
@@ -58,6 +58,8 @@ async def accept_fence(ctx: ErasureContext, wire: bytes, peer: NodeId) -> str:
         fence, signed, wires = records.open_fence(wire)
         if isinstance(fence, SelectionFence):
             return await _accept_selection(ctx, fence, signed, wires)
+        if isinstance(fence, UserFence):
+            return await _accept_user(ctx, fence, signed, wire)
         body = await _check_fence(ctx, fence, signed, wire)
         if body is None:
             return ALREADY
@@ -126,6 +128,7 @@ async def repeat_lost(ctx: ErasureContext) -> int:
     The next `driver.resume` runs them, also without a certificate. The ledger has no memory ids,
     so selected memories are erased again only through the deletions of other nodes.
     """
+    await ctx.db.transact(users.close_lost, ctx.node)
     lost = await ctx.db.read(erasures.lost)
     for erasure_id, scope_id, epoch, handle in lost:
         await ctx.db.transact(_repeat, ctx, erasure_id, handle, scope_id, epoch)
@@ -138,6 +141,37 @@ async def _repeat(
 ) -> None:
     await scopes.close_epoch(tx, scope_id, epoch)
     await _insert_intent(tx, ctx, erasure_id, handle, scope_id, epoch, ctx.node.wall(), None)
+
+
+async def _accept_user(
+    ctx: ErasureContext, body: UserFence, signed: SignedRecord, wire: bytes
+) -> str:
+    """Store a user's fence, and erase what it covers without waiting for the notice."""
+    fence = users.fence_row(ctx.node, body, wire)
+    new, is_begun = await ctx.db.transact(_store_user_fence, ctx, body, signed, fence)
+    if is_begun:
+        await journal.extend_file(ctx)
+        ctx.intent_committed()
+        await driver.hide(ctx, fence.erasure_id)
+    return APPLIED if new else ALREADY
+
+
+async def _store_user_fence(
+    tx: Tx, ctx: ErasureContext, body: UserFence, signed: SignedRecord, fence: Fence
+) -> tuple[bool, bool]:
+    """Whether the fence is new, and whether an erasure has begun for it."""
+    node, handle, epoch = ctx.node, fence.scope_handle, fence.epoch_floor
+    if await tombstones.fence_at(tx, fence.scope_kind, handle, epoch) is not None:
+        return False, False
+    user = await users.verify_fence(tx, node, ctx.access.current, body, signed)
+    if await tombstones.count_scope_fences(tx, fence.scope_kind, handle) >= MAX_SCOPE_FENCES:
+        raise TooManyFences()
+    scope_id = await users.close_if_outdated(tx, node, user, fence)
+    if await tombstones.insert_fence(tx, fence) is None:
+        return False, False
+    if scope_id is not None:
+        await _insert_intent(tx, ctx, fence.erasure_id, handle, scope_id, epoch, node.wall(), None)
+    return True, scope_id is not None
 
 
 async def _accept_selection(
@@ -262,6 +296,9 @@ async def _store_notice(
         raise DocumentRefused("unknown_fence")  # the receipt answers the first notice
     verdict = ALREADY
     if row is None:
+        body, *_ = records.open_fence(fence.wire)
+        if isinstance(body, UserFence) and epoch > locked.closed_epoch:
+            await users.close(tx, ctx.node, users.scope_of(ctx.node, body), epoch)
         issued = datetime.fromisoformat(notice.predicate["issued_at"].replace("Z", "+00:00"))
         await _insert_intent(
             tx, ctx, notice.erasure_id, handle, locked.scope_id, epoch, issued, notice.sha256

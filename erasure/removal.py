@@ -16,7 +16,9 @@ from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 
 import trio
+from msgspec.structs import replace
 
+from erasure import users
 from erasure.erasure_context import ErasureContext, ErasureRun, ResidueFound, Sample
 from erasure.offline import hashes
 from erasure.offline.schema import Graph
@@ -37,7 +39,7 @@ from storage.identity.keyring import KeyStore
 from storage.local_node import LocalNode
 from storage.model import MemoryId, Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import erasure_items, erasures, scopes, tombstones
+from storage.rows import erasure_items, erasures, scopes, tombstones, user_scopes
 from storage.rows.erasure_items import ErasureItem
 from storage.rows.knowledge import derived_memories
 from storage.rows.privacy import suppressed_texts
@@ -82,8 +84,11 @@ async def plan_rows(
     `tiers` are in their order of planning, since later ones refer to planned memories.
     """
     await erasure_items.forget_held(tx, bounds.erasure_id)  # clears the list of legally held rows
+    if bounds.user is not None:
+        await user_scopes.use_indexes(tx)
     for tier in tiers:
-        async for rows in scopes.select_records(tx, tier.plan, bounds, size, tier.constants):
+        query = tier.plan_for(bounds.user)
+        async for rows in scopes.select_records(tx, query, bounds, size, tier.constants):
             leaves = hashes.leaves(leaf_key, tier.name, [rid for rid, _ in rows])
             items = [
                 ErasureItem(rid, leaf, action)
@@ -193,6 +198,17 @@ async def _former_mode(ctx: ErasureContext, run: ErasureRun) -> Graph:
 async def remove_files(ctx: ErasureContext, run: ErasureRun) -> None:
     """Remove snapshots, exports and the agent's files, its signing key last."""
     await _clear(ctx, run, await target_of(ctx, run), files=True)
+
+
+async def hide_user(ctx: ErasureContext, run: ErasureRun) -> None:
+    """Hide the user's memories from all readers, and add them to the bounds of the run."""
+    if run.bounds.user is None:
+        return
+    ids, _ = await ctx.db.read_committed(users.split_memories, ctx.node, run.bounds.user)
+    await trio.to_thread.run_sync(hide_ids, ctx, run.id, ids)
+    for start in range(0, len(ids), run.batch_rows):
+        await ctx.db.transact(users.tombstone, ctx, run, ids[start : start + run.batch_rows])
+    run.bounds = replace(run.bounds, selected=sorted({*run.bounds.selected, *ids}))
 
 
 def hide_scope(ctx: ErasureContext, erasure_id: str, scope: Scope) -> None:

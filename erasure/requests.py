@@ -15,7 +15,7 @@ from typing import Any
 import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from erasure import driver, issue, journal, selection, supplement, survey
+from erasure import driver, issue, journal, selection, supplement, survey, users
 from erasure.erasure_context import (
     ApprovalRequired,
     ErasureContext,
@@ -49,11 +49,12 @@ from storage.model import (
     parse_id,
 )
 from storage.postgres.pool import Tx
-from storage.rows import erasure_items, erasures, registry, scopes, tombstones
+from storage.rows import erasure_items, erasures, registry, scopes, tombstones, user_scopes
 from storage.rows.erasure_items import HeldMemory
 from storage.rows.erasures import ErasureIntent, ErasureRow
 from storage.rows.scopes import Bounds, ScopeRow
 from storage.rows.tombstones import Fence
+from storage.user_scope import UserScope
 
 MAX_REQUEST_ID = 200  # characters
 MAX_PAGE = 200  # erasures
@@ -147,6 +148,8 @@ async def erase(ctx: ErasureContext, request: EraseRequest) -> ErasureStatus:
         return erasure_id
     row = await ctx.db.read(erasures.get, erasure_id)
     if row is not None and reached(row.state, State.CERTIFIED):
+        if isinstance(request.scope, UserScope):  # what they have now is for the next erasure
+            return await status(ctx, erasure_id)
         removed = await supplement.remove_residue(ctx, row, request.scope)
         return await _read_status(ctx, erasure_id, removed)
     row = await driver.drive(ctx, erasure_id)
@@ -169,11 +172,19 @@ async def intend(ctx: ErasureContext, request: EraseRequest) -> str | ErasureSta
             raise RequestIdConflict()
         return known
     elsewhere = {each.node_id.hex(): each.found for each in request.consents if each.found}
-    if not elsewhere and not await ctx.db.read(has_rows, ctx.node, scope, request.memories):
+    if isinstance(scope, UserScope):
+        is_known = await ctx.db.read(users.may_have_data, ctx.node, scope)
+        if not is_known and (last := await ctx.db.read(users.last_erasure, ctx.node, scope)):
+            if not request.dry_run:
+                return last
+            is_known = True
+    else:
+        is_known = await ctx.db.read(has_rows, ctx.node, scope, request.memories)
+    if not elsewhere and not is_known:
         if request.assert_absent and not request.dry_run:
             absence = await survey.state_absence(ctx, scope, request.requester)
             return ErasureStatus(None, "absent", absence=absence)
-        raise NotFound("scope not found")
+        raise NotFound("user not found" if isinstance(scope, UserScope) else "scope not found")
     if request.dry_run:
         plan = await survey.dry_run(ctx, scope, request.memories)
         return ErasureStatus(None, "planned", plan=plan | {"elsewhere": elsewhere})
@@ -181,7 +192,8 @@ async def intend(ctx: ErasureContext, request: EraseRequest) -> str | ErasureSta
         epoch, fenced = await ctx.db.read(_epoch_to_erase, ctx, scope)
         key = None
         if not fenced and scope.kind is not ScopeKind.SELECTION:
-            key = await trio.to_thread.run_sync(fence_key, ctx.node, ctx.access.current, scope)
+            owner = scope.owner if isinstance(scope, UserScope) else scope
+            key = await trio.to_thread.run_sync(fence_key, ctx.node, ctx.access.current, owner)
         erasure_id = hashes.erasure_id(ctx.node.mesh_id, ctx.node.handle(scope), epoch)
         leaf_key = await trio.to_thread.run_sync(ctx.node.keys.create_leaf_key, erasure_id)
         if await ctx.db.transact(_insert_intent, ctx, request, erasure_id, epoch, key, leaf_key):
@@ -195,6 +207,18 @@ async def intend(ctx: ErasureContext, request: EraseRequest) -> str | ErasureSta
 async def status(ctx: ErasureContext, erasure_id: str) -> ErasureStatus:
     """State, documents and recipients of an erasure. Raises NotFound."""
     return await _read_status(ctx, erasure_id, 0)
+
+
+async def await_certificate(ctx: ErasureContext, erasure_id: str, seconds: float) -> ErasureStatus:
+    """As `status`, once the erasure is certified or the time is over."""
+    with trio.move_on_after(seconds):
+        while True:
+            certified = ctx.certified.event
+            found = await status(ctx, erasure_id)
+            if reached(found.state, State.CERTIFIED):
+                return found
+            await certified.wait()
+    return await status(ctx, erasure_id)
 
 
 async def listing(
@@ -283,6 +307,8 @@ def _hmac(node: LocalNode, label: bytes, text: str) -> bytes:
 async def _epoch_to_erase(tx: Tx, ctx: ErasureContext, scope: Scope) -> tuple[int, bool]:
     """The scope's newest epoch, and whether it is fenced already."""
     handle = ctx.node.handle(scope)
+    if isinstance(scope, UserScope):
+        return await user_scopes.next_epoch(tx, handle)
     row: ScopeRow | None = await scopes.by_handle(tx, scope.kind, handle)
     if row is None:
         return 1, False
@@ -304,7 +330,7 @@ async def _insert_intent(
     """Store fence, audit log entry, erasure and recipients; False when the epoch changed."""
     node, scope, now = ctx.node, request.scope, ctx.node.wall()
     locked = await node.scopes.lock(tx, scope)
-    if epoch != (locked.open_epoch or locked.closed_epoch):
+    if epoch != (await _epoch_to_erase(tx, ctx, scope))[0]:
         return False
     request_key = request_hmac(node, request)
     if await erasures.claim_request(tx, request_key, erasure_id) != erasure_id:
@@ -326,6 +352,8 @@ async def _insert_intent(
             )
         elif key is None:
             return False
+        elif isinstance(scope, UserScope):
+            await users.insert_fence(tx, node, scope, epoch, key)
         else:
             await _insert_fence(tx, ctx, scope, erasure_id, epoch, key)
         await scopes.close_epoch(tx, locked.scope_id, epoch)
@@ -349,7 +377,7 @@ async def _insert_intent(
             requested_at=min(request.requested_at or now, now),  # a date may be ahead of UTC
             due_by=(request.requested_at or now) + timedelta(milliseconds=ctx.settings.due_ms),
             started_at=now,
-            config=ctx.run_settings() | _request_details(node, request),
+            config=ctx.run_settings() | await _request_details(tx, node, request),
             intent_seq=seq,
             request_digest=hashes.request_digest(leaf_key, request.request_id),
             requester=request.requester.hex() if request.requester else None,
@@ -369,12 +397,19 @@ async def _insert_intent(
     return True
 
 
-def _request_details(node: LocalNode, request: EraseRequest) -> dict[str, object]:
+async def _request_details(tx: Tx, node: LocalNode, request: EraseRequest) -> dict[str, object]:
     """Details of the request to store with the erasure.
 
     For a selection: the scope that it was made in, whose privacy officers may read the erasure,
-    and the nodes that were not searched or did not find all memories. Otherwise: the approver.
+    and the nodes that were not searched or did not find all memories. For a user: that scope
+    too, and the members that are not asked. Otherwise: the approver.
     """
+    if isinstance(request.scope, UserScope):
+        old = await user_scopes.without_users(tx, await users.members(tx, node, request.scope))
+        return {
+            "within": node.handle(request.bound or request.scope.owner).hex(),
+            "without_users": [each.hex() for each in old],
+        }
     if request.scope.kind is not ScopeKind.SELECTION:
         return {"approver": request.approver.hex()} if request.approver else {}
     within = {"within": node.handle(request.bound).hex()} if request.bound else {}

@@ -308,7 +308,7 @@ async def store_fence(
     if locked.closed_epoch < EPOCH and (unnamed := set(agreed) - ids):
         if fence.origin not in ctx.settings.officer_nodes:
             raise ConsentEnded()  # refuse all of it: a receipt would conceal what remains
-        await _tombstone_unnamed(tx, ctx, row, [each for each in own if each.id in unnamed])
+        await tombstone_unnamed(tx, ctx, row, [each for each in own if each.id in unnamed])
     stones = [each.row(now, held=each.body.target in rows) for each in valid]
     await tombstones.insert_all(tx, [replace(each, erasure_id=row.erasure_id) for each in stones])
     await tombstones.select_memories(tx, sorted(ids), row.erasure_id)
@@ -316,13 +316,12 @@ async def store_fence(
     return await tombstones.insert_fence(tx, row) is not None
 
 
-async def _tombstone_unnamed(
+async def tombstone_unnamed(
     tx: Tx, ctx: ErasureContext, fence: Fence, rows: Sequence[Memory]
 ) -> None:
-    """Tombstone memories that this node consented to erase, and that the fence does not name.
+    """Tombstone memories of an erasure that this node shared too late for the fence to cover them.
 
-    They were not shared at the consent. Peers with a copy since then get an ordinary tombstone,
-    because no fence tells them of it.
+    Peers with a copy get an ordinary tombstone.
     """
     node, stamp, now = ctx.node, ctx.node.clock.now(), ctx.node.wall()
     signed = {

@@ -9,7 +9,7 @@ from typing import Any
 import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from erasure import issue, journal, removal
+from erasure import issue, journal, removal, users
 from erasure.certificates import Absence, seal
 from erasure.erasure_context import ErasureContext, ScopePresent
 from erasure.log_entries import LedgerKind
@@ -31,6 +31,7 @@ from storage.rows import erasure_items, erasures, scopes
 from storage.rows.erasure_items import HELD, LeafBatch
 from storage.rows.erasures import DocumentRow
 from storage.rows.scopes import Bounds
+from storage.user_scope import UserScope
 
 
 class _RolledBack(MnemeshError):
@@ -84,6 +85,8 @@ async def state_absence(ctx: ErasureContext, scope: Scope, requester: bytes | No
 async def _plan(tx: Tx, ctx: ErasureContext, scope: Scope, selected: Sequence[MemoryId]) -> None:
     row = await scopes.by_handle(tx, scope.kind, ctx.node.handle(scope))
     epoch = (row.open_epoch or row.closed_epoch) if row else 1
+    if isinstance(scope, UserScope):
+        selected, _ = await users.split_memories(tx, ctx.node, scope)
     bounds = Bounds.of(scope, "dry run", epoch, selected)
     await removal.plan_rows(
         tx, bounds, secrets.token_bytes(32), TABLE_TIERS, ctx.settings.batch_rows

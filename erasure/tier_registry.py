@@ -23,9 +23,10 @@ from storage.local_node import LocalNode
 from storage.model import AgentId, MemoryId, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.postgres.queries import Query, load
-from storage.rows import scopes
+from storage.rows import scopes, user_scopes
 from storage.rows.scopes import SQL, ScopedTable
 from storage.rows.tombstones import Fence
+from storage.user_scope import UserScope
 
 MEMORY_TIERS: Final = ("agg.beacon", "agg.l1", "agg.l2", "pg.memories")
 """Tiers whose record ids are memory ids; `agg.*` are summaries: of similar memories (l1), of
@@ -54,6 +55,12 @@ class TableTier:
     # (accepts writes again after its erasure).
     epoched: bool = True
     constants: Mapping[str, Any] = field(default_factory=lambda: MappingProxyType({}))
+    # Replaces `plan` for a user. Without it, `plan` gets the user's memories as `:selected`.
+    user_plan: Query | None = None
+
+    def plan_for(self, scope: Scope | None) -> Query:
+        """The query that selects the records of a scope."""
+        return self.user_plan if self.user_plan and isinstance(scope, UserScope) else self.plan
 
 
 def _summaries(kind: str) -> TableTier:
@@ -64,6 +71,7 @@ def _summaries(kind: str) -> TableTier:
         SQL.remove_memories,
         how="drop",
         constants=MappingProxyType({"kind": kind}),
+        user_plan=user_scopes.SQL.plan_summaries,
     )
 
 
@@ -91,11 +99,18 @@ _SESSIONS: Final = load("sessions")
 def _graph_rows(table: str) -> TableTier:
     remove: Query = getattr(_GRAPH, f"remove_{table}")
     place = MappingProxyType({"place": table})
-    return TableTier(f"pg.{table}", table, _GRAPH.plan_records, remove, constants=place)
+    plan = _GRAPH.plan_records
+    return TableTier(f"pg.{table}", table, plan, remove, constants=place, user_plan=plan)
 
 
 TABLE_TIERS: Final = (
-    TableTier("pg.memories", "memories", SQL.plan_memories, SQL.remove_memories),
+    TableTier(
+        "pg.memories",
+        "memories",
+        SQL.plan_memories,
+        SQL.remove_memories,
+        user_plan=SQL.plan_memories,
+    ),
     _summaries("l1"),
     _summaries("l2"),
     _summaries("beacon"),
@@ -105,15 +120,40 @@ TABLE_TIERS: Final = (
     # Marks flag diffs whose memory was summarised; withdrawals end the sharing of a memory.
     TableTier("pg.diff_marks", "diff_marks", SQL.plan_marks, SQL.remove_marks),
     TableTier("pg.withdrawals", "withdrawals", SQL.plan_withdrawals, SQL.remove_withdrawals),
-    TableTier("pg.memory_history", "memory_history", SQL.plan_history, SQL.remove_history),
+    TableTier(
+        "pg.memory_history",
+        "memory_history",
+        SQL.plan_history,
+        SQL.remove_history,
+        user_plan=user_scopes.SQL.plan_history,
+    ),
     TableTier("pg.memory_jobs", "memory_jobs", SQL.plan_jobs, SQL.remove_jobs),
-    TableTier("pg.recall_log", "recall_log", SQL.plan_recalls, SQL.remove_recalls, epoched=False),
-    TableTier("pg.a2a_tasks", "a2a_tasks", SQL.plan_tasks, SQL.remove_tasks, epoched=False),
+    TableTier(
+        "pg.recall_log",
+        "recall_log",
+        SQL.plan_recalls,
+        SQL.remove_recalls,
+        epoched=False,
+        user_plan=user_scopes.SQL.plan_recalls,
+    ),
+    TableTier(
+        "pg.a2a_tasks",
+        "a2a_tasks",
+        SQL.plan_tasks,
+        SQL.remove_tasks,
+        epoched=False,
+        user_plan=user_scopes.SQL.plan_tasks,
+    ),
     TableTier(
         "pg.deliveries", "deliveries", SQL.plan_deliveries, SQL.remove_deliveries, epoched=False
     ),
     TableTier(
-        "pg.sessions", "sessions", _SESSIONS.plan_sessions, _SESSIONS.remove_sessions, epoched=False
+        "pg.sessions",
+        "sessions",
+        _SESSIONS.plan_sessions,
+        _SESSIONS.remove_sessions,
+        epoched=False,
+        user_plan=user_scopes.SQL.plan_sessions,
     ),
     TableTier(
         "pg.session_contexts",
@@ -121,6 +161,7 @@ TABLE_TIERS: Final = (
         _SESSIONS.plan_contexts,
         _SESSIONS.remove_contexts,
         epoched=False,
+        user_plan=user_scopes.SQL.plan_contexts,
     ),
     TableTier(
         "pg.session_memories",
@@ -128,6 +169,7 @@ TABLE_TIERS: Final = (
         _SESSIONS.plan_uses,
         _SESSIONS.remove_uses,
         epoched=False,
+        user_plan=user_scopes.SQL.plan_uses,
     ),
     # Profiles list the interests of nodes; cards are the signed public keys of agents.
     TableTier("pg.profiles", "profiles", SQL.plan_profiles, SQL.remove_profiles, epoched=False),
@@ -167,7 +209,7 @@ EXEMPT: Final[Mapping[str, str]] = MappingProxyType(
         "scopes": "epochs by handle; the raw id is deleted at the closure",
         "erasures": "journal of runs: handles, digests and times",
         "erasure_holds": "hold register: ids, grounds and dates",
-        "issued_tokens": "roles and dates of tokens; the label is deleted at the closure",
+        "issued_tokens": "roles and dates of tokens; label and user id are deleted by an erasure",
         "clusters": "means of several memories: recomputed or dropped without an erased input",
         "tombstones": "ids and stamps that refuse late copies",
         "selected_memories": "ids of erased memories until their tombstones are stable",
@@ -196,6 +238,11 @@ class Target(msgspec.Struct, frozen=True):
     ids: tuple[MemoryId, ...]
     whole_scope: bool = True  # False: the scope was reopened, remove only `ids`
     fence: Fence | None = None  # blocks writes to the scope; None for a search without an erasure
+
+    @property
+    def user(self) -> UserScope | None:
+        """The user whose data is erased, else None; `ids` are their memories."""
+        return self.scope if isinstance(self.scope, UserScope) else None
 
     @property
     def whole_agent(self) -> AgentId | None:
@@ -268,6 +315,21 @@ def check_tables(tables: Sequence[ScopedTable]) -> None:
     unknown = sorted(table.name for table in tables if table.name not in known)
     if unknown:
         raise UnknownTier(f"tables that are no tier and not exempt: {', '.join(unknown)}")
+    planned = {tier.table for tier in TABLE_TIERS if tier.user_plan}
+    unplanned = sorted(
+        table.name
+        for table in user_tables(tables)
+        if table.name not in planned or not {"agent_id", "project_id"} <= {*table.scope_columns}
+    )
+    if unplanned:
+        raise UnknownTier(f"tables that a user's erasure would miss: {', '.join(unplanned)}")
+
+
+def user_tables(tables: Sequence[ScopedTable]) -> list[ScopedTable]:
+    """The tables that must not contain a user's id after their erasure."""
+    return [
+        table for table in tables if "user_id" in table.scope_columns and table.name not in EXEMPT
+    ]
 
 
 def check_other_tiers(tiers: Iterable[ExternalTier]) -> None:
@@ -296,6 +358,9 @@ async def has_rows(
     """Whether any table contains the scope's raw id or its handle, or a row of its memories."""
     if await scopes.by_handle(tx, scope.kind, node.handle(scope)) is not None:
         return True
+    if isinstance(scope, UserScope):
+        tables = user_tables(await check_catalog(tx))
+        return any([await user_scopes.count_rows(tx, table.name, scope) for table in tables])
     if scope.kind is ScopeKind.SELECTION:
         places = [("memories", "id"), ("recall_log", "question_id")]
         return any((await scopes.count_by_memory(tx, places, selected)).values())

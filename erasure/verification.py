@@ -18,6 +18,7 @@ import msgspec
 import numpy as np
 import trio
 
+from erasure import users
 from erasure.erasure_context import ErasureContext, ErasureRun, ResidueFound, State, reached
 from erasure.offline import hashes
 from erasure.offline.schema import FENCE, Graph
@@ -30,16 +31,18 @@ from erasure.tier_registry import (
     memory_counts,
     scope_counts,
     tier_named,
+    user_tables,
 )
 from storage.errors import InvalidInput
 from storage.foreground import pause, slices
 from storage.hot.graph import HotGraph
-from storage.model import MemoryId, ScopeKind
+from storage.model import OWNERS, MemoryId, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import erasure_items, erasures, scopes, tombstones
+from storage.rows import erasure_items, erasures, scopes, tombstones, user_scopes
 from storage.rows.erasure_items import HELD, LEAF_BYTES, LeafBatch, split
 from storage.rows.privacy import suppressed_texts
 from storage.rows.scopes import ScopedTable
+from storage.user_scope import UserScope
 from storage.words.terms import all_of
 
 CANARY_BYTES = 48  # shortest erased text to scan for; shorter ones may occur in unrelated rows
@@ -87,6 +90,8 @@ async def verify(ctx: ErasureContext, run: ErasureRun) -> Verification:
     tables = await ctx.db.read(check_catalog)
     kept = await ctx.db.read(_read_kept, run)
     await ctx.db.read(_count_scope, run, tables, kept, counts)
+    if target.user is not None:
+        await ctx.db.read(_count_user, ctx, target.user, tables, kept, counts)
     for ids in _batches(target.ids, run.batch_rows):
         gone = [one for one in ids if one not in kept.ids]
         await ctx.db.read(_count_ids, ids, gone, tables, kept, counts)
@@ -145,7 +150,7 @@ async def _count_scope(
 ) -> None:
     # Marks record what was done with diffs, the signed versions of memories.
     counts.add_residue("marks of diffs", 1, await scopes.count_marks(tx, run.id))
-    if run.scope is None or not run.whole_scope:
+    if run.scope is None or not run.whole_scope or isinstance(run.scope, UserScope):
         return
     column = "agent_id" if run.scope.agent_id else "project_id"
     memory_column = dict(memory_counts(tables))
@@ -161,6 +166,22 @@ async def _count_scope(
         counts.add_residue("rows of deliveries", 1, left)
         # Profiles list the interests of nodes.
         counts.add_residue("rows of profiles", 1, await scopes.count_profiles(tx, run.id))
+
+
+async def _count_user(
+    tx: Tx,
+    ctx: ErasureContext,
+    user: UserScope,
+    tables: Sequence[ScopedTable],
+    kept: _Kept,
+    counts: _Counts,
+) -> None:
+    _, newer = await users.split_memories(tx, ctx.node, user)
+    memory_column, staying = dict(memory_counts(tables)), [*kept.ids, *newer]
+    for table in user_tables(tables):
+        by = memory_column.get(table.name)
+        left = await user_scopes.count_rows(tx, table.name, user, by, staying)
+        counts.add_residue(f"rows of {table.name}", 1, left)
 
 
 async def _count_ids(
@@ -186,6 +207,8 @@ async def _count_ids(
 
 def _count_residents(graph: HotGraph, target: Target) -> int:
     ids = frozenset(target.ids)
+    if target.user is not None:  # by id: users are erased too often to read all residents
+        return sum(one in graph for one in ids)
     scope = target.scope.id if target.scope is not None and target.whole_scope else b""
     return sum(
         1
@@ -378,8 +401,7 @@ def _tier(records: TierRecords, level: str, how: str) -> Tier:
 async def _retained(tx: Tx, run: ErasureRun) -> list[Retained]:
     # The fence is the signed record that blocks writes of the erased epoch (generation of an agent
     # or project), or of a selection (set of memories).
-    is_selection = run.row.kind == ScopeKind.SELECTION
-    refused = "refuses late copies" if is_selection else "refuses the erased epoch"
+    refused = "refuses the erased epoch" if run.row.kind in OWNERS else "refuses late copies"
     kept = [Retained(FENCE, 1, refused, _INTEREST, _FOREVER)]
     if run.row.name_handle is not None:
         what = "keyed hash of the name"

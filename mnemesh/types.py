@@ -1179,6 +1179,7 @@ class ImportLine(TypedDict, total=False):
     dated: bool
     superseded_by: str
     superseded_at: datetime | str
+    version: str
     to_agent: str
     to_project: str
     adopt: bool
@@ -2620,10 +2621,36 @@ class Usage(Record, frozen=True, kw_only=True):
 class UsageInput(TypedDict, total=False):
     """The quota usage of an agent or project, from an earlier response."""
 
-    kind: Required[Literal["agent", "project"]]
+    kind: Required[Literal["agent", "project", "user"]]
     id: Required[str]
     memories: Required[int]
     bytes: Required[int]
+
+
+class UserReport(Record, frozen=True, kw_only=True):
+    """What a node holds for a user: counts, names and dates, but no content."""
+
+    memories: list[MemoryGroup]
+    readers: list[Reader]
+    copies: list[CopiesAtPeer]
+    holds: list[CoveringHold]
+    retention: list[RetentionPeriod]
+    user_id: str
+    node_id: str
+    at: datetime
+    since: datetime | None
+    restricted: bool
+    records: dict[str, int]
+    erasures: list[PastErasure]
+    proof: str
+
+
+class UserRestriction(Record, frozen=True, kw_only=True):
+    """Whether the user is restricted now, and how many memories the call hid or restored."""
+
+    restricted: bool
+    changed: int
+    other_nodes: list[str]
 
 
 class ValueEvidence(Record, frozen=True, kw_only=True):

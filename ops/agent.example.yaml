@@ -130,6 +130,9 @@ quotas:                             # [hot] writes over a quota are rejected; de
   project:                          # combined limits for this node's agents in a project
     memories: null                  # memories; null: unlimited
     bytes: null                     # total text size, such as 1GiB; null: unlimited
+  user:                             # limits for each user of an agent
+    memories: null                  # memories; null: unlimited
+    bytes: null                     # total text size, such as 10MiB; null: unlimited
 
 embedding:                          # [cold] changing the model requires `mnemesh reembed`
   provider: bundled                 # bundled, onnx, remote or precomputed

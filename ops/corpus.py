@@ -232,6 +232,27 @@ def load_folder(path: Path, seed: int = 0) -> list[Document]:
     return [document for subject in sorted(grouped) for document in grouped[subject]]
 
 
+def real_texts(path: Path | None = None) -> list[str]:
+    """The distinct lines of a UTF-8 file, or else the texts of `load_default`; shuffled.
+
+    Lines of fewer than three words are left out. Raises CorpusError.
+    """
+    if path is None:
+        lines = [document.text for document in load_default()]
+    else:
+        try:
+            lines = path.read_text(encoding="utf-8").replace("\0", " ").split("\n")
+        except (OSError, UnicodeDecodeError) as error:
+            raise CorpusError(f"{path}: {error}") from error
+    seen: set[str] = set()
+    words = (line[:MAX_CHARS].split() for line in lines)
+    texts = [text for each in words if len(each) >= 3 and _first_time(text := " ".join(each), seen)]
+    if len(texts) < 100:
+        raise CorpusError(f"{path} has fewer than 100 distinct lines of three words or more")
+    random.Random(0).shuffle(texts)
+    return texts
+
+
 # --- selections -----------------------------------------------------------
 
 

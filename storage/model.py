@@ -62,6 +62,7 @@ class ScopeKind(StrEnum):
     AGENT = "agent"
     PROJECT = "project"
     SELECTION = "selection"  # memories that people selected for an erasure
+    USER = "user"  # an end user of one agent or project, see `user_scope.py`
 
 
 OWNERS: Final = (ScopeKind.AGENT, ScopeKind.PROJECT)

@@ -131,6 +131,12 @@ def _parser(command: str | None) -> argparse.ArgumentParser:
     ):
         required = option == "--trust"
         parser.add_argument(option, type=Path, metavar="FILE", required=required, help=text)
+    parser.add_argument(
+        "--user",
+        nargs=2,
+        metavar=("ID", "PROOF"),
+        help="check that the certificate is about this user; `mnemesh user report` prints PROOF",
+    )
     parser.add_argument("--require-closed", action="store_true", help="fail if there is no closure")
     parser.add_argument("--json", action="store_true", help="print the whole report as JSON")
     return parser

@@ -207,6 +207,12 @@ def length_prefixed(*parts: bytes) -> bytes:
     return b"".join(len(part).to_bytes(4, "big") + part for part in parts)
 
 
+def user_handle(proof: bytes, user_id: str) -> bytes:
+    """The handle of a user in a certificate; `proof` is the key that the node derives for them."""
+    digest = sha256(user_id.encode("utf-8", "surrogatepass")).digest()[:16]
+    return hmac.digest(proof, b"user\x00" + digest, sha256)
+
+
 def erasure_id(mesh_id: str, handle: bytes, epoch: int) -> str:
     """The id of an erasure, the same on every node.
 

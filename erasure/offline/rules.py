@@ -20,6 +20,7 @@ from erasure.offline.schema import (
     KNOWN_CRIT,
     LEFT_BYTES,
     NOT_COVERED,
+    NOT_OF_USER,
     NOT_SELECTED,
     REQUIRED_TIERS,
     REWRITES,
@@ -125,6 +126,8 @@ def _removal_rules(run: dict[str, Any], subject: str) -> Iterator[str]:
     # is a keyed hash of its id; its epoch is its generation, which an erasure ends.
     if scope["kind"] == "selection" and not set(NOT_SELECTED) <= set(run["not_covered"]):
         yield "not_covered does not say what a selection leaves out"
+    if scope["kind"] == "user" and not set(NOT_OF_USER) <= set(run["not_covered"]):
+        yield "not_covered does not say what the erasure of a user leaves out"
     if run["erasure_id"] != hashes.erasure_id(
         run["mesh_id"], bytes.fromhex(scope["handle"]), scope["epoch"]
     ):

@@ -80,6 +80,11 @@ NOT_SELECTED = (
     "names of things in knowledge graphs",
 )
 """What an erasure of selected memories, such as those about a person, does not cover."""
+NOT_OF_USER = (
+    "what other users' memories and the agents' general memories say about the person",
+    "data stored for the same id later: it needs a new request",
+)
+"""What the erasure of a user does not cover."""
 BASES = frozenset(
     {f"gdpr-17-1-{letter}" for letter in "abcdef"} | {"contract", "retention", "other"}
 )
@@ -190,7 +195,7 @@ STATEMENT = record(
     }
 )
 # What is erased: `handle` is its pseudonym, `epoch` its generation, which the erasure ends.
-_SCOPE = {"kind": one_of({"agent", "project", "selection"}), "handle": _DIGEST}
+_SCOPE = {"kind": one_of({"agent", "project", "selection", "user"}), "handle": _DIGEST}
 _SOFTWARE = record({"name": text, "version": text, "schema": integer()}, {"commit": text})
 _LEDGER = record({"log_id": _DIGEST, "entry": integer(1)})  # an entry of the audit log
 # Summaries are `recomputed`, or `dropped` if too few inputs remain. `after` counts the records left

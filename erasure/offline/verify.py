@@ -7,7 +7,8 @@ Each document is an in-toto statement (subject and predicate) in a DSSE envelope
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import re
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -65,6 +66,7 @@ def verify_files(
     log: Path | None = None,
     opening: Path | None = None,
     require_closed: bool = False,
+    user: Sequence[str] | None = None,
 ) -> Report:
     """Verify a certificate and the other documents of its erasure.
 
@@ -72,13 +74,14 @@ def verify_files(
     are folders of *.json files, or one file. `proof` shows that the certificate is in the ledger
     whose signed tree head is `head`. `log`, the ledger from that entry on, shows that no document
     is missing. `opening` shows that the certificate counts a given record. `require_closed` makes a
-    missing closure an error instead of pending.
+    missing closure an error instead of pending. `user` is a user's id and their proof in hex, which
+    show that the certificate is about that user.
 
     Never raises: unreadable files are errors in the report; all but `cert`, `trust` and `opening`
     are pending while they do not exist.
     """
     return _Verification(Report()).run(
-        cert, trust, receipts, closure, addenda, proof, head, log, opening, require_closed
+        cert, trust, receipts, closure, addenda, proof, head, log, opening, require_closed, user
     )
 
 
@@ -104,6 +107,7 @@ class _Verification:
         log: Path | None,
         opening: Path | None,
         require_closed: bool,
+        user: Sequence[str] | None,
     ) -> Report:
         receipts = self._existing(receipts, "receipts")
         closure = self._existing(closure, "closure")
@@ -135,7 +139,22 @@ class _Verification:
         self._check_ledger(documents, proof, head, log)
         if opening is not None:
             self._check_opening(certificate, opening)
+        if user is not None:
+            self._check_user(certificate, *user)
         return self.report
+
+    def _check_user(self, certificate: SignedDocument, user_id: str, proof: str) -> None:
+        if not re.fullmatch("[0-9a-fA-F]{64}", proof):
+            self.report.add_error(Verdict.MALFORMED, "user", "the proof must be 64 hex digits")
+            return
+        scope = certificate.predicate["scope"]
+        handle = hashes.user_handle(bytes.fromhex(proof), user_id).hex()
+        if (scope["kind"], scope["handle"]) == ("user", handle):
+            self.report.notes.append(f"user: the certificate is about the user {user_id}")
+        else:
+            self.report.add_error(
+                Verdict.WRONG, "user", "the certificate does not match this id and proof"
+            )
 
     def _existing(self, path: Path | None, label: str) -> Path | None:
         """`path`, or None, with a pending item, when there is no such file yet."""

@@ -235,6 +235,7 @@ async def check_row_not_deleted(tx: Tx, mesh: GossipContext, row: Memory) -> Non
         epochs=Epochs(row.agent_epoch, row.project_epoch),
         hlc=row.hlc,
         memory_id=row.id,
+        user_id=row.user_id,
     )
 
 

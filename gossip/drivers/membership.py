@@ -20,7 +20,7 @@ from gossip.drivers.channel import LinkClosed, PeerChannel
 from gossip.gossip_context import GossipContext
 from gossip.wire.codec import paginate
 from gossip.wire.field_limits import CARDS_PER_PAGE
-from gossip.wire.hello import PROVES_KEYS
+from gossip.wire.hello import KNOWS_USERS, PROVES_KEYS
 from gossip.wire.messages import Acl, Cards, ProfileMsg
 from storage import agent_cards, peer_keys
 from storage.errors import InvalidInput
@@ -42,6 +42,7 @@ from storage.rows import (
     registry,
     scopes,
     tombstones,
+    user_scopes,
 )
 from storage.rows.knowledge import graphs
 
@@ -477,6 +478,8 @@ async def _record_contact(tx: Tx, mesh: GossipContext, channel: PeerChannel) -> 
     if channel.peer_id not in mesh.access.current.nodes():
         raise LinkClosed("not_admitted")
     await peers.set_status(tx, channel.peer_id, "alive")
+    knows_users = KNOWS_USERS in channel.hello.features
+    await user_scopes.set_knows_users(tx, channel.peer_id, knows_users=knows_users)
     await outbox.make_due(tx, channel.peer_id, mesh.node.wall())
 
 

@@ -14,6 +14,7 @@ from collections import Counter, OrderedDict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
+from functools import partial
 from itertools import groupby
 
 import trio
@@ -28,6 +29,7 @@ from gossip.drivers.channel import PeerChannel
 from gossip.gossip_context import GossipContext
 from gossip.wire.codec import paginate
 from gossip.wire.field_limits import MAX_CHUNK, MAX_OBJECT, MAX_TOMB, TOMBS_PER_PAGE
+from gossip.wire.hello import KNOWS_USERS
 from gossip.wire.messages import Deliver, Delivered, DeliveredStatus, Tombs, TombsAck, Topic
 from storage.errors import InvalidInput, MnemeshError, ScopeErased, Tombstoned
 from storage.identity import clock, records
@@ -120,9 +122,10 @@ class PartialDocuments:
 
 async def send_outbox(mesh: GossipContext, channel: PeerChannel, sent: SentTombstones) -> None:
     """Send due rows to this peer until the link closes; polls on wakeup and every second."""
+    ready = partial(outbox.ready, with_users=KNOWS_USERS in channel.hello.features)
     while True:
         due = mesh.outbox_due.event
-        rows = await mesh.db.read(outbox.ready, channel.peer_id, mesh.node.wall(), BATCH)
+        rows = await mesh.db.read(ready, channel.peer_id, mesh.node.wall(), BATCH)
         if rows:
             await _send_rows(mesh, channel, sent, rows)
         if len(rows) < BATCH:

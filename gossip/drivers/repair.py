@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import timedelta
+from functools import partial
 
 import msgspec
 
@@ -28,6 +29,7 @@ from gossip.drivers.inbound import (
 from gossip.gossip_context import GossipContext
 from gossip.wire.codec import paginate
 from gossip.wire.field_limits import IDS_PER_FETCH, TOMBS_PER_PAGE
+from gossip.wire.hello import KNOWS_USERS
 from gossip.wire.messages import (
     AckStatus,
     Busy,
@@ -99,7 +101,8 @@ async def serve_tombstones(mesh: GossipContext, channel: PeerChannel, request: T
     in_sync = await _is_in_sync(mesh, request.project, channel.peer_id)
     await mesh.db.transact(peers.set_acked, channel.peer_id, request.project, acked)
     after = request.after_seq
-    while page := await mesh.db.read(tombstones.page, request.project, after, TOMB_PAGE):
+    read = partial(tombstones.page, with_users=KNOWS_USERS in channel.hello.features)
+    while page := await mesh.db.read(read, request.project, after, TOMB_PAGE):
         sent = 0
         for records in paginate([wire for _, wire in page], TOMBS_PER_PAGE):
             sent += len(records)

@@ -19,7 +19,7 @@ from storage.errors import InvalidInput
 from storage.identity import clock
 from storage.identity.clock import ObserveResult
 from storage.identity.record_verification import fence_home
-from storage.identity.records import FenceBody, SelectionFence, TombstoneBody
+from storage.identity.records import FenceBody, SelectionFence, TombstoneBody, UserFence
 from storage.local_node import Notifier
 from storage.model import Hlc, NodeId, ProjectId
 
@@ -104,7 +104,9 @@ class MemberDigests:
         self._unanswered.discard(key)
         self._arrived.notify()
 
-    def after_fence(self, mesh: GossipContext, fence: FenceBody | SelectionFence) -> None:
+    def after_fence(
+        self, mesh: GossipContext, fence: FenceBody | SelectionFence | UserFence
+    ) -> None:
         """Drop the digests outdated by a verified fence, the signed record of an erasure.
 
         It erases selected memories, a project, or an agent, whose `home` is the node that hosts it.
@@ -113,6 +115,9 @@ class MemberDigests:
         stamp = clock.from_bytes(fence.hlc)
         if isinstance(fence, SelectionFence):  # signed by its origin
             self.forget_older(mesh, fence.origin, stamp)
+        elif isinstance(fence, UserFence):
+            for project in fence.projects:
+                self.forget(fence.origin, project)
         elif fence.key is None:  # signed by an owner of this one project
             self.forget(fence.origin, fence.projects[0])
         elif (home := fence_home(fence, mesh.access.current)) is not None:

@@ -54,6 +54,8 @@ LARGE_PROFILES = "large-profiles"
 READS_QUESTIONS = "ask-words"
 """The feature of a node that understands `AskInWords`."""
 
+KNOWS_USERS = "users"
+"""The feature of a node that keeps users apart and erases them. Others get no record of a user."""
 ANSWERS_OFFICERS = "officers"
 """The feature of a node that lets officers of the peer find and erase what it has about a person.
 It is advertised only to the permitted peers, so that other peers do not send names of persons."""
@@ -67,6 +69,7 @@ FEATURES = (
     PROVES_KEYS,
     LARGE_PROFILES,
     READS_QUESTIONS,
+    KNOWS_USERS,
     RELAYS,
 )
 """What this version advertises to every peer."""

@@ -1084,6 +1084,56 @@ class BlockingApi:
             "erase_self", mnemesh.types.ErasureInfo, {"scope": scope}, is_read=False
         )
 
+    def erase_user(
+        self,
+        user_id: str,
+        *,
+        basis: Literal[
+            "contract",
+            "gdpr-17-1-a",
+            "gdpr-17-1-b",
+            "gdpr-17-1-c",
+            "gdpr-17-1-d",
+            "gdpr-17-1-e",
+            "gdpr-17-1-f",
+            "other",
+            "retention",
+        ]
+        | None = None,
+        by: str | None = None,
+        request_date: datetime | str | None = None,
+        request_id: str | None = None,
+        subject_request: int | None = None,
+        dry_run: bool | None = None,
+        agent_id: str | None = None,
+        project: str | None = None,
+        assert_absent: bool | None = None,
+    ) -> types.ErasureInfo:
+        """Erase everything that an agent or project stores for a user, on all nodes.
+
+        The user to erase, for one agent or for all agents in a `project`.
+
+        Defaults: `basis='other'`.
+        HTTP: `POST /api/erasures/user`. Access: erase or forget.
+        """
+        return self._invoke(
+            "erase_user",
+            mnemesh.types.ErasureInfo,
+            {
+                "basis": basis,
+                "by": by,
+                "request_date": request_date,
+                "request_id": request_id,
+                "subject_request": subject_request,
+                "dry_run": dry_run,
+                "user_id": user_id,
+                "agent_id": agent_id,
+                "project": project,
+                "assert_absent": assert_absent,
+            },
+            is_read=False,
+        )
+
     def erasure_addenda(self, id: str) -> types.Addenda:
         """Signed additions after the certificate, such as late receipts.
 
@@ -1233,6 +1283,22 @@ class BlockingApi:
             list[mnemesh.types.ExportLine],
             {"agent_id": agent_id, "user_id": user_id, "all_users": all_users},
             is_read=True,
+        )
+
+    def export_user(
+        self, user_id: str, *, agent_id: str | None = None, project: str | None = None
+    ) -> Sequence[types.ExportLine]:
+        """Export the memories that this node holds for a user, private and restricted ones too.
+
+        A user of one agent, or of all agents in a `project`.
+
+        HTTP: `POST /api/users/export`. Access: erase.
+        """
+        return self._invoke(
+            "export_user",
+            list[mnemesh.types.ExportLine],
+            {"user_id": user_id, "agent_id": agent_id, "project": project},
+            is_read=False,
         )
 
     def extract_facts(
@@ -1547,6 +1613,44 @@ class BlockingApi:
                 "limit": limit,
             },
             is_read=True,
+        )
+
+    def hold_user(
+        self,
+        *,
+        user_id: str,
+        ground: Literal[
+            "gdpr-17-3-a",
+            "gdpr-17-3-b",
+            "gdpr-17-3-c",
+            "gdpr-17-3-d",
+            "gdpr-17-3-e",
+            "law",
+            "other",
+        ],
+        agent_id: str | None = None,
+        project: str | None = None,
+        by: str | None = None,
+        review_date: datetime | str | None = None,
+    ) -> types.HoldInfo:
+        """Protect a user's present and future memories from deletion until the hold is released.
+
+        The user whose memories are held, and why.
+
+        HTTP: `POST /api/users/hold`. Access: erase.
+        """
+        return self._invoke(
+            "hold_user",
+            mnemesh.types.HoldInfo,
+            {
+                "user_id": user_id,
+                "agent_id": agent_id,
+                "project": project,
+                "ground": ground,
+                "by": by,
+                "review_date": review_date,
+            },
+            is_read=False,
         )
 
     def import_memories(
@@ -3048,6 +3152,22 @@ class BlockingApi:
             is_read=False,
         )
 
+    def report_user(
+        self, user_id: str, *, agent_id: str | None = None, project: str | None = None
+    ) -> types.UserReport:
+        """What this node holds for a user, who may read it, and how long it is kept.
+
+        A user of one agent, or of all agents in a `project`.
+
+        HTTP: `POST /api/users/report`. Access: erase or audit.
+        """
+        return self._invoke(
+            "report_user",
+            mnemesh.types.UserReport,
+            {"user_id": user_id, "agent_id": agent_id, "project": project},
+            is_read=False,
+        )
+
     def request_letter(self, id: int) -> str:
         """The letter to the person, as text to complete: receipt, extension or answer.
 
@@ -3064,6 +3184,23 @@ class BlockingApi:
         """
         return self._invoke(
             "restrict", mnemesh.types.Restricted, {"memories": memories}, is_read=False
+        )
+
+    def restrict_user(
+        self, user_id: str, *, agent_id: str | None = None, project: str | None = None
+    ) -> types.UserRestriction:
+        """Hide a user's memories from all agents and peers, and refuse new ones, until it is
+        lifted.
+
+        A user of one agent, or of all agents in a `project`.
+
+        HTTP: `POST /api/users/restrict`. Access: erase.
+        """
+        return self._invoke(
+            "restrict_user",
+            mnemesh.types.UserRestriction,
+            {"user_id": user_id, "agent_id": agent_id, "project": project},
+            is_read=False,
         )
 
     def retention_sweep(self) -> types.SweepReport:
@@ -3368,6 +3505,22 @@ class BlockingApi:
             "unpin_entity",
             mnemesh.types.EntityPin,
             {"entity": entity, "agent_id": agent_id, "user_id": user_id},
+            is_read=False,
+        )
+
+    def unrestrict_user(
+        self, user_id: str, *, agent_id: str | None = None, project: str | None = None
+    ) -> types.UserRestriction:
+        """Lift the restriction of a user and of all their memories.
+
+        A user of one agent, or of all agents in a `project`.
+
+        HTTP: `POST /api/users/unrestrict`. Access: erase.
+        """
+        return self._invoke(
+            "unrestrict_user",
+            mnemesh.types.UserRestriction,
+            {"user_id": user_id, "agent_id": agent_id, "project": project},
             is_read=False,
         )
 

@@ -1086,6 +1086,56 @@ class Api:
             "erase_self", mnemesh.types.ErasureInfo, {"scope": scope}, is_read=False
         )
 
+    async def erase_user(
+        self,
+        user_id: str,
+        *,
+        basis: Literal[
+            "contract",
+            "gdpr-17-1-a",
+            "gdpr-17-1-b",
+            "gdpr-17-1-c",
+            "gdpr-17-1-d",
+            "gdpr-17-1-e",
+            "gdpr-17-1-f",
+            "other",
+            "retention",
+        ]
+        | None = None,
+        by: str | None = None,
+        request_date: datetime | str | None = None,
+        request_id: str | None = None,
+        subject_request: int | None = None,
+        dry_run: bool | None = None,
+        agent_id: str | None = None,
+        project: str | None = None,
+        assert_absent: bool | None = None,
+    ) -> types.ErasureInfo:
+        """Erase everything that an agent or project stores for a user, on all nodes.
+
+        The user to erase, for one agent or for all agents in a `project`.
+
+        Defaults: `basis='other'`.
+        HTTP: `POST /api/erasures/user`. Access: erase or forget.
+        """
+        return await self._invoke(
+            "erase_user",
+            mnemesh.types.ErasureInfo,
+            {
+                "basis": basis,
+                "by": by,
+                "request_date": request_date,
+                "request_id": request_id,
+                "subject_request": subject_request,
+                "dry_run": dry_run,
+                "user_id": user_id,
+                "agent_id": agent_id,
+                "project": project,
+                "assert_absent": assert_absent,
+            },
+            is_read=False,
+        )
+
     async def erasure_addenda(self, id: str) -> types.Addenda:
         """Signed additions after the certificate, such as late receipts.
 
@@ -1243,6 +1293,22 @@ class Api:
             list[mnemesh.types.ExportLine],
             {"agent_id": agent_id, "user_id": user_id, "all_users": all_users},
             is_read=True,
+        )
+
+    async def export_user(
+        self, user_id: str, *, agent_id: str | None = None, project: str | None = None
+    ) -> Sequence[types.ExportLine]:
+        """Export the memories that this node holds for a user, private and restricted ones too.
+
+        A user of one agent, or of all agents in a `project`.
+
+        HTTP: `POST /api/users/export`. Access: erase.
+        """
+        return await self._invoke(
+            "export_user",
+            list[mnemesh.types.ExportLine],
+            {"user_id": user_id, "agent_id": agent_id, "project": project},
+            is_read=False,
         )
 
     async def extract_facts(
@@ -1563,6 +1629,44 @@ class Api:
                 "limit": limit,
             },
             is_read=True,
+        )
+
+    async def hold_user(
+        self,
+        *,
+        user_id: str,
+        ground: Literal[
+            "gdpr-17-3-a",
+            "gdpr-17-3-b",
+            "gdpr-17-3-c",
+            "gdpr-17-3-d",
+            "gdpr-17-3-e",
+            "law",
+            "other",
+        ],
+        agent_id: str | None = None,
+        project: str | None = None,
+        by: str | None = None,
+        review_date: datetime | str | None = None,
+    ) -> types.HoldInfo:
+        """Protect a user's present and future memories from deletion until the hold is released.
+
+        The user whose memories are held, and why.
+
+        HTTP: `POST /api/users/hold`. Access: erase.
+        """
+        return await self._invoke(
+            "hold_user",
+            mnemesh.types.HoldInfo,
+            {
+                "user_id": user_id,
+                "agent_id": agent_id,
+                "project": project,
+                "ground": ground,
+                "by": by,
+                "review_date": review_date,
+            },
+            is_read=False,
         )
 
     async def import_memories(
@@ -3066,6 +3170,22 @@ class Api:
             is_read=False,
         )
 
+    async def report_user(
+        self, user_id: str, *, agent_id: str | None = None, project: str | None = None
+    ) -> types.UserReport:
+        """What this node holds for a user, who may read it, and how long it is kept.
+
+        A user of one agent, or of all agents in a `project`.
+
+        HTTP: `POST /api/users/report`. Access: erase or audit.
+        """
+        return await self._invoke(
+            "report_user",
+            mnemesh.types.UserReport,
+            {"user_id": user_id, "agent_id": agent_id, "project": project},
+            is_read=False,
+        )
+
     async def request_letter(self, id: int) -> str:
         """The letter to the person, as text to complete: receipt, extension or answer.
 
@@ -3082,6 +3202,23 @@ class Api:
         """
         return await self._invoke(
             "restrict", mnemesh.types.Restricted, {"memories": memories}, is_read=False
+        )
+
+    async def restrict_user(
+        self, user_id: str, *, agent_id: str | None = None, project: str | None = None
+    ) -> types.UserRestriction:
+        """Hide a user's memories from all agents and peers, and refuse new ones, until it is
+        lifted.
+
+        A user of one agent, or of all agents in a `project`.
+
+        HTTP: `POST /api/users/restrict`. Access: erase.
+        """
+        return await self._invoke(
+            "restrict_user",
+            mnemesh.types.UserRestriction,
+            {"user_id": user_id, "agent_id": agent_id, "project": project},
+            is_read=False,
         )
 
     async def retention_sweep(self) -> types.SweepReport:
@@ -3386,6 +3523,22 @@ class Api:
             "unpin_entity",
             mnemesh.types.EntityPin,
             {"entity": entity, "agent_id": agent_id, "user_id": user_id},
+            is_read=False,
+        )
+
+    async def unrestrict_user(
+        self, user_id: str, *, agent_id: str | None = None, project: str | None = None
+    ) -> types.UserRestriction:
+        """Lift the restriction of a user and of all their memories.
+
+        A user of one agent, or of all agents in a `project`.
+
+        HTTP: `POST /api/users/unrestrict`. Access: erase.
+        """
+        return await self._invoke(
+            "unrestrict_user",
+            mnemesh.types.UserRestriction,
+            {"user_id": user_id, "agent_id": agent_id, "project": project},
             is_read=False,
         )
 

@@ -40,6 +40,7 @@ GROUPS: Final[dict[str, dict[str, tuple[str, ...]]]] = {
     "Erasures": {  # subject: a data subject; hold: a legal hold; ledger: the audit log
         "privacy.requests": ("request",),
         "privacy.subjects": ("subject",),
+        "privacy.users": ("user",),
         "privacy.restrictions": ("restriction",),
         "privacy.holds": ("hold",),
         "privacy.erase": ("erase",),

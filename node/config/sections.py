@@ -301,7 +301,7 @@ class ContentSection(Section):
 
 
 class QuotaSection(Section):
-    """The quota of one agent or project on this node, deleted memories included."""
+    """The quota of one agent, project or user on this node, deleted memories included."""
 
     memories: Annotated[int, Field(ge=1)] | None = None  # null: any number
     bytes: Annotated[Size, Field(ge=1)] | None = None  # of texts; null: any size
@@ -316,6 +316,7 @@ class QuotasSection(Section):
 
     agent: QuotaSection = QuotaSection()  # each agent
     project: QuotaSection = QuotaSection()  # all agents of this node in a project together
+    user: QuotaSection = QuotaSection()  # each user of an agent
 
 
 def _path(root: Path, value: str | None, key: str) -> Path | None:

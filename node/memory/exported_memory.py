@@ -19,6 +19,7 @@ from storage.local_node import LocalNode
 from storage.model import (
     AgentId,
     Handle,
+    Hlc,
     Memory,
     MemoryId,
     ProjectId,
@@ -27,8 +28,9 @@ from storage.model import (
     make_memory_id,
 )
 from storage.postgres.pool import Tx
-from storage.rows import history, memories, tombstones
+from storage.rows import history, memories, tombstones, user_scopes
 from storage.rows.new_memories import SourceState
+from storage.user_scope import UserScope, scopes_of_user
 from storage.users import UserId
 
 _HASH_DOMAIN: Final = b"mnemesh/copy/v1"
@@ -50,6 +52,15 @@ class ExportedMemory(msgspec.Struct, frozen=True):
     dated: bool = False  # as in `Memory`
     superseded_by: MemoryId | None = None  # the exported id of its successor
     superseded_at: datetime | None = None
+    user_id: UserId | None = None
+    version: Hlc = 0  # tells a returning user's memories from those that were erased
+
+    def users(self, target: Owner | None) -> list[UserScope]:
+        """The scopes of its user, and of the user that it is imported for."""
+        if self.user_id is None:
+            return []
+        own = [UserScope.of(owner, self.user_id) for owner, _ in self.epochs]
+        return own if target is None else own + scopes_of_user(*target)
 
     def copy_id(
         self, agent_id: AgentId, project_id: ProjectId | None, user_id: UserId | None = None
@@ -99,10 +110,16 @@ async def find_copies(
     }
     scopes = {scope for copy, _ in copies.values() for scope, _ in copy.epochs}
     closed = await node.scopes.closed_epochs(tx, scopes)  # the last erased epoch of each
+    users = {position: copy.users(whose) for position, (copy, whose) in copies.items()}
+    erased = await user_scopes.erased_until(
+        tx, node.scopes.handle_key, {user for each in users.values() for user in each}
+    )
     found: dict[int, Memory | MnemeshError] = {}
     for position, (copy, whose) in copies.items():
         if any(scope in closed and epoch <= closed[scope] for scope, epoch in copy.epochs):
             found[position] = ScopeErased("the memory's agent or project was erased")
+        elif any(copy.version <= erased.get(user, -1) for user in users[position]):
+            found[position] = ScopeErased("the memory's user was erased")
         elif any(
             one in deleted and (one != copy.id or _has_owner(copy, *deleted[one]))
             for one in ids[position]

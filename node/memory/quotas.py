@@ -1,4 +1,4 @@
-"""Quotas: how many memories, and how many bytes, an agent or a project may have here.
+"""Quotas: how many memories, and how many bytes, an agent, a project or a user may have here.
 
 Bytes are those of texts with their earlier versions, tags, metadata and other text fields.
 
@@ -19,7 +19,8 @@ from storage.errors import Forbidden
 from storage.item_values import ITEM
 from storage.model import Memory, NodeId, Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import memories
+from storage.rows import memories, user_scopes
+from storage.user_scope import UserScope
 
 RECOUNT_S: Final = 1.0
 COUNTING_SHARE: Final = 20
@@ -70,6 +71,12 @@ class Usages:
         """The memories and bytes of each scope, as they are counted so far."""
         return {scope: (used.memories, used.bytes) for scope, used in self._of.items()}
 
+    def recount_users(self) -> None:
+        """Drop the cached usage of users, one of whom is being erased; from any thread."""
+        for scope in [*self._of]:
+            if scope.kind is ScopeKind.USER:
+                self._of.pop(scope, None)
+
     @classmethod
     def planned(cls, amounts: Mapping[Scope, tuple[int, int]]) -> Usages:
         """Usage counters for a dry run, starting from these amounts."""
@@ -83,6 +90,8 @@ class Usages:
         scopes = [(Scope(ScopeKind.AGENT, memory.agent_id), quotas.agent)]
         if memory.project_id is not None:
             scopes.append((Scope(ScopeKind.PROJECT, memory.project_id), quotas.project))
+        if memory.user_id is not None:
+            scopes.append((UserScope.of(scopes[0][0], memory.user_id), quotas.user))
         charged: list[_Usage] = []
         try:
             for scope, quota in scopes:
@@ -105,7 +114,7 @@ class Usages:
     async def _add(
         self, tx: Tx, scope: Scope, quota: Quota, node_id: NodeId, count: int, size: int
     ) -> _Usage:
-        used = self._of.get(scope) or await self._count(tx, scope, node_id)
+        used = self._of.get(Scope(scope.kind, scope.id)) or await self._count(tx, scope, node_id)
         error = _excess(used, scope, quota, count, size)
         if error is not None and not self._is_plan and time.monotonic() >= used.next_count_s:
             used = await self._count(tx, scope, node_id)
@@ -121,15 +130,18 @@ class Usages:
     async def _count(self, tx: Tx, scope: Scope, node_id: NodeId) -> _Usage:
         """The amounts in the rows, or those that another transaction counted meanwhile."""
         begun = time.monotonic()
-        count, size = await memories.usage(tx, scope, node_id)
+        if isinstance(scope, UserScope):
+            count, size = await user_scopes.usage(tx, scope, node_id)
+        else:
+            count, size = await memories.usage(tx, scope, node_id)
         ended = time.monotonic()
-        known = self._of.get(scope)
+        known = self._of.get(Scope(scope.kind, scope.id))
         if known is not None and known.counted_s >= begun:
             return known
         if len(self._of) >= MAX_SCOPES:
             self._of.pop(next(iter(self._of)))
         pause = max(RECOUNT_S, COUNTING_SHARE * (ended - begun))
-        made = self._of[scope] = _Usage(count, size, ended, ended + pause)
+        made = self._of[Scope(scope.kind, scope.id)] = _Usage(count, size, ended, ended + pause)
         return made
 
 

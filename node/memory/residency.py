@@ -31,6 +31,7 @@ from storage.postgres.database_errors import CommitUnknown
 from storage.postgres.pool import Database, Tx
 from storage.rows import memories
 from storage.rows.memories import StoredMemory
+from storage.user_scope import scopes_of_user
 from storage.words.user_words import resident_of
 from storage.words.word_index import Document, WordIndex
 
@@ -487,6 +488,8 @@ class Residency:
         scopes = [Scope(ScopeKind.AGENT, memory.agent_id)]
         if memory.project_id is not None:
             scopes.append(Scope(ScopeKind.PROJECT, memory.project_id))
+        if self._fences:
+            scopes += scopes_of_user(memory.agent_id, memory.project_id, memory.user_id)
         return any(memory.hlc <= self._fences.get(scope, -1) for scope in scopes)
 
 

@@ -24,10 +24,11 @@ class Quota:
 
 @dataclass(frozen=True, slots=True)
 class Quotas:
-    """The quota of each agent and that of each project."""
+    """The quota of each agent, of each project, and of each user of an agent."""
 
     agent: Quota = Quota()
     project: Quota = Quota()
+    user: Quota = Quota()
 
 
 @dataclass(frozen=True, slots=True)

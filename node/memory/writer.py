@@ -35,12 +35,13 @@ from storage.identity.records import DiffKind
 from storage.model import AgentId, Memory, MemoryId, ProjectId, Visibility, id_text
 from storage.postgres.database_errors import CommitUnknown
 from storage.postgres.pool import Tx
-from storage.rows import memories, new_memories, tombstones
+from storage.rows import memories, new_memories, tombstones, user_scopes
 from storage.rows.diffs import DiffRow
 from storage.rows.knowledge import graphs, mentions
 from storage.rows.maintenance import memory_jobs
 from storage.rows.new_memories import NewMemory
 from storage.rows.scopes import Epochs, ExpectedEpoch, OpenEpochs, ScopeKey
+from storage.rows.user_scopes import UserRestricted
 
 MAX_CONFLICTS = 4
 """Maximum insert attempts per draft: it can conflict by source id, idempotency key and text."""
@@ -256,6 +257,7 @@ async def _admit(
     All are keyed by position. The new rows are charged to the quotas in `usages`.
     """
     open_epochs: dict[ScopeKey, Epochs | MnemeshError] = {}
+    refusals: dict[tuple[AgentId, ProjectId | None, str | None], MnemeshError | None] = {}
     outcomes = await _find_imported(tx, context, batch)
     admitted: dict[int, Memory] = {}
     replaced: dict[int, list[Memory]] = {}
@@ -270,6 +272,12 @@ async def _admit(
             outcomes[position] = epochs
             continue
         memory = new_memory(context, draft, epochs, now)
+        whose = (*draft.scope, memory.user_id)
+        if whose not in refusals:
+            refusals[whose] = await _check_user(tx, *whose)
+        if (refusal := refusals[whose]) is not None:
+            outcomes[position] = refusal
+            continue
         old: list[Memory] | MnemeshError = []
         if draft.draft.replaces:
             await graphs.lock_user(tx, memory.agent_id, memory.user_id)  # before any memory
@@ -297,6 +305,7 @@ async def new_row(
     `epochs` are the current erasure generations of its agent and project.
     """
     memory = new_memory(context, prepared, epochs, now)
+    await user_scopes.check_writable(tx, memory.agent_id, memory.project_id, memory.user_id)
     await context.usages.add(tx, context.settings.quotas, memory, 1, size_of(memory))
     return _with_announcements(context, [prepared], {0: memory}, now)[0]
 
@@ -378,6 +387,16 @@ async def _check_writable(tx: Tx, context: MemoryContext, scope: ScopeKey) -> Ep
         return error
     context.epochs[scope] = OpenEpochs(epochs, context.node.scopes.expected(*scope, epochs))
     return epochs
+
+
+async def _check_user(
+    tx: Tx, agent_id: AgentId, project_id: ProjectId | None, user_id: str | None
+) -> MnemeshError | None:
+    try:
+        await user_scopes.check_writable(tx, agent_id, project_id, user_id)
+    except (ScopeErased, UserRestricted) as error:
+        return error
+    return None
 
 
 async def _resolve_conflict(

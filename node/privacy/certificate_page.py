@@ -28,6 +28,7 @@ STATES: Final = {
 SCOPES: Final = {
     "agent": "all data of an agent",
     "project": "all data of a project",
+    "user": "all data that an agent or project stored for one user",
     "selection": "selected memories, such as those about a person",
 }
 ANSWERS: Final = {

@@ -28,7 +28,7 @@ from node.workers.memory_summary import SummaryFile
 from node.workers.snapshot_schedule import Snapshots
 from storage.durable_files import sync_folder
 from storage.foreground import pause
-from storage.model import ID_BYTES, AgentId, MemoryId, Scope, ScopeKind, id_text
+from storage.model import ID_BYTES, OWNERS, AgentId, MemoryId, Scope, ScopeKind, id_text
 from storage.postgres.pool import Database
 from storage.rows import memories
 from storage.rows.scopes import OpenEpochs, ScopeKey, drop_epochs
@@ -245,6 +245,8 @@ def _words(words: WordIndex) -> ExternalTier:
         words.erase(target.ids)
 
     def count(target: Target) -> int:
+        if target.user is not None:  # by id: users are erased too often to read the whole index
+            return len(words.holds(target.ids))
         return sum(map(frozenset(target.ids).__contains__, words.ids()))
 
     return ExternalTier("mem.words", held, remove, count)
@@ -267,13 +269,13 @@ def _maps(maps: MapCache) -> ExternalTier:
 def _snapshot(snapshots: Snapshots) -> ExternalTier:
     """Snapshots of the hot graph; those that contain the target are deleted.
 
-    Erasing a selection (hand-picked memories) also deletes snapshots with memories that were
+    Erasing a user or a selection also deletes snapshots with memories that were
     forgotten (deleted singly, by tombstone) earlier, which no search can list.
     """
     folder = snapshots.folder
 
     def holding(target: Target) -> list[str]:
-        if snapshots.has_forgotten and target.scope and target.scope.kind is ScopeKind.SELECTION:
+        if snapshots.has_forgotten and target.scope and target.scope.kind not in OWNERS:
             return folder.file_names()
         return folder.holders_of({*target.ids, *_whole(target)})
 

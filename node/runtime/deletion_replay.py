@@ -13,11 +13,11 @@ from typing import Any, Final
 import msgspec
 import trio
 
-from erasure import tombstone
+from erasure import tombstone, users
 from node.memory.soft_delete import soft_delete_rows
 from storage.errors import StartRefused
 from storage.identity import records
-from storage.identity.records import SelectionFence
+from storage.identity.records import SelectionFence, UserFence
 from storage.local_node import LocalNode
 from storage.model import MemoryId, ScopeKind
 from storage.postgres.pool import Database, Tx
@@ -124,6 +124,12 @@ async def _insert_tombstones(tx: Tx, stones: Sequence[Tombstone]) -> None:
 
 async def _insert_fence(tx: Tx, node: LocalNode, fence: Fence) -> None:
     raw_id = None
+    if fence.scope_kind == ScopeKind.USER:
+        body, *_ = records.open_fence(fence.wire)
+        assert isinstance(body, UserFence)
+        await users.close_if_outdated(tx, node, users.scope_of(node, body), fence)
+        await tombstones.insert_fence(tx, fence)
+        return
     if fence.scope_kind == ScopeKind.SELECTION:
         body, *_ = records.open_fence(fence.wire)
         raw_id = body.selection if isinstance(body, SelectionFence) else None

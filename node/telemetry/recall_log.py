@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
+from datetime import timedelta
 from typing import Final
 
 import trio
@@ -20,8 +21,10 @@ from storage.local_node import LocalNode
 from storage.model import AgentId, AgentProfile, ProjectId
 from storage.postgres.database_errors import DatabaseUnavailable
 from storage.postgres.pool import Database, Tx
+from storage.rows import user_scopes
 from storage.rows.maintenance import logged_recalls
 from storage.rows.maintenance.logged_recalls import LoggedRecall
+from storage.user_scope import scopes_of_user
 
 MAX_WAITING: Final = 1_000
 """Maximum recalls buffered for the next write; beyond it the oldest are dropped."""
@@ -90,9 +93,18 @@ class RecallLog:
     async def _insert(self, tx: Tx, recalls: Sequence[LoggedRecall]) -> None:
         keys = {(each.agent_id, each.project_id) for each in recalls}
         is_open = {key: await self._is_open(tx, *key) for key in keys}
-        await logged_recalls.insert(
-            tx, [each for each in recalls if is_open[each.agent_id, each.project_id]]
-        )
+        kept = [
+            each
+            for each in recalls
+            if is_open[each.agent_id, each.project_id] and not await self._is_erased(tx, each)
+        ]
+        await logged_recalls.insert(tx, kept)
+
+    async def _is_erased(self, tx: Tx, recall: LoggedRecall) -> bool:
+        """Whether the recall's user was erased after it began."""
+        users = scopes_of_user(recall.agent_id, recall.project_id, recall.user_id)
+        began = recall.created_at - timedelta(milliseconds=recall.duration_ms)
+        return await user_scopes.is_erased_since(tx, self._node.scopes.handle_key, users, began)
 
     async def _is_open(self, tx: Tx, agent_id: AgentId, project_id: ProjectId | None) -> bool:
         """Whether agent and project accept writes; an erasure of either waits for the commit."""

@@ -5,13 +5,13 @@ import { Copies } from "./copies.js";
 import { Answer, Facts, Fault, Table, When, isWhole, may, short, useAnswer } from "./parts.js";
 import { T } from "./texts.js";
 
-function Forget({ id, agent, forgotten }) {
+function Forget({ id, agent, user, forgotten }) {
   const [step, move] = useState("");
   const [fault, fail] = useState(null);
   const forget = async () => {
     move("doing");
     try {
-      await post("/api/memory/forget", { id, agent_id: agent });
+      await post("/api/memory/forget", { id, agent_id: agent, user_id: user || undefined });
       forgotten(id);
     } catch (error) {
       fail(error);
@@ -28,8 +28,8 @@ function Forget({ id, agent, forgotten }) {
 }
 
 /** What happened to a memory. */
-function History({ id, agent }) {
-  const found = useAnswer(() => get(`/api/memory/${id}/history`, { agent_id: agent }), [id, agent]);
+function History({ id, agent, user }) {
+  const found = useAnswer(() => get(`/api/memory/${id}/history`, { agent_id: agent, user_id: user }), [id, agent]);
   return html`<h2>${T.memory.history}</h2>
     <${Answer} of=${found}>${({ events }) => html`<${Table}
       name=${T.memory.history}
@@ -44,9 +44,9 @@ function History({ id, agent }) {
 }
 
 /** A dialog about the memory `id`, read as `agent`, who may forget its own ones alone. `close` gets the id if it was forgotten. */
-export function Memory({ id, agent, me, close }) {
+export function Memory({ id, agent, user, me, close }) {
   const dialog = useRef();
-  const found = useAnswer(() => get(`/api/memory/${id}`, { agent_id: agent }), [id, agent]);
+  const found = useAnswer(() => get(`/api/memory/${id}`, { agent_id: agent, user_id: user }), [id, agent]);
   useEffect(() => dialog.current.showModal(), []);
   return html`<dialog ref=${dialog} onClose=${() => close()} aria-label=${T.memory.title}>
     <button class="plain end" onClick=${() => dialog.current.close()}>${T.close}</button>
@@ -55,6 +55,7 @@ export function Memory({ id, agent, me, close }) {
       <${Facts} of=${[
         [T.memory.id, html`<code>${row.id}</code>`],
         [T.memory.by, row.agent],
+        ...(row.user_id ? [[T.memories.user, row.user_id]] : []),
         [T.memory.project, row.project],
         [T.memory.type, row.type],
         [T.memory.tags, row.tags.join(", ") || null],
@@ -65,8 +66,8 @@ export function Memory({ id, agent, me, close }) {
         [T.memory.changed, html`<${When} at=${row.updated_at} />`],
       ]} />
       ${row.agent_id === agent && html`
-        ${may(me, "forget") && html`<${Forget} id=${id} agent=${agent} forgotten=${close} />`}
-        <${History} id=${id} agent=${agent} />`}
+        ${may(me, "forget") && html`<${Forget} id=${id} agent=${agent} user=${user} forgotten=${close} />`}
+        <${History} id=${id} agent=${agent} user=${user} />`}
       ${may(me, "diagnostics") && isWhole(me) && html`<h2>${T.copies.title}</h2><${Copies} id=${id} />`}`}<//>
   </dialog>`;
 }

@@ -8,6 +8,7 @@ import { T } from "./texts.js";
 const VIEWS = {
   now: ["diagnostics"],
   recall: ["recall"],
+  memories: ["recall"],
   graph: ["recall"],
   map: ["recall"],
   mesh: ["diagnostics"],

@@ -7,6 +7,7 @@ import importlib
 import signal
 import sys
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Final
 
 from rich.console import Console
@@ -36,9 +37,15 @@ NAMES: Final = {
     "erase": "erasures on three nodes next to a plain DELETE, and recalls meanwhile (15 minutes)",
     "retention": "recalls and remembers during passes of retention and between them (3 minutes)",
     "hostile": "latency with and without 100 clients that break the protocols (4 minutes)",
+    "users": "a user's recall among many next to pgvector, then erasures of users (15 minutes)",
     "cold": "a corpus ten times the ceiling next to a pgvector HNSW index (about six minutes)",
 }
-MODULES: Final = {"import": "import_files", "ask-nodes": "ask_nodes", "million": "million.growth"}
+MODULES: Final = {
+    "import": "import_files",
+    "ask-nodes": "ask_nodes",
+    "million": "million.growth",
+    "users": "users.measure",
+}
 """Module names that differ from the name of their benchmark."""
 WIDTH: Final = 120  # columns of the output
 
@@ -62,15 +69,23 @@ def main(arguments: Sequence[str] | None = None) -> int:
         metavar="FOLDER",
         help="what `import` imports; the model of `text`; the data of `quality` and `against`",
     )
+    parser.add_argument(
+        "--texts",
+        type=Path,
+        metavar="FILE",
+        help="real texts for `users` and `cold`, one per line; default: Python's documentation",
+    )
     options = parser.parse_args(sys.argv[1:] if arguments is None else arguments)
     if options.folders and options.name not in ("import", "text", "quality", "against"):
         parser.error(f"{options.name} reads no folders")
+    if options.texts and options.name not in ("users", "cold"):
+        parser.error(f"{options.name} has no option --texts")
     signal.signal(signal.SIGTERM, _interrupt)
     console = Console()
     if not console.is_terminal:
         console = Console(width=WIDTH)
     try:
-        given = {"size": options.size, "folders": options.folders}
+        given = {"size": options.size, "folders": options.folders, "texts": options.texts}
         module = MODULES.get(options.name, options.name)
         run = importlib.import_module(f"ops.bench.{module}").run
         code = run(console, **{name: value for name, value in given.items() if value})

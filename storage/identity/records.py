@@ -47,6 +47,7 @@ DOMAIN_TOMBSTONE = b"mnemesh/tombstone/v1"
 DOMAIN_FENCE = b"mnemesh/fence/v1"
 DOMAIN_FENCE_HOME = b"mnemesh/fence-home/v1"
 DOMAIN_SELECTION = b"mnemesh/selection/v1"
+DOMAIN_USER_FENCE = b"mnemesh/user-fence/v1"
 DOMAIN_CARD = b"mnemesh/card/v1"
 DOMAIN_ACL = b"mnemesh/acl/v1"
 
@@ -222,6 +223,23 @@ class SelectionFence(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     origin: Id16
 
 
+class UserFence(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The erasure of a user of one agent or project, signed by the agent or a project owner.
+
+    The user's shared memories with a timestamp up to `hlc` are refused permanently.
+    """
+
+    v: Literal[1] = 1
+    kind: Literal["user"] = "user"
+    scope_handle: Digest32
+    user: Id16  # the digest of the user's id, see `user_scope.masked`
+    projects: Annotated[tuple[Id16, ...], Meta(max_length=64)]  # their members receive the fence
+    key: Digest32 | None = None  # public key of the agent; None for the one project in `projects`
+    epoch: Annotated[int, Meta(ge=1, le=2**31 - 2)]  # counts the user's erasures
+    hlc: Stamp8
+    origin: Id16
+
+
 class SelectionMessage(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A signed `SelectionFence`, and a signed tombstone for each memory that a member may know."""
 
@@ -340,9 +358,11 @@ def decode_diff(body: bytes) -> DiffBody:
     return diff
 
 
-def decode_deletion(body: bytes) -> TombstoneBody | WithdrawalBody | FenceBody:
+def decode_deletion(body: bytes) -> TombstoneBody | WithdrawalBody | FenceBody | UserFence:
     """A tombstone, withdrawal or fence, by its `kind`. Raises InvalidRecord, NonCanonical."""
     kind = unpack_map(body, max_bytes=4096).get("kind")
+    if kind == "user":
+        return decode(body, UserFence)
     if kind == "withdraw":
         return decode(body, WithdrawalBody)
     return decode(body, FenceBody) if kind == "fence" else decode(body, TombstoneBody)
@@ -350,7 +370,7 @@ def decode_deletion(body: bytes) -> TombstoneBody | WithdrawalBody | FenceBody:
 
 def open_fence(
     wire: bytes,
-) -> tuple[FenceBody | SelectionFence, SignedRecord, tuple[bytes, ...]]:
+) -> tuple[FenceBody | SelectionFence | UserFence, SignedRecord, tuple[bytes, ...]]:
     """A fence, its signed record, and the tombstones that accompany a `SelectionFence`.
 
     Raises InvalidRecord, NonCanonical.
@@ -360,7 +380,10 @@ def open_fence(
         message = decode(wire, SelectionMessage)
         wire, tombstones = message.fence, message.tombstones
     signed = parse_signed(wire, max_bytes=4096)
-    if unpack_map(signed.b).get("kind") == "selection":
+    kind = unpack_map(signed.b).get("kind")
+    if kind == "user":
+        return decode(signed.b, UserFence), signed, tombstones
+    if kind == "selection":
         return decode(signed.b, SelectionFence), signed, tombstones
     return decode(signed.b, FenceBody), signed, tombstones
 

@@ -16,7 +16,9 @@ import msgspec
 from storage.model import AgentId, Handle, MemoryId, NodeId, ProjectId
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
+from storage.rows import user_scopes
 from storage.rows.scopes import Bounds
+from storage.user_scope import UserScope
 
 SQL = load("erasures")
 
@@ -53,6 +55,7 @@ class ErasureRow:
     name_handle: Handle | None  # keyed hash of the scope's name
     open_epoch: int | None
     closed_epoch: int
+    user: UserScope | None = None  # None for other scopes, and when only the handle is left
 
 
 class ErasureState(msgspec.Struct, frozen=True):
@@ -137,7 +140,8 @@ async def get(tx: Tx, erasure_id: str) -> ErasureRow | None:
     fields = dict(row)
     for name in ("config", "verification", "tiers"):
         fields[name] = json.loads(fields[name]) if fields[name] is not None else None
-    return ErasureRow(**fields)
+    user = user_scopes.stored_scope(*map(fields.pop, ("owner_kind", "owner_id", "user_digest")))
+    return ErasureRow(**fields, user=user)
 
 
 async def is_newest(tx: Tx, row: ErasureRow) -> bool:
@@ -145,6 +149,8 @@ async def is_newest(tx: Tx, row: ErasureRow) -> bool:
 
     Peers that reopened the scope may have sent rows of the next epoch before this node opened it.
     """
+    if row.kind == "user":
+        return row.open_epoch is None
     if row.open_epoch is not None or row.closed_epoch != row.epoch:
         return False
     raw_id = row.ext_id
@@ -182,11 +188,16 @@ async def page(
     state: str | None,
     before: tuple[datetime, str] | None,
     limit: int,
+    within: bool = True,
 ) -> list[Record]:
-    """Erasures with the kind of their scope and its encrypted name, newest first."""
+    """Erasures with the kind of their scope and its encrypted name, newest first.
+
+    `within` adds those of the selections and users in the scope of `handle`.
+    """
     return await tx.fetch(
         SQL.page,
         handle=handle,
+        within=within,
         state=state,
         before_at=before[0] if before else None,
         before_id=before[1] if before else None,
@@ -389,6 +400,8 @@ async def documents(tx: Tx, erasure_id: str) -> list[DocumentRow]:
 
 async def projects_of(tx: Tx, bounds: Bounds) -> list[ProjectId]:
     """Projects whose members may have copies of the rows within `bounds`."""
+    if bounds.user is not None:
+        return await user_scopes.projects(tx, bounds.user)
     if bounds.project is not None:
         return [bounds.project]
     if bounds.agent is not None:

@@ -35,7 +35,8 @@ from storage.model import (
 )
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import Query, compile_query, load
-from storage.rows import tombstones, withdrawals
+from storage.rows import tombstones, user_scopes, withdrawals
+from storage.user_scope import UserScope
 
 SQL = load("scopes")
 SCOPE_COLUMNS = (
@@ -45,6 +46,7 @@ SCOPE_COLUMNS = (
     "scope_handle",
     "owner_id",
     "about_agent_id",
+    "user_id",
 )
 _NAME = re.compile(r"[a-z_][a-z0-9_]{0,62}\Z")
 
@@ -143,6 +145,7 @@ class Scopes(msgspec.Struct, frozen=True):
         epochs: Epochs,
         hlc: Hlc,
         memory_id: MemoryId,
+        user_id: str | None = None,
     ) -> None:
         """Check that content of these scopes may exist, before a node stores or sends it.
 
@@ -167,6 +170,7 @@ class Scopes(msgspec.Struct, frozen=True):
             hlc=hlc,
         ):
             raise ScopeErased()
+        await user_scopes.check_not_fenced(tx, self.handle_key, agent_id, project_id, user_id, hlc)
         if await tombstones.known(tx, [(memory_id, agent, project_id)]):
             raise Tombstoned()
 
@@ -310,12 +314,13 @@ async def change_mesh(tx: Tx, handle_key: bytes) -> bool:
 
     False, and nothing changes, when a scope was erased here: its certificate has the old handle.
     """
-    rows = [ScopeRow(**dict(row)) for row in await tx.fetch(SQL.all_scopes)]
-    if any(row.closed_epoch > 0 or row.ext_id is None for row in rows):
+    rows = await tx.fetch(SQL.all_scopes)
+    if any(row["closed_epoch"] > 0 or row["ext_id"] is None for row in rows):
         return False
     for row in rows:
-        handle = scope_handle(handle_key, row.kind, row.ext_id or b"")
-        await tx.execute(SQL.set_handle, scope_id=row.scope_id, handle=handle)
+        user = user_scopes.stored_scope(row["owner_kind"], row["owner_id"], row["user_digest"])
+        handle = (user or Scope(ScopeKind(row["kind"]), row["ext_id"])).handle(handle_key)
+        await tx.execute(SQL.set_handle, scope_id=row["scope_id"], handle=handle)
     return True
 
 
@@ -327,6 +332,7 @@ class Bounds(msgspec.Struct, frozen=True):
     project: ProjectId | None
     epoch: int
     selected: Sequence[MemoryId] = ()
+    user: UserScope | None = None  # `selected` are their memories
 
     @classmethod
     def of(
@@ -335,7 +341,8 @@ class Bounds(msgspec.Struct, frozen=True):
         """The rows of a scope up to an epoch; none for a scope of None."""
         if scope is None:
             return cls(erasure_id, None, None, epoch)
-        return cls(erasure_id, scope.agent_id, scope.project_id, epoch, selected)
+        user = scope if isinstance(scope, UserScope) else None
+        return cls(erasure_id, scope.agent_id, scope.project_id, epoch, selected, user)
 
 
 class ScopedTable(msgspec.Struct, frozen=True):
@@ -356,6 +363,8 @@ async def select_records(
         "project": bounds.project,
         "epoch": bounds.epoch,
         "selected": list(bounds.selected),
+        "user": bounds.user and bounds.user.digest,
+        "owner": bounds.user and bounds.user.owner.id,
         **constants,
     }
     async for rows in tx.pages(query, size, **{name: values[name] for name in query.params}):

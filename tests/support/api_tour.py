@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import httpx
+import trio
 
 from erasure import driver
 from tests.support.memory import ADDRESS, other_identity
@@ -276,6 +277,18 @@ async def _privacy(ask: Tour) -> None:
     await ask("GET /api/requests", limit=1)
     await ask("GET /api/requests/{id}", id=number)
     await ask("GET /api/requests/{id}/letter", id=number)
+    user = {"user_id": "u-1", "agent_id": "ann"}
+    await ask("POST /api/memory/remember", content="I like plums", **user)
+    hold = await ask("POST /api/users/hold", ground="law", **user)
+    await ask("DELETE /api/holds/{id}", id=hold["hold"])
+    for verb in ("restrict", "unrestrict", "export"):
+        await ask(f"POST /api/users/{verb}", **user)
+    async with trio.open_nursery() as nursery:
+        await nursery.start(driver.run, ask.edge.services.erasure)
+        begun = await ask("POST /api/erasures/user", **user)
+        await driver.drive(ask.edge.services.erasure, begun["erasure_id"])
+        nursery.cancel_scope.cancel()
+    await ask("POST /api/users/report", **user)
 
 
 async def _erasures(ask: Tour) -> None:

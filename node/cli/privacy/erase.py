@@ -1,4 +1,4 @@
-"""`mnemesh erase`: deletes an agent, a project or selected memories at every node.
+"""`mnemesh erase`: deletes a user, an agent, a project or selected memories at every node.
 
 The exit codes are those of `node/cli/privacy/erasures.py`.
 """
@@ -17,6 +17,7 @@ from node.cli.command_group import ERASURE_USAGE, CommandGroup, Failure, NumberR
 from node.cli.node_api import LONG_TIMEOUT_S, Node, read_json, with_node
 from node.cli.privacy.erasures import CERTIFIED, checked, find_erasure, print_erasure, state_of
 from node.cli.privacy.subject_list import list_at
+from node.cli.privacy.user_options import user_options
 from node.cli.terminal import safe
 from node.cli.times import past_day
 from storage.identity.records import MAX_SELECTED
@@ -73,6 +74,18 @@ _OPTIONS: Final = (
     click.option("--yes", is_flag=True, help="Do not ask for confirmation."),
     json_option,
 )
+_request_id_option = click.option(
+    "--request-id",
+    metavar="TEXT",
+    help="Your own id for this request; repeating it returns the same erasure.",
+)
+_assert_absent_option = click.option(
+    "--assert-absent",
+    is_flag=True,
+    help="If the node has no data for this id, sign a statement saying so instead of failing "
+    "with `not found`. --json prints the statement; `mnemesh verify` rejects it with exit code "
+    "4.",
+)
 
 
 def erase_options(command: F) -> F:
@@ -84,7 +97,7 @@ def erase_options(command: F) -> F:
 
 @click.group(cls=CommandGroup)
 def erase() -> None:
-    """Erase an agent, a project or a list of memories on every node, with a signed certificate.
+    """Erase a user, agent, project or list of memories on every node, with a signed certificate.
 
     These count as pending: bytes left in database files, backups, peers that have not sent a
     receipt, memories under a legal hold, and the erasure itself if it outlasts --timeout.
@@ -106,18 +119,8 @@ def erase() -> None:
 def _erase_command(kind: str) -> click.Command:
     @erase.command(kind)
     @click.argument("scope", metavar="NAME_OR_ID")
-    @click.option(
-        "--request-id",
-        metavar="TEXT",
-        help="Your own id for this request; repeating it returns the same erasure.",
-    )
-    @click.option(
-        "--assert-absent",
-        is_flag=True,
-        help="If the node has no data for this id, sign a statement saying so instead of failing "
-        "with `not found`. --json prints the statement; `mnemesh verify` rejects it with exit code "
-        "4.",
-    )
+    @_request_id_option
+    @_assert_absent_option
     @erase_options
     @with_node
     def command(
@@ -151,6 +154,32 @@ def _erase_command(kind: str) -> click.Command:
 
 for _kind in ("agent", "project"):
     _erase_command(_kind)
+
+
+@erase.command("user")
+@user_options
+@_request_id_option
+@_assert_absent_option
+@erase_options
+@with_node
+def erase_user(
+    node: Node, wait: str, timeout: float, yes: bool, as_json: bool, **request: Any
+) -> None:
+    """Permanently erase everything that an agent or project stores for the user ID.
+
+    The evidence does not contain the id. The user's tokens are revoked, and copies or exports from
+    before the erasure are refused. If the person returns, they start empty. Erase an agent's user
+    on the agent's node, and a project's user on a node that has the project's key.
+
+    \b
+    Examples:
+      mnemesh erase user ann@example.org --agent support --dry-run
+      mnemesh erase user ann@example.org --project team --basis gdpr-17-1-b --by "ticket 4711"
+    """
+    if not request["dry_run"]:
+        _confirm(f"user {request['user_id']}", request["user_id"], yes)
+    answer = request_erasure(node, "/api/erasures/user", request, wait, timeout, quiet=as_json)
+    click.get_current_context().exit(print_erasure(node, answer, as_json))
 
 
 @erase.command("selection")

@@ -46,6 +46,26 @@ def report_lines(report: dict[str, Any]) -> Iterator[str]:
     yield ""
     yield STATES[report["state"]].format(project=project)
     yield from _held(report)
+    yield from _erasures_and_rows(report)
+    yield from _retention(report)
+
+
+def user_lines(report: dict[str, Any]) -> Iterator[str]:
+    """The lines of the report about a user."""
+    yield f"User {report['user_id']}"
+    yield f"Held by node {report['node_id']}"
+    yield f"on {_day(report['at'])}. Counts and names only, no memory text."
+    yield ""
+    if report["restricted"]:
+        yield "The user is restricted: new memories are refused."
+    yield from _held(report, by_agent=True)
+    yield from _erasures_and_rows(report)
+    if report["erasures"]:
+        yield f"\nProof for `mnemesh verify --user`:\n  {report['proof']}"
+    yield from _retention(report)
+
+
+def _erasures_and_rows(report: dict[str, Any]) -> Iterator[str]:
     erasures = [
         f"{each['erasure_id']}, {each['state']}, due by {_day(each['due_by'])}"
         for each in report["erasures"]
@@ -54,7 +74,6 @@ def report_lines(report: dict[str, Any]) -> Iterator[str]:
     if report["records"]:
         yield "\nRows containing its id, by table:"
         yield from count_lines(report["records"])
-    yield from _retention(report)
 
 
 def subject_lines(report: dict[str, Any]) -> Iterator[str]:

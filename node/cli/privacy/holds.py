@@ -11,6 +11,7 @@ import click
 from node.cli.command_group import CommandGroup, json_option
 from node.cli.node_api import Node, with_node
 from node.cli.privacy.subject_list import memories_here
+from node.cli.privacy.user_options import user_options
 from node.cli.terminal import next_page, print_json, print_pairs, table
 from node.cli.times import day
 
@@ -88,6 +89,22 @@ def _hold_command(kind: str) -> click.Command:
 
 for _kind in ("agent", "project"):
     _hold_command(_kind)
+
+
+@hold.command("user")
+@user_options
+@hold_options
+@with_node
+def hold_user(node: Node, as_json: bool, **given: Any) -> None:
+    """Hold the present and future memories of the user ID.
+
+    This node refuses to erase the user until the hold is released.
+
+    \b
+    Example:
+      mnemesh hold user ann@example.org --agent support --ground gdpr-17-3-e
+    """
+    _print_hold(node.post("/api/users/hold", given), as_json)
 
 
 # Logged questions are the stored search queries of agents.

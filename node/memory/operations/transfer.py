@@ -22,6 +22,7 @@ from node.api.inputs import (
     SequenceNumber,
     Timestamp,
     User,
+    Version,
     VisibilityField,
     converted,
     described,
@@ -118,6 +119,7 @@ class ImportLine(MemoryInput):
     dated: bool = False  # its `created_at` was given when it was first stored
     superseded_by: Id | None = None
     superseded_at: Timestamp = None
+    version: Version | None = None  # read only for a memory with a user
     to_agent: Name | None = None
     to_project: Name | None = None
     adopt: bool = False
@@ -127,6 +129,8 @@ def _without_read_only(value: object) -> object:
     if not isinstance(value, dict):
         return value
     line = {name: each for name, each in value.items() if name not in READ_ONLY}
+    if value.get("user_id") is not None and "version" in value:
+        line["version"] = value["version"]
     if line.get("superseded_by") is None:
         line.pop("superseded_at", None)
     elif line.get("id") is None or line.get("superseded_at") is None:
@@ -156,7 +160,7 @@ class ImportInput(Input):
 class UsageInput:
     """The quota usage of an agent or project, from an earlier response."""
 
-    kind: Literal["agent", "project"]
+    kind: Literal["agent", "project", "user"]
     id: Id
     memories: Amount
     bytes: Amount
@@ -266,9 +270,14 @@ async def _export_lines(call: Call, agent: AgentProfile) -> AsyncGenerator[bytes
     call.set_database_caller()  # another task streams the response
     async for rows in reads.export(call.services.memory, agent):
         call.current(agent.id)  # raises when the credential was revoked meanwhile
-        ids = [row.id for row in rows if row.source_id is not None]
-        sources = await call.services.db.read(source_states, ids) if ids else {}
-        yield b"".join(encode(_export_line(call, row, sources.get(row.id))) + b"\n" for row in rows)
+        yield await encode_export(call, rows)
+
+
+async def encode_export(call: Call, rows: Sequence[Memory]) -> bytes:
+    """The lines of an export for these memories."""
+    ids = [row.id for row in rows if row.source_id is not None]
+    sources = await call.services.db.read(source_states, ids) if ids else {}
+    return b"".join(encode(_export_line(call, row, sources.get(row.id))) + b"\n" for row in rows)
 
 
 def _export_line(call: Call, row: Memory, source: SourceState | None) -> ExportLine:
@@ -386,7 +395,14 @@ def _exported(line: ImportLine) -> ExportedMemory:
             scopes.append((Scope(kind, parse_id(text or "", "id")), epoch))
     source = line.source_digest and SourceState(line.source_digest, line.source_visibility)
     return ExportedMemory(
-        line.id, tuple(scopes), source or None, line.dated, line.superseded_by, line.superseded_at
+        line.id,
+        tuple(scopes),
+        source or None,
+        line.dated,
+        line.superseded_by,
+        line.superseded_at,
+        line.user_id,
+        line.version or 0,
     )
 
 

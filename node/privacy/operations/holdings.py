@@ -179,17 +179,21 @@ def _report(
         at=iso_time(now),
         since=iso_time(since),
         records=dict(found.records),
-        erasures=[
-            PastErasure(
-                erasure_id=each.erasure_id,
-                state=each.state,
-                pending=each.is_pending,
-                requested_at=iso_time(each.requested_at),
-                due_by=iso_time(each.due_by),
-            )
-            for each in found.erasures
-        ],
+        erasures=past_erasures(found.erasures),
     )
+
+
+def past_erasures(found: Sequence[AgentErasure]) -> list[PastErasure]:
+    return [
+        PastErasure(
+            erasure_id=each.erasure_id,
+            state=each.state,
+            pending=each.is_pending,
+            requested_at=iso_time(each.requested_at),
+            due_by=iso_time(each.due_by),
+        )
+        for each in found
+    ]
 
 
 def describe_holdings(
@@ -245,14 +249,14 @@ async def _read(tx: Tx, call: Call, scope: Scope, now: datetime) -> HeldRecords:
     return HeldRecords(
         memories=await holdings.inventory(tx, scope.id, (), now),
         records=tuple((table, n) for table, n in counted.items() if n),
-        erasures=await _erasures(tx, call.services.local.handle(scope)),
+        erasures=await read_erasures(tx, call.services.local.handle(scope)),
     )
 
 
 async def _read_erased(tx: Tx, erasure_id: str, now: datetime) -> HeldRecords:
     """The erasures of an agent whose id is deleted, and the memories that legal holds keep."""
     row = await erasures.get(tx, erasure_id)
-    found = [] if row is None else await _erasures(tx, row.handle)
+    found = [] if row is None else await read_erasures(tx, row.handle)
     held = [
         memory.id
         for each in found
@@ -261,9 +265,11 @@ async def _read_erased(tx: Tx, erasure_id: str, now: datetime) -> HeldRecords:
     return HeldRecords(memories=await holdings.inventory(tx, None, held, now), erasures=found)
 
 
-async def _erasures(tx: Tx, handle: Handle) -> list[AgentErasure]:
-    """The erasures of the agent whose id has the keyed hash `handle`."""
-    rows = await erasures.page(tx, handle=handle, state=None, before=None, limit=MAX_ERASURES)
+async def read_erasures(tx: Tx, handle: Handle) -> list[AgentErasure]:
+    """The erasures of the agent or user with this handle."""
+    rows = await erasures.page(
+        tx, handle=handle, state=None, before=None, limit=MAX_ERASURES, within=False
+    )
     names = AgentErasure.__dataclass_fields__
     return [AgentErasure(**{name: row[name] for name in names}) for row in rows]
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Annotated, Any, ClassVar, Final
 
 from msgspec import UNSET
@@ -91,7 +92,7 @@ class HoldPage(CursorPage):
     holds: list[HoldInfo]
 
 
-def _hold_info(call: Call, hold: Hold) -> HoldInfo:
+def hold_info(call: Call, hold: Hold) -> HoldInfo:
     name = None
     if hold.covers == ScopeKind.AGENT and hold.ext_id is not None:
         name = call.services.agents.label(hold.ext_id)
@@ -110,27 +111,28 @@ def _hold_info(call: Call, hold: Hold) -> HoldInfo:
     )
 
 
+def hold_facts(call: Call, ground: str, by: str | None, review: datetime | None) -> HoldFacts:
+    """The checked fields of a new hold. Raises InvalidInput."""
+    if ground not in legal_holds.GROUNDS:
+        raise not_allowed("ground", one_of(sorted(legal_holds.GROUNDS)), ground)
+    if review is not None and review < call.services.local.wall():
+        raise InvalidInput("review_date is in the past")
+    return HoldFacts(ground=ground, placed_by=by or call.credential.actor, review_at=review)
+
+
 async def place_hold(call: Call, given: HoldInput) -> HoldInfo:
     """Protect an agent, a project or some memories from deletion until the hold is released."""
-    if given.ground not in legal_holds.GROUNDS:
-        raise not_allowed("ground", one_of(sorted(legal_holds.GROUNDS)), given.ground)
+    facts = hold_facts(call, given.ground, given.by, given.review_date)
     if (given.scope is None) == (given.memories is None):
         raise InvalidInput("exactly one of scope and memories is required")
-    if given.review_date is not None and given.review_date < call.services.local.wall():
-        raise InvalidInput("review_date is in the past")
-    facts = HoldFacts(
-        ground=given.ground,
-        placed_by=given.by or call.credential.actor,
-        review_at=given.review_date,
-    )
     context = call.services.erasure
     if given.scope is None:
         ids = sorted(set(given.memories or ()))
-        return _hold_info(call, await legal_holds.place(context, ids, facts))
+        return hold_info(call, await legal_holds.place(context, ids, facts))
     scope = await find_scope(call, given.scope)
     if isinstance(scope, str):
         raise InvalidScope("it was erased; place a hold on the remaining memories by their ids")
-    return _hold_info(call, await legal_holds.place(context, scope, facts))
+    return hold_info(call, await legal_holds.place(context, scope, facts))
 
 
 async def list_holds(call: Call, given: HoldListInput) -> HoldPage:
@@ -139,13 +141,13 @@ async def list_holds(call: Call, given: HoldListInput) -> HoldPage:
         holds.page, released=given.released, before=given.cursor, limit=given.limit
     )
     cursor = str(rows[-1].hold_id) if len(rows) == given.limit else UNSET
-    return HoldPage([_hold_info(call, each) for each in rows], next_cursor=cursor)
+    return HoldPage([hold_info(call, each) for each in rows], next_cursor=cursor)
 
 
 async def release_hold(call: Call, given: HoldId) -> HoldInfo:
     """Release a hold; erased data that it retained is deleted within seconds."""
     requester = requester_of(call.services.local, call.credential.actor)
-    return _hold_info(call, await legal_holds.release(call.services.erasure, given.id, requester))
+    return hold_info(call, await legal_holds.release(call.services.erasure, given.id, requester))
 
 
 PLACE_HOLD: Final = Operation(

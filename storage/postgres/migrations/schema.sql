@@ -331,6 +331,21 @@ BEGIN
     RETURN NEW;
 END $$;
 
+CREATE FUNCTION public.hold_user_memories() RETURNS trigger
+    LANGUAGE plpgsql
+    SET search_path TO 'pg_catalog', 'public'
+    AS $$
+BEGIN
+    IF EXISTS (SELECT FROM erasure_holds WHERE released_at IS NULL AND memory_id IS NULL) THEN
+        INSERT INTO erasure_holds (hold_id, scope_id, memory_id, ground, placed_by, placed_at, review_at)
+        SELECT h.hold_id, h.scope_id, NEW.id, h.ground, h.placed_by, h.placed_at, h.review_at
+        FROM scopes s JOIN erasure_holds h ON h.scope_id = s.scope_id AND h.released_at IS NULL AND h.memory_id IS NULL
+        WHERE s.user_digest = user_digest(NEW.user_id) AND s.owner_id IN (NEW.agent_id, NEW.project_id)
+        FOR SHARE OF h;
+    END IF;
+    RETURN NULL;
+END $$;
+
 CREATE FUNCTION public.is_general(user_id text) RETURNS boolean
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
     AS $$
@@ -359,11 +374,17 @@ CREATE TABLE public.scopes (
     name_handle public.digest32,
     moved_to public.id16,
     moved_hlc bigint,
+    user_digest public.id16,
+    owner_kind text,
+    owner_id public.id16,
+    restricted boolean DEFAULT false NOT NULL,
+    erased_hlc bigint,
     CONSTRAINT scopes_check CHECK (((open_epoch IS NULL) OR (open_epoch = (closed_epoch + 1)))),
     CONSTRAINT scopes_closed_epoch_check CHECK ((closed_epoch >= 0)),
-    CONSTRAINT scopes_kind_check CHECK ((kind = ANY (ARRAY['agent'::text, 'project'::text, 'selection'::text]))),
+    CONSTRAINT scopes_kind_check CHECK ((kind = ANY (ARRAY['agent'::text, 'project'::text, 'selection'::text, 'user'::text]))),
     CONSTRAINT scopes_move_check CHECK (((moved_to IS NULL) = (moved_hlc IS NULL)))
 );
+ALTER TABLE ONLY public.scopes ALTER COLUMN user_digest SET STATISTICS 0;
 
 CREATE FUNCTION public.is_held(memory bytea, agent bytea, project bytea) RETURNS boolean
     LANGUAGE sql STABLE
@@ -776,6 +797,10 @@ CREATE FUNCTION public.true_at(created_at timestamp with time zone, superseded_a
                              AND (superseded_at IS NULL OR superseded_at >= as_of + interval '1 ms'))
 $$;
 
+CREATE FUNCTION public.user_digest(user_id text) RETURNS bytea
+    LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    RETURN substr(sha256(decode(replace(user_id, '\'::text, '\\'::text), 'escape'::text)), 1, 16);
+
 CREATE FUNCTION public.user_visible(owner text, reader_user text, general boolean, all_users boolean) RETURNS boolean
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
     AS $$
@@ -1172,7 +1197,7 @@ CREATE TABLE public.fences (
     recv_seq bigint NOT NULL,
     projects bytea[] NOT NULL,
     home public.id16,
-    CONSTRAINT fences_scope_kind_check CHECK ((scope_kind = ANY (ARRAY['agent'::text, 'project'::text, 'selection'::text])))
+    CONSTRAINT fences_scope_kind_check CHECK ((scope_kind = ANY (ARRAY['agent'::text, 'project'::text, 'selection'::text, 'user'::text])))
 );
 
 CREATE TABLE public.gossip_floors (
@@ -1510,7 +1535,8 @@ CREATE TABLE public.peers (
     peer_id public.id16 NOT NULL,
     erasure_key public.digest32,
     ledger_key public.digest32,
-    cosigned_size bigint DEFAULT 0 NOT NULL
+    cosigned_size bigint DEFAULT 0 NOT NULL,
+    knows_users boolean
 );
 
 CREATE VIEW public.planned_memories AS
@@ -1984,6 +2010,9 @@ CREATE INDEX a2a_tasks_open ON public.a2a_tasks USING btree (agent_id) WHERE (st
 
 CREATE INDEX a2a_tasks_user ON public.a2a_tasks USING btree (user_id) WHERE (user_id IS NOT NULL);
 
+CREATE INDEX a2a_tasks_user_digest ON public.a2a_tasks USING btree (public.user_digest(user_id)) WHERE (user_id IS NOT NULL);
+ALTER INDEX public.a2a_tasks_user_digest ALTER COLUMN 1 SET STATISTICS 0;
+
 CREATE UNIQUE INDEX clusters_aggregate ON public.clusters USING btree (aggregate_id) WHERE (aggregate_id IS NOT NULL);
 
 CREATE INDEX clusters_dirty ON public.clusters USING btree (cluster_id) WHERE dirty;
@@ -2000,6 +2029,8 @@ CREATE INDEX deliveries_memory ON public.deliveries USING btree (memory_id);
 
 CREATE UNIQUE INDEX deliveries_number ON public.deliveries USING btree (recipient, number);
 
+CREATE INDEX derived_memories_graph ON public.derived_memories USING btree (graph_id);
+
 CREATE INDEX derived_memories_source ON public.derived_memories USING btree (source_id);
 
 CREATE INDEX diffs_agent ON public.diffs USING btree (agent_id, agent_epoch);
@@ -2015,6 +2046,8 @@ CREATE INDEX embeddings_agent ON public.embeddings USING btree (agent_id);
 CREATE INDEX embeddings_cluster ON public.embeddings USING btree (cluster_id);
 
 CREATE INDEX embeddings_project ON public.embeddings USING btree (project_id);
+
+CREATE INDEX entities_graph ON public.entities USING btree (graph_id);
 
 CREATE INDEX entities_merged ON public.entities USING btree (archive_reason) WHERE (archive_reason IS NOT NULL);
 
@@ -2042,15 +2075,23 @@ CREATE INDEX entity_dependencies_target ON public.entity_dependencies USING btre
 
 CREATE INDEX entity_dependency_history_age ON public.entity_dependency_history USING btree (created_at);
 
+CREATE INDEX entity_dependency_history_graph ON public.entity_dependency_history USING btree (graph_id);
+
 CREATE INDEX entity_dependency_history_link ON public.entity_dependency_history USING btree (dependency_id, id);
 
 CREATE INDEX epistemic_assertions_claim ON public.epistemic_assertions USING btree (claim_id);
 
 CREATE INDEX epistemic_assertions_entity ON public.epistemic_assertions USING btree (entity_id);
 
+CREATE INDEX epistemic_assertions_graph ON public.epistemic_assertions USING btree (graph_id);
+
 CREATE INDEX erasure_holds_number ON public.erasure_holds USING btree (hold_id);
 
 CREATE INDEX erasure_holds_open ON public.erasure_holds USING btree (memory_id) WHERE (released_at IS NULL);
+
+CREATE INDEX erasure_holds_scope ON public.erasure_holds USING btree (scope_id) WHERE ((released_at IS NULL) AND (memory_id IS NULL));
+
+CREATE INDEX erasures_open ON public.erasures USING btree (started_at, erasure_id) WHERE ((state <> ALL (ARRAY['certified'::text, 'closed'::text])) OR ((state = 'certified'::text) AND (role = 'origin'::text)));
 
 CREATE INDEX fences_home ON public.fences USING btree (home);
 
@@ -2061,13 +2102,21 @@ CREATE INDEX graphs_project ON public.graphs USING btree (project_id);
 
 CREATE INDEX graphs_user ON public.graphs USING btree (user_id) WHERE (user_id IS NOT NULL);
 
+CREATE INDEX graphs_user_digest ON public.graphs USING btree (public.user_digest(user_id)) WHERE (user_id IS NOT NULL);
+ALTER INDEX public.graphs_user_digest ALTER COLUMN 1 SET STATISTICS 0;
+
 CREATE INDEX holders_agent ON public.holders USING btree (agent_id, peer_id);
 
 CREATE INDEX holders_peer ON public.holders USING btree (peer_id);
 
 CREATE INDEX holders_project ON public.holders USING btree (project_id, peer_id);
 
+CREATE INDEX issued_tokens_revoked ON public.issued_tokens USING btree (expires_at) WHERE (revoked_at IS NOT NULL);
+
 CREATE INDEX issued_tokens_user ON public.issued_tokens USING btree (user_id) WHERE (user_id IS NOT NULL);
+
+CREATE INDEX issued_tokens_user_digest ON public.issued_tokens USING btree (public.user_digest(user_id)) WHERE (user_id IS NOT NULL);
+ALTER INDEX public.issued_tokens_user_digest ALTER COLUMN 1 SET STATISTICS 0;
 
 CREATE INDEX memories_agent ON public.memories USING btree (agent_id, created_at DESC, first_hlc DESC);
 
@@ -2121,6 +2170,9 @@ ALTER INDEX public.memories_text ALTER COLUMN 4 SET STATISTICS 0;
 
 CREATE INDEX memories_user ON public.memories USING btree (user_id, created_at DESC, first_hlc DESC) WHERE (user_id IS NOT NULL);
 
+CREATE INDEX memories_user_digest ON public.memories USING btree (public.user_digest(user_id)) WHERE (user_id IS NOT NULL);
+ALTER INDEX public.memories_user_digest ALTER COLUMN 1 SET STATISTICS 0;
+
 CREATE INDEX memories_words ON public.memories USING gin (words) WITH (fastupdate='on', gin_pending_list_limit='64');
 
 CREATE INDEX memory_entity_mentions_entity ON public.memory_entity_mentions USING btree (entity_id);
@@ -2137,6 +2189,9 @@ CREATE INDEX memory_history_project ON public.memory_history USING btree (projec
 
 CREATE INDEX memory_history_user ON public.memory_history USING btree (user_id) WHERE (user_id IS NOT NULL);
 
+CREATE INDEX memory_history_user_digest ON public.memory_history USING btree (public.user_digest(user_id)) WHERE (user_id IS NOT NULL);
+ALTER INDEX public.memory_history_user_digest ALTER COLUMN 1 SET STATISTICS 0;
+
 CREATE INDEX memory_jobs_agent ON public.memory_jobs USING btree (agent_id);
 
 CREATE UNIQUE INDEX memory_jobs_memory ON public.memory_jobs USING btree (memory_id);
@@ -2144,6 +2199,8 @@ CREATE UNIQUE INDEX memory_jobs_memory ON public.memory_jobs USING btree (memory
 CREATE INDEX memory_jobs_status ON public.memory_jobs USING btree (status, created_at);
 
 CREATE INDEX memory_jobs_target ON public.memory_jobs USING btree (target_id) WHERE (target_id IS NOT NULL);
+
+CREATE INDEX ontology_contradictions_graph ON public.ontology_contradictions USING btree (graph_id);
 
 CREATE INDEX ontology_contradictions_right ON public.ontology_contradictions USING btree (right_id);
 
@@ -2174,7 +2231,12 @@ CREATE UNIQUE INDEX recall_log_question ON public.recall_log USING btree (questi
 
 CREATE INDEX recall_log_user ON public.recall_log USING btree (user_id) WHERE (user_id IS NOT NULL);
 
+CREATE INDEX recall_log_user_digest ON public.recall_log USING btree (public.user_digest(user_id)) WHERE (user_id IS NOT NULL);
+ALTER INDEX public.recall_log_user_digest ALTER COLUMN 1 SET STATISTICS 0;
+
 CREATE INDEX scopes_name ON public.scopes USING btree (name_handle) WHERE (name_handle IS NOT NULL);
+
+CREATE INDEX scopes_user ON public.scopes USING btree (user_digest) WHERE (user_digest IS NOT NULL);
 
 CREATE INDEX seen_drop ON public.seen USING btree (drop_after);
 
@@ -2193,9 +2255,14 @@ CREATE INDEX sessions_open ON public.sessions USING btree (active_at) WHERE (end
 
 CREATE INDEX sessions_project ON public.sessions USING btree (project_id);
 
+CREATE INDEX sessions_user_digest ON public.sessions USING btree (public.user_digest(user_id)) WHERE (user_id IS NOT NULL);
+ALTER INDEX public.sessions_user_digest ALTER COLUMN 1 SET STATISTICS 0;
+
 CREATE INDEX subject_requests_open ON public.subject_requests USING btree (due_at) WHERE (decided_at IS NULL);
 
 CREATE INDEX suppressed_texts_expiry ON public.suppressed_texts USING btree (expires_at);
+
+CREATE INDEX task_meta_graph ON public.task_meta USING btree (graph_id);
 
 CREATE INDEX task_meta_retention ON public.task_meta USING btree (retention_until);
 
@@ -2270,6 +2337,8 @@ CREATE TRIGGER ledger_keep_all BEFORE TRUNCATE ON public.ledger FOR EACH STATEME
 CREATE TRIGGER members_forward BEFORE UPDATE ON public.members FOR EACH ROW EXECUTE FUNCTION public.members_forward();
 
 CREATE TRIGGER memories_changed AFTER UPDATE ON public.memories FOR EACH ROW WHEN (((old.kind = 'cell'::text) AND ((old.deleted_at IS DISTINCT FROM new.deleted_at) OR ((old.superseded_by)::bytea IS DISTINCT FROM (new.superseded_by)::bytea) OR (old.visibility IS DISTINCT FROM new.visibility) OR ((old.project_id)::bytea IS DISTINCT FROM (new.project_id)::bytea) OR (old.content IS DISTINCT FROM new.content)))) EXECUTE FUNCTION public.memories_changed();
+
+CREATE TRIGGER memories_held AFTER INSERT ON public.memories FOR EACH ROW WHEN ((new.user_id IS NOT NULL)) EXECUTE FUNCTION public.hold_user_memories();
 
 CREATE TRIGGER memory_entity_mentions_delete AFTER DELETE ON public.memory_entity_mentions REFERENCING OLD TABLE AS changed_links FOR EACH STATEMENT EXECUTE FUNCTION public.count_mentions();
 

@@ -14,6 +14,7 @@ import msgspec
 from storage.model import MemoryId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
+from storage.user_scope import UserScope
 
 SQL = load("holds")
 
@@ -75,6 +76,11 @@ async def place_on_memories(
         now=now,
     )
     return hold_id, {row["memory_id"] for row in rows}
+
+
+async def extend_to_user(tx: Tx, hold_id: int, user: UserScope) -> None:
+    """Add the user's memories to the new hold on their scope."""
+    await tx.execute(SQL.extend_to_user, hold_id=hold_id, user=user.digest, owner=user.owner.id)
 
 
 async def release(tx: Tx, hold_id: int, now: datetime) -> bool:

@@ -16,7 +16,8 @@ RETURNING erasure_id;
 SELECT e.erasure_id, e.scope_id, e.epoch, e.role, e.state, e.basis, e.request_digest, e.requester, e.requested_by,
        e.requested_at, e.due_by, e.started_at, e.completed_at, e.config, e.verification, e.tiers,
        e.plan_root, e.removal_root, e.intent_seq, e.notice_sha256, e.sealed_name, e.name_until,
-       s.kind, s.ext_id, s.handle, s.name_handle, s.open_epoch, s.closed_epoch
+       s.kind, s.ext_id, s.handle, s.name_handle, s.open_epoch, s.closed_epoch,
+       s.owner_kind, s.owner_id, s.user_digest
 FROM erasures e JOIN scopes s ON s.scope_id = e.scope_id WHERE e.erasure_id = :erasure_id;
 
 -- name: lock_erasure
@@ -28,7 +29,7 @@ SELECT erasure_id FROM erasures WHERE erasure_id = :erasure_id FOR UPDATE;
 -- it.
 SELECT e.erasure_id, e.epoch, e.role, e.state, e.requested_at, e.due_by, s.kind, e.sealed_name
 FROM erasures e JOIN scopes s ON s.scope_id = e.scope_id
-WHERE (:handle::bytea IS NULL OR s.handle = :handle OR e.config ->> 'within' = encode(:handle::bytea, 'hex'))
+WHERE (:handle::bytea IS NULL OR s.handle = :handle OR (:within AND e.config ->> 'within' = encode(:handle::bytea, 'hex')))
   AND (:state::text IS NULL OR e.state = :state)
   AND (:before_at::timestamptz IS NULL OR (e.requested_at, e.erasure_id) < (:before_at, :before_id::text))
 ORDER BY e.requested_at DESC, e.erasure_id DESC LIMIT :limit;
@@ -62,6 +63,7 @@ SELECT erasure_id FROM erasures WHERE erasure_id = ANY (:ids::text[]);
 -- Fences of scopes with records here whose erasure this node does not know.
 SELECT f.erasure_id, s.scope_id, f.epoch_floor, s.handle FROM fences f
 JOIN scopes s ON s.kind = f.scope_kind AND s.handle = f.scope_handle AND s.ext_id IS NOT NULL
+    AND (s.kind <> 'user' OR (s.open_epoch IS NULL AND s.closed_epoch = f.epoch_floor))
 WHERE NOT EXISTS (SELECT FROM erasures e WHERE e.erasure_id = f.erasure_id) ORDER BY f.recv_seq;
 
 -- name: with_unplanned
@@ -79,6 +81,7 @@ WHERE NOT is_held(m.id, m.agent_id, m.project_id)
 SELECT i.entry ->> 'erasure_id' AS erasure_id, s.scope_id, (i.entry ->> 'epoch')::integer AS epoch, s.handle
 FROM (SELECT seq, convert_from(payload, 'UTF8')::jsonb AS entry FROM ledger WHERE kind = 'intent') i
 JOIN scopes s ON s.handle = decode(i.entry ->> 'scope_handle', 'hex') AND s.ext_id IS NOT NULL
+    AND (s.kind <> 'user' OR s.open_epoch IS NULL)
 WHERE NOT EXISTS (SELECT FROM erasures e WHERE e.erasure_id = i.entry ->> 'erasure_id') ORDER BY i.seq;
 
 -- name: repeated

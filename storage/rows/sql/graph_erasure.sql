@@ -1,8 +1,8 @@
 -- For `erasure/tier_registry.py`: the rows of the knowledge graph that an erasure removes.
 
 -- name: plan_records
--- Rows of the table `place` that belong to the erased agent or project, or were derived from
--- selected memories.
+-- Rows of the table `place` that belong to the erased agent, project or user, or were derived
+-- from selected memories.
 WITH made AS (
     SELECT 'entity_attributes' AS place, id::bytea AS id FROM entity_attributes WHERE id = ANY (:selected::bytea[])
     UNION ALL
@@ -21,12 +21,18 @@ WITH made AS (
     SELECT 'entity_dependencies', decode(unnest(rids), 'hex') FROM erasure_batches
     WHERE erasure_id = :erasure_id AND tier = 'pg.entity_dependencies'
 )
-SELECT r.rid, 'remove' AS plan FROM graph_records r JOIN graphs g ON g.graph_id = r.graph_id
-WHERE r.place = :place
-  AND ((g.agent_id = :agent AND g.agent_epoch <= :epoch) OR (g.project_id = :project AND g.project_epoch <= :epoch)
-       OR r.rid IN (SELECT encode(m.id, 'hex') FROM made m WHERE m.place = :place)
-       OR (:place = 'entity_dependency_history' AND r.rid IN (
-           SELECT h.id::text FROM entity_dependency_history h JOIN made m ON m.id = h.dependency_id)));
+SELECT rid, 'remove' AS plan FROM graph_records
+WHERE place = :place AND graph_id = ANY (ARRAY(
+    SELECT graph_id FROM graphs
+    WHERE (agent_id = :agent AND agent_epoch <= :epoch) OR (project_id = :project AND project_epoch <= :epoch)
+       OR (user_id IS NOT NULL AND user_digest(user_id) = :user AND :owner IN (agent_id, project_id))))
+UNION
+SELECT encode(m.id, 'hex'), 'remove' FROM made m
+WHERE m.place = :place AND m.place <> 'entity_dependency_history'
+  AND (m.place <> 'entity_dependencies' OR EXISTS (SELECT FROM entity_dependencies d WHERE d.id = m.id))
+UNION
+SELECT id::text, 'remove' FROM entity_dependency_history
+WHERE :place = 'entity_dependency_history' AND dependency_id = ANY (ARRAY(SELECT id FROM made));
 
 -- name: remove_memory_entity_mentions
 -- Delete mentions of entities in memories.

@@ -25,6 +25,15 @@ SELECT :hold_id, id, :ground, :placed_by, :now, :review_at FROM memories
 WHERE id = ANY (:ids::bytea[]) ORDER BY id FOR KEY SHARE
 RETURNING memory_id;
 
+-- name: extend_to_user
+-- Add a user's memories to the hold on their scope; a trigger adds those that are stored later.
+INSERT INTO erasure_holds (hold_id, scope_id, memory_id, ground, placed_by, placed_at, review_at)
+SELECT h.hold_id, h.scope_id, m.id, h.ground, h.placed_by, h.placed_at, h.review_at
+FROM erasure_holds h, memories m
+WHERE h.hold_id = :hold_id AND m.user_id IS NOT NULL AND user_digest(m.user_id) = :user
+  AND :owner IN (m.agent_id, m.project_id)
+ORDER BY m.id FOR KEY SHARE OF m;
+
 -- name: release
 -- Release a hold; no effect on one that is already released.
 UPDATE erasure_holds SET released_at = :now WHERE hold_id = :hold_id AND released_at IS NULL;

@@ -18,6 +18,9 @@ WITH open_scopes AS MATERIALIZED (
 ), given AS MATERIALIZED (
     SELECT b.* FROM unnest((SELECT :memories::new_memory[])) AS b
     WHERE (SELECT count(*) FROM open_scopes) = cardinality(:handles::bytea[])
+      AND (b.user_id IS NULL OR NOT EXISTS (  -- as `user_scopes.check_writable`
+          SELECT FROM scopes u WHERE u.user_digest = user_digest(b.user_id) AND u.owner_id IN (b.agent_id, b.project_id)
+            AND (u.open_epoch IS NULL OR u.restricted) OFFSET 0))
 ), added AS (
     INSERT INTO memories (
         id, kind, agent_id, project_id, scope_label, content, normalized_content, content_hash,

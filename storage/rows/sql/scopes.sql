@@ -45,12 +45,17 @@ WHERE scope_id = :scope_id
 
 -- name: clear_ext_id
 -- Remove the raw id of a closed scope, unless an open hold refers to it, and the labels of its
--- tokens; the handle stays.
-WITH unlabelled AS (
-    UPDATE issued_tokens t SET label = '' FROM scopes s
+-- tokens, and the restrictions of its users; the handle stays. For users, see user_scopes.sql.
+WITH unrestricted AS (
+    UPDATE scopes u SET restricted = false, ext_id = NULL, user_digest = NULL, owner_kind = NULL, owner_id = NULL
+    FROM scopes s
+    WHERE s.scope_id = :scope_id AND s.open_epoch IS NULL AND u.user_digest IS NOT NULL AND u.owner_id = s.ext_id
+      AND u.open_epoch IS NOT NULL
+), unlabelled AS (
+    UPDATE issued_tokens t SET label = '', user_id = NULL FROM scopes s
     WHERE s.scope_id = :scope_id AND s.open_epoch IS NULL AND t.scope_id = s.scope_id
 )
-UPDATE scopes s SET ext_id = NULL WHERE s.scope_id = :scope_id AND s.open_epoch IS NULL
+UPDATE scopes s SET ext_id = NULL WHERE s.scope_id = :scope_id AND s.open_epoch IS NULL AND s.kind <> 'user'
 AND NOT EXISTS (SELECT FROM erasure_holds h WHERE h.scope_id = s.scope_id AND h.released_at IS NULL);
 
 -- name: set_move
@@ -90,8 +95,9 @@ SELECT scope_id, kind, ext_id, handle, open_epoch, closed_epoch FROM scopes WHER
 SELECT scope_id, kind, ext_id, handle, open_epoch, closed_epoch FROM scopes WHERE kind = :kind AND handle = :handle;
 
 -- name: all_scopes
--- All scopes, locked.
-SELECT scope_id, kind, ext_id, handle, open_epoch, closed_epoch FROM scopes ORDER BY scope_id FOR UPDATE;
+-- All scopes, locked, except users whose hold or restriction has ended.
+SELECT scope_id, kind, ext_id, closed_epoch, owner_kind, owner_id, user_digest FROM scopes
+WHERE kind <> 'user' OR ext_id IS NOT NULL OR closed_epoch > 0 ORDER BY scope_id FOR UPDATE;
 
 -- name: set_handle
 -- Replace the handle of a scope, and clear the hash of its name, which was made with the old key.

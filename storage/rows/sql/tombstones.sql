@@ -149,6 +149,7 @@ SELECT recv_seq, wire FROM (
     SELECT recv_seq, wire FROM withdrawals WHERE project_id = :project_id AND recv_seq > :after
     UNION ALL
     SELECT recv_seq, wire FROM fences WHERE recv_seq > :after AND :project_id = ANY (projects)
+        AND (:with_users OR scope_kind <> 'user')
 ) records
 ORDER BY recv_seq LIMIT :limit;
 
@@ -194,7 +195,7 @@ WHERE scope_kind = :kind AND scope_handle = :handle AND epoch_floor = :epoch;
 
 -- name: count_fences
 -- The number of fences with this `home` node; NULL counts those of agents without one.
-SELECT count(*) FROM fences WHERE home IS NOT DISTINCT FROM :home::bytea AND scope_kind <> 'project';
+SELECT count(*) FROM fences WHERE home IS NOT DISTINCT FROM :home::bytea AND scope_kind IN ('agent', 'selection');
 
 -- name: count_scope_fences
 -- The number of fences of one agent or project.

@@ -263,6 +263,8 @@ TELLING_NOTHING: Final = {
     "POST /api/requests", "GET /api/requests", "GET /api/requests/{id}", "POST /api/requests/{id}",
     "GET /api/requests/{id}/letter",
     "POST /api/restrictions", "GET /api/restrictions", "POST /api/restrictions/lift",
+    "POST /api/erasures/user", "POST /api/users/report", "POST /api/users/hold",
+    "POST /api/users/restrict", "POST /api/users/unrestrict",
     "POST /api/holds", "GET /api/holds", "DELETE /api/holds/{id}",
     "POST /api/erasures", "GET /api/erasures", "GET /api/erasures/{id}",
     "GET /api/erasures/{id}/certificate", "GET /api/erasures/{id}/closure",
@@ -304,7 +306,11 @@ TELLING_A_SESSION: Final = {
     f"{route.method} {route.path}" for route in ALL_ROUTES if "/api/sessions" in route.path
 }
 """Those that answer about the caller's own session; see `tests/postgres/sessions`."""
-TELLING_ALL: Final = {"POST /api/agents/{name}/move", "POST /api/subjects/search"}
+TELLING_ALL: Final = {
+    "POST /api/agents/{name}/move",
+    "POST /api/subjects/search",
+    "POST /api/users/export",
+}
 """Also deleted memories: for the new home of an agent, which can recover them, and for an officer
 who looks for what the node has about a person."""
 

@@ -104,6 +104,14 @@ alice   yes   403 403 403
 red     403   403 403 403
 bob     403   403 yes 403
 """
+OF_USERS: Final = """
+        red blue none
+all     yes yes  yes
+alice   403 403  403
+red     yes 403  403
+bob     403 403  403
+"""
+"""Projects for which a user is erased, reported or exported."""
 
 REQUIRED: Final[dict[str, dict[str, Any]]] = {
     "remember": {"content": "x"},
@@ -147,6 +155,8 @@ REQUIRED: Final[dict[str, dict[str, Any]]] = {
     },
     "erase": {"dry_run": True},
     "erase_selection": {"dry_run": True},
+    "erase_user": {"user_id": "x", "dry_run": True},
+    **{name: {"user_id": "x"} for name in ("report_user", "export_user")},
 }
 """Fields that an operation needs beside the target; a watch behind an unknown delivery ends."""
 WITHOUT_TARGET: Final = {
@@ -219,6 +229,8 @@ def ways(route: ServedRoute) -> dict[str, str]:
     if route.operation.reach == "exact":
         if "memories" in fields:
             return {"memories": SELECTED}
+        if "user_id" in fields and "project" in fields:
+            return {"agent_id": REPORTED, "project": OF_USERS}
         return {"scope": ERASED} if "scope" in fields else {"name": REPORTED}
     found = dict.fromkeys(fields & {"agent_id", "session_key", "name", "about", "agent"}, AGENTS)
     if "project" in fields:
@@ -328,7 +340,8 @@ def check(table: str, found: Mapping[tuple[str, str], tuple[str, str]], place: o
 
 
 @pytest.mark.parametrize(
-    "table", [AGENTS, DESTINATIONS, PROJECTS, MEMORIES, SELECTED, GRAPHS, ERASED, REPORTED]
+    "table",
+    [AGENTS, DESTINATIONS, PROJECTS, MEMORIES, SELECTED, GRAPHS, ERASED, REPORTED, OF_USERS],
 )
 async def test_a_credential_reaches_what_it_is_for_alone(edge: Edge, table: str) -> None:
     """For each route and each field that names something."""
@@ -357,6 +370,7 @@ async def ask(edge: Edge, route: ServedRoute, who: str, field: str, target: str)
     if field == "entity":
         given.pop("attribute", None)  # a missing claim is an answer of its own
     takes_agent = "agent_id" in ways(route) or operation in OF_LINES
+    takes_agent = takes_agent and ways(route).get(field) is not OF_USERS
     if takes_agent and field not in ("agent_id", "session_key"):
         given["agent_id"] = acting
     if field == "session_key":

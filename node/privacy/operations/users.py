@@ -1,0 +1,297 @@
+"""One end user's data, by their id: erase, report, export, restrict and hold it.
+
+The id is always in the request's body, never in its path, which proxies log.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator
+from dataclasses import dataclass, replace
+from typing import Annotated, Final
+
+from msgspec import structs
+
+from erasure import legal_holds, requests, users
+from erasure.requests import ErasureStatus
+from erasure.tier_registry import check_catalog, user_tables
+from node.access.refusals import AccessDenied
+from node.access.tokens import Permission
+from node.api.inputs import Day, Input, Name, UserName, described
+from node.api.operation import Call, Operation
+from node.api.results import Result, Time
+from node.api.route import NDJSON, Reply, Route
+from node.memory.forget import MAX_IDS
+from node.memory.operations.transfer import ExportLine, encode_export
+from node.privacy import restriction
+from node.privacy.operations.erasures import (
+    READERS,
+    RequestInput,
+    ScopeInput,
+    find_scope,
+    read_request,
+    start_erasure,
+)
+from node.privacy.operations.holdings import (
+    Holdings,
+    PastErasure,
+    describe_holdings,
+    past_erasures,
+    read_erasures,
+)
+from node.privacy.operations.holds import HoldInfo, Label, hold_facts, hold_info
+from node.privacy.operations.results import begun_erasure
+from node.privacy.readers import find_readers
+from node.workers.settings import retention_periods
+from storage.errors import Conflict, InvalidInput, ScopeErased
+from storage.local_node import LocalNode
+from storage.model import Memory, MemoryId, Scope, ScopeKind, iso_time
+from storage.postgres.pool import Tx
+from storage.rows import holdings, memories, tombstones, user_scopes
+from storage.rows.privacy import restrictions
+from storage.user_scope import UserScope
+
+WAIT_S: Final = 5.0
+"""How long `erase_user` waits for the certificate before it answers 202."""
+
+
+@dataclass(slots=True, kw_only=True)
+class UserInput(Input):
+    """A user of one agent, or of all agents in a `project`."""
+
+    user_id: UserName
+    agent_id: Name | None = None
+    project: Name | None = None
+
+
+@dataclass(slots=True, kw_only=True)
+class EraseUserInput(RequestInput):
+    """The user to erase, for one agent or for all agents in a `project`."""
+
+    user_id: UserName
+    agent_id: Name | None = None
+    project: Name | None = None
+    assert_absent: bool = False  # for an unknown user, sign that nothing was found
+
+
+@dataclass(slots=True, kw_only=True)
+class HoldUserInput(UserInput):
+    """The user whose memories are held, and why."""
+
+    ground: Annotated[str, described(enum=sorted(legal_holds.GROUNDS))]  # its legal basis
+    by: Label | None = None
+    review_date: Day = None
+
+
+class UserReport(Holdings):
+    """What a node holds for a user: counts, names and dates, but no content."""
+
+    user_id: str
+    node_id: str
+    at: Time
+    since: Time | None
+    restricted: bool
+    records: dict[str, int]  # rows with the user's id, by table
+    erasures: list[PastErasure]
+    proof: str  # for `mnemesh verify --user`: shows that these erasures are of this user
+
+
+class UserRestriction(Result):
+    """Whether the user is restricted now, and how many memories the call hid or restored."""
+
+    restricted: bool
+    changed: int
+    other_nodes: list[str]  # members that may have their own data for the user
+
+
+async def _user(call: Call, given: UserInput | EraseUserInput) -> UserScope:
+    """The scope of an input. Raises InvalidInput, NotFound, AccessDenied, ScopeErased."""
+    owner: Scope | str
+    if given.project is not None:
+        if given.agent_id is not None:
+            raise InvalidInput("agent_id and project cannot be combined")
+        owner = await find_scope(call, ScopeInput(kind=ScopeKind.PROJECT, id=given.project))
+    elif given.agent_id is not None:
+        owner = await find_scope(call, ScopeInput(kind=ScopeKind.AGENT, id=given.agent_id))
+    else:
+        owner = Scope(ScopeKind.AGENT, call.agent(None).id)
+    if isinstance(owner, str):
+        raise ScopeErased("the agent was erased, with all its users")
+    return UserScope.of(owner, given.user_id)
+
+
+async def _is_restricted(call: Call, user: UserScope) -> bool:
+    agent = call.services.agents.get(user.owner.id)
+    project_id = None if agent is None else agent.project_id
+    return await call.services.db.read(user_scopes.is_restricted, user, project_id)
+
+
+async def _memory_ids(tx: Tx, user: UserScope) -> list[MemoryId]:
+    return [row.id for row in await user_scopes.memories(tx, user)]
+
+
+async def erase_user(call: Call, given: EraseUserInput) -> ErasureStatus:
+    """Erase everything that an agent or project stores for a user, on all nodes.
+
+    Waits up to 5 seconds for the certificate.
+    """
+    user, db = await _user(call, given), call.services.db
+    if Permission.ERASE not in call.credential.permissions:
+        if given.project is not None or given.subject_request is not None:
+            raise AccessDenied("project and subject_request require the permission 'erase'")
+        ids = await db.read(_memory_ids, user)
+        if await _is_restricted(call, user) or await db.read(restrictions.among, ids):
+            raise Conflict("only an admin or officer can erase this user now")
+    request = replace(await read_request(call, given, user), assert_absent=given.assert_absent)
+    found = await start_erasure(call, request, given)
+    if found.erasure_id is None:
+        return found
+    return await requests.await_certificate(call.services.erasure, found.erasure_id, WAIT_S)
+
+
+async def _count_rows(tx: Tx, user: UserScope) -> dict[str, int]:
+    counted = {
+        f"pg.{table.name}": await user_scopes.count_rows(tx, table.name, user)
+        for table in user_tables(await check_catalog(tx))
+    }
+    return {name: n for name, n in counted.items() if n}
+
+
+async def report_user(call: Call, given: UserInput) -> UserReport:
+    """What this node holds for a user, who may read it, and how long it is kept."""
+    user, services = await _user(call, given), call.services
+    node, db = services.local, services.db
+    now = node.wall()
+    found = await db.read(holdings.inventory, None, await db.read(_memory_ids, user), now)
+    readers = find_readers(services.agents, found.groups)
+    periods = retention_periods(services.reloader.current)
+    return UserReport(
+        **structs.asdict(describe_holdings(call, found, readers, periods, services.agents.label)),
+        user_id=given.user_id,
+        node_id=node.node_id.hex(),
+        at=iso_time(now),
+        since=iso_time(min((each.oldest for each in found.groups), default=None)),
+        restricted=await _is_restricted(call, user),
+        records=await db.read(_count_rows, user),
+        erasures=past_erasures(await db.read(read_erasures, node.handle(user))),
+        proof=user.proof(node.scopes.handle_key).hex(),
+    )
+
+
+async def _exportable(tx: Tx, ids: list[MemoryId]) -> list[Memory]:
+    erased, restricted = await tombstones.existing(tx, ids), await restrictions.among(tx, ids)
+    return [
+        row
+        for row in await memories.by_ids(tx, ids)
+        if row.id not in erased and (row.deleted_at is None or row.id in restricted)
+    ]
+
+
+async def export_user(call: Call, given: UserInput) -> Reply[ExportLine]:
+    """Export the memories that this node holds for a user, private and restricted ones too."""
+    db = call.services.db
+    ids = await db.read(_memory_ids, await _user(call, given))
+
+    async def lines() -> AsyncGenerator[bytes, None]:
+        call.set_database_caller()  # another task streams the response
+        for start in range(0, len(ids), MAX_IDS):
+            call.authority.check(call.credential)  # raises when it was revoked meanwhile
+            if rows := await db.read(_exportable, ids[start : start + MAX_IDS]):
+                yield await encode_export(call, rows)
+
+    return Reply(stream=lines(), media_type=NDJSON)
+
+
+async def _set_restricted(
+    tx: Tx, node: LocalNode, user: UserScope, restricted: bool
+) -> tuple[list[MemoryId], list[str]]:
+    """The user's memories, and the other members that have their own agents in the scope."""
+    row = await users.lock(tx, node, user)
+    if row.open_epoch is None:
+        raise ScopeErased("the user is being erased")
+    await user_scopes.set_restricted(tx, row.scope_id, restricted=restricted)
+    others = await users.members(tx, node, user) if user.owner.project_id else ()
+    return await _memory_ids(tx, user), sorted(each.hex() for each in others)
+
+
+async def restrict_user(call: Call, given: UserInput) -> UserRestriction:
+    """Hide a user's memories from all agents and peers, and refuse new ones, until it is lifted."""
+    user, services = await _user(call, given), call.services
+    ids, others = await services.db.transact(_set_restricted, services.local, user, True)
+    changed = 0
+    for start in range(0, len(ids), MAX_IDS):
+        part = ids[start : start + MAX_IDS]
+        done = await restriction.restrict(services.memory, part, actor=call.credential.actor)
+        changed += len(done.new)
+    return UserRestriction(True, changed, others)
+
+
+async def unrestrict_user(call: Call, given: UserInput) -> UserRestriction:
+    """Lift the restriction of a user and of all their memories."""
+    user, services = await _user(call, given), call.services
+    ids, others = await services.db.transact(_set_restricted, services.local, user, False)
+    if await _is_restricted(call, user):
+        raise Conflict("the user is restricted for the agent's project; lift it there")
+    hidden = sorted(await services.db.read(restrictions.among, ids))
+    lifted = await restriction.lift(services.memory, hidden, actor=call.credential.actor)
+    return UserRestriction(False, len(lifted), others)
+
+
+async def hold_user(call: Call, given: HoldUserInput) -> HoldInfo:
+    """Protect a user's present and future memories from deletion until the hold is released."""
+    facts = hold_facts(call, given.ground, given.by, given.review_date)
+    user = await _user(call, given)
+    return hold_info(call, await legal_holds.place(call.services.erasure, user, facts))
+
+
+ERASE_USER: Final = Operation(
+    "erase_user",
+    (Permission.ERASE, Permission.FORGET),
+    EraseUserInput,
+    erase_user,
+    rate="forget",
+    reach="exact",
+    route=Route("POST", "/api/erasures/user", (200, 202)),
+    view=begun_erasure,
+)
+REPORT_USER: Final = Operation(
+    "report_user",
+    READERS,
+    UserInput,
+    report_user,
+    rate="admin",
+    reach="exact",
+    route=Route("POST", "/api/users/report"),
+)
+EXPORT_USER: Final = Operation(
+    "export_user",
+    Permission.ERASE,
+    UserInput,
+    export_user,
+    rate="admin",
+    reach="exact",
+    route=Route("POST", "/api/users/export", answers=(NDJSON,)),
+)
+RESTRICT_USER: Final = Operation(
+    "restrict_user",
+    Permission.ERASE,
+    UserInput,
+    restrict_user,
+    rate="admin",
+    route=Route("POST", "/api/users/restrict"),
+)
+UNRESTRICT_USER: Final = Operation(
+    "unrestrict_user",
+    Permission.ERASE,
+    UserInput,
+    unrestrict_user,
+    rate="admin",
+    route=Route("POST", "/api/users/unrestrict"),
+)
+HOLD_USER: Final = Operation(
+    "hold_user",
+    Permission.ERASE,
+    HoldUserInput,
+    hold_user,
+    rate="admin",
+    route=Route("POST", "/api/users/hold"),
+)

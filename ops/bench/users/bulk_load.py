@@ -1,0 +1,148 @@
+"""Loads users' memories straight into a stopped node's database, and into the pgvector table.
+
+Through the API, a million would take most of an hour. The rows are written by the node's own INSERT
+statement, with their vectors, terms and history, but in large batches and before the indexes exist.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import multiprocessing
+import os
+import random
+from collections.abc import Sequence
+from concurrent.futures import ProcessPoolExecutor
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any, Final
+
+import asyncpg
+import trio
+
+from node.embed.embedder import load_bundled
+from node.memory.drafts import as_stored
+from ops.bench.users import pgvector_users
+from ops.bench.users.population import User
+from storage.content import normalize
+from storage.model import Memory, MemoryKind, Visibility, make_memory_id
+from storage.postgres.embedded import allow_login, run_embedded
+from storage.postgres.owner_role import OWNER
+from storage.postgres.queries import bind
+from storage.postgres.vector_types import register_vectors
+from storage.rows import new_memories
+from storage.rows.new_memories import NewMemory
+from storage.settings import EmbeddedSettings
+
+BATCH: Final = 2_000
+TABLES: Final = ("memories", "embeddings", "memory_history")
+_SESSION: Final = {"synchronous_commit": "off", "maintenance_work_mem": "512MB", "jit": "off"}
+_INDEXES: Final = """
+SELECT indexrelid::regclass::text, pg_get_indexdef(indexrelid),
+       ARRAY(SELECT attnum FROM pg_attribute WHERE attrelid = indexrelid AND attstattarget = 0)
+FROM pg_index WHERE indrelid = ANY ($1::text[]::regclass[]) AND NOT indisprimary
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Destination:
+    """The node whose rows are made."""
+
+    workspace: Path
+    node_id: bytes
+    agent_id: bytes
+
+
+def load(
+    into: Destination, users: Sequence[User], corpus: Sequence[str], baseline: Path | None = None
+) -> None:
+    """Store the users' memories, interleaved; `baseline` is pgvector's socket folder."""
+    rows = [(user.id, text) for user in users for text in user.texts(corpus)]
+    random.Random(1).shuffle(rows)
+    data = into.workspace / "memory" / "pg"
+    settings = EmbeddedSettings(max_wal_mb=8_192)
+    with (
+        run_embedded(data, into.workspace.parent / "load.log", settings) as server,
+        allow_login(data, OWNER),
+    ):
+        owner = {**server.connect_kwargs, "user": OWNER, "server_settings": _SESSION}
+        indexes = asyncio.run(_drop_indexes(owner))
+        workers = min(os.cpu_count() or 1, 8, -(-len(rows) // BATCH))
+        with ProcessPoolExecutor(workers, multiprocessing.get_context("spawn")) as pool:
+            for done in [
+                pool.submit(_write, into, owner, rows[n::workers], baseline) for n in range(workers)
+            ]:
+                done.result()
+        asyncio.run(_create_indexes(owner, indexes, workers))
+
+
+async def _drop_indexes(owner: dict[str, Any]) -> list[str]:
+    """Drop the secondary indexes; returns a script for each that creates it again."""
+    connection = await asyncpg.connect(**owner)
+    try:
+        scripts = []
+        for name, create, unsampled in await connection.fetch(_INDEXES, TABLES):
+            await connection.execute(f"DROP INDEX {name}")
+            alter = (f"ALTER INDEX {name} ALTER COLUMN {n} SET STATISTICS 0" for n in unsampled)
+            scripts.append("; ".join([create, *alter]))
+        return scripts
+    finally:
+        await connection.close()
+
+
+async def _create_indexes(owner: dict[str, Any], scripts: Sequence[str], workers: int) -> None:
+    async with asyncpg.create_pool(min_size=1, max_size=workers, **owner) as pool:
+        for statements in (
+            [script.partition("; ")[0] for script in scripts],
+            [rest for script in scripts if (rest := script.partition("; ")[2])],
+            [f"VACUUM ANALYZE {table}" for table in TABLES],
+        ):
+            await asyncio.gather(*map(pool.execute, statements))
+
+
+def _write(
+    into: Destination, owner: dict[str, Any], rows: Sequence[tuple[str, str]], baseline: Path | None
+) -> None:
+    """In a worker process."""
+    embedder, query = load_bundled(), new_memories.SQL.insert_memories
+    with asyncio.Runner() as runner:
+        node = runner.run(asyncpg.connect(**owner))
+        runner.run(register_vectors(node))
+        other = runner.run(pgvector_users.connect(baseline)) if baseline else None
+        for start in range(0, len(rows), BATCH):
+            part = rows[start : start + BATCH]
+            vectors = as_stored(trio.run(embedder.embed, [text for _, text in part]))
+            now = datetime.now(UTC)
+            made = [
+                NewMemory(_memory(into, *row, now, number), vector)
+                for number, (row, vector) in enumerate(zip(part, vectors, strict=True))
+            ]
+            values = new_memories.statement_arguments(embedder.model_id, made, ())
+            runner.run(node.execute(query.text, *bind(query, values | {"as_variants": True})))
+            if other is not None:
+                runner.run(pgvector_users.copy(other, part, vectors))
+        for connection in filter(None, (node, other)):
+            runner.run(connection.close())
+
+
+def _memory(into: Destination, user_id: str, text: str, now: datetime, number: int) -> Memory:
+    content, stamp = normalize(text), int(now.timestamp() * 1000) << 16 | number
+    return Memory(
+        id=make_memory_id(into.agent_id, os.urandom(8)),
+        kind=MemoryKind.CELL,
+        agent_id=into.agent_id,
+        project_id=None,
+        user_id=user_id,
+        content=content.given,
+        storage_form=content.storage_form,
+        normalized_content=content.normalized,
+        content_hash=content.content_hash,
+        visibility=Visibility.PRIVATE,
+        created_at=now,
+        updated_at=now,
+        origin_node=into.node_id,
+        agent_epoch=1,
+        project_epoch=0,
+        hlc=stamp,
+        first_hlc=stamp,
+    )

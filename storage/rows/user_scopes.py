@@ -1,0 +1,267 @@
+"""Users as scopes in the database: their rows, and whether they accept writes.
+
+A user needs no row in `scopes` until they are erased, held or restricted. Unlike an agent, an
+erased user accepts writes again once the erasure is certified, so their memories have no epoch:
+copies and exports of erased memories are recognised by their timestamps.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Collection, Sequence
+from datetime import datetime
+from functools import cache
+from typing import NamedTuple
+
+from storage.errors import Conflict, ScopeErased
+from storage.model import AgentId, Handle, Hlc, MemoryId, NodeId, ProjectId, Scope, ScopeKind
+from storage.postgres.pool import Tx
+from storage.postgres.queries import Query, compile_query, load
+from storage.rows import issued_tokens
+from storage.user_scope import UserScope, scopes_of_user, user_digest
+
+SQL = load("user_scopes")
+PAGE = 5_000  # users
+
+
+class UserRestricted(Conflict):
+    """The user's data is restricted: nothing is stored for them until the restriction is lifted."""
+
+    code = "user_restricted"
+
+
+class UserMemory(NamedTuple):
+    """What an erasure needs to know about a memory of the user."""
+
+    id: MemoryId
+    origin_node: NodeId
+    first_hlc: Hlc
+    hlc: Hlc
+    is_shared: bool  # now or earlier
+
+
+class LostIntent(NamedTuple):
+    """An erasure that only the ledger knows."""
+
+    erasure_id: str
+    handle: Handle
+    epoch: int
+    at: datetime  # rounded down to a second
+
+
+async def check_writable(
+    tx: Tx, agent_id: AgentId, project_id: ProjectId | None, user_id: str | None
+) -> None:
+    """Raises ScopeErased while the user is being erased, UserRestricted while they are restricted.
+
+    Call it after `Scopes.epochs_for_write`, whose lock an erasure or restriction waits for.
+    """
+    if user_id is None:
+        return
+    ((erasing, restricted),) = await tx.fetch(
+        SQL.state, user=user_digest(user_id), agent=agent_id, project=project_id
+    )
+    if erasing:
+        raise ScopeErased("the user is being erased; try again once the erasure is certified")
+    if restricted:
+        raise UserRestricted()
+
+
+async def is_restricted(tx: Tx, user: UserScope, project_id: ProjectId | None) -> bool:
+    """Whether the user is restricted for the scope's owner, or for the owner's project."""
+    ((_, restricted),) = await tx.fetch(
+        SQL.state, user=user.digest, agent=user.owner.id, project=project_id
+    )
+    return bool(restricted)
+
+
+async def check_not_fenced(
+    tx: Tx,
+    mesh_key: bytes,
+    agent_id: AgentId,
+    project_id: ProjectId,
+    user_id: str | None,
+    version: Hlc,
+) -> None:
+    """Raises ScopeErased for a version of a shared memory from before its user's erasure."""
+    users = scopes_of_user(agent_id, project_id, user_id)
+    if users:
+        rows = await tx.fetch(SQL.fenced_until, handles=[one.handle(mesh_key) for one in users])
+        if any(version <= row["hlc"] for row in rows):
+            raise ScopeErased("the memory's user was erased")
+
+
+async def erased_until(
+    tx: Tx, mesh_key: bytes, users: Collection[UserScope]
+) -> dict[UserScope, Hlc]:
+    """For those of the users who were erased, the newest timestamp of what was erased."""
+    if not users:
+        return {}
+    by_handle = {one.handle(mesh_key): one for one in users}
+    rows = await tx.fetch(SQL.erased_until, handles=list(by_handle))
+    return {by_handle[row["handle"]]: row["hlc"] for row in rows}
+
+
+async def is_erased_since(
+    tx: Tx, mesh_key: bytes, users: Collection[UserScope], since: datetime
+) -> bool:
+    """Whether an erasure of one of these scopes is running, or has ended after `since`.
+
+    For data that was collected at `since` and is stored later.
+    """
+    handles = [one.handle(mesh_key) for one in users]
+    hlc = int(since.timestamp() * 1000) << 16
+    return bool(handles and await tx.fetchval(SQL.is_erased_since, handles=handles, hlc=hlc))
+
+
+async def use_indexes(tx: Tx) -> None:
+    """Keep the rest of this transaction from scanning whole tables."""
+    await tx.execute(SQL.use_indexes)
+
+
+async def next_epoch(tx: Tx, handle: Handle) -> tuple[int, bool]:
+    """The epoch that an erasure would end now, and whether its erasure is running already."""
+    ((epoch, is_running),) = await tx.fetch(SQL.next_epoch, handle=handle)
+    return epoch, is_running
+
+
+async def identify(tx: Tx, scope_id: int, user: UserScope) -> None:
+    """Store whose rows a locked scope covers, until `anonymise`."""
+    await tx.execute(
+        SQL.identify,
+        scope_id=scope_id,
+        ext_id=user.id,
+        user=user.digest,
+        owner_kind=user.owner.kind.value,
+        owner=user.owner.id,
+    )
+
+
+async def close(tx: Tx, scope_id: int, epoch: int, now: Hlc) -> None:
+    """Refuse the writes of a locked and identified scope, and exports from before `now`."""
+    await tx.execute(SQL.close, scope_id=scope_id, epoch=epoch, hlc=now)
+
+
+async def reopen(tx: Tx, scope_id: int, now: Hlc) -> None:
+    """Accept the user's writes again, unless one of their erasures is still running."""
+    await tx.execute(SQL.reopen, scope_id=scope_id, hlc=now)
+    await anonymise(tx)
+
+
+async def anonymise(tx: Tx) -> None:
+    """Keep only the handles of users who are no longer being erased, restricted or held."""
+    await tx.execute(SQL.anonymise)
+
+
+async def set_restricted(tx: Tx, scope_id: int, *, restricted: bool) -> None:
+    """Place or lift the restriction of a locked and identified scope."""
+    await tx.execute(SQL.set_restricted, scope_id=scope_id, restricted=restricted)
+    await anonymise(tx)
+
+
+async def memories(tx: Tx, user: UserScope) -> list[UserMemory]:
+    """The user's memories in any state, by id."""
+    rows = await tx.fetch(SQL.memories, user=user.digest, owner=user.owner.id)
+    return [UserMemory(*row) for row in rows]
+
+
+async def has_unerased(tx: Tx, user: UserScope, until: Hlc) -> bool:
+    """Whether the user has a memory that was stored up to `until` and has no tombstone."""
+    return bool(
+        await tx.fetchval(SQL.has_unerased, user=user.digest, owner=user.owner.id, hlc=until)
+    )
+
+
+async def projects(tx: Tx, user: UserScope) -> list[ProjectId]:
+    """The projects whose members may have data in the scope."""
+    if user.owner.project_id is not None:
+        return [user.owner.project_id]
+    rows = await tx.fetch(SQL.projects, user=user.digest, owner=user.owner.id)
+    return sorted(row["project_id"] for row in rows)
+
+
+async def usage(tx: Tx, user: UserScope, node_id: NodeId) -> tuple[int, int]:
+    """The number of the user's memories whose home is this node, and their bytes."""
+    ((count, size),) = await tx.fetch(
+        SQL.usage, user=user.digest, owner=user.owner.id, node_id=node_id
+    )
+    return int(count), int(size)
+
+
+async def tokens(tx: Tx, user: UserScope) -> list[str]:
+    """The ids of the user's tokens that give access to the scope."""
+    rows = await tx.fetch(SQL.tokens, user=user.digest, owner=user.owner.id)
+    return [row["token_id"] for row in rows]
+
+
+async def revoke_tokens(tx: Tx, user: UserScope, now: datetime) -> None:
+    """Revoke those tokens; their rows stay, without the user's id and the label."""
+    if ids := await tokens(tx, user):
+        for token_id in ids:
+            await issued_tokens.revoke(tx, token_id, now)
+        await tx.execute(SQL.anonymise_tokens, ids=ids)
+
+
+async def count_rows(
+    tx: Tx,
+    table: str,
+    user: UserScope,
+    memory_column: str | None = None,
+    kept: Sequence[MemoryId] = (),
+) -> int:
+    """The user's rows in a table of the catalog, except those of the `kept` memories."""
+    others = {"kept": list(kept)} if memory_column else {}
+    query = _count(table, memory_column)
+    return int(await tx.fetchval(query, user=user.digest, owner=user.owner.id, **others))
+
+
+async def all_users(tx: Tx, table: str) -> AsyncIterator[UserScope]:
+    """The scopes of all users in a table of the catalog; reads the whole table."""
+    async for rows in tx.pages(_distinct(table), PAGE):
+        for agent_id, project_id, user_id in rows:
+            for user in scopes_of_user(agent_id, project_id, user_id):
+                yield user
+
+
+async def lost_intents(tx: Tx) -> list[LostIntent]:
+    """Erasures that only the ledger knows and that may be of users, oldest first."""
+    return [LostIntent(*row) for row in await tx.fetch(SQL.unknown_intents)]
+
+
+async def set_knows_users(tx: Tx, peer_id: NodeId, *, knows_users: bool) -> None:
+    """Record whether a peer's release has users."""
+    await tx.execute(SQL.set_knows_users, peer_id=peer_id, knows_users=knows_users)
+
+
+async def without_users(tx: Tx, nodes: Collection[NodeId]) -> list[NodeId]:
+    """Those of the nodes whose release had no users when they last connected."""
+    return [row["peer_id"] for row in await tx.fetch(SQL.without_users, nodes=list(nodes))]
+
+
+def stored_scope(
+    kind: str | None, owner_id: bytes | None, digest: bytes | None
+) -> UserScope | None:
+    """The user in the columns of a row of `scopes`; None when only the handle is left."""
+    if kind is None or owner_id is None or digest is None:
+        return None
+    return UserScope.of_digest(Scope(ScopeKind(kind), owner_id), digest)
+
+
+def _quoted(name: str) -> str:
+    return '"' + name.replace('"', '""') + '"'
+
+
+@cache
+def _count(table: str, memory_column: str | None) -> Query:
+    text = (
+        f"SELECT count(*) FROM {_quoted(table)} WHERE user_id IS NOT NULL "  # noqa: S608
+        "AND user_digest(user_id) = :user AND :owner IN (agent_id, project_id)"
+    )
+    if memory_column is not None:
+        text += f" AND ({_quoted(memory_column)} = ANY (:kept::bytea[])) IS NOT TRUE"
+    return compile_query(f"count_user_{table}", text)
+
+
+@cache
+def _distinct(table: str) -> Query:
+    text = f"SELECT DISTINCT agent_id, project_id, user_id FROM {_quoted(table)}"  # noqa: S608
+    return compile_query(f"users_of_{table}", f"{text} WHERE user_id IS NOT NULL")

@@ -1,0 +1,90 @@
+"""A user's erasure on real, linked nodes: receipts, late copies, absent and older peers."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from erasure import bundle, driver, requests
+from erasure.offline.report import Verdict
+from erasure.requests import ErasureStatus
+from gossip.wire.hello import FEATURES, KNOWS_USERS
+from storage.model import Scope, ScopeKind
+from storage.user_scope import UserScope, user_digest
+from tests.support.erasure_nodes import predicate, request
+from tests.support.evidence import verify
+from tests.support.hostile_histories import stored_bytes
+from tests.support.mesh import MeshNode, Town, town, until
+
+__all__ = ["town"]
+
+ANN, CANARY = "zanzibar.ann@example.org", "quetzalcoatl"
+MARKS = [
+    form
+    for each in (ANN.encode(), CANARY.encode(), user_digest(ANN))
+    for form in (each, each.hex().encode())
+]
+
+
+async def erasing(*nodes: MeshNode) -> None:
+    for node in nodes:
+        await node.tasks.start(driver.run, node.services.erasure)
+
+
+async def closed(node: MeshNode, erasure_id: str | None) -> ErasureStatus:
+    async def done() -> ErasureStatus | None:
+        found = await requests.status(node.services.erasure, erasure_id or "")
+        return found if found.state == "closed" else None
+
+    found: ErasureStatus = await until(done, "the closure")
+    return found
+
+
+async def marks_on(node: MeshNode) -> list[bytes]:
+    stored = await stored_bytes(node)
+    return [mark for mark in MARKS if mark in stored]
+
+
+async def test_a_projects_user_is_erased_on_a_node_that_was_away(
+    town: Town, tmp_path: Path
+) -> None:
+    a, b = [await town.node(name) for name in "ab"]
+    team = await town.join("p", a, b)
+    theirs = await b.agent("sales", "kettles", team)
+    await b.remember(theirs, f"Ann bought {CANARY}", user_id=ANN)
+    other = await b.remember(theirs, "Bob bought a kettle", user_id="bob")
+    await a.linked(b)
+    await b.stop()
+    user = UserScope.of(Scope(ScopeKind.PROJECT, team), ANN)
+    begun = await requests.erase(a.services.erasure, request(user))
+    assert (begun.state, begun.recipients) == ("certified", ((b.id, "pending"),))
+
+    await b.start()
+    await erasing(b)
+    assert (await closed(a, begun.erasure_id)).recipients == ((b.id, "acked"),)
+    assert (await marks_on(a), await marks_on(b)) == ([], [])
+    assert await b.live() == {other.id}
+    documents = await bundle.collect(a.services.erasure, begun.erasure_id or "")
+    assert verify(tmp_path / "evidence", documents).exit_code == Verdict.PENDING
+
+    await b.remember(theirs, f"Ann is back for {CANARY}", user_id=ANN)
+    again = await requests.erase(a.services.erasure, request(user, "req-2"))
+    assert (await closed(a, again.erasure_id)).recipients == ((b.id, "acked"),)
+    assert await marks_on(b) == []
+
+
+async def test_a_peer_without_users_gets_nothing_and_is_listed_as_not_asked(town: Town) -> None:
+    features = tuple(each for each in FEATURES if each != KNOWS_USERS)
+    a, old = await town.node("a"), await town.node("old", features=features)
+    team = await town.join("p", a, old)
+    support = await a.agent("support", "tea", team)
+    await a.linked(old)
+    await a.remember(support, "Ann likes tea", user_id=ANN)
+    user = UserScope.of(Scope(ScopeKind.AGENT, support.id), ANN)
+    done = await requests.erase(a.services.erasure, request(user))
+    assert (done.state, done.recipients) == ("closed", ())
+    assert any(old.id.hex() in each for each in predicate(done.certificate)["not_covered"])
+
+    await old.stop()
+    await old.start()
+    await old.linked(a)
+    assert await old.rows("SELECT FROM fences") == []

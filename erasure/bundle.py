@@ -40,7 +40,8 @@ async def collect(ctx: ErasureContext, erasure_id: str) -> dict[str, Any]:
         KeyRole.ERASURE: public_bytes(await trio.to_thread.run_sync(ctx.node.keys.erasure_key)),
         KeyRole.LEDGER: public_bytes(await trio.to_thread.run_sync(ctx.node.keys.ledger_key)),
     }
-    return await ctx.db.read(_collect, ctx.node.node_id, erasure_id, own)
+    former = await trio.to_thread.run_sync(ctx.node.keys.former_erasure_keys)
+    return await ctx.db.read(_collect, ctx.node.node_id, erasure_id, own, former)
 
 
 async def read_files(ctx: ErasureContext, erasure_id: str) -> dict[str, bytes]:
@@ -133,7 +134,7 @@ async def prove_inclusion(
 
 
 async def _collect(
-    tx: Tx, node_id: NodeId, erasure_id: str, own: dict[KeyRole, bytes]
+    tx: Tx, node_id: NodeId, erasure_id: str, own: dict[KeyRole, bytes], former: list[bytes]
 ) -> dict[str, Any]:
     row = await erasures.get(tx, erasure_id)
     if row is None:
@@ -175,7 +176,7 @@ async def _collect(
         ],
         "proof": proof,
         "head": head,
-        "trust": signed_json.encode(await _trust(tx, node_id, own, documents)),
+        "trust": signed_json.encode(await _trust(tx, node_id, own, former, documents)),
     }
 
 
@@ -198,9 +199,13 @@ async def _read_proof(tx: Tx, seq: int, log: bytes) -> tuple[bytes | None, bytes
 
 
 async def _trust(
-    tx: Tx, node_id: NodeId, own: dict[KeyRole, bytes], documents: list[DocumentRow]
+    tx: Tx,
+    node_id: NodeId,
+    own: dict[KeyRole, bytes],
+    former: list[bytes],
+    documents: list[DocumentRow],
 ) -> dict[str, Any]:
-    """The known public keys by key id, including those that peers have replaced.
+    """The known public keys by key id, including replaced ones; `former` are this node's.
 
     Earlier versions stored keys without proof of possession, so several nodes can claim one key.
     This node's own keys take precedence, then keys that signed a document of the claiming node.
@@ -212,6 +217,7 @@ async def _trust(
     }
     keys = [(node, KeyRole(role), public) for node, role, public in await peer_keys.known(tx)]
     keys.sort(key=lambda one: (one[0], one[1], keyid(one[2])) in signers)
+    keys += [(node_id, KeyRole.ERASURE, public) for public in former]
     keys += [(node_id, role, public) for role, public in own.items()]
     return {
         keyid(public): {

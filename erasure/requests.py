@@ -262,7 +262,8 @@ async def reopen(ctx: ErasureContext, scope: Scope) -> int:
         entitled = True
     except NoSigningKey:
         entitled = False
-    key = await trio.to_thread.run_sync(ctx.node.keys.project, scope.id)
+    project = ctx.access.current.projects.get(scope.id)
+    key = await trio.to_thread.run_sync(project.list_key, ctx.node.keys) if project else None
     epoch = await ctx.db.transact(_reopen, ctx, scope, entitled, key)
     await ctx.access.reload(ctx.db)
     await journal.extend_file(ctx)

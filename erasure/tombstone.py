@@ -126,8 +126,8 @@ def fence_key(node: LocalNode, access: AccessList, scope: Scope) -> Ed25519Priva
 
 
 def _project_key(node: LocalNode, project: ProjectAccess) -> Ed25519PrivateKey | None:
-    key = node.keys.project(project.project_id)
-    if key is not None:
+    key = project.held_key(node.keys)
+    if key is not None or project.chain.wires:  # a rotation also ends the operators' rights
         return key
     operator = node.keys.operator_key()
     return operator if public_bytes(operator) in project.acl.operators else None

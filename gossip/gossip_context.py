@@ -30,12 +30,14 @@ from gossip.cores.liveness import Liveness, PeerState
 from gossip.cores.moment import Moment
 from gossip.cores.profile import REFRESH_MS, KnownProfiles, Profile, ProfileCandidate, View
 from gossip.cores.quarantine import Quarantines
+from gossip.cores.roster import Roster
 from gossip.cores.round_trip import RoundTrips
 from gossip.cores.skipped import SkippedRecords
 from gossip.cores.walk import Walk
 from gossip.cores.walk_events import SendCopy
 from gossip.drivers.channel import PeerChannel
 from gossip.drivers.links import Links
+from gossip.drivers.own_addresses import own_addresses
 from gossip.drivers.pending_replies import RunningCall, RunningQuestion
 from gossip.drivers.relay_cache import RelayCache
 from gossip.drivers.relays import Relays
@@ -45,11 +47,13 @@ from gossip.questions.digest_pull import MemberDigests
 from gossip.questions.own_digests import OwnDigests
 from gossip.settings import PPM, AskSettings, GossipSettings
 from gossip.wire.field_limits import MAX_PROJECTS
+from gossip.wire.first_contact import Check, Redeem, Reply
 from gossip.wire.hello import (
     ANSWERS_OFFICERS,
     FEATURES,
     LARGE_PROFILES,
     PROTOCOL_VERSION,
+    ROTATED_KEY,
 )
 from gossip.wire.messages import Ask, Hello, Message, ProfileMsg, SubjectAsk
 from storage.local_node import LocalNode, Notifier
@@ -95,19 +99,20 @@ class MeshHooks:
     search: SharedSearch
     # answers a peer's data protection officer from these projects; None: data without a project
     find_subject: SubjectSearch
+    answer_ticket: Callable[[Check | Redeem], Awaitable[Reply]]  # of a node that wants to join
 
 
 class MemberView(msgspec.Struct, frozen=True):
     """A member as the API and the CLI show it."""
 
     node_id: NodeId
-    address: str  # host:port in the access list (signed member list); empty if it does not listen
+    address: str  # host:port that is dialled first; empty if it does not listen
     status: str  # alive, suspect or dead
     projects: tuple[str, ...]  # names of the shared projects, sorted
     linked: bool
     connection: str | None  # `to HOST:PORT` if this node dialled, `from HOST:PORT` or `via NODE`
     relay: NodeId | None  # the member through which the link runs
-    last_contact: datetime | None  # time of the last frame since this node started
+    last_contact: datetime | None  # time of the last frame
     score: int  # points, at most 50; below -100 the peer is disconnected
     profile_entries: int  # 0 to 16 for each shared project
     clock_ahead_s: int | None  # relative to this node, when the link opened; negative: behind
@@ -255,9 +260,7 @@ class GossipContext:
 
     def address(self) -> str:
         """host:port where peers reach this node; empty when it does not listen."""
-        if self.settings.advertise is not None:
-            return self.settings.advertise
-        return self.bound[0] if self.bound else self.settings.listen or ""
+        return next(iter(own_addresses(self.settings, self.bound)), "")
 
     def own_profile(self, project: ProjectId) -> Profile | None:
         """The newest profile that was published in a project."""
@@ -290,7 +293,8 @@ class GossipContext:
     def features_for(self, peer: NodeId) -> tuple[str, ...]:
         """The features advertised in the hello to a peer."""
         answers = peer in self.erasure.settings.officer_nodes
-        return (*self.features, ANSWERS_OFFICERS) if answers else self.features
+        extras = {ANSWERS_OFFICERS: answers, ROTATED_KEY: self.roster.rotated_key is not None}
+        return (*self.features, *(name for name, applies in extras.items() if applies))
 
     def wake(self) -> None:
         """Start walks and send outbox rows now; call it after their commit."""
@@ -298,6 +302,11 @@ class GossipContext:
         self.outbox_due.notify()
 
     # Peers
+
+    @property
+    def roster(self) -> Roster:
+        """The names, addresses and rotated keys of members."""
+        return self.links.roster
 
     def skipped_of(self, peer: NodeId) -> SkippedRecords:
         """The signed records of a peer that are not applied here."""
@@ -371,7 +380,7 @@ class GossipContext:
         """All members of all projects without this node, by node id."""
         mono = self.mono_ms()
         views: list[MemberView] = []
-        for node_id, entry in sorted(self.access.current.nodes().items()):
+        for node_id in sorted(self.access.current.nodes()):
             if node_id == self.node.node_id:
                 continue
             shared = self.access.current.shared_with(node_id)
@@ -380,7 +389,7 @@ class GossipContext:
             views.append(
                 MemberView(
                     node_id=node_id,
-                    address=entry.addr,
+                    address=next(iter(self.roster.addresses_of(node_id, self.access.current)), ""),
                     status=self.liveness.state(node_id).value,
                     projects=tuple(sorted(each.name for each in shared)),
                     linked=channel is not None,

@@ -21,8 +21,9 @@ from gossip.cores.liveness import LivenessTick, PeerState
 from gossip.cores.moment import Moment
 from gossip.cores.profile import Profile, ProfileCandidate
 from gossip.cores.quarantine import ClockJump, QuarantineCause, QuarantineTick, Started
-from gossip.drivers import dialer, diff_signing, membership, peer_session
+from gossip.drivers import dialer, diff_signing, membership, peer_session, roster_exchange
 from gossip.drivers.relay_dialer import RelayDialer
+from gossip.drivers.strangers import FirstContacts
 from gossip.drivers.transport import serve
 from gossip.drivers.walk_driver import WalkDriver
 from gossip.gossip_context import GossipContext, PublishedProfile
@@ -60,6 +61,7 @@ async def run(
     """
     walks = WalkDriver(mesh)
     await membership.admit_members(mesh)
+    await roster_exchange.load(mesh)
     await _load_profiles(mesh)
     await publish_profiles(mesh)
     await start_quarantines(mesh, down_ms)
@@ -69,9 +71,19 @@ async def run(
     relayed = RelayDialer(
         mesh.relays, handler, lambda peer: mesh.grade(peer) is not PeerGrade.DISCONNECT, mesh.rng
     )
+    strangers, contacts = FirstContacts(mesh), roster_exchange.Contacts(mesh)
     async with trio.open_nursery() as nursery:
+
+        async def listen(address: str) -> None:
+            mesh.bound = await nursery.start(serve, address, mesh.links, handler)
+
+        mesh.links.first_contact, mesh.links.listen = strangers.serve, listen
         if mesh.settings.listen is not None:
-            mesh.bound = await nursery.start(serve, mesh.settings.listen, mesh.links, handler)
+            await listen(mesh.settings.listen)
+        await roster_exchange.publish(mesh)
+        nursery.start_soon(_every, mesh, "revocation", REAPPLY_S, strangers.ask_if_removed)
+        nursery.start_soon(_every, mesh, "contacts", PROFILE_S, contacts.save_if_due)
+        nursery.start_soon(contacts.save_at_stop)
         nursery.start_soon(_every, mesh, "tick", TICK_S, ticks.run)
         nursery.start_soon(_every, mesh, "profile", PROFILE_S, partial(_refresh, mesh))
         nursery.start_soon(_every, mesh, "sweep", SWEEP_S, sweep.run)
@@ -189,6 +201,7 @@ async def projects_changed(mesh: GossipContext) -> None:
     new = [each for each in known.projects if each not in mesh.quarantines]
     await _start_quarantines(mesh, new, 0)
     await membership.admit_members(mesh)
+    await roster_exchange.publish(mesh)
 
 
 async def reapply_access(mesh: GossipContext) -> None:
@@ -262,6 +275,7 @@ class RelaySweep:
 
 
 async def _refresh(mesh: GossipContext) -> None:
+    await roster_exchange.publish(mesh)
     await publish_profiles(mesh)
     await drop_profiles(mesh)
     for channel in mesh.links.live():

@@ -22,6 +22,7 @@ PPM = 1_000_000
 DAY_S = 86_400
 MAX_ADDRESSES = 1_024  # in `gossip.peers`
 ADDRESS_CHARS = 255
+NAME_CHARS = 64
 
 
 def _hot(
@@ -187,9 +188,10 @@ class GossipSettings(_Checked):
     hop_max: int = _hot(12, 1, 64)  # hops of a new diff
     ttl_s: int = _hot(3_600, 1, DAY_S)  # seconds that a new diff may be forwarded
     tau: float | None = _hot(None)  # lowest affinity of a wanted vector, -1 to 1; None: measured
-    tau_floor: float = _hot(0.30, -1, 1)  # lower bound of a measured `tau`
+    tau_floor: float | None = _hot(None)  # lower bound of a measured `tau`
     relay_cache_s: int = _hot(600, 0, DAY_S)  # seconds that diffs are cached for forwarding
     relay_cache_mib: int = _hot(64, 0, 65_536)  # size of that cache in MiB
+    name: str | None = _cold(None)  # shown to peers; None: the host name
     listen: str | None = _cold(None)  # host:port for peers; None: do not listen
     advertise: str | None = _cold(None)  # host:port that peers dial, when `listen` is not reachable
     peers: tuple[str, ...] = _cold(())  # host:port to dial besides the addresses of members
@@ -209,12 +211,19 @@ class GossipSettings(_Checked):
         _Checked.__post_init__(self)
         if self.fanout > self.fanout_cap:
             raise InvalidInput("gossip.fanout: must be at most gossip.fanout_cap")
-        if self.tau is not None and not (
-            isinstance(self.tau, int | float)
-            and not isinstance(self.tau, bool)
-            and -1 <= self.tau <= 1
+        for key, value in (("tau", self.tau), ("tau_floor", self.tau_floor)):
+            is_number = isinstance(value, int | float) and not isinstance(value, bool)
+            if value is not None and not (is_number and -1 <= value <= 1):
+                raise InvalidInput(f"gossip.{key}: expected auto or a number between -1 and 1")
+        if self.name is not None and not (
+            0 < len(self.name) <= NAME_CHARS
+            and self.name.isprintable()
+            and self.name == self.name.strip()
         ):
-            raise InvalidInput("gossip.tau: expected auto or a number between -1 and 1")
+            raise InvalidInput(
+                f"gossip.name: expected 1 to {NAME_CHARS} printable characters, without spaces at "
+                "the ends"
+            )
         if len(self.peers) > MAX_ADDRESSES:
             raise InvalidInput(f"gossip.peers: at most {MAX_ADDRESSES} addresses")
         addresses = {"gossip.listen": self.listen, "gossip.advertise": self.advertise}

@@ -569,6 +569,15 @@ class DeletedIds(Record, frozen=True, kw_only=True):
     already: list[str]
 
 
+class DeliveryReport(Record, frozen=True, kw_only=True):
+    """Where a memory went, as far as this node knows; `not_shared` says why it goes nowhere."""
+
+    id: str
+    project: str | None
+    not_shared: str | None
+    members: list[MemberDelivery]
+
+
 class DirectedLink(Record, frozen=True, kw_only=True):
     """A link as seen from one of its ends."""
 
@@ -936,6 +945,13 @@ class ForksSettled(Record, frozen=True, kw_only=True):
     settled: int
 
 
+class GossipIdentity(Record, frozen=True, kw_only=True):
+    """The name and the addresses that this node tells its peers."""
+
+    name: str
+    addresses: list[str]
+
+
 class GraphHygiene(Record, frozen=True, kw_only=True):
     """Entities that may need cleaning up."""
 
@@ -1282,6 +1298,13 @@ class Joined(Record, frozen=True, kw_only=True):
     pending: bool
 
 
+class KeyHolders(Record, frozen=True, kw_only=True):
+    """The newest public key of a project, and the ids of the nodes that hold its private key."""
+
+    key: str
+    holders: list[str]
+
+
 class KeyInput(TypedDict, total=False):
     """The namespace and key of an item."""
 
@@ -1486,6 +1509,21 @@ class Member(Record, frozen=True, kw_only=True):
     nearness: dict[str, float]
     clock_ahead_s: int | None
     skipped: dict[str, int]
+    name: str | None
+    model: str | None
+    addresses: list[str]
+    key_holder: list[str]
+
+
+class MemberDelivery(Record, frozen=True, kw_only=True):
+    """A memory and one member. The numbers compare it with the member's present interests."""
+
+    node_id: str
+    name: str | None
+    verdict: str
+    reason: str
+    similarity: float | None
+    threshold: float | None
 
 
 class MemberList(Record, frozen=True, kw_only=True):
@@ -1765,6 +1803,16 @@ class NewMemory(Record, frozen=True, kw_only=True):
     user_id: str | None = None
 
 
+class NewTicket(Record, frozen=True, kw_only=True):
+    """A new ticket. Its text is a secret, and is shown only once."""
+
+    ticket: str
+    id: str
+    expires_at: datetime
+    uses: int
+    addresses: list[str]
+
+
 class NewToken(Record, frozen=True, kw_only=True):
     """A new token. Its text is shown only once."""
 
@@ -1782,6 +1830,26 @@ class NodeIdentity(Record, frozen=True, kw_only=True):
     mesh_id: str
     listen: str | None
     advertise: str | None
+    name: str
+
+
+class NodeKey(Record, frozen=True, kw_only=True):
+    """The new public key of this node, whose id has not changed."""
+
+    node_id: str
+    key: str
+
+
+class NodeRevoked(Record, frozen=True, kw_only=True):
+    """A revoked node, its agents in the project, and the copies of their memories on this node."""
+
+    revoked: str
+    name: str | None
+    agents: int
+    memories: int
+    kept: bool
+    key_holder: bool
+    dry_run: bool
 
 
 class NodeStatus(Record, frozen=True, kw_only=True):
@@ -1801,6 +1869,8 @@ class NodeStatus(Record, frozen=True, kw_only=True):
     projects: list[str]
     mesh: MeshStatus
     problems: list[ProblemInfo]
+    name: str
+    warnings: list[ProblemInfo]
 
 
 class OwnFilters(TypedDict, total=False):
@@ -2072,6 +2142,17 @@ class Recipient(Record, frozen=True, kw_only=True):
 
     node_id: str
     status: str
+
+
+class Redeemed(Record, frozen=True, kw_only=True):
+    """The joined project, and the inviting node with its embedding model."""
+
+    project: str
+    project_id: str
+    inviter: str
+    inviter_id: str
+    model: str
+    restarting: bool
 
 
 class Reloaded(Record, frozen=True, kw_only=True):
@@ -2528,6 +2609,23 @@ class TaskInfo(Record, frozen=True, kw_only=True):
     expires_at: datetime | None = field(name="expiresAt")
     retention_until: datetime | None = field(name="retentionUntil")
     completed_at: datetime | None = field(name="completedAt")
+
+
+class TicketInfo(Record, frozen=True, kw_only=True):
+    """An issued ticket, without its text."""
+
+    id: str
+    project: str | None
+    state: str
+    expires_at: datetime
+    uses: int
+    used_by: list[str]
+
+
+class TicketList(Record, frozen=True, kw_only=True):
+    """Issued tickets, until 30 days after they expire."""
+
+    tickets: list[TicketInfo]
 
 
 class TokenClaims(Record, frozen=True, kw_only=True):

@@ -40,6 +40,7 @@ eviction:                           # [hot]
 
 gossip:                             # a new memory is sent from peer to peer (a walk); each copy
                                     # costs energy, which limits the number of copies
+  name: null                        # [cold] shown by `mnemesh members`; null: the host name
   listen: null                      # [cold] host:port for peers, usually port 3851; null: none
   advertise: null                   # [cold] host:port that peers dial, if not `listen`
   peers: []                         # [cold] host:port list to connect to on startup
@@ -52,7 +53,8 @@ gossip:                             # a new memory is sent from peer to peer (a 
   hop_max: 12                       # [hot] maximum hops from the origin, 1 to 64
   ttl_s: 3600                       # [hot] age at which a walk ends, at most 86400
   tau: auto                         # [hot] minimum cosine similarity to want a memory, -1 to 1; auto: measured for the model
-  tau_floor: 0.30                   # [hot] lowest cosine threshold that auto may choose
+  tau_floor: auto                   # [hot] lower bound of an automatic `tau`; auto: none for a
+                                    # calibrated model, 0.30 for precomputed vectors
   relay_cache_s: 600                # [hot] how long copies are kept for forwarding
   relay_cache_mib: 64               # [hot] RAM for these copies
   repair:                           # [hot]

@@ -33,11 +33,8 @@ TAU_MIN_VECTORS = 256
 """With fewer vectors than this, the configured threshold is used."""
 TAU_DEVIATIONS = 2.5
 """Standard deviations between the mean cosine and the threshold."""
-TAU_RISE = 0.25
-"""Fraction of the distance to 1 by which local vectors may raise their model's threshold.
-
-Without this cap, a node with memories on one subject would replicate hardly any more on it.
-"""
+TAU_FLOOR = 0.30
+"""The default lower bound of a threshold that is measured on stored vectors."""
 
 _WIRE: dict[str, np.dtype[Any]] = {"f16": np.dtype("<f2"), "f32": np.dtype("<f4")}
 
@@ -191,13 +188,18 @@ def _cosine_ppm(dot: int, norm2_a: int, norm2_b: int) -> int:
 
 
 def tau_range(settings: GossipSettings, of_model: float | None) -> tuple[float, float]:
-    """The lowest and highest `tau`; `of_model` is the model's calibrated threshold, if any."""
+    """The lowest and highest `tau`; `of_model` is the model's calibrated threshold, if any.
+
+    Only without one does it depend on the stored vectors. A node that holds much on one subject
+    would otherwise want less and less of it.
+    """
     if settings.tau is not None:
         return settings.tau, settings.tau
+    floor = settings.tau_floor
     if of_model is None:
-        return settings.tau_floor, 1.0
-    lowest = max(of_model, settings.tau_floor)
-    return lowest, max(of_model + TAU_RISE * (1 - of_model), lowest)
+        return TAU_FLOOR if floor is None else floor, 1.0
+    tau = of_model if floor is None else max(of_model, floor)
+    return tau, tau
 
 
 def measure_tau(vectors: Sequence[NDArray[np.floating]], floor: float, rng: random.Random) -> float:

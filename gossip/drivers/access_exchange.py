@@ -10,13 +10,14 @@ from __future__ import annotations
 import hashlib
 import logging
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from msgspec import UNSET
 
 from gossip.cores.limits import TokenBucket
 from gossip.drivers import membership
 from gossip.drivers.channel import PeerChannel
+from gossip.drivers.project_keys import merged
 from gossip.drivers.tls import check_admissible
 from gossip.gossip_context import GossipContext
 from gossip.wire.field_limits import MAX_FRAME
@@ -53,6 +54,9 @@ class AccessExchange:
     mesh: GossipContext
     channel: PeerChannel
     _fetches: dict[ProjectId, _Fetch] = field(default_factory=dict)
+    _compared: dict[ProjectId, bytes] = field(
+        default_factory=dict
+    )  # digest of the peer's last fork
     _budget: TokenBucket = field(default_factory=lambda: TokenBucket(PER_S, BURST, 0))
 
     def initial_messages(self) -> list[Acl | AclPull]:
@@ -75,22 +79,30 @@ class AccessExchange:
     def compare(self, theirs: Acl) -> Acl | AclPull | None:
         """Request the peer's list if it is newer; announce the local one if the peer's is older.
 
-        A different list of the same version is refused and logged: the project key signed both.
+        Two key holders may have changed the list at once. So a key holder requests any other list,
+        once, to merge it. Other nodes refuse another list of the same version, and show theirs.
         """
         own = self.mesh.access.current.projects.get(theirs.project)
         if own is None or theirs.digest == own.digest:
+            self._fetches.pop(theirs.project, None)
             return None
-        if theirs.version < own.acl.version:
+        is_compared = self._compared.get(theirs.project) == theirs.digest
+        if is_compared and theirs.version >= own.acl.version:
+            return None
+        if theirs.version <= own.acl.version and (is_compared or not self._can_merge(own)):
+            if theirs.version == own.acl.version:
+                self._compared[theirs.project] = theirs.digest
+                self._refuse(own, "acl_forked", f"another list of version {theirs.version}")
             return membership.announcement(own)
-        if theirs.version == own.acl.version:
-            self._refuse(own, "acl_forked", f"another list of version {theirs.version}")
-            return None
         fetch = self._fetches.get(theirs.project)
         if fetch is not None and fetch.digest == theirs.digest:
             return None
         mono = self.mesh.mono_ms()
         self._fetches[theirs.project] = _Fetch(theirs.version, theirs.digest, mono)
         return self._pull(own) if self._budget.take(1, mono) else None
+
+    def _can_merge(self, own: ProjectAccess) -> bool:
+        return self.channel.peer_id in own.nodes and own.list_key(self.mesh.node.keys) is not None
 
     def page(self, request: AclPull) -> Acl | AclPage | None:
         """The members that the peer lacks, as many as fit a frame; None unless it is a member."""
@@ -127,8 +139,8 @@ class AccessExchange:
             members=tuple(members),
         )
 
-    async def take(self, page: AclPage) -> AclPull | None:
-        """Add a page of members and store the list once complete; returns the next request."""
+    async def take(self, page: AclPage) -> Acl | AclPull | None:
+        """Add a page of members and store the list once complete; returns the reply, if any."""
         own = self.mesh.access.current.projects.get(page.project)
         fetch = self._fetches.get(page.project)
         if own is None or fetch is None or fetch.digest != page.digest:
@@ -154,10 +166,46 @@ class AccessExchange:
         if fault is not None:
             self._refuse(own, *fault)
         elif project is not None:
-            with self.mesh.access.changing():
-                if await self.mesh.db.transact(registry.put_project, project):
-                    await membership.admit_members(self.mesh)
+            async with self.mesh.access.signing:
+                return await self._apply(project, page.digest)
         return None
+
+    async def _apply(self, theirs: access_list.Project, digest: bytes) -> Acl | None:
+        """Store the peer's list or its union with the local one; else announce the local one."""
+        mesh, own = self.mesh, self.mesh.access.current.projects[theirs.project_id]
+        if digest == own.digest:
+            return None
+        acl = records.decode(records.parse_signed(theirs.acl).b, AclBody)
+        is_older = acl.version < own.acl.version
+        if own.chain.wires and digest not in own.endorsements:
+            if is_older:
+                self._compared[own.project_id] = digest
+                return membership.announcement(own)
+            # Not marked as compared: the peer may be of an earlier version, without endorsements.
+            self._refuse(own, "acl", "a list that the newest project key did not endorse")
+            return None
+        key, union = own.list_key(mesh.node.keys), merged(own.acl, acl)
+        # The first endorsed list replaces whatever was signed with the old key alone.
+        is_binding = not own.chain.wires or own.digest in own.endorsements
+        stored: access_list.Project | None = theirs
+        if key is not None and union != acl:
+            wire = records.sign_record(key, records.DOMAIN_ACL, union)
+            stored = (
+                None if union == own.acl else replace(theirs, acl=wire, acl_version=union.version)
+            )
+            if not _is_valid(wire, own.public_key):
+                self._refuse(own, "acl", "a list whose union with the local one is too large")
+                stored = None
+        elif is_binding and not set(own.acl.retired) <= set(acl.retired):
+            self._refuse(own, "acl_forked", "a list that readmits a revoked node")
+            stored = None
+        if stored is not None:
+            with mesh.access.changing():
+                if await mesh.db.transact(registry.put_project, stored):
+                    await membership.admit_members(mesh)
+                    return None
+        self._compared[own.project_id] = digest
+        return membership.announcement(own)
 
     def _assemble(
         self, own: ProjectAccess, page: AclPage, members: Mapping[bytes, AclNode]
@@ -200,6 +248,14 @@ class AccessExchange:
                 }
             },
         )
+
+
+def _is_valid(wire: bytes, public_key: bytes) -> bool:
+    try:
+        open_acl(wire, public_key)
+    except InvalidInput:
+        return False
+    return True
 
 
 def _nodes(members: Iterable[AclMember]) -> list[AclNode]:

@@ -38,6 +38,7 @@ class Dialer:
     redials: Redials = field(init=False)
     active: set[NodeId | str] = field(default_factory=set)  # targets with a running dial or link
     node_at: dict[str, NodeId] = field(default_factory=dict)  # node id behind a configured address
+    tried_ms: dict[tuple[NodeId, str], int] = field(default_factory=dict)  # last dial of an address
 
     def __post_init__(self) -> None:
         self.redials = Redials(self.mesh.rng)
@@ -47,17 +48,20 @@ class Dialer:
         mesh = self.mesh
         found: list[Target] = []
         known: set[str] = set()
-        named = {
-            (node_id, entry.addr)
-            for project in mesh.access.current.projects.values()
-            for node_id, entry in project.nodes.items()
-            if entry.addr
-        }
-        for node_id, addr in sorted(named):
-            known.add(addr)
-            if node_id != mesh.node.node_id:
-                found.append((node_id, addr, node_id))
-        if mesh.access.current.projects:
+        tried, self.tried_ms = self.tried_ms, {}
+        for node_id in sorted(mesh.access.current.nodes()):
+            addresses = mesh.roster.addresses_of(node_id, mesh.access.current)
+            known.update(addresses)
+            if addresses and node_id != mesh.node.node_id:
+                # One that has not failed, else each in turn.
+                turns = {
+                    at: tried.get((node_id, at), 0) if at in mesh.dial_faults else -1
+                    for at in addresses
+                }
+                found.append((node_id, min(turns, key=turns.__getitem__), node_id))
+                keys = tried.keys() & {(node_id, at) for at in addresses}
+                self.tried_ms |= {key: tried[key] for key in keys}
+        if mesh.access.current.projects and mesh.settings.peers:
             own = {mesh.address(), *mesh.bound}  # `bound`: the listening addresses
             found += [
                 (address, address, self.node_at.get(address))
@@ -67,8 +71,10 @@ class Dialer:
         return sorted((each for each in found if self._missing(each)), key=self._urgency)
 
     def _missing(self, target: Target) -> bool:
-        key, _, peer = target
-        if key in self.active or not self.redials.due(_redial_keys(key, peer), self.mesh.mono_ms()):
+        key, address, peer = target
+        is_new = key == peer and (peer, address) not in self.tried_ms  # its back-off was elsewhere
+        is_due = is_new or self.redials.due(_redial_keys(key, peer), self.mesh.mono_ms())
+        if key in self.active or not is_due:
             return False
         if peer is None:
             return True
@@ -86,6 +92,8 @@ class Dialer:
     ) -> None:
         """Dial and run the handler until the link ends. Raises only Cancelled."""
         opened: float | None = None
+        if isinstance(key, bytes):
+            self.tried_ms[key, address] = self.mesh.mono_ms()
         try:
             channel = await dial(address, self.mesh.links, peer)
             opened, peer = trio.current_time(), channel.peer_id

@@ -16,13 +16,25 @@ from typing import NoReturn
 
 import trio
 
+from gossip.cores.roster import DOMAIN_LINK
 from gossip.drivers.channel import PeerChannel, UnexpectedMessage
 from gossip.drivers.links import LinkRefused, Links, PeerOutdated, PeerUnreachable, PeerUntrusted
 from gossip.drivers.tls import validity_fault
 from gossip.wire.codec import Malformed, WireError, decode, encode
 from gossip.wire.frames import FrameReader, FrameTimeout, StreamEnded, write_frame
-from gossip.wire.hello import UPGRADE_REASON, check_hello, is_older_hello
-from gossip.wire.messages import Accepted, Bye, Hello, Message
+from gossip.wire.hello import (
+    ROSTER,
+    ROTATED_KEY,
+    UPGRADE_REASON,
+    check_hello,
+    is_older_hello,
+    shares_roster,
+)
+from gossip.wire.messages import Accepted, Bye, Hello, Message, RotatedKey
+from storage.errors import InvalidInput
+from storage.identity import records
+from storage.identity.keyring import certificate_key
+from storage.identity.rotation import open_chain
 from storage.model import NodeId
 
 
@@ -78,6 +90,7 @@ class Handshake:
             if not isinstance(hello, Hello):
                 raise UnexpectedMessage()
             await self._answer_hello(hello, peer_id)
+            await self._prove_rotated_keys(hello)
         except StreamEnded:
             raise PeerUnreachable("ended") from None
         return self._channel(peer_id, hello)
@@ -103,6 +116,7 @@ class Handshake:
         await self._answer_hello(hello, peer_id)
         await self._send(self.own)
         self._check_accepted(await self._receive())
+        await self._prove_rotated_keys(hello)
         return self._channel(peer_id, hello)
 
     async def _authenticate(self, expected: NodeId | None) -> NodeId:
@@ -153,7 +167,36 @@ class Handshake:
         )
         if isinstance(verdict, Bye):
             await self._refuse(verdict.reason)
+        promises_proof = {ROSTER, ROTATED_KEY} <= set(hello.features)
+        if self.links.roster.chain_of(peer_id) is not None and not promises_proof:
+            await self._refuse("key_replaced")
         await self._send(verdict)
+
+    async def _prove_rotated_keys(self, hello: Hello) -> None:
+        """TLS has proved the first node keys; a side that rotated its key now proves the newest."""
+        roster, own, peer = self.links.roster, self.own, hello.node_id
+        if not shares_roster(own, hello):
+            return
+        chain = roster.chain_of(own.node_id)
+        if ROTATED_KEY in own.features and roster.rotated_key is not None and chain is not None:
+            signature = records.sign(roster.rotated_key, DOMAIN_LINK, _transcript(own, hello))
+            await self._send(RotatedKey(chain.wires, signature))
+        if ROTATED_KEY not in hello.features:
+            return
+        proof = await self._receive()
+        if not isinstance(proof, RotatedKey):
+            raise LinkRefused(proof.reason) if isinstance(proof, Bye) else UnexpectedMessage()
+        first_key = certificate_key(self.stream.getpeercert(binary_form=True) or b"")
+        try:
+            chain = open_chain(peer, first_key, proof.rotations)
+        except InvalidInput:
+            await self._refuse("key_replaced")
+        if not roster.is_current(peer, chain) or not records.verified(
+            chain.current, DOMAIN_LINK, _transcript(hello, own), proof.sig
+        ):
+            await self._refuse("key_replaced")
+        if roster.follow(peer, chain):
+            self.links.disconnect([peer], "key_rotated")
 
     def _check_accepted(self, answer: Message) -> None:
         if isinstance(answer, Bye):
@@ -193,6 +236,10 @@ class Handshake:
     async def _read(self) -> bytes:
         limit_s = self.links.limits.handshake_s
         return await self.reader.read(frame_s=limit_s, idle_s=limit_s)
+
+
+def _transcript(signer: Hello, verifier: Hello) -> bytes:
+    return signer.node_id + verifier.node_id + signer.nonce + verifier.nonce
 
 
 def address_text(address: tuple[str, int] | tuple[str, int, int, int]) -> str:

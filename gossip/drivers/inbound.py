@@ -182,7 +182,7 @@ async def lock_and_check(tx: Tx, mesh: GossipContext, inbound: Inbound) -> None:
     await check_not_deleted(tx, mesh, inbound)
     await tombstones.lock_shared(tx)
     project = mesh.access.current.projects.get(record.project)
-    if project is None or record.origin not in project.nodes or not project.has_home(record.agent):
+    if project is None or not (project.is_home(record.origin) and project.has_home(record.agent)):
         raise ScopeErased("the memory's home left the project")
     if await tombstones.existing(tx, [record.memory]):
         agent = mesh.node.handle(Scope(ScopeKind.AGENT, record.agent))

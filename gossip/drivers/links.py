@@ -6,13 +6,14 @@ The listener and the dialer share them. A node that leaves the access lists lose
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 import trio
 
+from gossip.cores.roster import Roster
 from gossip.drivers.channel import ChannelLimits, LinkError, PeerChannel
 from gossip.drivers.tls import PinnedCertificates
 from gossip.wire.messages import Hello
@@ -61,6 +62,10 @@ class Links:
     limits: ChannelLimits = field(default_factory=ChannelLimits)
     wall: Callable[[], datetime] = _wall  # wall clock
     outdated: set[NodeId] = field(default_factory=set)  # by their last handshake
+    roster: Roster = field(default_factory=Roster)  # has the rotated keys that peers must prove
+    # set while gossip runs: serves a node that is not pinned, and starts the listener
+    first_contact: Callable[[trio.SocketStream], Awaitable[None]] | None = None
+    listen: Callable[[str], Awaitable[None]] | None = None
     _live: dict[NodeId, list[PeerChannel]] = field(default_factory=dict)
     _half_open: Counter[str] = field(default_factory=Counter)  # handshakes by IP address
 

@@ -9,6 +9,8 @@ from __future__ import annotations
 import logging
 from collections.abc import Collection, Iterable
 
+import trio
+
 from erasure import receipts
 from erasure.tombstone import purge_with_derived
 from gossip.cores import profile
@@ -16,12 +18,12 @@ from gossip.cores.limits import PeerEvent
 from gossip.cores.liveness import LivenessEvent, PeerState, SendPing
 from gossip.cores.profile import Profile
 from gossip.cores.quarantine import MemberChanged, MemberRemoved, Synced
-from gossip.drivers.channel import LinkClosed, PeerChannel
+from gossip.drivers.channel import LinkClosed, LinkError, PeerChannel
 from gossip.gossip_context import GossipContext
 from gossip.wire.codec import paginate
 from gossip.wire.field_limits import CARDS_PER_PAGE
-from gossip.wire.hello import KNOWS_USERS, PROVES_KEYS
-from gossip.wire.messages import Acl, Cards, ProfileMsg
+from gossip.wire.hello import KNOWS_USERS, PROVES_KEYS, shares_roster
+from gossip.wire.messages import Acl, Cards, ProfileMsg, Removed
 from storage import agent_cards, peer_keys
 from storage.errors import InvalidInput
 from storage.identity import clock, records
@@ -49,6 +51,7 @@ from storage.rows.knowledge import graphs
 log = logging.getLogger(__name__)
 
 PURGE_PAGE = 1_000
+TELL_S = 0.5
 REDIAL_REASON = "projects_changed"
 """A link that this node closes for this reason is opened again with a new hello."""
 
@@ -257,6 +260,7 @@ async def admit_members(mesh: GossipContext) -> None:
     # Projects may list older and newer certificates of the same node.
     pinned = [node.certificate for each in access.projects.values() for node in each.nodes.values()]
     await mesh.db.transact(_put_members, mesh)
+    await _tell_removed(mesh)
     now = mesh.now()
     for node_id in mesh.links.replace_pinned(pinned):
         mesh.liveness.remove(node_id)
@@ -290,6 +294,20 @@ async def admit_members(mesh: GossipContext) -> None:
     for channel in mesh.links.live():
         await close_outdated(mesh, channel)
     mesh.dial_due.notify()
+
+
+async def _tell_removed(mesh: GossipContext) -> None:
+    """Tell linked nodes that they were revoked, before their links are closed."""
+    projects = mesh.access.current.projects
+    for channel in mesh.links.live():
+        for project_id, *_ in channel.own.projects:
+            is_removed = channel.peer_id in projects[project_id].acl.retired
+            if is_removed and shares_roster(channel.own, channel.hello):
+                try:
+                    with trio.move_on_after(TELL_S):
+                        await channel.send(Removed(project_id))
+                except LinkError as error:  # it asks when its next dial is refused
+                    log.debug("a node was not told of its revocation: %s", error)
 
 
 async def close_outdated(mesh: GossipContext, channel: PeerChannel) -> None:

@@ -19,7 +19,7 @@ import trio
 from gossip.cores.limits import Admission, PeerGrade, TokenBucket
 from gossip.cores.liveness import FrameReceived, LinkDown, LinkUp
 from gossip.cores.walk_events import PENALTIES, RecvAck, Refusal
-from gossip.drivers import membership, outbox_sync, repair
+from gossip.drivers import membership, outbox_sync, project_keys, repair, roster_exchange
 from gossip.drivers.access_exchange import AccessExchange
 from gossip.drivers.channel import LinkError, PeerChannel, error_codes
 from gossip.drivers.content_fetch import FETCH_S, ContentFetcher, serve_content
@@ -33,6 +33,7 @@ from gossip.drivers.walk_driver import WalkDriver
 from gossip.gossip_context import GossipContext
 from gossip.questions.question_exchange import QuestionExchange
 from gossip.wire.codec import WireError
+from gossip.wire.hello import shares_roster
 from gossip.wire.messages import (
     Ack,
     AckStatus,
@@ -54,13 +55,17 @@ from gossip.wire.messages import (
     DigestPull,
     Fetch,
     FetchDone,
+    KeyHandover,
+    MemberRecords,
     Message,
     OfficerTell,
     Page,
     Ping,
     Pong,
     ProfileMsg,
+    ProjectKeys,
     Pull,
+    Removed,
     SelectionAsk,
     SubjectAsk,
     Tell,
@@ -201,6 +206,7 @@ class PeerSession:
     async def _repair_loop(self) -> None:
         """Send this node's state, then repair at once and whenever it is due."""
         mesh = self.mesh
+        await roster_exchange.greet(mesh, self.channel)
         for greeting in self.access.initial_messages():
             await self.channel.send(greeting)
         await membership.send_state(mesh, self.channel)
@@ -272,12 +278,21 @@ class PeerSession:
             self.queue.post(Busy(repair.RETRY_MS))
 
     def _send_access_list(self, request: AclPull) -> None:
-        page = self.access.page(request)
+        mesh, page = self.mesh, self.access.page(request)
+        if not isinstance(page, AclPage):
+            self._answer(page)
+            return
+        project = mesh.access.current.projects[page.project]
+        has_roster = shares_roster(self.channel.own, self.channel.hello)
+        if has_roster:  # the list is not accepted without the endorsement of a rotated key
+            self._answer(project_keys.history_message(mesh, project))
         self._answer(page)
-        if isinstance(page, AclPage):
-            # Cards are signed public keys of agents; a home is the node that hosts an agent.
-            for cards in membership.cards_of_removed_homes(self.mesh, page.project):
-                self.queue.post(cards)
+        # Cards are signed public keys of agents; a home is the node that hosts an agent.
+        for cards in membership.cards_of_removed_homes(mesh, page.project):
+            self.queue.post(cards)
+        if has_roster:  # those of the list's new members could not be verified before
+            for message in roster_exchange.record_messages(mesh, project):
+                self.queue.post(message)
 
     async def _serve_page(self, request: Pull) -> None:
         await self.channel.send(await repair.serve_page(self.mesh, self.channel, request))
@@ -371,6 +386,8 @@ class PeerSession:
                     await membership.handle_profile(mesh, channel, message)
             case Cards():
                 await membership.handle_cards(mesh, channel, message)
+            case MemberRecords() | ProjectKeys() | KeyHandover() | Removed():
+                await roster_exchange.handle(mesh, channel, message)
             case Acl():
                 self._answer(self.access.compare(message))
             case AclPull():

@@ -16,11 +16,15 @@ from gossip.wire.messages import (
     DigestMsg,
     DigestPull,
     Fetch,
+    KeyHandover,
+    MemberRecords,
     Message,
     OfficerTell,
     Ping,
     ProfileMsg,
+    ProjectKeys,
     Pull,
+    Removed,
     SelectionAsk,
     SubjectAsk,
     Tell,
@@ -54,6 +58,12 @@ def cost_of(message: Message) -> tuple[Traffic, int, int]:
             traffic, size = Traffic.REQUEST, len(message.body)
         case Cards():  # signed records of public keys
             traffic, size = Traffic.REQUEST, sum(map(len, message.cards))
+        case MemberRecords():
+            traffic, size = Traffic.REQUEST, sum(map(len, message.records))
+        case ProjectKeys():
+            traffic, size = Traffic.REQUEST, sum(map(len, message.rotations))
+        case KeyHandover() | Removed():
+            traffic = Traffic.REQUEST
         case DigestMsg():  # a summary of the sender's memories
             size = len(message.body)
         case Tell():  # the hits for an `Ask`, a search query

@@ -7,6 +7,7 @@ and each has a deadline. A link that fails does not affect the listener or other
 from __future__ import annotations
 
 import logging
+import socket
 from collections.abc import Awaitable, Callable
 from typing import TypeAlias
 
@@ -17,6 +18,7 @@ from gossip.drivers.handshake import Connection, Handshake, address_text
 from gossip.drivers.links import Links, PeerUnreachable
 from gossip.settings import parse_address
 from gossip.wire.codec import WireError
+from gossip.wire.first_contact import PREAMBLE
 from storage.errors import InvalidInput, MnemeshError, StartRefused, first_error
 from storage.model import NodeId
 
@@ -118,13 +120,26 @@ async def _accept(connection: Connection, links: Links) -> PeerChannel | None:
         )
         try:
             with trio.fail_after(links.limits.handshake_s):
-                return await Handshake(links, connection, stream, outbound=False).accept()
+                stranger = await _with_preamble(connection)
+                if stranger is None or links.first_contact is None:
+                    return await Handshake(links, connection, stream, outbound=False).accept()
+            await links.first_contact(stranger)
         except trio.TooSlowError:
             log.debug("a connection sent no hello in time")
         except (LinkError, WireError) as error:
             data = {"address": connection.source}
             log.info("a connection was refused: %s", error, extra={"data": data})
     return None
+
+
+async def _with_preamble(connection: Connection) -> trio.SocketStream | None:
+    """The stream of a first contact, None for any other; consumes nothing."""
+    if not isinstance(tcp := connection.stream, trio.SocketStream):
+        return None
+    try:
+        return tcp if await tcp.socket.recv(1, socket.MSG_PEEK) == PREAMBLE[:1] else None
+    except OSError:
+        raise PeerUnreachable("ended") from None
 
 
 def _over_tcp(tcp: trio.SocketStream) -> Connection:

@@ -25,9 +25,13 @@ from gossip.wire.messages import (
     Deliver,
     Delivered,
     Hello,
+    KeyHandover,
+    MemberRecords,
     Message,
     Ping,
     Pong,
+    ProjectKeys,
+    Removed,
     TombPull,
     Tombs,
     TombsAck,
@@ -63,6 +67,12 @@ It is advertised only to the permitted peers, so that other peers do not send na
 RELAYS = "relay"
 """The feature of a node that understands circuits, as a relay and as an end of a relayed link."""
 
+ROSTER = "roster"
+"""The feature of a node that understands member records, key holders and rotated keys."""
+
+ROTATED_KEY = "rotated-key"
+"""The feature of a node that will send `RotatedKey` to a peer with the feature `roster`."""
+
 FEATURES = (
     CHECKS_TOMBSTONES,
     ANSWERS_QUESTIONS,
@@ -71,6 +81,7 @@ FEATURES = (
     READS_QUESTIONS,
     KNOWS_USERS,
     RELAYS,
+    ROSTER,
 )
 """What this version advertises to every peer."""
 
@@ -79,6 +90,7 @@ TYPES_WITHOUT_CONTENT: tuple[type[Message], ...] = (
     *(Tombs, TombsAck, TombPull, TombSynced, Deliver, Delivered),
     *(CircuitOpen, CircuitData, CircuitCredit, CircuitClose),  # checked by their ends
     *(Acl, AclPull, AclPage, Cards),
+    *(MemberRecords, ProjectKeys, KeyHandover, Removed),
 )
 """Messages without memory content. Cards are included because their keys verify tombstones."""
 
@@ -141,6 +153,11 @@ def _project_ids(hello: Hello) -> set[ProjectId]:
 def checks_tombstones(hello: Hello) -> bool:
     """Whether the peer checks each memory against tombstones and fences."""
     return CHECKS_TOMBSTONES in hello.features
+
+
+def shares_roster(own: Hello, peer: Hello) -> bool:
+    """Whether both ends of a link have the feature `roster`."""
+    return ROSTER in own.features and ROSTER in peer.features
 
 
 def has_content(message: Message) -> bool:

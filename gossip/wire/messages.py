@@ -54,6 +54,7 @@ from gossip.wire.field_limits import (
     Words,
 )
 from storage.identity.records import MAX_ADMITTED, MAX_MEMBERS, MAX_SELECTED
+from storage.identity.rotation import Rotations
 
 
 class _Fields(Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -304,6 +305,45 @@ class AclPage(_Fields, frozen=True, tag=44):
     members: Annotated[tuple[AclMember, ...], Meta(max_length=MAX_MEMBERS)]  # some not in `known`
 
 
+class MemberRecords(_Fields, frozen=True, tag=45):
+    """Signed names and addresses of members, see `gossip/cores/roster.py`."""
+
+    records: Annotated[
+        tuple[Annotated[bytes, Meta(min_length=1, max_length=16 * KIB)], ...],
+        Meta(max_length=CARDS_PER_PAGE),
+    ]
+
+
+class ProjectKeys(_Fields, frozen=True, tag=46):
+    """The rotations of a project's key, and the newest key's endorsement of the sender's list."""
+
+    project: Id16
+    rotations: Rotations
+    digest: Digest  # of the access list
+    sig: Annotated[bytes, Meta(max_length=64)]  # empty if the sender has none
+
+
+class KeyHandover(_Fields, frozen=True, tag=47):
+    """Makes the receiver a key holder."""
+
+    project: Id16
+    first: Digest  # private key
+    newest: Digest  # private key; the same until a rotation
+
+
+class Removed(_Fields, frozen=True, tag=48):
+    """The receiver was revoked from a project."""
+
+    project: Id16
+
+
+class RotatedKey(_Fields, frozen=True, tag=49):
+    """Ends the handshake of a node with a rotated key."""
+
+    rotations: Rotations
+    sig: Signature  # by the newest key, of both node ids and both nonces, the sender's first
+
+
 class Pull(_Fields, frozen=True, tag=50):
     """Asks for the ids of diffs that the sender wants."""
 
@@ -508,6 +548,11 @@ Message: TypeAlias = (
     | Acl
     | AclPull
     | AclPage
+    | MemberRecords
+    | ProjectKeys
+    | KeyHandover
+    | Removed
+    | RotatedKey
     | Pull
     | Page
     | Fetch

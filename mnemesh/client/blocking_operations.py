@@ -85,6 +85,20 @@ class BlockingApi:
             is_read=False,
         )
 
+    def add_key_holder(self, name: str, *, node_id: str) -> types.KeyHolders:
+        """Give a connected member the project key, so that it can admit, revoke and erase too.
+
+        A member of the project `name`, by its hex id.
+
+        HTTP: `POST /api/projects/{name}/holders`. Access: admin.
+        """
+        return self._invoke(
+            "add_key_holder",
+            mnemesh.types.KeyHolders,
+            {"name": name, "node_id": node_id},
+            is_read=False,
+        )
+
     def add_request(
         self,
         *,
@@ -749,6 +763,22 @@ class BlockingApi:
         """
         return self._invoke("clean_files", mnemesh.types.ErasureInfo, {"id": id}, is_read=False)
 
+    def configure_gossip(
+        self, *, name: str | None = None, listen: str | None = None, advertise: str | None = None
+    ) -> types.GossipIdentity:
+        """Name this node or make it listen for peers, at once and in agent.yaml.
+
+        New values of `gossip.name`, `gossip.listen` and `gossip.advertise`; omitted ones stay.
+
+        HTTP: `POST /api/node/gossip`. Access: admin.
+        """
+        return self._invoke(
+            "configure_gossip",
+            mnemesh.types.GossipIdentity,
+            {"name": name, "listen": listen, "advertise": advertise},
+            is_read=False,
+        )
+
     def consolidate(
         self,
         *,
@@ -1267,6 +1297,15 @@ class BlockingApi:
             is_read=True,
         )
 
+    def explain_delivery(self, id: str) -> types.DeliveryReport:
+        """Explain why a memory did or did not go to each member of its project.
+
+        HTTP: `GET /api/memory/{id}/deliveries`. Access: admin.
+        """
+        return self._invoke(
+            "explain_delivery", mnemesh.types.DeliveryReport, {"id": id}, is_read=True
+        )
+
     def export_memories(
         self,
         *,
@@ -1662,6 +1701,23 @@ class BlockingApi:
         """
         return self._invoke(
             "import_memories", mnemesh.types.ImportReport, {"lines": lines}, is_read=False
+        )
+
+    def issue_ticket(
+        self, name: str, *, ttl_seconds: int | None = None, uses: int | None = None
+    ) -> types.NewTicket:
+        """Issue a ticket with which another node joins a project.
+
+        A ticket to the project `name`, with which `uses` nodes can join.
+
+        Defaults: `ttl_seconds=3600`, `uses=1`.
+        HTTP: `POST /api/projects/{name}/tickets`. Access: admin.
+        """
+        return self._invoke(
+            "issue_ticket",
+            mnemesh.types.NewTicket,
+            {"name": name, "ttl_seconds": ttl_seconds, "uses": uses},
+            is_read=False,
         )
 
     def issue_token(
@@ -2371,6 +2427,13 @@ class BlockingApi:
             is_read=True,
         )
 
+    def list_tickets(self) -> types.TicketList:
+        """List the tickets that this node issued.
+
+        HTTP: `GET /api/tickets`. Access: admin.
+        """
+        return self._invoke("list_tickets", mnemesh.types.TicketList, {}, is_read=True)
+
     def list_tokens(self) -> types.TokenList:
         """List the newest 1,000 tokens, also expired and revoked ones.
 
@@ -2910,6 +2973,17 @@ class BlockingApi:
             is_read=False,
         )
 
+    def redeem_ticket(self, ticket: str) -> types.Redeemed:
+        """Join a project with a ticket.
+
+        A ticket as `issue_ticket` returned it.
+
+        HTTP: `POST /api/projects/redeem`. Access: admin.
+        """
+        return self._invoke(
+            "redeem_ticket", mnemesh.types.Redeemed, {"ticket": ticket}, is_read=False
+        )
+
     def refresh_items(
         self, namespaces: Sequence[Sequence[str]], *, agent_id: str | None = None
     ) -> types.Count:
@@ -3217,16 +3291,42 @@ class BlockingApi:
         """
         return self._invoke("retry_jobs", mnemesh.types.Retried, {}, is_read=False)
 
-    def revoke_node(self, name: str, *, node_id: str) -> types.Revoked:
+    def revoke_node(
+        self,
+        name: str,
+        *,
+        node_id: str,
+        keep_memories: bool | None = None,
+        allow_outdated: bool | None = None,
+        dry_run: bool | None = None,
+    ) -> types.NodeRevoked:
         """Exclude a node from a project.
 
-        A node to exclude from the project `name`, by its hex id.
+        A node to exclude from the project `name`. Members delete its memories unless they are kept.
+
+        `allow_outdated` keeps them although members of an earlier version will delete their copies.
 
         HTTP: `POST /api/projects/{name}/revoke`. Access: admin.
         """
         return self._invoke(
-            "revoke_node", mnemesh.types.Revoked, {"name": name, "node_id": node_id}, is_read=False
+            "revoke_node",
+            mnemesh.types.NodeRevoked,
+            {
+                "name": name,
+                "node_id": node_id,
+                "keep_memories": keep_memories,
+                "allow_outdated": allow_outdated,
+                "dry_run": dry_run,
+            },
+            is_read=False,
         )
+
+    def revoke_ticket(self, id: str) -> types.Revoked:
+        """Revoke a ticket; nodes that have used it stay members.
+
+        HTTP: `DELETE /api/tickets/{id}`. Access: admin.
+        """
+        return self._invoke("revoke_ticket", mnemesh.types.Revoked, {"id": id}, is_read=False)
 
     def revoke_token(self, id: str) -> types.Revoked:
         """Revoke a token, also on open connections.
@@ -3234,6 +3334,36 @@ class BlockingApi:
         HTTP: `DELETE /api/auth/tokens/{id}`. Access: admin.
         """
         return self._invoke("revoke_token", mnemesh.types.Revoked, {"id": id}, is_read=False)
+
+    def rotate_node_key(self, *, allow_outdated: bool | None = None) -> types.NodeKey:
+        """Replace the keys that authenticate this node and sign its erasure documents.
+
+        `allow_outdated` proceeds although some members cannot follow a rotation.
+
+        HTTP: `POST /api/node/rotate-key`. Access: admin.
+        """
+        return self._invoke(
+            "rotate_node_key",
+            mnemesh.types.NodeKey,
+            {"allow_outdated": allow_outdated},
+            is_read=False,
+        )
+
+    def rotate_project_key(
+        self, name: str, *, allow_outdated: bool | None = None, without: str | None = None
+    ) -> types.KeyHolders:
+        """Replace a project's key; the other key holders must be connected.
+
+        The project `name`; the key holder `without` does not get the new key.
+
+        HTTP: `POST /api/projects/{name}/rotate-key`. Access: admin.
+        """
+        return self._invoke(
+            "rotate_project_key",
+            mnemesh.types.KeyHolders,
+            {"name": name, "allow_outdated": allow_outdated, "without": without},
+            is_read=False,
+        )
 
     def search(
         self,

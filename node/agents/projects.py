@@ -1,7 +1,7 @@
 """Projects of this node, and the admission of nodes to them.
 
-The node that creates a project holds its key. To admit a node by its certificate, it signs a new
-access list and returns an invitation. An invitation must be kept secret: it contains the handle
+The node that creates a project holds its key, and may share it. To admit a node, a holder signs a
+new access list and returns an invitation. An invitation must be kept secret: it contains the handle
 key of the mesh (cluster), with which ids and names are hashed.
 """
 
@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any
 
 import msgspec
-import trio
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from msgspec import structs
 
 from gossip import service
@@ -84,8 +84,7 @@ class ProjectDirectory:
         self._registry = registry
         self._address = address
         self._members_changed = members_changed
-        self._change = trio.Lock()
-        """Held from lookup to write while a project is created or its access list changes."""
+        self._change = access.signing
 
     def all(self) -> list[ProjectAccess]:
         """Projects of this node by name."""
@@ -139,10 +138,8 @@ class ProjectDirectory:
             parse_address(address)
         async with self._change:
             project = self.resolve(name)
-            if node_id in project.acl.retired:  # the revoked nodes
-                raise Conflict("the node was revoked; it can rejoin only with a new key")
+            self.check_admission(project, node_id)
             nodes = self._members(project, without=node_id)
-            _check_room(len(nodes), len(project.acl.retired))
             nodes.append(AclNode(certificate=der, addr=address, domain=domain))
             wire = await self._sign(project, nodes, project.acl.retired)
         return Invitation(
@@ -152,6 +149,22 @@ class ProjectDirectory:
             wire,
             tuple(node.addr for node in nodes if node.addr and node.certificate != der),
         ).as_dict()
+
+    def check_admission(self, project: ProjectAccess, node_id: NodeId) -> None:
+        """Raise Forbidden without the project key, Conflict for a revoked node or no room."""
+        if node_id in project.acl.retired:
+            raise Conflict("the node was revoked; it can rejoin only from a new workspace")
+        _check_room(len({*project.nodes, *project.kept} - {node_id}), len(project.acl.retired))
+        self.signing_key(project)
+
+    def signing_key(self, project: ProjectAccess) -> Ed25519PrivateKey:
+        """The key that signs a project's access list. Raises Forbidden unless it is held here."""
+        key = project.list_key(self._node.keys)
+        if key is None:
+            raise Forbidden(
+                "the project key is not on this node; `mnemesh members` shows who holds it"
+            )
+        return key
 
     async def set_address(self, name: str, node_id_hex: str, address: str) -> None:
         """Change where peers connect to a member.
@@ -169,18 +182,28 @@ class ProjectDirectory:
             ]
             await self._sign(project, nodes, project.acl.retired)
 
-    async def revoke(self, name: str, node_id_hex: str) -> None:
+    async def revoke(self, name: str, node_id_hex: str, *, keep_memories: bool = False) -> None:
         """Remove a node from a project; its key is never admitted again.
 
-        Raises NotFound, and Forbidden without the project key.
+        Memories that were kept are deleted by revoking the node again without `keep_memories`.
+        Raises as `revocable`.
         """
         async with self._change:
-            project = self.resolve(name)
-            node_id = _member(project, node_id_hex)
-            if node_id == self._node.node_id:
-                raise NotFound("node not found")
+            project, node_id = self.revocable(name, node_id_hex)
             nodes = self._members(project, without=node_id)
-            await self._sign(project, nodes, (*project.acl.retired, node_id))
+            if keep_memories:
+                entry = project.nodes.get(node_id) or project.kept[node_id]
+                nodes.append(AclNode(certificate=entry.certificate, domain=entry.domain))
+            await self._sign(project, nodes, (*dict.fromkeys((*project.acl.retired, node_id)),))
+
+    def revocable(self, name: str, node_id_hex: str) -> tuple[ProjectAccess, NodeId]:
+        """The project and node that `revoke` would change. Raises NotFound and Forbidden."""
+        project = self.resolve(name)
+        node_id = _member(project, node_id_hex, or_kept=True)
+        if node_id == self._node.node_id:
+            raise NotFound("node not found")
+        self.signing_key(project)
+        return project, node_id
 
     async def join(self, invitation: Mapping[str, Any]) -> dict[str, Any]:
         """Join a project. A project of another mesh is joined at the next start (`pending`).
@@ -191,7 +214,7 @@ class ProjectDirectory:
         parsed = parse_invitation(invitation)
         check_invited(parsed, self._node.identity.certificate_der)
         if parsed.handle_key == self._node.scopes.handle_key:
-            project = _project(parsed)
+            project = invited_project(parsed)
             if project.project_id not in self._access.current.projects:
                 # Quarantine: no content is exchanged until the project's tombstones have arrived.
                 await self._db.transact(service.quarantine_content, project.project_id)
@@ -204,7 +227,7 @@ class ProjectDirectory:
         return {"joined": None, "pending": True}
 
     def _members(self, project: ProjectAccess, without: NodeId | None = None) -> list[AclNode]:
-        """The members for a new access list, except `without`, with this node's current address."""
+        """The nodes for a new access list, except `without`, with this node's current address."""
         own = self._node.node_id
         return [
             AclNode(
@@ -212,17 +235,14 @@ class ProjectDirectory:
                 addr=self._address() if member.node_id == own else member.addr,
                 domain=member.domain,
             )
-            for member in project.nodes.values()
+            for member in (*project.nodes.values(), *project.kept.values())
             if member.node_id != without
         ]
 
     async def _sign(
         self, project: ProjectAccess, nodes: Sequence[AclNode], retired: tuple[NodeId, ...]
     ) -> bytes:
-        key = self._node.keys.project(project.project_id)
-        if key is None:
-            raise Forbidden("the project key is not on this node")
-        changed = project.changed(key, nodes=tuple(nodes), retired=retired)
+        changed = project.changed(self.signing_key(project), nodes=tuple(nodes), retired=retired)
         if len(changed.acl) > records.MAX_BYTES:
             raise Conflict("a project's certificates and addresses must not exceed 1 MiB")
         await self._keep(changed)
@@ -245,13 +265,13 @@ class ProjectDirectory:
             await self._members_changed()
 
 
-def _member(project: ProjectAccess, node_id_hex: str) -> NodeId:
+def _member(project: ProjectAccess, node_id_hex: str, *, or_kept: bool = False) -> NodeId:
     """Parse the hex id of a member. Raises InvalidInput, NotFound."""
     try:
         node_id = bytes.fromhex(node_id_hex)
     except ValueError as error:
         raise InvalidInput("node_id is not an id") from error
-    if node_id not in project.nodes:
+    if node_id not in project.nodes and not (or_kept and node_id in project.kept):
         raise NotFound("node not found")
     return node_id
 
@@ -321,12 +341,13 @@ async def _join(tx: Tx, invitation: Invitation) -> None:
     if not await scopes.change_mesh(tx, invitation.handle_key):
         raise Conflict("this node has erasures on record, so it cannot move to another mesh")
     await node_state.put(tx, "mesh_id", invitation.mesh_id.encode("utf-8"))
-    project = _project(invitation)
+    project = invited_project(invitation)
     await service.quarantine_content(tx, project.project_id)
     await registry.put_project(tx, project)
 
 
-def _project(invitation: Invitation) -> Project:
+def invited_project(invitation: Invitation) -> Project:
+    """The project with the invitation's access list."""
     acl = open_acl(invitation.acl, invitation.project_key)
     return Project(acl.project, acl.name, invitation.project_key, invitation.acl, acl.version)
 

@@ -11,7 +11,7 @@ import sys
 import time
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, NoReturn
+from typing import Final
 
 import click
 
@@ -33,6 +33,7 @@ PORT: Final = 3850
 STOP_S: Final = 30
 PAUSE_S: Final = 0.05
 READY: Final = "ready:"
+PROGRESS: Final = ("peers:", "http:", "agents:", READY)
 CONFIG: Final = (
     "# All keys are optional. `mnemesh reload` applies changes.\nversion: 1\nschema: "
     "mnemesh/v1\n\nnetwork:\n  port: {port}\n\n# Address that peers connect to. Without it, this "
@@ -69,17 +70,17 @@ def init(path: str | None, port: int | None, invitation: str | None, as_json: bo
       mnemesh init --path ~/mesh/node2 --port 3950
 
     \b
-    A second node joins a project in three steps:
-      node 2   mnemesh init; mnemesh node certificate -o node2.pem
-      node 1   mnemesh project admit team node2.pem --address host2:3851 -o invitation.json
-      node 2   mnemesh init --join invitation.json; mnemesh up
+    To connect two machines, where the second can reach port 3851 of the first:
+      host1  mnemesh init; mnemesh up --detach; mnemesh project create team
+      host1  mnemesh invite team --listen 0.0.0.0:3851
+      host2  mnemesh join TICKET
     """
     from storage.identity.keyring import KeyStore
 
     workspace = find_workspace(path)
     config = workspace.root / "agent.yaml"
     is_new = not config.exists()
-    _create(workspace, PORT if port is None else port)
+    create_workspace(workspace, PORT if port is None else port)
     if not is_new and port is not None:
         _compare_port(workspace, config, port)
     made = {
@@ -97,7 +98,7 @@ def init(path: str | None, port: int | None, invitation: str | None, as_json: bo
         click.echo(f"next: {with_path('mnemesh up', workspace)}")
 
 
-def _create(workspace: Workspace, port: int) -> None:
+def create_workspace(workspace: Workspace, port: int) -> None:
     """Create whatever is missing of a workspace."""
     from node.agents.identity_files import make_identity_files
     from storage.identity.keyring import KeyStore
@@ -181,11 +182,11 @@ def up(
     if bind is not None:
         os.environ["MNEMESH_BIND"] = bind
     if detach:
-        _detach(workspace)
+        click.get_current_context().exit(start_detached(workspace))
     if background == "on-demand":
         stop_when_unused(workspace.root)
         if not (workspace.root / "agent.yaml").exists():
-            _create(workspace, PORT)
+            create_workspace(workspace, PORT)
     # A node's matrix products are small, and idle OpenBLAS threads busy-wait after each one.
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
     gc.disable()  # saves a tenth of the import time
@@ -204,10 +205,10 @@ def up(
     run_node(workspace, announce, None if background else sys.stderr)
 
 
-def _detach(workspace: Workspace) -> NoReturn:
-    """Start the node in a session of its own, and exit once it is ready.
+def start_detached(workspace: Workspace, *, quiet: bool = False) -> int:
+    """Start the node in a session of its own; returns 0 once it is ready, else its exit status.
 
-    Until then its output is relayed, and if it fails its exit status becomes ours.
+    Until then its output is relayed; if `quiet`, only its warnings and errors, to standard error.
     """
     workspace.prepare()
     child = subprocess.Popen(
@@ -224,7 +225,8 @@ def _detach(workspace: Workspace) -> NoReturn:
         with child.stdout as lines:
             for line in lines:
                 ready = ready or line.startswith(READY)
-                click.echo(line, nl=False, err=line.startswith("Error:"))
+                if not (quiet and line.startswith(PROGRESS)):
+                    click.echo(line, nl=False, err=quiet or line.startswith("Error:"))
     except KeyboardInterrupt:
         child.terminate()
         raise
@@ -232,7 +234,7 @@ def _detach(workspace: Workspace) -> NoReturn:
     code = 0 if ready else child.wait() or ERROR
     if not ready:
         click.echo(f"the node did not start; its log is in {workspace.logs}", err=True)
-    click.get_current_context().exit(code)
+    return code
 
 
 def _leave_terminal(workspace: Workspace) -> None:

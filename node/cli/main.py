@@ -15,7 +15,7 @@ from node.version import VERSION
 GROUPS: Final[dict[str, dict[str, tuple[str, ...]]]] = {
     "The node": {
         "daemon": ("init", "up", "down"),
-        "status": ("status", "doctor", "node", "members", "ui"),
+        "status": ("status", "doctor", "node", "ui"),
         "maintenance": ("backup", "restore", "restore-check", "migrate", "reembed"),
         "admin": ("token", "reload", "audit", "retention"),
         "models": ("model",),
@@ -36,7 +36,12 @@ GROUPS: Final[dict[str, dict[str, tuple[str, ...]]]] = {
         "knowledge.entities": ("knowledge",),
         "knowledge.ontology": ("ontology",),
     },
-    "Agents and projects": {"agents": ("agent",), "projects": ("project",)},
+    "Agents and projects": {
+        "agents": ("agent",),
+        "projects": ("project",),
+        "joining": ("invite", "join", "ticket"),
+        "members": ("members", "explain"),
+    },
     "Erasures": {  # subject: a data subject; hold: a legal hold; ledger: the audit log
         "privacy.requests": ("request",),
         "privacy.subjects": ("subject",),

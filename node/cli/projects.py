@@ -1,8 +1,9 @@
-"""`mnemesh project`: list, create, admit, join, address, revoke; and invitation parsing."""
+"""`mnemesh project`: projects, their members and their keys; and invitation parsing."""
 
 from __future__ import annotations
 
 import json
+import shlex
 import sys
 from pathlib import Path
 from typing import Any, Final
@@ -11,9 +12,10 @@ from urllib.parse import quote
 import click
 
 from node.cli.command_group import CommandGroup, Failure, json_option
+from node.cli.members import label, member_id, outdated_option, post_despite_outdated
 from node.cli.node_api import Node, with_node
 from node.cli.output_file import output_options, write_document
-from node.cli.terminal import print_json, safe, table
+from node.cli.terminal import print_json, print_pairs, safe, table
 
 MAX_CERTIFICATE: Final = 16_384  # bytes
 MAX_INVITATION: Final = 2 << 20  # bytes
@@ -24,11 +26,10 @@ def project() -> None:
     """Manage projects: groups of nodes that share memories.
 
     \b
-    Example, with the founder on host1 and a second node on host2:
+    Example, where host2 can reach host1:
       host1  mnemesh project create team
-      host2  mnemesh node certificate -o node2.pem
-      host1  mnemesh project admit team node2.pem --address host2:3851 -o invitation.json
-      host2  mnemesh project join invitation.json
+      host1  mnemesh invite team --listen 0.0.0.0:3851
+      host2  mnemesh join TICKET
       host1  mnemesh agent add ann --project team
     """
 
@@ -101,8 +102,10 @@ def project_admit(
 ) -> None:
     """Admit a node by its CERTIFICATE (a PEM file, or - for standard input).
 
-    Writes the invitation to pass to `mnemesh project join` on the other node. The invitation
-    contains project keys, so keep it secret.
+    `mnemesh invite` is simpler; use this if the new node cannot reach a key holder, or runs an
+    earlier version. It writes the invitation to pass to `mnemesh project join` on the other node.
+    The invitation contains a secret key of the mesh. One of the two nodes must have gossip.listen
+    in its agent.yaml, and so must a node with an --address.
 
     \b
     Example:
@@ -113,6 +116,12 @@ def project_admit(
         {"certificate_pem": _read_certificate(certificate), "address": address, "domain": domain},
     )
     write_document(json.dumps(answer["invitation"]), output, force=force)
+    if not answer["invitation"]["addresses"]:
+        click.echo(
+            "warning: no member listens for peers, so the new node must: set gossip.listen in its "
+            "agent.yaml and admit it with --address",
+            err=True,
+        )
 
 
 def _read_certificate(source: str) -> str:
@@ -180,13 +189,15 @@ def read_invitation(source: str) -> dict[str, Any]:
 def project_address(node: Node, name: str, node_id: str, address: str) -> None:
     """Update the address of a project member that has moved.
 
-    Run this on the node that created the project. NODE is the hex id shown by `mnemesh members`.
-    `mnemesh status` on the moved node prints the full command.
+    Members tell each other their addresses, so this is needed only if the moved node cannot reach
+    any of them, or for members of an earlier version. Run it on a key holder. `mnemesh status` on
+    the moved node prints the full command.
 
     \b
     Example:
       mnemesh project address team 5f1c0a9be2d348765f1c0a9be2d34876 host2:3861
     """
+    node_id = member_id(node, node_id)
     node.post(
         f"/api/projects/{quote(name, safe='')}/address", {"node_id": node_id, "address": address}
     )
@@ -196,19 +207,123 @@ def project_address(node: Node, name: str, node_id: str, address: str) -> None:
 @project.command("revoke")
 @click.argument("name")
 @click.argument("node_id", metavar="NODE")
+@click.option(
+    "--keep-memories/--delete-memories",
+    "keep",
+    default=None,
+    help="Whether the members keep what its agents shared. Default: ask.",
+)
+@outdated_option
 @with_node
-def project_revoke(node: Node, name: str, node_id: str) -> None:
+def project_revoke(node: Node, name: str, node_id: str, keep: bool | None, yes: bool) -> None:
     """Permanently remove a node from a project.
 
-    NODE is the hex id shown by `mnemesh members`. The other members delete the memories that its
-    agents published to the project.
+    NODE is a name or id shown by `mnemesh members`. Shows how many memories of its agents this node
+    has, and asks whether the members keep or delete them. A key holder can erase kept memories
+    later, one by one, or all by running this again with the node's id and --delete-memories.
 
     \b
     Example:
-      mnemesh project revoke team 2e6e6af5f1bc511ec6b83c3f625b07ab
+      mnemesh project revoke team laptop --keep-memories
     """
-    node.post(f"/api/projects/{quote(name, safe='')}/revoke", {"node_id": node_id})
-    click.echo(f"revoked  {node_id}")
+    route = f"/api/projects/{quote(name, safe='')}/revoke"
+    body = {"node_id": member_id(node, node_id)}
+    if keep is None:
+        keep = _ask_to_keep(node.post(route, body | {"dry_run": True}))
+    answer = post_despite_outdated(node, route, {**body, "keep_memories": keep}, yes=yes)
+    click.echo(f"revoked  {answer['revoked']}")
+    if answer["agents"]:
+        click.echo(f"{'kept' if keep else 'deleted'}  {answer['memories']:,} memories on this node")
+    if answer["key_holder"]:
+        click.echo(
+            safe(f"it held the project key; next: mnemesh project rotate-key {shlex.quote(name)}")
+        )
+
+
+def _ask_to_keep(preview: dict[str, Any]) -> bool:
+    """Whether to keep the memories of a node; False if it has no agents. Raises Failure."""
+    if not preview["agents"]:
+        return False
+    who = label({"name": preview["name"], "node_id": preview["revoked"]})
+    count = (
+        f"this node has {preview['memories']:,} memories from the agents of {who}, and other "
+        "members may have more"
+    )
+    if not sys.stdin.isatty():
+        raise Failure(f"nothing was done: {count}; pass --keep-memories or --delete-memories")
+    choices = click.Choice(["keep", "delete", "cancel"])
+    question = safe(f"T{count[1:]}.\nRevoke it, and keep or delete them on all members?")
+    choice: str = click.prompt(question, type=choices, default="cancel", err=True)
+    if choice == "cancel":
+        raise Failure("nothing was done")
+    return choice == "keep"
+
+
+@project.group("holder", cls=CommandGroup)
+def project_holder() -> None:
+    """Choose the nodes that hold a project's key, and so can admit, revoke and erase.
+
+    \b
+    Example:
+      mnemesh project holder add team laptop
+    """
+
+
+@project_holder.command("add")
+@click.argument("name", metavar="PROJECT")
+@click.argument("node_id", metavar="NODE")
+@with_node
+def holder_add(node: Node, name: str, node_id: str) -> None:
+    """Give the project key to a connected member, so that the project survives losing this node.
+
+    Key holders are equal: each can also revoke the others.
+
+    \b
+    Example:
+      mnemesh project holder add team laptop
+    """
+    route = f"/api/projects/{quote(name, safe='')}/holders"
+    click.echo(
+        f"key holders  {safe(node.post(route, {'node_id': member_id(node, node_id)})['holders'])}"
+    )
+
+
+@project_holder.command("remove")
+@click.argument("name", metavar="PROJECT")
+@click.argument("node_id", metavar="NODE")
+@outdated_option
+@with_node
+def holder_remove(node: Node, name: str, node_id: str, yes: bool) -> None:
+    """Rotate the project key and withhold the new one from a key holder, which stays a member.
+
+    \b
+    Example:
+      mnemesh project holder remove team laptop
+    """
+    _rotate(node, name, {"without": member_id(node, node_id)}, yes=yes)
+
+
+@project.command("rotate-key")
+@click.argument("name", metavar="PROJECT")
+@outdated_option
+@with_node
+def project_rotate_key(node: Node, name: str, yes: bool) -> None:
+    """Replace the project key, for example after a key holder was lost.
+
+    The other key holders must be connected, and get the new key. Earlier deletions and evidence
+    still verify.
+
+    \b
+    Example:
+      mnemesh project rotate-key team
+    """
+    _rotate(node, name, {}, yes=yes)
+
+
+def _rotate(node: Node, name: str, body: dict[str, str], *, yes: bool) -> None:
+    route = f"/api/projects/{quote(name, safe='')}/rotate-key"
+    answer = post_despite_outdated(node, route, body, yes=yes)
+    print_pairs([("rotated", answer["key"]), ("key holders", answer["holders"])])
 
 
 COMMANDS = (project,)

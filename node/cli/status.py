@@ -1,4 +1,4 @@
-"""`mnemesh status`, `doctor`, `node`, `members` and `ui`: the node and its view of the mesh."""
+"""`mnemesh status`, `doctor`, `node` and `ui`: the node and its view of the mesh."""
 
 from __future__ import annotations
 
@@ -22,14 +22,16 @@ from node.cli.command_group import (
     node_options,
     path_option,
 )
+from node.cli.members import outdated_option, post_despite_outdated, summary
 from node.cli.node_api import Node, error_text, open_node, with_node
 from node.cli.output_file import output_options, write_document
-from node.cli.terminal import age, print_json, print_pairs, safe, table
+from node.cli.terminal import age, print_json, print_pairs, safe
 from node.runtime.workspace import Workspace
 
 PROBLEMS: Final = 3  # exit code
 WAIT_S: Final = 60
 PAUSE_S: Final = 0.1
+MAX_MEMBERS: Final = 20  # listed by `status`
 
 
 @click.command()
@@ -49,6 +51,7 @@ def status(
     """Show the node's problems, how to fix them, and its current state.
 
     Each problem is listed with a stable code, its start time, its cause and a suggested fix.
+    Warnings name risks, and do not change the exit code.
 
     \b
     Example:
@@ -61,19 +64,23 @@ def status(
       2  the node is unreachable, or not ready within --wait
       3  the node has problems
     """
-    node = open_node(path, url, token) if wait is None else _await_ready(path, url, token, wait)
+    node = open_node(path, url, token) if wait is None else await_ready(path, url, token, wait)
     answer = node.get("/api/status")
     problems = answer["problems"]
     if as_json:
         print_json(answer)
     else:
-        _print_problems(problems)
-        _print_state(answer)
+        members = node.get("/api/members")["members"] if answer["mesh"]["members"] else []
+        _print_problems(problems, {one["node_id"]: one["name"] for one in members})
+        for one in answer.get("warnings", ()):
+            click.echo(safe(f"warning: project {one['project']}: {one['text']}"))
+            click.echo(safe(f"  fix: {one['todo']}\n"))
+        _print_state(answer, members)
     if problems:
         click.get_current_context().exit(PROBLEMS)
 
 
-def _await_ready(path: str | None, url: str | None, token: str | None, seconds: float) -> Node:
+def await_ready(path: str | None, url: str | None, token: str | None, seconds: float) -> Node:
     """Wait until the node is ready. Raises Failure with the last reason after `seconds`."""
     deadline = time.monotonic() + seconds
     while True:
@@ -92,19 +99,20 @@ def _await_ready(path: str | None, url: str | None, token: str | None, seconds: 
         time.sleep(PAUSE_S)
 
 
-def _print_problems(problems: list[dict[str, Any]]) -> None:
+def _print_problems(problems: list[dict[str, Any]], names: dict[str, str | None]) -> None:
     if not problems:
         click.echo("healthy, no problems\n")
         return
     for one in problems:
-        about = {"node": one["peer"], "project": one["project"], "erasure": one["erasure"]}
+        peer = f"{names[one['peer']]} ({one['peer']})" if names.get(one["peer"]) else one["peer"]
+        about = {"node": peer, "project": one["project"], "erasure": one["erasure"]}
         named = "".join(f"{kind} {name}: " for kind, name in about.items() if name)
         click.echo(safe(f"{one['code']}, since {_time(one['since'])}"))
         click.echo(safe(f"  {named}{one['text']}"))
         click.echo(safe(f"  fix: {one['todo']}\n"))
 
 
-def _print_state(answer: dict[str, Any]) -> None:
+def _print_state(answer: dict[str, Any], members: list[dict[str, Any]]) -> None:
     from rich.filesize import decimal as size
 
     mesh, hot, disk = answer["mesh"], answer["hot"], answer["disk"]
@@ -131,6 +139,7 @@ def _print_state(answer: dict[str, Any]) -> None:
     print_pairs(
         [
             ("Node", answer["node_id"]),
+            ("Name", answer.get("name")),
             ("Ready", answer["ready"]),
             ("Started", _time(answer["startedAt"])),
             ("Embedding model", answer["model"]),
@@ -143,6 +152,7 @@ def _print_state(answer: dict[str, Any]) -> None:
             ("Mesh", answer["mesh_id"]),
             ("Gossip address", mesh["listening"] or "none (outgoing connections only)"),
             ("Peers", peers),
+            *(("", summary(one, members, answer["model"])) for one in members[:MAX_MEMBERS]),
             ("Quarantined", mesh["quarantined"]),
             ("Interests", interests),
             ("Unconfirmed copies", f"{mesh['unanswered_copies']:,}"),
@@ -196,18 +206,18 @@ def doctor(path: str | None, as_json: bool) -> None:
 def _reported_problems(path: str | None, workspace: Workspace) -> list[dict[str, Any]]:
     """The problems that the running node reports; a `not_ready` one if it does not answer."""
     try:
-        problems: list[dict[str, Any]] = open_node(path, None, None).get("/api/status")["problems"]
+        answer = open_node(path, None, None).get("/api/status")
     except Failure as error:
         text = f"the node is not responding: {error.format_message()}"
         todo = f"see the newest file in {workspace.logs}"
         named = {"peer": None, "project": None, "erasure": None}
         return [{"code": "not_ready", "text": text, "todo": todo, **named}]
-    return problems
+    return [*answer["problems"], *answer.get("warnings", ())]
 
 
 @click.group("node", cls=CommandGroup)
 def node_group() -> None:
-    """Show this node's identity: id, certificate and addresses.
+    """Show this node's id, certificate and addresses, and rotate its key.
 
     \b
     Example:
@@ -250,43 +260,27 @@ def node_show(node: Node, as_json: bool) -> None:
         print_pairs((name, value) for name, value in answer.items() if name != "certificate_pem")
 
 
-@click.command()
+@node_group.command("rotate-key")
+@outdated_option
 @json_option
 @with_node
-def members(node: Node, as_json: bool) -> None:
-    """List the other nodes in the mesh and their status as seen from this node.
+def node_rotate_key(node: Node, yes: bool, as_json: bool) -> None:
+    """Replace the keys that authenticate this node and sign its erasure documents.
 
-    `link` is the address currently in use. `address` is the one in the project's access list;
-    change it with `mnemesh project address`. `skipped` counts, by reason, the member's deletions,
-    unshares and erasures that this node could not apply. `clock` is how many seconds the member's
-    clock is ahead; above 5, its new memories are rejected. `score` is its reputation with this node
-    (at most 50). Misbehaviour lowers it, and below -100 the member is disconnected for 10 minutes.
+    The node keeps its id, agents and memories, and earlier evidence still verifies. Members refuse
+    the old key once they have heard of the new one, so take a new backup afterwards. The keys of
+    agents and of the ledger stay the same.
 
     \b
     Example:
-      mnemesh members
+      mnemesh node rotate-key
     """
-    answer = node.get("/api/members")
+    answer = post_despite_outdated(node, "/api/node/rotate-key", {}, yes=yes)
     if as_json:
         print_json(answer)
         return
-    table(
-        ("node", "status", "link", "score", "contact", "clock", "projects", "address", "skipped"),
-        [
-            (
-                one["node_id"],
-                one["status"],
-                one["connection"],
-                one["score"],
-                age(one["last_contact"]),
-                one["clock_ahead_s"],
-                one["projects"],
-                one["address"],
-                ", ".join(f"{reason} {n}" for reason, n in one["skipped"].items()),
-            )
-            for one in answer["members"]
-        ],
-    )
+    click.echo(f"rotated  {answer['key']}")
+    click.echo("next: mnemesh backup, since members reject a node restored from an earlier one")
 
 
 @click.command()
@@ -306,4 +300,4 @@ def ui(node: Node) -> None:
     click.echo(f"{node.url}/ui/{key}")
 
 
-COMMANDS = (status, doctor, node_group, members, ui)
+COMMANDS = (status, doctor, node_group, ui)

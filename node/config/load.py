@@ -103,8 +103,9 @@ def _gossip(raw: object) -> GossipSettings:
     try:
         section = dict(raw) if isinstance(raw, dict) else raw
         if isinstance(section, dict):
-            if section.get("tau") == "auto":  # the similarity threshold for replication
-                section["tau"] = None
+            for key in ("tau", "tau_floor"):  # the similarity threshold for replication
+                if section.get(key) == "auto":
+                    section[key] = None
             member = section.get("membership")
             if isinstance(member, dict) and isinstance(member.get("preset"), str):
                 preset = membership_preset(member["preset"])

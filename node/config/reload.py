@@ -155,7 +155,7 @@ class Reloader:
     load: Callable[[], LoadedConfig]
     _setters: list[Setter] = field(default_factory=list)
     _checks: list[Check] = field(default_factory=list)
-    _lock: trio.Lock = field(default_factory=trio.Lock)
+    lock: trio.Lock = field(default_factory=trio.Lock)
 
     def on_change(self, setter: Setter) -> None:
         """Call `setter` with the whole new configuration when a hot key changed.
@@ -174,7 +174,7 @@ class Reloader:
 
     async def reload(self) -> ReloadResult:
         """Read the file and apply it. A wrong or missing file gives the status `rejected`."""
-        async with self._lock:
+        async with self.lock:
             try:
                 loaded = await trio.to_thread.run_sync(self.load)
             except ConfigError as error:

@@ -22,6 +22,12 @@ log = logging.getLogger(__name__)
 
 TEXTS: Final = "sample_texts.txt"
 """One paragraph per subject; each line has a text, optionally with ` | ` and a question on it."""
+SUBJECTS: Final = (
+    *("food and meals", "software and servers", "travel and holidays", "health and medicine"),
+    *("money and finance", "gardening and plants", "sports and games", "law and contracts"),
+    *("music and concerts", "weather and climate"),
+)
+"""The subjects of the paragraphs, as the description of an agent would name them."""
 WORD_WEIGHT: Final = 47.0
 """Weight of the full-text score on the scale of `cosine_weight`; from `ops/dev bench text`."""
 ALPHAS: Final = (0.3, 0.9)
@@ -43,7 +49,7 @@ async def stored_calibration(db: Database, embedder: Embedder) -> Calibration:
 
     Returns the defaults if the model fails or times out; the next start tries again.
     """
-    key = f"calibration {embedder.model_id}"
+    key = f"calibration 2 {embedder.model_id}"
     if kept := await db.read(node_state.get, key):
         return msgspec.json.decode(kept, type=Calibration)
     try:
@@ -58,15 +64,16 @@ async def stored_calibration(db: Database, embedder: Embedder) -> Calibration:
 
 
 async def calibrate(embedder: Embedder) -> Calibration:
-    """Measure a model with 120 short texts. Raises what the embedder raises."""
+    """Measure a model with 130 short texts. Raises what the embedder raises."""
     paragraphs = files("node.embed").joinpath(TEXTS).read_text("utf-8").split("\n\n")
     lines = [line.partition(" | ") for each in paragraphs for line in each.splitlines()]
     asked = {place: question for place, (_, _, question) in enumerate(lines) if question}
     texts = await embedder.embed([text for text, _, _ in lines])
     questions = await for_queries(embedder).embed([*asked.values()])
+    subjects = texts.reshape(len(paragraphs), -1, embedder.dimension)
     return Calibration(
         round(cosine_weight(questions @ texts.T, [*asked]), 2),
-        round(threshold(texts.reshape(len(paragraphs), -1, embedder.dimension)), 2),
+        round(threshold(subjects, await embedder.embed([*SUBJECTS])), 2),
     )
 
 
@@ -84,12 +91,14 @@ def cosine_weight(cosines: Vectors, answers: list[int]) -> float:
     return float(np.clip(weight / (weight + WORD_WEIGHT), *ALPHAS))
 
 
-def threshold(subjects: Vectors) -> float:
-    """The cosine threshold that the fraction WANTED of all texts reach.
+def threshold(subjects: Vectors, descriptions: Vectors) -> float:
+    """The cosine that the fraction WANTED of all texts reach, for both kinds of interest.
 
-    Each text is compared with the mean of the other texts of its subject.
+    An agent's interest is its description, or later the mean of its memories. So each text is
+    compared with the description of its subject, and with the mean of the subject's other texts.
     `subjects` has the shape (subjects, texts, dimension).
     """
     means = subjects.sum(axis=1, keepdims=True) - subjects
-    cosines = (means * subjects).sum(axis=2) / np.maximum(np.linalg.norm(means, axis=2), 1e-9)
-    return float(np.quantile(cosines, 1 - WANTED))
+    to_means = (means * subjects).sum(axis=2) / np.maximum(np.linalg.norm(means, axis=2), 1e-9)
+    to_descriptions = (descriptions[:, np.newaxis] * subjects).sum(axis=2)
+    return min(float(np.quantile(each, 1 - WANTED)) for each in (to_means, to_descriptions))

@@ -16,6 +16,7 @@ from gossip.drivers.pending_replies import RunningQuestion
 from gossip.drivers.relay_cache import RelayCache
 from gossip.gossip_context import GossipContext, MeshHooks
 from gossip.questions.digest_pull import MemberDigests
+from gossip.wire.first_contact import Check, Redeem, Reply
 from gossip.wire.messages import Ask, SubjectAsk
 from node.access.authority import Authority
 from node.access.tokens import TokenSecret
@@ -24,6 +25,7 @@ from node.agents.interests import AgentInterests
 from node.agents.moving import follow_cards
 from node.agents.projects import ProjectDirectory
 from node.agents.registry import AgentRegistry
+from node.agents.tickets import Tickets
 from node.config.load import Config
 from node.config.reload import Reloader
 from node.embed.calibration import Calibration
@@ -100,14 +102,8 @@ def compose(
         agents=parts.agents,
         registry=parts.registry,
         interests=parts.interests,
-        projects=ProjectDirectory(
-            node,
-            db,
-            parts.access,
-            parts.registry,
-            parts.mesh.address,
-            partial(service.projects_changed, parts.mesh),
-        ),
+        projects=parts.projects,
+        tickets=parts.tickets,
         memory=parts.memory,
         erasure=parts.erasure,
         mesh=parts.mesh,
@@ -259,6 +255,7 @@ class _Parts:
                 agents_taken=self._agents_taken,
                 search=self._search,
                 find_subject=self._find_subject,
+                answer_ticket=self._answer_ticket,
             ),
             model=self.model,
             model_tau=self.calibration.tau,  # minimum cosine to match an interest
@@ -273,6 +270,17 @@ class _Parts:
             digests=self.digests,
             questions=self.questions,
         )
+
+    @cached_property
+    def projects(self) -> ProjectDirectory:
+        changed = partial(service.projects_changed, self.mesh)
+        return ProjectDirectory(
+            self.node, self.db, self.access, self.registry, self.mesh.address, changed
+        )
+
+    @cached_property
+    def tickets(self) -> Tickets:
+        return Tickets(self.mesh, self.projects)
 
     @cached_property
     def registry(self) -> AgentRegistry:
@@ -345,6 +353,10 @@ class _Parts:
     async def _find_subject(self, asked: SubjectAsk, within: Collection[ProjectId | None]) -> bytes:
         """Callback: another node sent a data subject search."""
         return await self.subjects.answer(asked, within)
+
+    async def _answer_ticket(self, request: Check | Redeem) -> Reply:
+        """Callback: a node that is not a member presented a ticket."""
+        return await self.tickets.answer(request)
 
     async def _agents_changed(self) -> None:
         """Callback: a local agent was created, changed or removed."""

@@ -57,6 +57,8 @@ UNPURGED_S = 3_600.0
 """Seconds between scans for unfinished deletions."""
 ROSTER_RETRY_S = 5.0
 """Seconds before retrying to store the agents that the setting `agents.roster` lists."""
+REPLY_S = 0.3
+"""Seconds for the reply to a request that makes the node start again."""
 STOP_S = 7.0
 """Seconds that a graceful stop may take; the embedded PostgreSQL may need some more."""
 LATE_FENCES_S = 3_600.0
@@ -305,6 +307,14 @@ def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) 
         beat = partial(service_manager.beat, services.asyncio_thread)
         nursery.start_soon(partial(repeat, lambda: interval, beat, name="watchdog"))
     nursery.start_soon(_follow_roster, services)
+    nursery.start_soon(_restart_when_due, services)
+
+
+async def _restart_when_due(services: Services) -> None:
+    await services.restart_due.wait()
+    services.not_ready = "joining a mesh"
+    await trio.sleep(REPLY_S)
+    raise failover.StartAgain("it has joined a mesh, which changes the pseudonyms of its agents")
 
 
 async def _prune_deletions(services: Services, state: Failover) -> None:

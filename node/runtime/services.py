@@ -17,6 +17,7 @@ from node.agents.directory import AgentDirectory
 from node.agents.interests import AgentInterests
 from node.agents.projects import ProjectDirectory
 from node.agents.registry import AgentRegistry
+from node.agents.tickets import Tickets
 from node.config.reload import Reloader, ReloadResult
 from node.embed.calibration import Calibration
 from node.memory.context import MemoryContext
@@ -64,6 +65,7 @@ class Services:
     registry: AgentRegistry  # adds, changes and removes agents
     interests: AgentInterests  # vectors of the agents' topics
     projects: ProjectDirectory
+    tickets: Tickets
     memory: MemoryContext
     erasure: ErasureContext
     mesh: GossipContext
@@ -87,6 +89,8 @@ class Services:
     """The last persisted upper bound of the clock's timestamps."""
     roster_due: trio.Event = field(default_factory=trio.Event)
     """Set when `agents.roster`, the configured list of agents, may have changed."""
+    restart_due: trio.Event = field(default_factory=trio.Event)
+    """Set when the node must load itself again, to join its first mesh."""
     not_ready: str | None = "starting"
     """Why requests are refused; None while the node serves."""
     last_reload: tuple[datetime, ReloadResult] | None = None

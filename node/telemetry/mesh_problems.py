@@ -6,6 +6,7 @@ text of a problem with a `peer` is a sentence without its subject, which is that
 
 from __future__ import annotations
 
+import shlex
 from collections import Counter
 from collections.abc import AsyncIterator, Iterator
 from datetime import timedelta
@@ -44,6 +45,8 @@ def quarantine_problems(mesh: GossipContext) -> Iterator[NodeProblem]:
     """Projects whose memories this node does not send, and peers that send none."""
     for project in mesh.access.current.projects.values():
         cause = mesh.quarantines.cause(project.project_id)
+        if project.project_id in mesh.roster.removed_by:
+            continue
         if cause is not None:
             yield NodeProblem(
                 "quarantined",
@@ -71,6 +74,57 @@ def quarantine_problems(mesh: GossipContext) -> Iterator[NodeProblem]:
             )
 
 
+def membership_problems(mesh: GossipContext) -> Iterator[NodeProblem]:
+    """Projects that revoked this node, and peers that no longer accept its key."""
+    access = mesh.access.current
+    for project_id, peer in mesh.roster.removed_by.items():
+        yield NodeProblem(
+            "revoked",
+            f"this node was revoked from the project, according to {mesh.roster.label(peer)}; it "
+            "no longer exchanges memories or deletions with the members",
+            "to rejoin, get a new ticket and run `mnemesh join` with a new --path",
+            project=access.projects[project_id].name,
+        )
+    refusing = {at for at, why in mesh.dial_faults.items() if why == "key_replaced"}
+    for peer in [*access.nodes()] if refusing else []:
+        if refusing.intersection(mesh.roster.addresses_of(peer, access)) and not mesh.channel(peer):
+            yield NodeProblem(
+                "key_replaced",
+                "cannot link with this node, because one of the two uses a node key that has since "
+                "been rotated",
+                "if a node was restored from a backup older than its `mnemesh node rotate-key`, "
+                "restore a newer one; otherwise revoke it and join from a new workspace",
+                peer=peer.hex(),
+            )
+
+
+def key_warnings(mesh: GossipContext) -> Iterator[NodeProblem]:
+    """Projects of several nodes that the loss of one would freeze."""
+    for project in mesh.access.current.projects.values():
+        holders = mesh.roster.key_holders(project)
+        if (
+            len(project.nodes) > 1 >= len(holders)
+            and project.project_id not in mesh.roster.removed_by
+        ):
+            is_here = holders == [mesh.node.node_id]
+            who = (
+                "this node" if is_here else mesh.roster.label(holders[0]) if holders else "one node"
+            )
+            yield NodeProblem(
+                "single_key_holder",
+                f"only {who} holds the project key; if it is lost, nobody can admit or revoke "
+                "nodes, or erase the project",
+                f"run `mnemesh project holder add {shlex.quote(project.name)} NODE` "
+                + ("here" if is_here else "on that node"),
+                project=project.name,
+            )
+
+
+def _is_cut_off(mesh: GossipContext, peer: NodeId) -> bool:
+    """Whether this node was revoked from all projects that it shared with a peer."""
+    return mesh.roster.removed_by.keys() >= set(mesh.named_projects(peer))
+
+
 def stamp_problems(services: Services) -> Iterator[NodeProblem]:
     """Future timestamps, left by a clock that was set back while the node runs."""
     lead_ms = clock.millis(services.local.clock.last) - clock.wall_ms(services.local.wall)
@@ -95,6 +149,7 @@ def link_problems(services: Services) -> Iterator[NodeProblem]:
         )
     if services.local.wall() - services.started_at > FIRST_CONTACT:
         silent = [each for each in mesh.members() if each.status == PeerState.DEAD]
+        silent = [each for each in silent if not _is_cut_off(mesh, each.node_id)]
         for member in [each for each in silent if each.node_id not in outdated][:MAX_LISTED]:
             yield _unreachable(services, member)
     for channel in mesh.links.live()[:MAX_LISTED]:
@@ -122,30 +177,57 @@ def link_problems(services: Services) -> Iterator[NodeProblem]:
 
 def _unreachable(services: Services, member: MemberView) -> NodeProblem:
     mesh, seen = services.mesh, member.last_contact
-    text = "is not responding" if seen else "has not been reached since this node started"
+    text = "is not responding" if seen else "has never been reached"
+    reason = mesh.dial_faults.get(member.address)
     if member.address:
-        reason = mesh.dial_faults.get(member.address)
         text += f", at {member.address}{f': {reason}' if reason else ''}"
     else:
         text += "; it has no address in the project, so it must initiate the connection"
     (project, *_) = mesh.access.current.shared_with(member.node_id)
-    return NodeProblem(
-        "peer_unreachable",
-        text,
+    todo = (
         "start it; if its address changed, get the new one from `mnemesh status` on that node, "
-        f"then run {address_command(services, project, member.node_id, 'HOST:PORT')}",
-        seen or services.started_at,
-        peer=member.node_id.hex(),
+        f"then run {address_command(services, project, member.node_id, 'HOST:PORT')}"
+    )
+    if reason == "certificate_not_admitted":
+        todo = (
+            "it is running, but rejects this node's certificate: this node may have been revoked; "
+            "compare `mnemesh project list` on both"
+        )
+    return NodeProblem(
+        "peer_unreachable", text, todo, seen or services.started_at, peer=member.node_id.hex()
     )
 
 
 def address_problems(services: Services) -> Iterator[NodeProblem]:
-    """Projects whose members dial a different port than this node listens on."""
+    """Projects whose members cannot dial this node where they expect it, or cannot dial at all."""
     mesh, own = services.mesh, services.local.node_id
-    address = mesh.address()
-    for project in mesh.access.current.projects.values():
+    address, access = mesh.address(), mesh.access.current
+    for project in access.projects.values():
         listed = project.nodes[own].addr if own in project.nodes else ""
-        if listed and address and parse_address(listed)[1] != parse_address(address)[1]:
+        peers = mesh.peers_of(project.project_id)
+        is_alone = not any(map(mesh.channel, peers))
+        if not peers or project.project_id in mesh.roster.removed_by:
+            continue
+        if not address and not mesh.settings.peers and is_alone:
+            has_target = any(mesh.roster.addresses_of(peer, access) for peer in peers)
+            was_linked = any(peer in mesh.last_contact for peer in peers)
+            if not has_target or (listed and not was_linked and mesh.dial_faults):
+                yield NodeProblem(
+                    "not_listening",
+                    "this node does not listen for peers, and "
+                    + (f"the others try to reach it at {listed}" if listed else "neither do they"),
+                    "on a node that the others can reach, set `gossip: {listen: 0.0.0.0:3851}` in "
+                    "agent.yaml and restart it",
+                    project=project.name,
+                )
+        # Upgraded members learn a new address from this node or from each other.
+        relies_on_list = is_alone or peers & {*mesh.roster.without_record(project)}
+        if (
+            relies_on_list
+            and listed
+            and address
+            and parse_address(listed)[1] != parse_address(address)[1]
+        ):
             yield NodeProblem(
                 "address_changed",
                 f"the other members connect to {listed}, but this node listens on {address}",
@@ -158,9 +240,8 @@ def address_command(
     services: Services, project: ProjectAccess, node_id: NodeId, address: str
 ) -> str:
     """The command that changes a member's address for all others, and the node to run it on."""
-    founder = next(iter(project.nodes))  # created the project, and has its signing key
-    has_key = services.local.keys.project(project.project_id) is not None
-    place = "here" if has_key else f"on node {founder.hex()}"
+    holders = services.mesh.roster.key_holders(project) or [*project.nodes]
+    place = "here" if project.held_key(services.local.keys) else f"on node {holders[0].hex()}"
     named = f"{id_text(project.project_id)} {node_id.hex()}"
     return f"{place}: `mnemesh project address {named} {address}`"
 
@@ -196,6 +277,8 @@ async def deletion_problems(services: Services) -> AsyncIterator[NodeProblem]:
     """Peers that have not acknowledged deletions for an hour."""
     before = services.local.wall() - LATE
     for peer, n, oldest in await services.db.read(outbox.late_deletions, before, MAX_LISTED):
+        if services.mesh.roster.removed_by and _is_cut_off(services.mesh, peer):
+            continue
         yield NodeProblem(
             "deletions_waiting",
             f"has not acknowledged {n} deletions; its copies remain until it does",

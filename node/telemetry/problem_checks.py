@@ -36,6 +36,7 @@ async def _find(services: Services) -> list[NodeProblem]:
         *node_problems.configuration_problems(services),
         *server_problems.rollback_problems(services),
         *mesh_problems.quarantine_problems(mesh),  # sending is paused: deletions may be missing
+        *mesh_problems.membership_problems(mesh),
         *mesh_problems.address_problems(services),
         *mesh_problems.stamp_problems(services),  # timestamps in the future
         *mesh_problems.link_problems(services),

@@ -17,8 +17,9 @@ from msgspec import UNSET, Meta, Struct, UnsetType, structs
 
 from storage.errors import Conflict
 from storage.identity import records
-from storage.identity.keyring import certificate_key, fingerprint_of, node_id_of
+from storage.identity.keyring import KeyStore, certificate_key, fingerprint_of, node_id_of
 from storage.identity.records import MAX_ADMITTED, MAX_MEMBERS, Digest32, Epoch, Id16, InvalidRecord
+from storage.identity.rotation import KeyChain, KeyHistory, open_chain
 from storage.model import AgentId, Handle, Hlc, NodeId, ProjectId, find_id, name_key
 
 
@@ -42,7 +43,8 @@ class AclBody(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     nodes: Annotated[tuple[AclNode, ...], Meta(max_length=MAX_MEMBERS)]
     # public keys of operators who may erase the project
     operators: Annotated[tuple[Digest32, ...], Meta(max_length=64)] = ()
-    # ids of removed nodes; with the members at most 2,000
+    # ids of removed nodes, with the members at most 2,000; one stays in `nodes` while the project
+    # keeps its memories
     retired: Annotated[tuple[Id16, ...], Meta(max_length=MAX_ADMITTED)] = ()
     # the project's epoch since it was reopened after an erasure
     epoch: Epoch | UnsetType = UNSET
@@ -98,21 +100,37 @@ class ProjectAccess:
     nodes: Mapping[NodeId, NodeEntry]
     cards: Mapping[AgentId, Card]  # the newest of each agent, even if its home node was removed
     cards_by_handle: Mapping[Handle, Card]
+    chain: KeyChain  # from `public_key` to the newest project key
+    endorsements: Mapping[bytes, bytes]  # that key's signatures, by the digest of a list
+    kept: Mapping[NodeId, NodeEntry]  # removed nodes whose memories stay
 
     @property
     def epoch(self) -> int:
         """The open epoch: 1 until the project is reopened after an erasure."""
         return 1 if self.acl.epoch is UNSET else self.acl.epoch
 
-    def has_home(self, agent_id: AgentId) -> bool:
-        """Whether the newest card of an agent names a member node, as needed to share memories."""
-        card = self.cards.get(agent_id)
-        return card is not None and card.home_node in self.nodes
+    def is_home(self, node_id: NodeId) -> bool:
+        """Whether memories of a node's agents are valid: it is a member, or they are kept."""
+        return node_id in self.nodes or node_id in self.kept
 
-    @property
-    def owners(self) -> tuple[bytes, ...]:
-        """Keys that may erase the project and its memories: the project's and the operators'."""
-        return (self.public_key, *self.acl.operators)
+    def has_home(self, agent_id: AgentId) -> bool:
+        """Whether the newest card of an agent names such a node, as needed to share memories."""
+        card = self.cards.get(agent_id)
+        return card is not None and self.is_home(card.home_node)
+
+    def owners(self, *, former: bool) -> tuple[bytes, ...]:
+        """Keys that may erase the project and its memories; `former` includes replaced ones."""
+        if self.chain.wires and not former:
+            return (self.chain.current,)
+        return (*dict.fromkeys((self.public_key, *self.acl.operators, self.chain.current)),)
+
+    def held_key(self, keys: KeyStore) -> Ed25519PrivateKey | None:
+        """The newest project key; None unless this node is a key holder. Reads a key file."""
+        return keys.project(self.project_id, self.chain.current if self.chain.wires else None)
+
+    def list_key(self, keys: KeyStore) -> Ed25519PrivateKey | None:
+        """The first project key, which signs access lists; None unless `held_key` is here."""
+        return keys.project(self.project_id) if self.held_key(keys) else None
 
     def changed(self, key: Ed25519PrivateKey, **changes: Any) -> Project:
         """The project with the next version of its access list, signed by the project key."""
@@ -202,7 +220,10 @@ def node_entry(node: AclNode) -> NodeEntry:
 
 
 def build_access_list(
-    projects: Iterable[Project], cards: Iterable[Card], before: AccessList | None = None
+    projects: Iterable[Project],
+    cards: Iterable[Card],
+    before: AccessList | None = None,
+    histories: Mapping[ProjectId, KeyHistory] | None = None,
 ) -> AccessList:
     """The access list of stored projects and cards. Raises BadSignature.
 
@@ -217,8 +238,12 @@ def build_access_list(
         cards_here = {card.agent_id: card for card in issued}
         by_handle = {card.agent_handle: card for card in issued}
         known = before.projects.get(project.project_id) if before else None
-        if known is not None and known.acl_wire == project.acl:
-            made[project.project_id] = replace(known, cards=cards_here, cards_by_handle=by_handle)
+        history = (histories or {}).get(project.project_id, KeyHistory())
+        endorsements = dict(history.endorsements)
+        if known and (known.acl_wire, known.chain.wires) == (project.acl, history.rotations):
+            made[project.project_id] = replace(
+                known, cards=cards_here, cards_by_handle=by_handle, endorsements=endorsements
+            )
             continue
         acl = open_acl(project.acl, project.public_key)
         nodes = [node_entry(node) for node in acl.nodes]
@@ -233,6 +258,9 @@ def build_access_list(
             nodes={node.node_id: node for node in nodes if node.node_id not in retired},
             cards=cards_here,
             cards_by_handle=by_handle,
+            chain=open_chain(project.project_id, project.public_key, history.rotations),
+            endorsements=endorsements,
+            kept={node.node_id: node for node in nodes if node.node_id in retired},
         )
     return AccessList(made)
 

@@ -1,7 +1,8 @@
 """The key store: one folder with one file for each key, mode 0600.
 
 Every read checks owner and mode. Writes go to a temporary file, which is synced and renamed, so
-that a crash leaves the old key or the new one. Keys are in no database backup, log or wire frame.
+that a crash leaves the old key or the new one. Keys are in no database or log, and only project
+keys ever travel on a link.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import hmac
 import os
 import secrets
 import stat
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -193,6 +194,34 @@ class KeyStore:
         """Signs erasure certificates and receipts (confirmations of a peer's erasure)."""
         return self._signing_key(self.folder / "erasure.key", create=True)
 
+    def rotate_erasure_key(self) -> None:
+        """Replace the erasure key; the old public key is kept, to verify earlier documents."""
+        former = dict.fromkeys((*self.former_erasure_keys(), public_bytes(self.erasure_key())))
+        write_file(self.folder / "erasure.former", b"".join(former))
+        write_file(self.folder / "erasure.key", _pem(Ed25519PrivateKey.generate()))
+
+    def former_erasure_keys(self) -> list[bytes]:
+        """The public keys of replaced erasure keys, oldest first."""
+        path = self.folder / "erasure.former"
+        data = _read(path) if path.exists() else b""
+        return [data[at : at + 32] for at in range(0, len(data), 32)]
+
+    def rotated_node_key(self) -> tuple[Ed25519PrivateKey, tuple[bytes, ...]] | None:
+        """The newest node key and the signed rotations that lead to it; None before the first."""
+        path = self.folder / "node.rotated"
+        if not path.exists():
+            return None
+        try:
+            seed, wires = msgspec.msgpack.decode(_read(path), type=tuple[bytes, tuple[bytes, ...]])
+            return Ed25519PrivateKey.from_private_bytes(seed), wires
+        except (msgspec.MsgspecError, ValueError) as error:
+            raise KeyStoreError(f"{path} is damaged") from error
+
+    def keep_rotated_node_key(self, key: Ed25519PrivateKey, rotations: Sequence[bytes]) -> None:
+        """Store both in one file, so that a crash cannot part them."""
+        data = msgspec.msgpack.encode((key.private_bytes_raw(), rotations))
+        write_file(self.folder / "node.rotated", data)
+
     def ledger_key(self) -> Ed25519PrivateKey:
         """Signs tree heads of the ledger."""
         return self._signing_key(self.folder / "ledger.key", create=True)
@@ -258,10 +287,20 @@ class KeyStore:
         """The key that signs a project's access list, created on first use."""
         return self._signing_key(self._project_path(project_id), create=True)
 
-    def project(self, project_id: ProjectId) -> Ed25519PrivateKey | None:
-        """The project key; None on nodes that did not create the project."""
-        path = self._project_path(project_id)
+    def project(
+        self, project_id: ProjectId, public: bytes | None = None
+    ) -> Ed25519PrivateKey | None:
+        """The first key of a project, or a later one by its `public` key; None without it."""
+        path = self._project_path(project_id, public)
         return self._signing_key(path, create=False) if path.exists() else None
+
+    def keep_project(
+        self, project_id: ProjectId, first: Ed25519PrivateKey, newest: Ed25519PrivateKey
+    ) -> None:
+        """Store the first and the newest key of a project, which are equal until a rotation."""
+        write_file(self._project_path(project_id), _pem(first))
+        if public_bytes(newest) != public_bytes(first):
+            write_file(self._project_path(project_id, public_bytes(newest)), _pem(newest))
 
     def handle_key(self) -> bytes | None:
         """The mesh's HMAC key for scope handles; None before a mesh was created or joined."""
@@ -325,8 +364,9 @@ class KeyStore:
     def _moving_path(self, agent_id: AgentId) -> Path:
         return self._agent_path(agent_id).with_suffix(".left")
 
-    def _project_path(self, project_id: ProjectId) -> Path:
-        return self.folder / "projects" / f"{project_id.hex()}.key"
+    def _project_path(self, project_id: ProjectId, public: bytes | None = None) -> Path:
+        rotated = f".{public[:16].hex()}" if public else ""
+        return self.folder / "projects" / f"{project_id.hex()}{rotated}.key"
 
     def _leaf_key_path(self, erasure_id: str) -> Path:
         if not erasure_id.startswith("er_") or not erasure_id[3:].isalnum():

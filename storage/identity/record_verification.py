@@ -124,7 +124,7 @@ def _verify_diff(diff: DiffBody | WithdrawalBody, signed: SignedRecord, access: 
     if project is None or card is None:
         raise Unverifiable("the agent is not in the project")
     if isinstance(diff, DiffBody) and not (
-        diff.origin in project.nodes and project.has_home(diff.agent)
+        project.is_home(diff.origin) and project.has_home(diff.agent)
     ):
         raise Unverifiable("the agent's home is not in the project")
     if card.home_node != diff.origin and clock.from_bytes(diff.hlc) >= card.hlc:
@@ -150,7 +150,9 @@ def _verify_tombstone(body: TombstoneBody, signed: SignedRecord, access: AccessL
     if card is not None and not may_own(card.agent_id, body.target):
         raise WrongOwner("the memory's id was made for another agent")
     own = (card.public_key,) if card else ()
-    if not _signed_by((*own, *project.owners), records.DOMAIN_TOMBSTONE, signed):
+    rotation = project.chain.last  # a newcomer must be able to verify the deletions before it
+    owners = project.owners(former=rotation is not None and body.hlc < rotation.hlc)
+    if not _signed_by((*own, *owners), records.DOMAIN_TOMBSTONE, signed):
         raise BadSignature() if card else Unverifiable("the tombstone's agent has no card here")
 
 
@@ -172,7 +174,9 @@ def _verify_fence(
     project = access.projects.get(scope.id)
     if project is None:
         raise Unverifiable("the fence is of no project that this node belongs to")
-    if not _signed_by(project.owners, records.DOMAIN_FENCE, signed):
+    rotation = project.chain.last
+    owners = project.owners(former=rotation is not None and body.epoch_floor < rotation.epoch)
+    if not _signed_by(owners, records.DOMAIN_FENCE, signed):
         raise BadSignature()
 
 

@@ -470,6 +470,11 @@ async def ids_of_agents(
     return [row["id"] for row in rows]
 
 
+async def count_of_agents(tx: Tx, project_id: ProjectId, agents: Sequence[AgentId]) -> int:
+    """The number of live memories that these agents stored in a project."""
+    return int(await tx.fetchval(SQL.count_of_agents, project_id=project_id, agents=list(agents)))
+
+
 async def take_over(tx: Tx, agent_id: AgentId, node_id: NodeId, limit: int) -> int:
     """Make this node the origin of up to `limit` memories of an agent; returns their number."""
     return await tx.execute(SQL.take_over, agent_id=agent_id, node_id=node_id, limit=limit)

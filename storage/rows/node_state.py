@@ -35,6 +35,8 @@ CLOCK_AHEAD = "clock_ahead"
 """The key that has a value while most peers' clocks are more than 60 s behind this node's."""
 RESTORED = "restored"
 """The key that exists from a restore until the node has fetched the deletions of its peers."""
+TICKETS = "ticket:"
+"""The prefix of the keys of issued tickets."""
 GAP = 1_000_000_000
 """Upper bound on the number of deletions on a node between a backup and its restore."""
 
@@ -118,6 +120,16 @@ async def put(tx: Tx, key: str, value: bytes) -> None:
     await tx.execute(SQL.put, key=key, value=value)
 
 
+async def drop(tx: Tx, key: str) -> None:
+    """Delete a key, if it exists."""
+    await tx.execute(SQL.drop, key=key)
+
+
+async def with_prefix(tx: Tx, prefix: str) -> dict[str, bytes]:
+    """The keys that start with `prefix`, and their values."""
+    return {row["key"]: row["value"] for row in await tx.fetch(SQL.with_prefix, prefix=prefix)}
+
+
 async def database_bytes(tx: Tx) -> int:
     """The size of the database on disk."""
     return int(await tx.fetchval(SQL.database_bytes))
@@ -146,6 +158,7 @@ async def mark_restored(tx: Tx, *, catch_up: bool) -> None:
     such wait (quarantine) that an earlier start began ends.
     """
     await skip_deletion_numbers(tx)
+    await tx.execute(SQL.drop_prefix, prefix=TICKETS)  # they may have been used or revoked since
     if catch_up:
         await put(tx, RESTORED, b"1")
     else:

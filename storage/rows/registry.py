@@ -5,14 +5,19 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+import msgspec
 import trio
 
 from storage.identity.access_list import AccessList, Card, Project, build_access_list
+from storage.identity.rotation import KeyHistory
 from storage.model import AgentId, AgentProfile, ProjectId, ReadPolicy
 from storage.postgres.pool import Database, Tx
 from storage.postgres.queries import load
+from storage.rows import node_state
 
 SQL = load("registry")
+KEY_HISTORIES = "project_keys:"
+"""The prefix of their keys in `node_state`."""
 MAX_CARDS = 1_000
 """Most agent cards of one home node in one project."""
 
@@ -69,6 +74,11 @@ async def put_project(tx: Tx, project: Project) -> bool:
     return stored is not None
 
 
+async def put_key_history(tx: Tx, project_id: ProjectId, history: KeyHistory) -> None:
+    """Store the verified rotations of a project's key."""
+    await node_state.put(tx, KEY_HISTORIES + project_id.hex(), msgspec.msgpack.encode(history))
+
+
 async def projects(tx: Tx) -> list[Project]:
     """All projects of this node, by name."""
     return [Project(**dict(row)) for row in await tx.fetch(SQL.projects)]
@@ -117,7 +127,11 @@ async def read_access(tx: Tx, before: AccessList) -> AccessList:
     """
     known = await projects(tx)
     found = [each for project in known for each in await cards(tx, project.project_id)]
-    return build_access_list(known, found, before)
+    histories = {
+        bytes.fromhex(key.removeprefix(KEY_HISTORIES)): msgspec.msgpack.decode(one, type=KeyHistory)
+        for key, one in (await node_state.with_prefix(tx, KEY_HISTORIES)).items()
+    }
+    return build_access_list(known, found, before, histories)
 
 
 class LiveAccess:
@@ -127,6 +141,8 @@ class LiveAccess:
         self.current = current
         self.unapplied = False
         """Whether a list or card may be committed but not in effect; gossip then applies it."""
+        self.signing = trio.Lock()
+        """Held from lookup to commit while a list or a key is changed on the basis of the last."""
         self._reloading = trio.Lock()  # an older snapshot must not replace a newer one
 
     @contextmanager

@@ -309,6 +309,11 @@ async def erased_agents(tx: Tx) -> set[Handle]:
     return found - {None}
 
 
+async def has_erasures(tx: Tx) -> bool:
+    """Whether `change_mesh` would be refused."""
+    return bool(await tx.fetchval(SQL.has_erasures))
+
+
 async def change_mesh(tx: Tx, handle_key: bytes) -> bool:
     """Replace the handles of all scopes by those under another mesh's key.
 

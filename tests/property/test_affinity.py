@@ -132,11 +132,11 @@ def test_tau_with_one_seed_is_one_number():
     [
         (0.6, 0.8, (0.6, 0.6)),
         (None, None, (0.3, 1)),
-        (None, 0.2, (0.3, 0.4)),
-        (None, 0.8, (0.8, 0.85)),
+        (None, 0.2, (0.2, 0.2)),
+        (None, 0.8, (0.8, 0.8)),
     ],
 )
-def test_tau_stays_near_that_of_its_model(configured, of_model, expected):
+def test_tau_is_that_of_its_model_whatever_the_node_holds(configured, of_model, expected):
     assert tau_range(GossipSettings(tau=configured), of_model) == pytest.approx(expected)
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -69,6 +69,7 @@ async def take_tour(edge: Edge, folder: Path) -> dict[str, list[httpx.Response]]
     await _moves(ask, peer)
     write_config(edge.services.workspace.root, **settings)
     await _node(ask)
+    await _membership(ask)
     await ask("POST /api/projects/{name}/revoke", name="red", node_id=peer)
     return ask.responses
 
@@ -331,6 +332,21 @@ async def _moves(ask: Tour, peer: str) -> None:
     lines = await ask("POST /api/agents/{name}/move", name="bob", to=peer)
     agent = json.loads(lines.splitlines()[0])
     await ask("POST /api/agents/adopt", key=agent["key"], name="bob", project="red")
+
+
+async def _membership(ask: Tour) -> None:
+    mesh = ask.edge.services.mesh
+    mesh.settings = replace(mesh.settings, listen=ADDRESS)
+    await ask("POST /api/node/gossip", name="harbour")
+    issued = await ask("POST /api/projects/{name}/tickets", name="red")
+    await ask("POST /api/projects/redeem", refused=True, ticket=issued["ticket"])
+    await ask("DELETE /api/tickets/{id}", id=issued["id"])
+    await ask("GET /api/tickets")
+    await ask("POST /api/projects/{name}/holders", name="red", node_id=mesh.node.node_id.hex())
+    await ask("POST /api/projects/{name}/rotate-key", name="red", allow_outdated=True)
+    await ask("POST /api/node/rotate-key", refused=True)
+    told = await ask("POST /api/memory/remember", content="The tide turns", agent_id="ann")
+    await ask("GET /api/memory/{id}/deliveries", id=told["id"])
 
 
 async def _node(ask: Tour) -> None:

@@ -11,8 +11,10 @@ from node.admin.doctor.ram import check_ceiling, machine_bytes
 from node.runtime.workspace import Workspace
 from node.telemetry.node_problems import ASK_DOCTOR
 
-FAULTS: Final = frozenset({"not_ready", "database", "no_space", "disk_full"})
-"""Codes of problems that keep a node from serving."""
+FAULTS: Final = frozenset(
+    {"not_ready", "database", "no_space", "disk_full", "not_listening", "revoked"}
+)
+"""Codes of problems that keep a node from serving, or from ever reaching its peers."""
 
 
 async def examine(

@@ -8,8 +8,11 @@ from contextlib import asynccontextmanager
 from functools import partial
 from typing import Final
 
+import msgspec
 import trio
 
+from gossip.cores.roster import Roster
+from gossip.drivers.roster_exchange import load_records
 from gossip.drivers.tls import client_context
 from gossip.settings import parse_address
 from node.admin.doctor.local_checks import CheckResult
@@ -137,6 +140,9 @@ async def _check_peers(db: Database, identity: NodeIdentity) -> list[CheckResult
     """Connect over TLS to each member with an address, at most MAX_PEERS."""
     access = await LiveAccess(AccessList()).reload(db)
     others = [each for each in access.nodes().values() if each.node_id != identity.node_id]
+    roster = Roster()
+    await load_records(db, roster, access)
+    addresses = {each.node_id: roster.addresses_of(each.node_id, access) for each in others}
     own = access.nodes().get(identity.node_id)
     results: list[CheckResult] = []
     if own is not None and own.certificate != identity.certificate_der:
@@ -148,10 +154,14 @@ async def _check_peers(db: Database, identity: NodeIdentity) -> list[CheckResult
         results.append(CheckResult("keys", "fault", text, remedy))
 
     async def check(peer: NodeEntry) -> None:
-        results.append(await _check_peer(identity, peer))
+        for address in addresses[peer.node_id]:
+            result = await _check_peer(identity, msgspec.structs.replace(peer, addr=address))
+            if result.verdict == "ok":
+                break
+        results.append(result)
 
     async with trio.open_nursery() as nursery:
-        for peer in [each for each in others if each.addr][:MAX_PEERS]:
+        for peer in [each for each in others if addresses[each.node_id]][:MAX_PEERS]:
             nursery.start_soon(partial(check, peer))
     return sorted(results, key=lambda each: each.text)
 

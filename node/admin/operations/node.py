@@ -12,6 +12,8 @@ from msgspec import UNSET
 from pydantic import BeforeValidator, Field
 
 from gossip.drivers.outbox_sync import backlog
+from gossip.drivers.roster_exchange import own_name
+from gossip.gossip_context import GossipContext
 from node.access.tokens import ALL, MAX_TTL_S, ROLES, Claims, Permission, TokenScope
 from node.admin.doctor.graph_audit import audit_graph
 from node.agents.operations.projects import Revoked
@@ -38,7 +40,7 @@ from node.workers.settings import retention_periods
 from storage.content import check_text
 from storage.errors import NotFound, ScopeErased
 from storage.local_node import LocalNode
-from storage.model import Scope, ScopeKind, iso_time
+from storage.model import NodeId, Scope, ScopeKind, iso_time
 from storage.postgres.pool import Tx
 from storage.rows import issued_tokens
 from storage.rows.issued_tokens import IssuedToken
@@ -106,6 +108,7 @@ class NodeIdentity(Result):
     mesh_id: str
     listen: str | None
     advertise: str | None
+    name: str
 
 
 class Member(Result):
@@ -126,6 +129,10 @@ class Member(Result):
     nearness: dict[str, float]  # cosine of its interests to ours, by project
     clock_ahead_s: int | None
     skipped: dict[str, int]  # its records that were not applied, by reason
+    name: str | None  # as it signed it; null for an earlier version, or before its first contact
+    model: str | None  # its embedding model
+    addresses: list[str]  # `address` and the others at which it is dialled
+    key_holder: list[str]  # the projects whose key it holds
 
 
 class Quarantine(Result):
@@ -250,13 +257,15 @@ async def identity(call: Call, given: Nothing) -> NodeIdentity:
         mesh_id=local.mesh_id,
         listen=settings.listen,
         advertise=settings.advertise or settings.listen,
+        name=own_name(call.services.mesh),
     )
 
 
 async def list_members(call: Call, given: Nothing) -> MemberList:
     """The nodes of the mesh as this one sees them."""
     mesh = call.services.mesh
-    waiting = await backlog(mesh)
+    access, waiting = mesh.access.current, await backlog(mesh)
+    holders = [(one.name, mesh.roster.key_holders(one)) for one in access.projects.values()]
     members = [
         Member(
             node_id=each.node_id.hex(),
@@ -274,6 +283,10 @@ async def list_members(call: Call, given: Nothing) -> MemberList:
             nearness=mesh.profile_similarity(each.node_id),
             clock_ahead_s=each.clock_ahead_s,
             skipped=dict(each.skipped),
+            name=mesh.roster.name_of(each.node_id),
+            model=_model_of(mesh, each.node_id),
+            addresses=mesh.roster.addresses_of(each.node_id, access),
+            key_holder=sorted(name for name, nodes in holders if each.node_id in nodes),
         )
         for each in mesh.members()
     ]
@@ -281,6 +294,13 @@ async def list_members(call: Call, given: Nothing) -> MemberList:
     return MemberList(
         members, [Quarantine(one.project, one.peer, one.text, one.todo) for one in paused]
     )
+
+
+def _model_of(mesh: GossipContext, peer: NodeId) -> str | None:
+    if (record := mesh.roster.newest(peer)) is not None:
+        return record.model
+    channel = mesh.channel(peer)  # an earlier version names it only in its hello
+    return next(iter(channel.hello.models), None) if channel else None
 
 
 async def reload(call: Call, given: Nothing) -> Reply[Reloaded]:

@@ -11,12 +11,14 @@ import trio
 from msgspec import UNSET
 from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
 
+from gossip.drivers.roster_exchange import own_name
 from node.access.authority import OPEN
 from node.access.tokens import Permission
 from node.api.inputs import Input, Names, Nothing
 from node.api.operation import Call, Operation
 from node.api.results import CamelResult, Omittable, Result, Time
 from node.api.route import Reply, Route
+from node.telemetry.mesh_problems import key_warnings
 from node.telemetry.problem_checks import check_problems
 from node.telemetry.problem_list import NodeProblem
 from storage.errors import MnemeshError
@@ -138,6 +140,8 @@ class NodeStatus(Result, rename={"started_at": "startedAt"}):
     projects: list[str]
     mesh: MeshStatus
     problems: list[ProblemInfo]
+    name: str
+    warnings: list[ProblemInfo]  # risks that do not affect the node yet
 
 
 async def health(call: Call, given: Nothing) -> Health:
@@ -213,6 +217,8 @@ async def status(call: Call, given: Nothing) -> NodeStatus:
         projects=sorted(project.name for project in services.access.current.projects.values()),
         mesh=msgspec.convert(services.mesh.status(), MeshStatus),
         problems=[*map(_problem, await check_problems(services))],
+        name=own_name(services.mesh),
+        warnings=[*map(_problem, key_warnings(services.mesh))],
     )
 
 

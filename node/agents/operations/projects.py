@@ -10,6 +10,7 @@ from pydantic import Field
 
 from gossip.settings import ADDRESS_CHARS
 from node.access.tokens import Permission
+from node.agents.key_changes import check_outdated
 from node.agents.projects import MAX_NAME
 from node.api.inputs import Input, NewName, Nothing, described
 from node.api.operation import Call, Operation
@@ -17,6 +18,7 @@ from node.api.results import JsonObject, Result
 from node.api.route import Route
 from storage.identity.access_list import ProjectAccess
 from storage.model import id_text
+from storage.rows import memories
 
 
 @dataclass(slots=True, kw_only=True)
@@ -68,15 +70,27 @@ class AdmitInput(Input):
 
 
 @dataclass(slots=True, kw_only=True)
-class RevokeInput(Input):
-    """A node to exclude from the project `name`, by its hex id."""
+class MemberInput(Input):
+    """A member of the project `name`, by its hex id."""
 
     name: str
     node_id: Annotated[str, Field(pattern=r"^[0-9a-f]{32}$")]
 
 
 @dataclass(slots=True, kw_only=True)
-class AddressInput(RevokeInput):
+class RevokeInput(MemberInput):
+    """A node to exclude from the project `name`. Members delete its memories unless they are kept.
+
+    `allow_outdated` keeps them although members of an earlier version will delete their copies.
+    """
+
+    keep_memories: bool = False
+    allow_outdated: bool = False
+    dry_run: bool = False
+
+
+@dataclass(slots=True, kw_only=True)
+class AddressInput(MemberInput):
     """The `host:port` at which peers reach a member of the project `name`."""
 
     address: Annotated[
@@ -126,6 +140,17 @@ class Revoked(Result):
     """The id of the revoked token or node."""
 
     revoked: str
+
+
+class NodeRevoked(Revoked):
+    """A revoked node, its agents in the project, and the copies of their memories on this node."""
+
+    name: str | None
+    agents: int
+    memories: int
+    kept: bool
+    key_holder: bool  # whether it has the project key, which should then be rotated
+    dry_run: bool
 
 
 class AddressSet(Result):
@@ -184,10 +209,26 @@ async def admit_node(call: Call, given: AdmitInput) -> Admitted:
     return Admitted(await admit(given.name, given.certificate_pem, given.address, given.domain))
 
 
-async def revoke_node(call: Call, given: RevokeInput) -> Revoked:
+async def revoke_node(call: Call, given: RevokeInput) -> NodeRevoked:
     """Exclude a node from a project."""
-    await call.services.projects.revoke(given.name, given.node_id)
-    return Revoked(given.node_id)
+    projects, mesh = call.services.projects, call.services.mesh
+    project, node_id = projects.revocable(given.name, given.node_id)
+    agents = [card.agent_id for card in project.cards.values() if card.home_node == node_id]
+    result = NodeRevoked(
+        revoked=given.node_id,
+        name=mesh.roster.name_of(node_id),
+        agents=len(agents),
+        memories=await call.services.db.read(memories.count_of_agents, project.project_id, agents),
+        kept=given.keep_memories,
+        key_holder=node_id in mesh.roster.key_holders(project),
+        dry_run=given.dry_run,
+    )
+    if given.keep_memories and not given.allow_outdated:
+        outdated = {*mesh.roster.without_record(project)} - {node_id}
+        check_outdated(mesh, outdated, "delete their copies of its memories all the same")
+    if not given.dry_run:
+        await projects.revoke(given.name, given.node_id, keep_memories=given.keep_memories)
+    return result
 
 
 async def set_address(call: Call, given: AddressInput) -> AddressSet:

@@ -229,6 +229,11 @@ SELECT id FROM memories WHERE project_id = :project_id AND agent_id = ANY (:agen
 AND (deleted_at IS NULL OR NOT is_held(id, agent_id, project_id))
 ORDER BY id LIMIT :limit FOR UPDATE;
 
+-- name: count_of_agents
+-- The number of live memories that the given agents stored in a project.
+SELECT count(*) FROM memories
+WHERE project_id = :project_id AND agent_id = ANY (:agents::bytea[]) AND kind = 'cell' AND deleted_at IS NULL;
+
 -- name: take_over
 -- Make this node the origin of up to `limit` memories of an agent.
 UPDATE memories SET origin_node = :node_id WHERE id IN (

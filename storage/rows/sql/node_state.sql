@@ -59,6 +59,14 @@ SELECT set_config('work_mem', '64kB', true);
 -- Sort 8 MB, which needs a file of that size.
 SELECT count(DISTINCT repeat('x', 1900) || number) FROM generate_series(1, 4200) AS number;
 
+-- name: with_prefix
+-- The keys that start with a prefix, and their values.
+SELECT key, value FROM node_state WHERE starts_with(key, :prefix) ORDER BY key;
+
+-- name: drop_prefix
+-- Delete the keys that start with a prefix.
+DELETE FROM node_state WHERE starts_with(key, :prefix);
+
 -- name: drop
 -- Delete a key.
 DELETE FROM node_state WHERE key = :key;

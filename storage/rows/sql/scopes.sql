@@ -94,6 +94,10 @@ SELECT scope_id, kind, ext_id, handle, open_epoch, closed_epoch FROM scopes WHER
 -- A scope by its handle.
 SELECT scope_id, kind, ext_id, handle, open_epoch, closed_epoch FROM scopes WHERE kind = :kind AND handle = :handle;
 
+-- name: has_erasures
+-- Whether any scope was erased on this node.
+SELECT EXISTS (SELECT FROM scopes WHERE closed_epoch > 0 OR ext_id IS NULL);
+
 -- name: all_scopes
 -- All scopes, locked, except users whose hold or restriction has ended.
 SELECT scope_id, kind, ext_id, closed_epoch, owner_kind, owner_id, user_digest FROM scopes

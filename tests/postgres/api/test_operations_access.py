@@ -155,6 +155,15 @@ create_project        yes   403     403      403      403   403     403    401  
 join_project          yes   403     403      403      403   403     403    401     401     401
 admit_node            yes   403     403      403      403   403     403    401     401     401
 revoke_node           yes   403     403      403      403   403     403    401     401     401
+issue_ticket          yes   403     403      403      403   403     403    401     401     401
+list_tickets          yes   403     403      403      403   403     403    401     401     401
+revoke_ticket         yes   403     403      403      403   403     403    401     401     401
+redeem_ticket         yes   403     403      403      403   403     403    401     401     401
+configure_gossip      yes   403     403      403      403   403     403    401     401     401
+add_key_holder        yes   403     403      403      403   403     403    401     401     401
+rotate_project_key    yes   403     403      403      403   403     403    401     401     401
+rotate_node_key       yes   403     403      403      403   403     403    401     401     401
+explain_delivery      yes   403     403      403      403   403     403    401     401     401
 set_address           yes   403     403      403      403   403     403    401     401     401
 erase                 yes   yes     403      403      403   403     yes    401     401     401
 erase_self            yes   403     yes      403      yes   yes     403    401     401     401

@@ -86,6 +86,11 @@ PRINTS = {
     "project create": Prints("{project}2", "{project}2"),
     "project admit": Prints("{project} {folder}/peer.pem", '"project_key"'),
     "project address": Prints("{project} {peer} {place}", "{peer} {place}"),
+    "project holder add": Prints("{project} {node}", "{node}"),
+    "project rotate-key": Prints("{project} --yes", "{node}"),
+    "node rotate-key": Prints("--yes", "rotated"),
+    "explain": Prints("{memory}"),
+    "ticket list": Prints("", "none"),
     "project list": Prints("", "{project} {project_id} {peer}"),
     "members": Prints("", "{peer} {place} suspect {project}"),
     "node show": Prints("", "{node}"),
@@ -155,6 +160,10 @@ ELSEWHERE = {
     "secrets list": "test_secret_store.py",
     "secrets remove": "test_secret_store.py",
     "secrets set": "test_secret_store.py",
+    **dict.fromkeys(
+        ("invite", "join", "ticket revoke"), "need a listener: tests/network/test_joining.py"
+    ),
+    "project holder remove": "prints what `project rotate-key` prints",
     "project join": "prints a name on a line",
     "reembed": "needs a stopped node, prints sentences",
     "model get": "downloads from a hub: test_model_files.py",

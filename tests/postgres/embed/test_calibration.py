@@ -44,9 +44,9 @@ class Recorded(FakeEmbedder):
 
 
 async def test_weight_and_threshold_follow_the_scale_of_a_model() -> None:
-    assert await calibrate(bundled()) == Calibration(alpha=0.5, tau=0.25)
+    assert await calibrate(bundled()) == Calibration(alpha=0.5, tau=0.19)
     narrow = await calibrate(Narrow())
-    assert (narrow.alpha, narrow.tau) == (0.8, pytest.approx(0.87, abs=0.02))
+    assert (narrow.alpha, narrow.tau) == (0.8, pytest.approx(0.8, abs=0.02))
 
 
 async def test_a_model_is_measured_at_the_first_start_at_which_it_answers(db: Database) -> None:
@@ -56,10 +56,8 @@ async def test_a_model_is_measured_at_the_first_start_at_which_it_answers(db: Da
     assert await stored_calibration(db, Narrow()) != measured
 
 
-@pytest.mark.parametrize(("measured", "ppm"), [(0.87, 870_000), (0.1, 300_000)])
-async def test_the_threshold_is_that_of_the_model_above_the_floor(
-    world: World, measured: float, ppm: int
-) -> None:
+@pytest.mark.parametrize(("measured", "ppm"), [(0.87, 870_000), (0.1, 100_000)])
+async def test_the_threshold_is_that_of_the_model(world: World, measured: float, ppm: int) -> None:
     world.services.mesh.model_tau = measured
     assert world.services.mesh.tau_ppm() == ppm
 

@@ -1,0 +1,119 @@
+"""A running node's first contacts; `first_contact.py` describes the connection."""
+
+from __future__ import annotations
+
+import logging
+import ssl
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import Final
+
+import msgspec
+import trio
+
+from gossip.drivers import roster_exchange
+from gossip.drivers.first_contact import CONNECT_S, DOMAIN_CONTACT, REPLY_S, NoContact, call, prove
+from gossip.drivers.tls import check_admissible, open_context
+from gossip.gossip_context import GossipContext
+from gossip.wire.codec import WireError
+from gossip.wire.field_limits import MAX_PROJECTS
+from gossip.wire.first_contact import (
+    MAX_REPLY,
+    MAX_REQUEST,
+    PREAMBLE,
+    AskRemoved,
+    Check,
+    Refused,
+    RemovedFrom,
+    Reply,
+    Request,
+)
+from gossip.wire.frames import FrameReader, write_frame
+from storage.errors import InvalidInput
+from storage.identity import records
+from storage.identity.keyring import certificate_key
+from storage.identity.records import BadSignature
+from storage.model import NodeId
+
+log = logging.getLogger(__name__)
+
+ASK_AGAIN_MS: Final = 60_000
+
+
+@dataclass
+class FirstContacts:
+    """Answers nodes that are not pinned, and asks peers that reject this node for the reason."""
+
+    mesh: GossipContext
+    _asked_ms: dict[NodeId, int] = field(default_factory=dict)
+
+    @cached_property
+    def _context(self) -> ssl.SSLContext:
+        return open_context(self.mesh.node.identity)
+
+    async def serve(self, tcp: trio.SocketStream) -> None:
+        """Answer the request on a connection that starts with the preamble."""
+        try:
+            with trio.fail_after(CONNECT_S):
+                for expected in PREAMBLE:
+                    if await tcp.receive_some(1) != bytes([expected]):
+                        return
+                stream = trio.SSLStream(tcp, self._context, server_side=True)
+                reader = FrameReader(stream, MAX_REQUEST)
+                frame = await reader.read(frame_s=CONNECT_S, idle_s=CONNECT_S)
+            with trio.fail_after(REPLY_S):
+                reply = await self._answer(msgspec.msgpack.decode(frame, type=Request))
+            await write_frame(stream, msgspec.msgpack.encode(reply), REPLY_S, MAX_REPLY)
+        except (
+            WireError,
+            msgspec.MsgspecError,
+            UnicodeDecodeError,
+            trio.TooSlowError,
+            trio.BrokenResourceError,
+        ) as error:
+            log.debug("a first contact ended early: %s", type(error).__name__)
+
+    async def _answer(self, request: Request) -> Reply:
+        mesh = self.mesh
+        if isinstance(request, Check):
+            return await mesh.hooks.answer_ticket(request)
+        try:
+            caller = check_admissible(request.certificate)
+            key = certificate_key(request.certificate)
+            if not records.verified(key, DOMAIN_CONTACT, mesh.node.node_id, request.sig):
+                raise BadSignature()
+        except InvalidInput as error:
+            return Refused("refused", str(error))
+        if isinstance(request, AskRemoved):
+            projects = mesh.access.current.projects.values()
+            found = [each.project_id for each in projects if caller in each.acl.retired]
+            return RemovedFrom(tuple(found[:MAX_PROJECTS]))
+        return await mesh.hooks.answer_ticket(request)
+
+    async def ask_if_removed(self) -> None:
+        """Ask one peer that rejects this node's certificate whether the node was revoked."""
+        mesh, mono = self.mesh, self.mesh.mono_ms()
+        rejecting = {
+            at for at, why in mesh.dial_faults.items() if why == "certificate_not_admitted"
+        }
+        access = mesh.access.current
+        for peer in access.nodes() if rejecting else ():
+            addresses = rejecting.intersection(mesh.roster.addresses_of(peer, access))
+            unknown = {*mesh.named_projects(peer)} - mesh.roster.removed_by.keys()
+            is_due = peer not in self._asked_ms or mono - self._asked_ms[peer] >= ASK_AGAIN_MS
+            if addresses and unknown and is_due:
+                self._asked_ms[peer] = mono
+                await self._ask(peer, sorted(addresses))
+                return
+
+    async def _ask(self, peer: NodeId, addresses: Sequence[str]) -> None:
+        identity = self.mesh.node.identity
+        request = AskRemoved(identity.certificate_der, prove(identity, peer))
+        try:
+            reply = await call(addresses, peer, request)
+        except NoContact as error:
+            log.info("a peer did not say why it rejects this node: %s", error)
+            return
+        if isinstance(reply, RemovedFrom):
+            await roster_exchange.note_removed(self.mesh, reply.projects, peer)

@@ -1,0 +1,193 @@
+"""Shares a project key with another member, and rotates project and node keys."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from typing import Final
+
+import trio
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+
+from erasure.erasure_context import State, reached
+from gossip import service
+from gossip.drivers import project_keys, roster_exchange
+from gossip.gossip_context import GossipContext
+from gossip.wire.hello import shares_roster
+from node.agents.projects import ProjectDirectory
+from storage import peer_keys
+from storage.errors import Conflict, NotFound, Unavailable
+from storage.identity import clock
+from storage.identity.access_list import Project, ProjectAccess
+from storage.identity.keyring import public_bytes
+from storage.identity.rotation import MAX_HOLDERS, KeyChain, KeyHistory, Rotation
+from storage.model import NodeId, Scope, ScopeKind
+from storage.postgres.pool import Tx
+from storage.rows import erasures, outbox, registry, scopes
+from storage.rows.outbox import OutboxTopic
+
+CONFIRM_S: Final = 10.0
+"""How long a member may take to prove that it has received a key."""
+
+
+class OutdatedMembers(Conflict):
+    """Some members run an earlier version, on which the change has another effect."""
+
+    code = "outdated_members"
+
+
+def check_outdated(mesh: GossipContext, nodes: Iterable[NodeId], effect: str) -> None:
+    """Raise OutdatedMembers, saying that they will have this `effect`, if there are any."""
+    if found := sorted(set(nodes) - {mesh.node.node_id}):
+        named = ", ".join(each.hex() for each in found[:5]) + (", ..." if found[5:] else "")
+        raise OutdatedMembers(
+            f"members that run an earlier version of mnemesh, or have not been online yet ({named})"
+            f", will {effect}"
+        )
+
+
+async def add_holder(
+    mesh: GossipContext, projects: ProjectDirectory, name: str, node_id: NodeId
+) -> None:
+    """Give a linked member the project key, and wait for its proof. Idempotent.
+
+    Raises NotFound, Forbidden without the key, Conflict, and Unavailable without the proof.
+    """
+    async with mesh.access.signing:
+        project = projects.resolve(name)
+        projects.signing_key(project)
+        holders = mesh.roster.key_holders(project)
+        if node_id not in project.nodes:
+            raise NotFound("node not found")
+        if node_id in holders:
+            return
+        if len(holders) >= MAX_HOLDERS:
+            raise Conflict(f"a project can have at most {MAX_HOLDERS} key holders")
+        _check_linked(mesh, node_id, "start it and try again")
+        roster_exchange.hand_over(mesh, project, node_id)
+    if await _unconfirmed(mesh, project, [node_id]):
+        raise Unavailable(
+            f"{mesh.roster.label(node_id)} has not confirmed that it received the key; try again"
+        )
+
+
+async def rotate_project_key(
+    mesh: GossipContext,
+    projects: ProjectDirectory,
+    name: str,
+    without: NodeId | None,
+    *,
+    allow_outdated: bool,
+) -> tuple[ProjectAccess, list[NodeId]]:
+    """Replace a project key and send it to all holders but `without`; returns who gets it.
+
+    The other holders must be linked, so that none rotates it at the same time. Raises NotFound,
+    Forbidden without the key, OutdatedMembers and Conflict.
+    """
+    node = mesh.node
+    async with mesh.access.signing:
+        project = projects.resolve(name)
+        first, old = projects.signing_key(project), project.held_key(node.keys)
+        assert old is not None
+        last = project.chain.last  # its holders may not all have proved the key yet
+        holders = {node.node_id, *mesh.roster.key_holders(project), *(last.holders if last else ())}
+        holders &= project.nodes.keys()
+        if without == node.node_id:
+            raise Conflict("a node cannot take the key from itself; run this on another key holder")
+        if without is not None and without not in holders:
+            raise NotFound("the node does not hold the project key")
+        staying = sorted(each for each in holders if each != without)[:MAX_HOLDERS]
+        for holder in set(staying) - {node.node_id}:
+            _check_linked(mesh, holder, "start it, or use `mnemesh project holder remove` on it")
+        if not allow_outdated:
+            effect = "stay in the mesh, but also accept the old key until they are upgraded"
+            check_outdated(mesh, mesh.roster.without_record(project), effect)
+        new, scope = Ed25519PrivateKey.generate(), Scope(ScopeKind.PROJECT, project.project_id)
+        row = await mesh.db.read(scopes.by_handle, scope.kind, node.handle(scope))
+        rotation = Rotation(
+            subject=project.project_id,
+            key=public_bytes(new),
+            hlc=clock.to_bytes(node.clock.now()),
+            epoch=(row.closed_epoch if row else 0) + 1,
+            holders=tuple(staying),
+        )
+        history = KeyHistory(project.chain.rotated(old, rotation).wires)
+        # As an operator's key, the new one can sign deletions for members of earlier versions.
+        changed = project.changed(first, operators=(*project.acl.operators, rotation.key))
+        node.keys.keep_project(project.project_id, first, new)
+        with mesh.access.changing():
+            await mesh.db.transact(_store_rotation, changed, history)
+            project = (await mesh.access.reload(mesh.db)).projects[project.project_id]
+            project_keys.announce_history(mesh, project)
+            await service.projects_changed(mesh)
+    await _unconfirmed(mesh, project, staying)  # a late one gets the key when it is next linked
+    return project, staying
+
+
+async def _store_rotation(tx: Tx, changed: Project, history: KeyHistory) -> None:
+    if not await registry.put_project(tx, changed):
+        raise Conflict("the project's access list changed in the meantime; try again")
+    await registry.put_key_history(tx, changed.project_id, history)
+
+
+async def rotate_node_key(mesh: GossipContext, *, allow_outdated: bool) -> KeyChain:
+    """Replace the keys that authenticate this node and sign its erasure documents.
+
+    Raises OutdatedMembers, and Conflict while peers still expect documents under the old key.
+    """
+    node, roster = mesh.node, mesh.roster
+    async with mesh.access.signing:
+        if len(node.keys.former_erasure_keys()) >= peer_keys.MAX_CHANGES:
+            raise Conflict(f"a node's keys can be rotated at most {peer_keys.MAX_CHANGES} times")
+        if await mesh.db.read(_has_documents_under_way):
+            raise Conflict(
+                "an erasure is running or its documents have not reached all members, who would "
+                "reject them after the rotation; see `mnemesh erasure list` and `mnemesh members`"
+            )
+        if not allow_outdated:
+            projects = mesh.access.current.projects.values()
+            outdated = [each for project in projects for each in roster.without_record(project)]
+            effect = "stay linked, but also accept the old node key until they are upgraded"
+            check_outdated(mesh, outdated, effect)
+        old, new = roster.rotated_key or node.identity.private_key, Ed25519PrivateKey.generate()
+        chain = roster.chain_of(node.node_id) or KeyChain(public_bytes(old))
+        if chain.current != public_bytes(old):
+            raise Conflict("this node's key was already replaced by one that it does not have")
+        stamp = clock.to_bytes(node.clock.now())
+        chain = chain.rotated(old, Rotation(subject=node.node_id, key=public_bytes(new), hlc=stamp))
+        node.keys.rotate_erasure_key()
+        node.keys.keep_rotated_node_key(new, chain.wires)
+        roster.rotated_key = new
+        roster.follow(node.node_id, chain)
+        # New links prove the new key, and present the new erasure key before any document.
+        mesh.links.disconnect(mesh.links.pinned.nodes, "key_rotated")
+        await roster_exchange.publish(mesh)
+    return chain
+
+
+async def _has_documents_under_way(tx: Tx) -> bool:
+    signed = (OutboxTopic.NOTICE, OutboxTopic.DOCUMENT)
+    return any(
+        topic in signed and state in ("ready", "sent")
+        for topic, state, *_ in await outbox.counts(tx)
+    ) or any(n and not reached(state, State.CERTIFIED) for state, n, _ in await erasures.counts(tx))
+
+
+def _check_linked(mesh: GossipContext, node_id: NodeId, remedy: str) -> None:
+    channel, label = mesh.channel(node_id), mesh.roster.label(node_id)
+    if channel is None:
+        raise Conflict(f"{label} is not connected, so it cannot receive the key; {remedy}")
+    if not shares_roster(channel.own, channel.hello):
+        raise Conflict(f"{label} runs an earlier version of mnemesh; upgrade it first")
+
+
+async def _unconfirmed(
+    mesh: GossipContext, project: ProjectAccess, nodes: Collection[NodeId]
+) -> set[NodeId]:
+    """Wait for the nodes to prove that they hold the project key; returns those that did not."""
+    with trio.move_on_after(CONFIRM_S):
+        while True:
+            changed = mesh.dial_due.event  # follows every new member record
+            if not set(nodes) - {*mesh.roster.key_holders(project)}:
+                return set()
+            await changed.wait()
+    return set(nodes) - {*mesh.roster.key_holders(project)}

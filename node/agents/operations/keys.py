@@ -1,0 +1,99 @@
+"""Key holders of projects, and the rotation of project and node keys."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Annotated, Final
+
+from pydantic import Field
+
+from node.access.tokens import Permission
+from node.agents import key_changes
+from node.agents.operations.projects import MemberInput
+from node.api.inputs import Input
+from node.api.operation import Call, Operation
+from node.api.results import Result
+from node.api.route import Route
+
+
+@dataclass(slots=True, kw_only=True)
+class RotateInput(Input):
+    """`allow_outdated` proceeds although some members cannot follow a rotation."""
+
+    allow_outdated: bool = False
+
+
+@dataclass(slots=True, kw_only=True)
+class RotateProjectInput(RotateInput):
+    """The project `name`; the key holder `without` does not get the new key."""
+
+    name: str
+    without: Annotated[str, Field(pattern=r"^[0-9a-f]{32}$")] | None = None
+
+
+class KeyHolders(Result):
+    """The newest public key of a project, and the ids of the nodes that hold its private key."""
+
+    key: str
+    holders: list[str]
+
+
+class NodeKey(Result):
+    """The new public key of this node, whose id has not changed."""
+
+    node_id: str
+    key: str
+
+
+async def add_key_holder(call: Call, given: MemberInput) -> KeyHolders:
+    """Give a connected member the project key, so that it can admit, revoke and erase too."""
+    mesh, projects = call.services.mesh, call.services.projects
+    await key_changes.add_holder(mesh, projects, given.name, bytes.fromhex(given.node_id))
+    project = projects.resolve(given.name)
+    holders = mesh.roster.key_holders(project)
+    return KeyHolders(project.chain.current.hex(), [each.hex() for each in holders])
+
+
+async def rotate_project_key(call: Call, given: RotateProjectInput) -> KeyHolders:
+    """Replace a project's key; the other key holders must be connected."""
+    project, holders = await key_changes.rotate_project_key(
+        call.services.mesh,
+        call.services.projects,
+        given.name,
+        bytes.fromhex(given.without) if given.without else None,
+        allow_outdated=given.allow_outdated,
+    )
+    return KeyHolders(project.chain.current.hex(), [each.hex() for each in holders])
+
+
+async def rotate_node_key(call: Call, given: RotateInput) -> NodeKey:
+    """Replace the keys that authenticate this node and sign its erasure documents."""
+    mesh = call.services.mesh
+    chain = await key_changes.rotate_node_key(mesh, allow_outdated=given.allow_outdated)
+    return NodeKey(mesh.node.node_id.hex(), chain.current.hex())
+
+
+ADD_KEY_HOLDER: Final = Operation(
+    "add_key_holder",
+    Permission.ADMIN,
+    MemberInput,
+    add_key_holder,
+    rate="admin",
+    route=Route("POST", "/api/projects/{name}/holders"),
+)
+ROTATE_PROJECT_KEY: Final = Operation(
+    "rotate_project_key",
+    Permission.ADMIN,
+    RotateProjectInput,
+    rotate_project_key,
+    rate="admin",
+    route=Route("POST", "/api/projects/{name}/rotate-key"),
+)
+ROTATE_NODE_KEY: Final = Operation(
+    "rotate_node_key",
+    Permission.ADMIN,
+    RotateInput,
+    rotate_node_key,
+    rate="admin",
+    route=Route("POST", "/api/node/rotate-key"),
+)

@@ -1,0 +1,302 @@
+"""`mnemesh invite`, `join` and `ticket`: add a machine to a project with one string."""
+
+from __future__ import annotations
+
+import shlex
+import sys
+import time
+from contextlib import ExitStack
+from ipaddress import ip_address
+from typing import Any, Final
+from urllib.parse import quote
+
+import click
+
+from node.cli.command_group import (
+    UNREACHABLE,
+    CommandGroup,
+    Failure,
+    find_workspace,
+    json_option,
+    path_option,
+    with_path,
+)
+from node.cli.daemon import PORT, create_workspace, start_detached
+from node.cli.node_api import Node, NodeBusy, error_text, open_node, read_json, with_node
+from node.cli.status import await_ready
+from node.cli.terminal import print_json, print_pairs, safe, table
+from node.cli.times import up_to_a_year
+from node.runtime.workspace import Workspace
+
+LISTEN: Final = "0.0.0.0:3851"
+LINK_S: Final = 30.0
+PAUSE_S: Final = 0.1
+
+listen_option = click.option(
+    "--listen",
+    metavar="HOST:PORT",
+    help=f"Accept peers at this address, such as {LISTEN}. Saved in agent.yaml.",
+)
+advertise_option = click.option(
+    "--advertise",
+    metavar="HOST:PORT",
+    help="Address at which others reach this machine, if it is not one of its own interfaces, as "
+    "on most cloud servers. Saved in agent.yaml.",
+)
+
+
+@click.command()
+@click.argument("project")
+@listen_option
+@advertise_option
+@click.option(
+    "--ttl",
+    callback=up_to_a_year,
+    default="1h",
+    show_default=True,
+    metavar="TIME",
+    help="How long the ticket is valid, such as 30m, 12h or 7d.",
+)
+@click.option(
+    "--uses",
+    type=click.IntRange(1, 1_000),
+    default=1,
+    show_default=True,
+    help="How many nodes can join with it.",
+)
+@json_option
+@with_node
+def invite(
+    node: Node,
+    project: str,
+    listen: str | None,
+    advertise: str | None,
+    ttl: int,
+    uses: int,
+    as_json: bool,
+) -> None:
+    """Print a ticket with which another machine joins PROJECT.
+
+    Run this on a node that holds the project key and that the new machine can reach. Anyone who has
+    the ticket can join until it is used, expires or is revoked with `mnemesh ticket revoke`. Only
+    the ticket goes to standard output.
+
+    \b
+    Examples:
+      mnemesh invite team --listen 0.0.0.0:3851
+      mnemesh invite team --uses 5 --ttl 7d
+    """
+    route = f"/api/projects/{quote(project, safe='')}/tickets"
+    body = {"ttl_seconds": ttl, "uses": uses}
+    if listen or advertise:
+        known = node.get("/api/projects")["projects"]
+        if not any(project.casefold() in (one["name"].casefold(), one["id"]) for one in known):
+            raise Failure(f"project not found: {project}")
+        node.post("/api/node/gossip", {"listen": listen, "advertise": advertise})
+    response = node.request("POST", route, json=body)
+    answer = read_json(response)
+    if answer.get("code") == "not_listening" and sys.stdin.isatty():
+        question = f"This node does not listen for peers. Listen on {LISTEN} from now on?"
+        if click.confirm(question, default=True, err=True):
+            node.post("/api/node/gossip", {"listen": LISTEN})
+            response = node.request("POST", route, json=body)
+            answer = read_json(response)
+    if response.is_error:
+        raise Failure(error_text(response))
+    if as_json:
+        print_json(answer)
+        return
+    click.echo(answer["ticket"])
+    nodes = "one node" if uses == 1 else f"{uses} nodes"
+    notes = [
+        f"Ticket {answer['id']} admits {nodes} until {answer['expires_at']}.",
+        "On the new machine, run: mnemesh join TICKET",
+        f"It must be able to reach {' or '.join(answer['addresses'])}.",
+    ]
+    if all(map(_is_loopback, answer["addresses"])):
+        notes.append("That works only on this machine; see gossip.listen and --advertise.")
+    click.echo(safe("\n".join(notes)), err=True)
+
+
+def _is_loopback(address: str) -> bool:
+    host = address.rpartition(":")[0].strip("[]")
+    try:
+        return ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
+
+
+@click.command()
+@click.argument("text", metavar="TICKET")
+@click.option("--name", help="This node's name in `mnemesh members`. Default: the host name.")
+@listen_option
+@advertise_option
+@click.option(
+    "--port",
+    type=click.IntRange(0, 65_535),
+    help=f"HTTP port of a new workspace. Default: {PORT}, or any free port if that is taken.",
+)
+@path_option
+@json_option
+def join(
+    text: str,
+    name: str | None,
+    listen: str | None,
+    advertise: str | None,
+    port: int | None,
+    path: str | None,
+    as_json: bool,
+) -> None:
+    """Join a project with a TICKET from `mnemesh invite` (- for standard input).
+
+    Creates the workspace if needed, starts the node in the background unless it is running, and
+    returns once it is connected. Without --listen the node only makes outgoing connections, which
+    also works behind NAT.
+
+    \b
+    Example:
+      mnemesh join mnemesh1sparb7...x4 --name laptop
+    """
+    import trio
+
+    from gossip.drivers.ticket_calls import check_ticket
+    from gossip.settings import GossipSettings
+    from gossip.wire.first_contact import MAX_TICKET, parse_ticket
+    from storage.identity.keyring import KeyStore
+
+    ticket = parse_ticket(sys.stdin.read(2 * MAX_TICKET) if text == "-" else text)
+    GossipSettings(name=name, listen=listen, advertise=advertise)  # raises for a bad value
+    workspace = find_workspace(path)
+    has_key = (workspace.keys / "node.crt").exists()
+    trio.run(check_ticket, ticket, KeyStore(workspace.keys).node().node_id if has_key else b"")
+    if workspace.running_pid() is None:
+        create_workspace(workspace, _default_port() if port is None else port)
+        if code := start_detached(workspace, quiet=True):
+            raise Failure("the ticket was not used; fix the error above and join again", code)
+    node = _when_ready(workspace)
+    own = node.post("/api/node/gossip", {"name": name, "listen": listen, "advertise": advertise})
+    answer = node.post("/api/projects/redeem", {"ticket": ticket.text()})
+    node = _when_linked(workspace, answer)
+    model = node.get("/api/status")["model"]
+    if as_json:
+        print_json(answer | own | {"workspace": str(workspace.root), "url": node.url})
+    else:
+        print_pairs(
+            [
+                ("joined", answer["project"]),
+                ("invited by", answer["inviter"]),
+                ("name", own["name"]),
+                ("workspace", workspace.root),
+                ("http", node.url),
+            ]
+        )
+        add = f"mnemesh agent add NAME --project {shlex.quote(answer['project'])} --memory shared"
+        click.echo(safe(f"next: {with_path(f'{add} --description INTERESTS', workspace)}"))
+    if model != answer["model"]:
+        warning = (
+            f"warning: {answer['inviter']} embeds with {answer['model']} and this node with {model}"
+            ", so they exchange no memories; change `embedding` in agent.yaml and run `mnemesh "
+            "reembed`"
+        )
+        click.echo(safe(warning), err=True)
+
+
+def _default_port() -> int:
+    from node.runtime.ports import ListenAddress, try_listen
+
+    with ExitStack() as held:
+        return 0 if try_listen(ListenAddress("network.port", "127.0.0.1", PORT), held) else PORT
+
+
+def _when_ready(workspace: Workspace) -> Node:
+    return await_ready(str(workspace.root), None, None, LINK_S)
+
+
+def _when_linked(workspace: Workspace, joined: dict[str, Any]) -> Node:
+    """Wait until the node has a link to its inviter and has left the quarantine of a newcomer."""
+    deadline, is_linked = time.monotonic() + LINK_S, False
+    while time.monotonic() < deadline:
+        try:
+            node = open_node(str(workspace.root), None, None)
+            seen = node.get("/api/members")
+        except Failure as error:  # the node reloads itself to join its first mesh
+            if error.code != UNREACHABLE and not isinstance(error, NodeBusy):
+                raise
+        else:
+            is_linked = any(
+                one["node_id"] == joined["inviter_id"]
+                and one["linked"]
+                and joined["project"] in one["projects"]
+                for one in seen["members"]
+            )
+            if is_linked and not any(
+                one["project"] == joined["project"] and one["node_id"] is None
+                for one in seen["quarantines"]
+            ):
+                return node
+        time.sleep(PAUSE_S)
+    if is_linked:
+        return _when_ready(workspace)
+    status = with_path("mnemesh status", workspace)
+    raise Failure(f"this node was admitted, but is not connected yet; see `{status}`")
+
+
+@click.group("ticket", cls=CommandGroup)
+def ticket_group() -> None:
+    """List and revoke the tickets that `mnemesh invite` printed on this node.
+
+    \b
+    Example:
+      mnemesh ticket list
+    """
+
+
+@ticket_group.command("list")
+@json_option
+@with_node
+def ticket_list(node: Node, as_json: bool) -> None:
+    """List tickets, until 30 days after they expire.
+
+    \b
+    Example:
+      mnemesh ticket list
+    """
+    answer = node.get("/api/tickets")
+    if as_json:
+        print_json(answer)
+        return
+    table(
+        ("id", "project", "state", "expires", "uses", "used by"),
+        [
+            (
+                one["id"],
+                one["project"],
+                one["state"],
+                one["expires_at"],
+                f"{len(one['used_by'])} of {one['uses']}",
+                one["used_by"],
+            )
+            for one in answer["tickets"]
+        ],
+    )
+
+
+@ticket_group.command("revoke")
+@click.argument("ticket_id", metavar="ID")
+@with_node
+def ticket_revoke(node: Node, ticket_id: str) -> None:
+    """Revoke a ticket, given by its id or its text. Nodes that have used it stay members.
+
+    \b
+    Example:
+      mnemesh ticket revoke 3f9c01b7a2e4
+    """
+    from gossip.wire.first_contact import TICKET_PREFIX, parse_ticket, ticket_id_of
+
+    if ticket_id.startswith(TICKET_PREFIX):
+        ticket_id = ticket_id_of(parse_ticket(ticket_id).secret)
+    node.delete(f"/api/tickets/{quote(ticket_id, safe='')}")
+    click.echo(safe(f"revoked  {ticket_id}"))
+
+
+COMMANDS = (invite, join, ticket_group)

@@ -1,0 +1,163 @@
+"""`mnemesh members` and `explain`, and what other commands need to address members."""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+from urllib.parse import quote
+
+import click
+
+from node.cli.command_group import Failure, json_option
+from node.cli.node_api import Node, error_text, read_json, with_node
+from node.cli.terminal import age, print_json, print_pairs, safe, table
+
+ID_PREFIX: Final = 8  # hex digits
+
+outdated_option = click.option(
+    "--yes", is_flag=True, help="Proceed although some members run an earlier version."
+)
+
+
+def member_id(node: Node, text: str) -> str:
+    """The id of the member with this name, id or start of an id. Raises Failure."""
+    if re.fullmatch("[0-9a-f]{32}", text):
+        return text
+    found = [
+        one["node_id"]
+        for one in (*node.get("/api/members")["members"], node.get("/api/node"))
+        if one["name"] == text or (len(text) >= ID_PREFIX and one["node_id"].startswith(text))
+    ]
+    if not found:
+        raise Failure(f"no member has the name or id {text}; see `mnemesh members`")
+    if len(found) > 1:
+        raise Failure(f"{text} matches several nodes; use one of their ids: {', '.join(found)}")
+    return str(found[0])
+
+
+def post_despite_outdated(node: Node, path: str, body: Mapping[str, Any], *, yes: bool) -> Any:
+    """Post a change; if members of an earlier version are affected, say how and ask first."""
+    response = node.request("POST", path, json={**body, "allow_outdated": yes})
+    if not response.is_error:
+        return read_json(response)
+    if read_json(response).get("code") != "outdated_members":
+        raise Failure(error_text(response))
+    if not sys.stdin.isatty():
+        raise Failure(f"nothing was done: {error_text(response)}. Upgrade them, or pass --yes")
+    if not click.confirm(safe(f"Warning: {error_text(response)}. Continue?"), err=True):
+        raise Failure("nothing was done")
+    return node.post(path, {**body, "allow_outdated": True})
+
+
+def label(member: Mapping[str, Any]) -> str:
+    """A member's name and the start of its id, or the whole id."""
+    name, node_id = member.get("name"), str(member["node_id"])
+    return f"{name} ({node_id[:ID_PREFIX]})" if name else node_id
+
+
+def _route(member: Mapping[str, Any], members: Sequence[Mapping[str, Any]]) -> str | None:
+    relays = [
+        one["name"] or one["node_id"] for one in members if one["node_id"] == member.get("relay")
+    ]
+    return f"via {relays[0]}" if relays else member.get("route")
+
+
+def summary(member: Mapping[str, Any], members: Sequence[Mapping[str, Any]], model: str) -> str:
+    """One line on a member, for `status`; its model is named if it is not `model`."""
+    contact = member["last_contact"]
+    parts = (
+        member["status"],
+        _route(member, members),
+        f"last contact {age(contact)} ago" if contact else "never reached",
+        f"backlog {member.get('backlog', 0):,}",
+        None if member.get("model") in (None, model, model[:64]) else f"model {member['model']}",
+    )
+    return f"{label(member)}: {', '.join(filter(None, parts))}"
+
+
+@click.command()
+@json_option
+@with_node
+def members(node: Node, as_json: bool) -> None:
+    """List the other nodes in the mesh and their status as seen from this node.
+
+    Commands accept a member's name, its id or the first 8 digits of the id. `route` is direct or
+    through a relay. `contact` is the time since its last message. `backlog` counts the deletions,
+    changes and copies that wait for it. `link` is the connection in use, and `address` where it can
+    be dialled. `key of` lists the projects whose key it holds. `skipped` counts, by reason, the
+    member's deletions, unshares and erasures that this node could not apply. `clock` is how many
+    seconds the member's clock is ahead; above 5, its new memories are rejected. `score` is its
+    reputation with this node (at most 50). Misbehaviour lowers it, and below -100 the member is
+    disconnected for 10 minutes.
+
+    \b
+    Example:
+      mnemesh members
+    """
+    answer = node.get("/api/members")
+    if as_json:
+        print_json(answer)
+        return
+    rows = [
+        {
+            "name": one.get("name"),
+            "node": one["node_id"],
+            "status": one["status"],
+            "route": _route(one, answer["members"]),
+            "contact": age(one["last_contact"]),
+            "backlog": one.get("backlog"),
+            "link": one["connection"],
+            "address": one.get("addresses", one["address"]),
+            "model": one.get("model"),
+            "projects": one["projects"],
+            "key of": one.get("key_holder"),
+            "score": one["score"],
+            "clock": one["clock_ahead_s"],
+            "skipped": ", ".join(f"{reason} {n}" for reason, n in one["skipped"].items()) or None,
+        }
+        for one in sorted(answer["members"], key=label)
+    ]
+    table([*rows[0]] if rows else [], [[*row.values()] for row in rows])
+
+
+@click.command()
+@click.argument("memory_id", metavar="ID")
+@click.argument("member", metavar="[NODE]", required=False)
+@json_option
+@with_node
+def explain(node: Node, memory_id: str, member: str | None, as_json: bool) -> None:
+    """Explain why a memory did or did not go to the members of its project, or to NODE.
+
+    A member stores a shared memory whose similarity to its agents' interests reaches its threshold.
+    Run this on the node where the memory was written, which knows most about its copies.
+
+    \b
+    Example:
+      mnemesh explain 0198c0de-7f3a-8b21-9c4d-5e6f7a8b9c0d laptop
+    """
+    answer = node.get(f"/api/memory/{quote(memory_id, safe='')}/deliveries")
+    if member is not None and answer["project"] is not None:
+        wanted = member_id(node, member)
+        answer["members"] = [one for one in answer["members"] if one["node_id"] == wanted]
+        if not answer["members"]:
+            raise Failure(f"{member} is not another member of {answer['project']}")
+    if as_json:
+        print_json(answer)
+    elif answer["not_shared"]:
+        click.echo(safe(f"not shared: {answer['not_shared']}"))
+    elif not answer["members"]:
+        click.echo(safe(f"{answer['project']} has no other members"))
+    else:
+        print_pairs((label(one), _verdict(one)) for one in answer["members"])
+
+
+def _verdict(one: Mapping[str, Any]) -> str:
+    text = one["verdict"].replace("_", " ")
+    if one["similarity"] is not None:
+        text += f" (similarity {one['similarity']:.3f}, threshold {one['threshold']:.3f})"
+    return f"{text}: {one['reason']}"
+
+
+COMMANDS = (members, explain)

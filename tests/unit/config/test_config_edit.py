@@ -1,0 +1,39 @@
+"""Keys are set in agent.yaml without disturbing the rest."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+import yaml
+
+from node.config.edit import with_keys
+from storage.errors import Conflict
+
+VALUES = {"listen": "[::]:3851", "name": 'Zoë\'s "laptop": #1'}
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "# kept",
+        "# kept\nversion: 1\n# gossip:\n#   listen: x\n",
+        "gossip:  # kept\n    kappa: 5\nversion: 1\n",
+        "gossip: {kappa: 5}  # kept\n",
+        "gossip: {}  # kept\n",
+        "gossip:\n# kept\nversion: 1\n",
+        "gossip:\n  listen: null  # kept\n  name:\n  kappa: 5\n",
+    ],
+)
+def test_keys_are_set_and_comments_stay(tmp_path: Path, text: str) -> None:
+    (tmp_path / "agent.yaml").write_text(text)
+    changed = with_keys(tmp_path / "agent.yaml", "gossip", VALUES).decode()
+    before = yaml.safe_load(text) or {}
+    assert yaml.safe_load(changed) == before | {"gossip": (before.get("gossip") or {}) | VALUES}
+    assert "# kept" in changed
+
+
+def test_a_layout_that_cannot_be_extended_is_left_to_the_user(tmp_path: Path) -> None:
+    (tmp_path / "agent.yaml").write_text('{"version": 1}')
+    with pytest.raises(Conflict, match=r"set gossip\.listen and gossip\.name"):
+        with_keys(tmp_path / "agent.yaml", "gossip", VALUES)

@@ -28,7 +28,7 @@ from storage.content import normalize
 from storage.model import Memory, MemoryKind, Visibility, make_memory_id
 from storage.postgres.embedded import allow_login, run_embedded
 from storage.postgres.owner_role import OWNER
-from storage.postgres.queries import bind
+from storage.postgres.pool import bind
 from storage.postgres.vector_types import register_vectors
 from storage.rows import new_memories
 from storage.rows.new_memories import NewMemory

@@ -156,7 +156,7 @@ export const T = {
     status: "Answer",
     bound: "Best possible score",
     constraints: "Constraints",
-    asked: (mesh) => `${mesh.answered} of ${mesh.asked} nodes answered.`,
+    asked: (mesh) => `${mesh.answered} of ${mesh.asked} nodes answered.${mesh.unreachable ? ` ${mesh.unreachable} of ${mesh.members} could not be reached.` : ""}`,
     foreign: "from node",
     unconfirmed: "unconfirmed: its author may have deleted it while this node was out of touch",
     unverified: "signature not verified",

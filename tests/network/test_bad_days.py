@@ -7,7 +7,7 @@ from tests.network.team import COOKING, RECIPES, add_agent, recall, remember, ro
 
 THREE_DAYS_LATER = """
 WITH old AS (DELETE FROM diffs RETURNING *)
-INSERT INTO diffs SELECT (jsonb_populate_record(old, jsonb_build_object(
+INSERT INTO diffs SELECT (jsonb_populate_record(NULL::diffs, to_jsonb(old) || jsonb_build_object(
     'expires_at', expires_at - interval '3 days', 'drop_after', drop_after - interval '3 days'
 ))).* FROM old"""
 

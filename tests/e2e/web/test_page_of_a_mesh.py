@@ -117,10 +117,15 @@ def test_each_view_shows_the_mesh_on_a_phone_and_one_fault_without_the_node(home
             if name == "mesh":
                 nearness = page.get_by_role("cell", name=re.compile(r"^[01]\.\d\d$"))
                 expect(nearness.first).to_be_visible()
+                links = page.get_by_role("figure", name="Links of this node")
+                expect(links.locator(".edge.direct")).to_have_count(2)
+                expect(links.get_by_text("alive, direct")).to_have_count(2)
                 page.get_by_label("Memory ID").fill(send_copy(home))
                 page.keyboard.press("Enter")
                 expect(page.get_by_role("region", name="Holders")).to_contain_text("stored")
                 expect(page.get_by_role("region", name="Sent by")).to_contain_text("sent")
+                path = page.get_by_role("figure", name="Path of the memory")
+                expect(path).to_contain_text("has a copy")
             if name == "graph":
                 page.emulate_media(color_scheme="dark")
                 wait_until(lambda: page.evaluate(LIGHT_LABELS), ARRIVAL_S, "light labels")
@@ -128,6 +133,8 @@ def test_each_view_shows_the_mesh_on_a_phone_and_one_fault_without_the_node(home
             assert faults(page) == []
         page.get_by_role("button", name="Details").click()
         expect(page.get_by_text("2 of 2 nodes confirmed it.")).to_be_visible()
+        path = page.get_by_role("figure", name="Path of the erasure")
+        expect(path.locator(".edge.done")).to_have_count(2)
         with page.expect_download() as saved:
             page.get_by_role("button", name="Save printable page").click()
         certificate = saved.value.path().read_text("utf-8")

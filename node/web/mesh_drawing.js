@@ -11,7 +11,7 @@ const D = T.mesh.drawing;
 const EVERY_S = 5;
 const MOST = 40; // members that are drawn; the table has all
 const LONGEST = 18; // characters of a name
-const [WIDTH, HEIGHT, GAP, ROW, MARGIN] = [176, 52, 84, 68, 4];
+const [WIDTH, HEIGHT, GAP, ROW, MARGIN] = [196, 52, 72, 66, 4];
 
 /** This node, the members and the quarantines; nothing is read unless `allowed`. */
 export function useMesh(allowed = true) {
@@ -23,9 +23,19 @@ export function useMesh(allowed = true) {
   return useAnswer(load, [allowed], EVERY_S);
 }
 
-/** A node's name, or the start of its id if it has none. */
-export const nameOf = (mesh, id) =>
-  [mesh?.own, ...(mesh?.members || [])].find((each) => each?.node_id === id)?.name || short(id);
+/** A node's name, with the start of its id if it has no name or shares it with another. */
+export function nameOf(mesh, id) {
+  const nodes = mesh ? [mesh.own, ...mesh.members] : [];
+  const name = nodes.find((each) => each.node_id === id)?.name;
+  if (!name) return short(id);
+  return nodes.some((each) => each.name === name && each.node_id !== id) ? `${name} ${short(id)}` : name;
+}
+
+/** Cut in the middle, because similar names tend to differ at the end. */
+function fitted(name) {
+  const letters = [...name];
+  return letters.length > LONGEST ? [...letters.slice(0, LONGEST - 9), "…", ...letters.slice(-8)].join("") : name;
+}
 
 export const NodeName = ({ mesh, id }) => html`<bdi title=${id}>${nameOf(mesh, id)}</bdi>`;
 
@@ -64,14 +74,13 @@ function Link({ own, place: { member, relay, ...place }, mark }) {
 }
 
 function Box({ x, y, id, name, note, kind, backlog }) {
-  const letters = [...name];
   const waiting = backlog > 0 && D.waiting(number(backlog));
   return html`<g class=${`box ${kind}`} transform=${`translate(${x} ${y})`}>
     <title>${name} (${id})</title>
     <rect width=${WIDTH} height=${HEIGHT} rx="8" />
-    <text class="name" x="12" y="22">${letters.length > LONGEST ? `${letters.slice(0, LONGEST - 1).join("")}…` : name}</text>
+    <text class="name" x="12" y="22">${fitted(name)}</text>
     <text class="note" x="12" y="40">${note}</text>
-    ${waiting && html`<text class="backlog" x=${WIDTH - 4} y=${HEIGHT + 12}>${waiting}</text>`}
+    ${waiting && html`<text class="backlog" x=${WIDTH - 10} y="40">${waiting}</text>`}
   </g>`;
 }
 
@@ -85,7 +94,7 @@ export function MeshDrawing({ mesh, title, marks }) {
   const { places, rows, own } = layout(members);
   const [width, height] = [Math.max(...places.map((each) => each.x)) + WIDTH + 2 * MARGIN, rows * ROW + 2 * MARGIN];
   const boxOf = ({ node_id: id, status, route, backlog }) => {
-    if (marks) return { note: marks[id]?.note || "", kind: marks[id]?.tone || "aside", backlog };
+    if (marks) return { note: marks[id]?.note || "", kind: marks[id]?.tone || "aside" };
     return { note: route ? `${status}, ${D.routes[route]}` : status, kind: status, backlog };
   };
   const ownId = mesh.own.node_id;

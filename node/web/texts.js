@@ -102,7 +102,7 @@ export const T = {
     newest: (count) => `Showing the latest ${count}.`,
     diff: "Diff",
     to: "To",
-    results: { intent: "sent", served: "fetched", dup: "already known", timeout: "no answer" },
+    results: { intent: "sent", served: "fetched", dup: "already known", relayed: "not wanted", timeout: "no answer" },
   },
   now: {
     disk: "Workspace disk",

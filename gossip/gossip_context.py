@@ -80,6 +80,7 @@ class LocalInterests(msgspec.Struct, frozen=True, eq=False):
 
     agent_vectors: tuple[tuple[MemoryId, NDArray[np.float32]], ...]  # a unit vector per local agent
     summaries: tuple[ProfileCandidate, ...] = ()  # centroids of clusters of memories
+    means: frozenset[MemoryId] = frozenset()  # agent vectors that are not of a description
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,6 +154,7 @@ class GossipContext:
     model: str  # id of the embedding model
     model_tau: float | None  # calibrated cosine threshold for interest; None if uncalibrated
     dim: int  # components of its vectors
+    model_tau_of_means: float | None = None  # `model_tau` for a mean of memories
     diff_grace_h: int = 24  # hours that an expired diff is kept
     tombstones_kept_d: int = 90  # days after which tombstones may be collected
     features: tuple[str, ...] = FEATURES  # of the hello
@@ -270,6 +272,13 @@ class GossipContext:
         """The lowest interest threshold (tau) of this node's profiles, as a cosine in ppm."""
         threshold = round(tau_range(self.settings, self.model_tau)[0] * PPM)
         return min((each.profile.tau_ppm for each in self.published.values()), default=threshold)
+
+    def mean_margin_ppm(self) -> int:
+        """How far above a calibrated threshold the cosine to a mean of memories must be."""
+        if self.settings.tau is not None or self.model_tau_of_means is None:
+            return 0
+        margin = self.model_tau_of_means - tau_range(self.settings, self.model_tau)[0]
+        return max(0, round(margin * PPM))
 
     def named_projects(self, peer: NodeId) -> list[ProjectId]:
         """The projects listed in the hello to a peer: those shared with it, at most 256."""

@@ -142,11 +142,14 @@ async def _publish(mesh: GossipContext, project: ProjectId) -> bool:
     entries = profile.select_entries(
         [
             *(
-                ProfileCandidate(each, MemoryKind.AGENT, vector)
+                ProfileCandidate(
+                    each, MemoryKind.AGENT, vector, is_description=each not in interests.means
+                )
                 for each, vector in interests.agent_vectors
             ),
             *interests.summaries,
-        ]
+        ],
+        mesh.mean_margin_ppm(),
     )
     mono, own = mesh.mono_ms(), mesh.node.node_id
     sent, old = mesh.published.get(project), mesh.own_profile(project)

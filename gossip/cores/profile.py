@@ -63,7 +63,7 @@ class ProfileEntryBody(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
 
     memory: _Id16  # id of the memory that the vector comes from
     q: Annotated[bytes, Meta(min_length=1, max_length=MAX_DIM)]  # int8 components
-    bias_ppm: Annotated[int, Meta(ge=-PPM, le=0)]  # `30,000 ln w` for the relative weight w
+    bias_ppm: Annotated[int, Meta(ge=-PPM, le=0)]  # lower for a minor interest, and for a mean
 
 
 class ProfileBody(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -128,9 +128,12 @@ class ProfileCandidate(msgspec.Struct, frozen=True, eq=False):
     kind: MemoryKind
     vector: NDArray[np.float32]  # float32, shape (d,)
     weight: float = 1.0  # its cluster's members plus recalls, relative to the largest; in (0, 1]
+    is_description: bool = False  # else it is a mean of memories
 
 
-def select_entries(interests: Iterable[ProfileCandidate]) -> tuple[ProfileEntry, ...]:
+def select_entries(
+    interests: Iterable[ProfileCandidate], mean_margin_ppm: int = 0
+) -> tuple[ProfileEntry, ...]:
     """The entries of a profile: agents, then summaries from the top level down, each by weight.
 
     At most 16 entries. Raises InvalidInput for another kind and for a weight outside (0, 1].
@@ -145,7 +148,8 @@ def select_entries(interests: Iterable[ProfileCandidate]) -> tuple[ProfileEntry,
     ranked.sort(key=lambda each: (_RANK[each.kind], -each.weight, each.memory_id))
     entries: list[ProfileEntry] = []
     for each in ranked[:MAX_ENTRIES]:
-        bias = max(-PPM, round(BIAS_SCALE_PPM * log(each.weight)))
+        margin = 0 if each.is_description else mean_margin_ppm
+        bias = max(-PPM, round(BIAS_SCALE_PPM * log(each.weight)) - margin)
         entries.append(ProfileEntry(each.memory_id, quantise(each.vector).raw, bias))
     return fitting(tuple(entries), MAX_PROFILE)
 

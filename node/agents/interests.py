@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from datetime import timedelta
-from typing import Final
+from typing import Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -32,6 +32,14 @@ SAMPLE_VECTORS: Final = 512
 """Vectors sampled for the similarity threshold, below which gossiped memories are not stored."""
 
 
+class Interest(NamedTuple):
+    """An agent's interest vector, with the id of its description or else of the agent."""
+
+    id: MemoryId
+    vector: NDArray[np.float32]
+    is_mean: bool
+
+
 class AgentInterests:
     """Interest vectors of agents: the mean of the newest memories of an agent, else the vector of
     its description.
@@ -52,7 +60,7 @@ class AgentInterests:
         self._agents = agents
         self._model = model
         self._k_min = k_min
-        self._delivered: dict[AgentId, tuple[AgentProfile, NDArray[np.float32] | None]] = {}
+        self._delivered: dict[AgentId, tuple[AgentProfile, Interest | None]] = {}
         """Cache of `for_delivery`: each agent's vector, with the settings it was computed for."""
 
     async def for_profile(self, project_id: ProjectId) -> LocalInterests | None:
@@ -78,12 +86,12 @@ class AgentInterests:
         agents, known = list(self._agents.all()), self._delivered
         asked = [one for one in agents if anew or known.get(one.id, (None,))[0] != one]
         found = await self._db.read(self._agent_vectors, asked, None)
-        fresh = {one.id: (one, found[one.id][1] if one.id in found else None) for one in asked}
+        fresh = {one.id: (one, found.get(one.id)) for one in asked}
         self._delivered = {one.id: fresh.get(one.id) or known[one.id] for one in agents}
         return [
-            LocalAgent(quantise(vector), self._agents.reader(agent))
-            for agent, vector in self._delivered.values()
-            if vector is not None
+            LocalAgent(quantise(interest.vector), self._agents.reader(agent), interest.is_mean)
+            for agent, interest in self._delivered.values()
+            if interest is not None
         ]
 
     async def _read_interests(
@@ -107,22 +115,23 @@ class AgentInterests:
         )
         heaviest = max((each.mass for each in settled), default=1.0)  # cluster size + recall count
         return LocalInterests(
-            tuple(vectors.values()),
+            tuple((each.id, each.vector) for each in vectors.values()),
             tuple(
                 ProfileCandidate(each.memory_id, each.kind, each.centroid, each.mass / heaviest)
                 for each in settled
                 if np.linalg.norm(each.centroid) > 0
             ),
+            frozenset(each.id for each in vectors.values() if each.is_mean),
         )
 
     async def _agent_vectors(
         self, tx: Tx, agents: Iterable[AgentProfile], project_id: ProjectId | None
-    ) -> dict[AgentId, tuple[MemoryId, NDArray[np.float32]]]:
-        """The interest vector of each agent, with the id of its description or of the agent.
+    ) -> dict[AgentId, Interest]:
+        """The interest of each agent that has one.
 
         With `project_id`, only memories shared in that project count.
         """
-        found: dict[AgentId, tuple[MemoryId, NDArray[np.float32]]] = {}
+        found: dict[AgentId, Interest] = {}
         origin = self._node.node_id
         for agent in agents:
             if project_id is None:
@@ -143,8 +152,8 @@ class AgentInterests:
             if len(own) >= self._k_min():
                 mean = np.stack(own).mean(axis=0, dtype=np.float64).astype(np.float32)
                 if np.linalg.norm(mean) > 0:
-                    found[agent.id] = (agent.id if described is None else described.id, mean)
+                    found[agent.id] = Interest(described.id if described else agent.id, mean, True)
             elif described is not None:
                 for stored in await memories.with_vectors(tx, [described.id], self._model):
-                    found[agent.id] = (described.id, stored.vector)
+                    found[agent.id] = Interest(described.id, stored.vector, False)
         return found

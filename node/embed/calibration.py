@@ -42,6 +42,7 @@ class Calibration(msgspec.Struct, frozen=True):
 
     alpha: float = 0.6  # weight of the cosine against the full-text score, 0 to 1
     tau: float | None = None  # minimum cosine to match an interest; None: from stored vectors
+    tau_of_means: float | None = None  # the same for an interest that is a mean of memories
 
 
 async def stored_calibration(db: Database, embedder: Embedder) -> Calibration:
@@ -49,7 +50,7 @@ async def stored_calibration(db: Database, embedder: Embedder) -> Calibration:
 
     Returns the defaults if the model fails or times out; the next start tries again.
     """
-    key = f"calibration 2 {embedder.model_id}"
+    key = f"calibration 3 {embedder.model_id}"
     if kept := await db.read(node_state.get, key):
         return msgspec.json.decode(kept, type=Calibration)
     try:
@@ -73,7 +74,7 @@ async def calibrate(embedder: Embedder) -> Calibration:
     subjects = texts.reshape(len(paragraphs), -1, embedder.dimension)
     return Calibration(
         round(cosine_weight(questions @ texts.T, [*asked]), 2),
-        round(threshold(subjects, await embedder.embed([*SUBJECTS])), 2),
+        *thresholds(subjects, await embedder.embed([*SUBJECTS])),
     )
 
 
@@ -91,14 +92,15 @@ def cosine_weight(cosines: Vectors, answers: list[int]) -> float:
     return float(np.clip(weight / (weight + WORD_WEIGHT), *ALPHAS))
 
 
-def threshold(subjects: Vectors, descriptions: Vectors) -> float:
-    """The cosine that the fraction WANTED of all texts reach, for both kinds of interest.
+def thresholds(subjects: Vectors, descriptions: Vectors) -> tuple[float, float]:
+    """The cosines that the fraction WANTED of all texts reach, for the two kinds of interest.
 
-    An agent's interest is its description, or later the mean of its memories. So each text is
-    compared with the description of its subject, and with the mean of the subject's other texts.
+    Each text is compared with the description of its subject, and with the mean of the subject's
+    other texts. A mean is nearer to all texts, related or not, so one threshold cannot serve both.
     `subjects` has the shape (subjects, texts, dimension).
     """
     means = subjects.sum(axis=1, keepdims=True) - subjects
     to_means = (means * subjects).sum(axis=2) / np.maximum(np.linalg.norm(means, axis=2), 1e-9)
     to_descriptions = (descriptions[:, np.newaxis] * subjects).sum(axis=2)
-    return min(float(np.quantile(each, 1 - WANTED)) for each in (to_means, to_descriptions))
+    of_descriptions, of_means = np.quantile([to_descriptions, to_means], 1 - WANTED, axis=(1, 2))
+    return round(float(min(of_descriptions, of_means)), 2), round(float(of_means), 2)

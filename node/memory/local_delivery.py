@@ -42,6 +42,7 @@ class LocalAgent(msgspec.Struct, frozen=True, eq=False):
 
     interests: Quantised
     reader: Reader
+    is_mean: bool = False  # of its memories; else the vector is of its description
 
 
 class LocalDelivery:
@@ -51,16 +52,19 @@ class LocalDelivery:
     def __init__(self, node: LocalNode) -> None:
         self._node = node
         self._agents: tuple[LocalAgent, ...] = ()
-        self._threshold_ppm = 0
+        self._threshold_ppm = self._mean_margin_ppm = 0
         self._waiting: WeakValueDictionary[AgentId, trio.Event] = WeakValueDictionary()
 
-    def set_agents(self, agents: Iterable[LocalAgent], threshold_ppm: int) -> None:
+    def set_agents(
+        self, agents: Iterable[LocalAgent], threshold_ppm: int, mean_margin_ppm: int
+    ) -> None:
         """Replace the possible recipients.
 
-        `threshold_ppm` is the minimum cosine between memory and interest vector, in millionths.
+        `threshold_ppm` is the minimum cosine between memory and interest vector, in millionths. It
+        is `mean_margin_ppm` higher for a mean.
         """
         self._agents = tuple(sorted(agents, key=lambda agent: agent.reader.agent_id))
-        self._threshold_ppm = threshold_ppm
+        self._threshold_ppm, self._mean_margin_ppm = threshold_ppm, mean_margin_ppm
 
     def recipients(self, memory: Memory, vector: Quantised) -> list[AgentId]:
         """The agents to deliver a memory to, in ascending id order."""
@@ -73,7 +77,8 @@ class LocalDelivery:
             for agent in self._agents
             if agent.reader.agent_id != memory.agent_id
             and agent.interests.values.size == vector.values.size
-            and cos_ppm(agent.interests, vector) >= self._threshold_ppm
+            and cos_ppm(agent.interests, vector)
+            >= self._threshold_ppm + agent.is_mean * self._mean_margin_ppm
             and visible(resident, agent.reader, now_ms)
         ]
 

@@ -259,6 +259,7 @@ class _Parts:
             ),
             model=self.model,
             model_tau=self.calibration.tau,  # minimum cosine to match an interest
+            model_tau_of_means=self.calibration.tau_of_means,
             dim=self.embedder.dimension,
             diff_grace_h=self.config.retention.diff_grace_h,  # diff: signed version of a memory
             tombstones_kept_d=self.config.retention.tomb_min_retention_d,

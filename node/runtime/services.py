@@ -177,4 +177,5 @@ async def update_recipients(
 ) -> None:
     """Refresh local delivery with the agents' current interests and rights, and the similarity
     threshold that peers use for this node. Unless `anew`, only changed agents are recomputed."""
-    deliveries.set_agents(await interests.for_delivery(anew=anew), mesh.tau_ppm())
+    agents = await interests.for_delivery(anew=anew)
+    deliveries.set_agents(agents, mesh.tau_ppm(), mesh.mean_margin_ppm())

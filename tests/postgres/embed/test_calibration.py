@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import numpy as np
 import pytest
 
+from gossip.cores.affinity import quantise
+from gossip.cores.profile import Profile, ProfileCandidate, select_entries
+from gossip.settings import PPM
 from node.embed.calibration import Calibration, calibrate, stored_calibration
 from node.embed.choose import open_embedder
-from node.embed.embedder import EmbeddingUnavailable, Vectors
+from node.embed.embedder import Embedder, EmbeddingUnavailable, Vectors
 from node.embed.prefixes import with_prefixes
 from node.embed.settings import EmbeddingSettings
+from storage.model import MemoryKind
 from storage.postgres.pool import Database
 from tests.support.memory import FakeEmbedder, World, make_world
 from tests.support.services import bundled
@@ -44,9 +48,27 @@ class Recorded(FakeEmbedder):
 
 
 async def test_weight_and_threshold_follow_the_scale_of_a_model() -> None:
-    assert await calibrate(bundled()) == Calibration(alpha=0.5, tau=0.19)
+    assert await calibrate(bundled()) == Calibration(alpha=0.5, tau=0.19, tau_of_means=0.25)
     narrow = await calibrate(Narrow())
     assert (narrow.alpha, narrow.tau) == (0.8, pytest.approx(0.8, abs=0.02))
+    assert narrow.tau_of_means == pytest.approx(0.87, abs=0.02)
+
+
+@pytest.mark.parametrize("model", [bundled, Narrow])
+@pytest.mark.parametrize("is_description", [True, False])
+async def test_a_cook_wants_a_recipe_and_no_invoice(
+    model: Callable[[], Embedder], is_description: bool
+) -> None:
+    measured = await calibrate(model())
+    assert measured.tau is not None
+    assert measured.tau_of_means is not None
+    dishes = ["Grill the trout with herbs", "Bake bread for dinner", "Simmer the lemon sauce"]
+    interest = await model().embed(["cooking and recipes"] if is_description else dishes)
+    candidate = ProfileCandidate(bytes(16), MemoryKind.AGENT, interest.mean(0), 1.0, is_description)
+    entries = select_entries([candidate], round((measured.tau_of_means - measured.tau) * PPM))
+    profile = Profile(bytes(16), entries, round(measured.tau * PPM), "model", 0, bytes(16))
+    texts = await model().embed(["Bake the salmon with lemon for dinner", "The invoice is overdue"])
+    assert [profile.wants(quantise(each)) for each in texts] == [True, False]
 
 
 async def test_a_model_is_measured_at_the_first_start_at_which_it_answers(db: Database) -> None:

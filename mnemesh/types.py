@@ -345,11 +345,12 @@ class CheckedImport(Record, frozen=True, kw_only=True):
 
 
 class CheckedLine(Record, frozen=True, kw_only=True):
-    """A line that an import would accept."""
+    """A line that an import would accept; `id` is that of the memory that it duplicates."""
 
     status: int
     deduped: bool
     merged: list[str] | None = None
+    id: str | None = None
 
 
 class ClaimExplanation(Record, frozen=True, kw_only=True):
@@ -1199,6 +1200,7 @@ class ImportLine(TypedDict, total=False):
     to_agent: str
     to_project: str
     adopt: bool
+    previous_source_ids: Sequence[str]
 
 
 class ImportReport(Record, frozen=True, kw_only=True):

@@ -17,6 +17,7 @@ from types import MappingProxyType
 from typing import Final
 
 from node.runtime.workspace import Workspace
+from node.text_files import NOT_UTF8, is_damaged, open_text
 from storage.durable_files import sync_folder
 from storage.model import AgentProfile, id_text
 
@@ -108,10 +109,13 @@ def read_identity(folder: Path) -> dict[str, str]:
             continue
         try:
             with path.open("rb") as file:
-                text = file.read(MAX_BYTES).decode("utf-8", "replace")
-        except OSError as error:  # the other files may be readable
+                text = open_text(file).read(MAX_BYTES)
+        except (OSError, UnicodeError) as error:  # the other files may be readable
             log.warning("an identity file was not read: %s", error, extra={"data": {"path": name}})
             continue
+        if is_damaged(text):
+            log.warning("an identity file %s", NOT_UTF8, extra={"data": {"path": name}})
+        text = text.encode("utf-8", "surrogateescape")[:MAX_BYTES].decode("utf-8", "replace")
         text = _COMMENT.sub("", text).strip()
         if _HEADING.sub("", text).strip():
             found[name] = text

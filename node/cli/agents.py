@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import IO, Any, Final
 from urllib.parse import quote
@@ -17,6 +17,7 @@ from node.cli.node_api import LONG_TIMEOUT_S, Node, with_node
 from node.cli.output_file import force_option, new_file, output_option
 from node.cli.privacy.holdings import report_lines
 from node.cli.terminal import print_json, print_pairs, safe, table
+from node.text_files import open_text, parse_json
 
 MAX_FIRST: Final = 1 << 16
 """Maximum bytes of a key file, or of the first line of an `agent move` file."""
@@ -222,7 +223,7 @@ def agent_adopt(
       mnemesh agent adopt ann.move
       mnemesh agent adopt backup/keys/agents/5f0c....key --name ann
     """
-    with file.open("rb") as opened:
+    with file.open("rb") as stream, open_text(stream) as opened:
         first = _read_agent(file, opened)
         first |= {key: value for key, value in (("name", name), ("project", project)) if value}
         if "name" not in first:
@@ -269,53 +270,54 @@ def agent_purge(node: Node, name: str, force: bool, as_json: bool) -> None:
     _print_removed(node.delete(f"/api/agents/{quote(name, safe='')}", purge="true"), as_json)
 
 
-def _read_agent(file: Path, opened: IO[bytes]) -> dict[str, Any]:
+def _read_agent(file: Path, opened: IO[str]) -> dict[str, Any]:
     """Parse the header line of an `agent move` file, or the private key of a PEM key file.
 
     Raises Failure.
     """
-    start = opened.readline(MAX_FIRST)
     try:
-        if start.startswith(b"-----BEGIN"):
-            key = load_pem_private_key(start + opened.read(MAX_FIRST), password=None)
+        start = opened.readline(MAX_FIRST)
+        if start.startswith("-----BEGIN"):
+            key = load_pem_private_key((start + opened.read(MAX_FIRST)).encode(), password=None)
             value = (
                 {"key": key.private_bytes_raw().hex()} if isinstance(key, Ed25519PrivateKey) else {}
             )
         else:
-            value = json.loads(start)
+            value = parse_json(start)
         return {"key": value["key"], **value}
     except (ValueError, KeyError, TypeError) as error:
         raise Failure(f"{file}: not a file from `mnemesh agent move` or an agent key") from error
 
 
-def _memory_lines(file: Path, lines: Iterable[bytes]) -> Iterator[bytes]:
+def _memory_lines(file: Path, lines: Iterable[str]) -> Iterator[str]:
     """The lines between the header and the trailer, which holds their count.
 
     Raises Failure for a truncated file, since the old home node deletes the only copy of some
     memories once the agent is adopted.
     """
-    count, last = 0, b""
-    for line in lines:
-        if last:
-            yield last
-            count += 1
-        last = line
-    if last.split() != [b'{"memories":%d}' % count]:
+    count, last = 0, ""
+    with suppress(UnicodeError):  # UTF-16 that ends in the middle of a character
+        for line in filter(str.strip, lines):
+            if last:
+                yield last
+                count += 1
+            last = line
+    if last.split() != [f'{{"memories":{count}}}']:
         raise Failure(f"{file}: the file is truncated, so the agent was not adopted; copy it again")
 
 
-def _batches(file: Path, lines: Iterable[bytes]) -> Iterator[list[Any]]:
+def _batches(file: Path, lines: Iterable[str]) -> Iterator[list[Any]]:
     """Batches of up to 200 JSON lines and 1 MiB; a single line may be larger. Raises Failure."""
     batch: list[Any] = []
     size = 0
     for number, line in enumerate(lines, 2):  # line 1 is the header
-        size += len(line)
+        size += len(line.encode("utf-8", "replace"))
         if batch and (len(batch) == BATCH_LINES or size > BATCH_BYTES):
             yield batch
             batch, size = [], len(line)
         try:
-            batch.append(json.loads(line))
-        except (ValueError, RecursionError) as error:
+            batch.append(parse_json(line.encode().decode()))  # encoding rejects damaged text
+        except ValueError as error:
             raise Failure(
                 f"{file}:{number}: invalid JSON, so the agent was not adopted; copy it again"
             ) from error

@@ -25,6 +25,7 @@ from node.cli.terminal import (
     table,
 )
 from node.cli.times import utc_time
+from node.text_files import TextError, decode
 
 MAX_STDIN: Final = 2 << 20  # bytes
 _VERSION: Final = re.compile("[0-9a-f]{16}")
@@ -131,8 +132,8 @@ def _standard_input() -> str:
     if len(raw) > MAX_STDIN:
         raise Failure(f"standard input exceeds {MAX_STDIN} bytes")
     try:
-        return raw.decode("utf-8").rstrip("\n")
-    except UnicodeDecodeError as error:
+        return decode(raw, keeps_line_ends=True).rstrip("\n")
+    except TextError as error:
         raise Failure("standard input is not valid UTF-8") from error
 
 

@@ -2,31 +2,39 @@
 
 from __future__ import annotations
 
-import hashlib
 import os
+import re
 import shutil
+import sys
+from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict
+from contextlib import suppress
+from dataclasses import asdict, replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Final
+from typing import Any, Final
 from urllib.parse import quote
 
 import click
 
-from node.cli.command_group import Failure, agent_option, find_workspace, node_options
+from node.cli.command_group import ERROR, Failure, agent_option, find_workspace, node_options
 from node.cli.imports.check import check_import
+from node.cli.imports.origins import Origin
 from node.cli.imports.progress import ProgressFile
-from node.cli.imports.run import ImportRun, Summary
-from node.cli.imports.sources import Entry, read_items
+from node.cli.imports.run import SHOWN, Confirmed, ImportRun, Summary
+from node.cli.imports.sources import Entry, Findings, ReadOptions, read_items
+from node.cli.imports.sync import Sync, delete
 from node.cli.node_api import Node, open_node, with_node
 from node.cli.output_file import new_file, output_options
 from node.cli.progress import shown_progress
 from node.cli.readers.formats import BY_SUFFIX, FORMATS
+from node.cli.readers.times import ORDER_NAMES
 from node.cli.terminal import json_text, print_json, safe
+from node.text_files import open_text
 
 PIPE: Final = Path("-")
 """The SOURCE argument for standard input."""
+_STARTS: Final = {r"\{|\[\s*\{": "jsonl", r"<!doctype html|<html": "html", r"%pdf-": "pdf"}
 
 
 def _keep_input(pipe: Path) -> Path:
@@ -38,25 +46,23 @@ def _keep_input(pipe: Path) -> Path:
     return file
 
 
-def _origin_of(piped: Path) -> str:
-    """A source name from the content's hash, so that other input replaces no earlier import."""
-    with piped.open("rb") as stream:
-        return f"standard input {hashlib.file_digest(stream, 'sha256').hexdigest()[:16]}"
-
-
 def _format_of(piped: Path) -> str | None:
-    """The format by the first byte; None if the suffix names one."""
+    """The format of piped input by its first characters; None if its suffix names one."""
     if piped.suffix.lower() in BY_SUFFIX:
         return None
-    with piped.open("rb") as stream:
-        return "jsonl" if stream.read(1) == b"{" else "text"
+    with piped.open("rb") as stream, suppress(UnicodeError):
+        start = open_text(stream).read(1_024).lstrip().lower()
+        for pattern, name in _STARTS.items():
+            if re.match(pattern, start):
+                return name
+    return None
 
 
 def _encoding(context: click.Context, option: click.Parameter, name: str | None) -> str | None:
     try:
         b"  ".decode(name or "utf-8", "ignore")
     except (LookupError, UnicodeError):
-        text = f"{name!r} is no known encoding; windows-1252, iso-8859-15 and utf-16-le are some"
+        text = f"unknown encoding {name!r}; examples are windows-1252, iso-8859-15 and utf-16-le"
         raise click.BadParameter(text, context, option) from None
     return name
 
@@ -70,16 +76,20 @@ def _encoding(context: click.Context, option: click.Parameter, name: str | None)
     type=click.Path(exists=True, allow_dash=True, path_type=Path),
 )
 @agent_option
-@click.option("--project", metavar="NAME", help="The project of the agent, which is the default.")
+@click.option("--project", metavar="NAME", help="Fail unless the agent is in this project.")
 @click.option(
     "--as",
     "adopter",
     metavar="AGENT",
-    help="Store exported memories of other agents, too, as memories of AGENT.",
+    help="Store everything for AGENT, including memories exported from other agents.",
 )
-@click.option("--type", "kind", metavar="TYPE", help="Type of items that have none.")
+@click.option("--type", "kind", metavar="TYPE", help="Type for items that have none.")
 @click.option(
-    "--tag", "tags", multiple=True, metavar="TAG", help="Tag for all memories; repeat for more."
+    "--tag",
+    "tags",
+    multiple=True,
+    metavar="TAG",
+    help="Add a tag to every memory; can be repeated.",
 )
 @click.option(
     "--format",
@@ -93,7 +103,22 @@ def _encoding(context: click.Context, option: click.Parameter, name: str | None)
     metavar="NAME",
     help="The encoding of files that are not UTF-8, such as windows-1252.",
 )
-@click.option("--dry-run", is_flag=True, help="Say what would be stored or refused; store nothing.")
+@click.option(
+    "--date-order",
+    type=click.Choice(list(ORDER_NAMES)),
+    help="Whether the day (dmy) or the month (mdy) comes first in dates such as 04/03/2024.",
+)
+@click.option(
+    "--header-row",
+    type=click.IntRange(0, 10_000),
+    metavar="N",
+    help="The line of a table that has the column names; 0 if there is none.",
+)
+@click.option(
+    "--sync", is_flag=True, help="Also delete the memories of removed files and sections."
+)
+@click.option("--yes", is_flag=True, help="With --sync, delete without asking.")
+@click.option("--dry-run", is_flag=True, help="Show what would happen, but change nothing.")
 @click.option(
     "--restart", is_flag=True, help="Start from the beginning after an interrupted import."
 )
@@ -108,6 +133,10 @@ def import_files(
     tags: tuple[str, ...],
     format_: str | None,
     encoding: str | None,
+    date_order: str | None,
+    header_row: int | None,
+    sync: bool,
+    yes: bool,
     dry_run: bool,
     restart: bool,
     as_json: bool,
@@ -115,85 +144,132 @@ def import_files(
     url: str | None,
     token: str | None,
 ) -> None:
-    """Import memories from files. SOURCE is a file, a folder with files of these types, or `-`:
+    """Import files, folders or standard input (`-`) as memories.
 
     \b
-      .md .markdown .rst  a section with the titles above it
-      .html .htm          the same
-      .ipynb              the same; code in the cells, not its output
-      .txt                a paragraph; short ones together
-      .jsonl .ndjson      a line: an object with `content` and other fields of
-                          POST /api/memory/remember, or a message
-      .json               a message: exports of ChatGPT, Claude, Gemini, Grok, Slack,
-                          Telegram, Messenger, Instagram, Discord, Matrix and
-                          Google Chat, and lists of `{role, content}`
-      .csv .tsv           a row
-      .chat               a line: `[2026-08-01T12:00:00Z] ann: text`; the time is
-                          optional
+      .md .markdown .rst .ipynb  one memory per section, with its headings
+      .html .htm .xhtml          the same
+      .docx .epub                the same; needs the `documents` extra
+      .pdf .pptx                 per page or slide; needs the extra
+      .txt                       per paragraph; short ones are joined
+      .csv .tsv .xlsx            per row; .xlsx needs the extra
+      .jsonl .ndjson             per line: a memory or a chat message
+      .json                      per memory or message of an export
+      .chat                      per line: `[2026-08-01 12:00] ann: text`
 
-    A `_chat.txt` of WhatsApp and a `chat.md` of signal-export are read as messages, too. Other
-    files are listed as skipped. `-` is standard input: JSON lines if it begins with `{`, else text,
-    unless --format says what it is.
+    Exports of ChatGPT, Claude, Slack, WhatsApp and other chat applications, of mem0 and of the MCP
+    memory server, and transcripts of Claude Code and Codex are recognised by their content.
 
-    Run the same command again to continue an interrupted import; nothing is stored twice. A
-    changed section under a heading replaces the text of its memory; what you changed in a memory
-    stays while the section does. Other changed text, such as a row, is added. An import deletes
-    nothing: to replace a whole file, first `forget --sequence` its memories.
+    The report lists what was guessed or left out. An item with an error is listed with its file
+    and line, and the others are stored.
 
-    Items with an error are printed with file and line, all others are stored. Lines of `mnemesh
-    export` go to their own agent, and are refused if they, their agent or project were erased or
-    forgotten.
+    Running the command again resumes an interrupted import, updates changed sections and stores
+    nothing twice. Only --sync deletes; `mnemesh recover` undoes that.
 
     \b
     Examples:
       mnemesh import notes/ --tag notes
+      mnemesh import notes/ --sync
       mnemesh import conversations.json
       mnemesh import export.jsonl --as bob
-      mnemesh import talk.chat --project team
-      mnemesh import book.txt --type passage --dry-run
+      mnemesh import visits.csv --date-order dmy --dry-run
       mnemesh import old-notes/ --encoding windows-1252
       curl -s https://example.org/guide | mnemesh import - --format html
     """
     if agent and adopter:
         raise click.UsageError("--agent and --as cannot be combined")
+    if yes and not sync:
+        raise click.UsageError("--yes requires --sync")
+    pipes = [each for each in dict.fromkeys(sources) if each == PIPE or each.is_fifo()]
+    if sync and pipes:
+        raise click.UsageError("--sync requires files or folders, not a pipe")
+    copies = {each: _keep_input(each) for each in pipes}
+    node = _find_node(path, url, token) if dry_run and not sync else open_node(path, url, token)
+    if node and (adopter or agent):  # an unknown agent fails the command, not each line
+        node.get(f"/api/agents/{quote(adopter or agent or '', safe='')}")
     extras = {"project": project, "type": kind, "tags": list(tags)}
-
-    copies = {
-        each: _keep_input(each) for each in dict.fromkeys(sources) if each == PIPE or each.is_fifo()
-    }
+    options = ReadOptions(format_, encoding, date_order, header_row, _projects(node))
+    findings, confirmed = Findings(), Confirmed() if sync else None
 
     def items() -> Iterator[Entry]:
+        nonlocal findings
+        findings = found = Findings()  # a resumed import may read the sources twice
         for source in sources:
             if piped := copies.get(source):
-                chosen = format_ or _format_of(piped)
-                yield from read_items(piped, extras, chosen, encoding, _origin_of(piped))
+                chosen = replace(options, format=format_ or _format_of(piped))
+                yield from read_items(piped, extras, chosen, found, Origin.of_pipe(piped))
             else:
-                yield from read_items(source, extras, format_, encoding)
+                yield from read_items(source, extras, options, found)
 
     # `adopt`: store the exported memories of other agents as this agent's own
     target = {"to_agent": adopter, "adopt": True} if adopter else {"to_agent": agent}
-    node = _find_node(path, url, token) if dry_run else open_node(path, url, token)
-    if node and (adopter or agent):  # an unknown agent fails the command, not each line
-        node.get(f"/api/agents/{quote(adopter or agent or '', safe='')}")
-    if dry_run:
-        summary = check_import(items, target, node)
-        _report(summary, as_json, _would_import(summary, node is not None), dry_run=True)
-        return
-    assert node is not None
-    address = url or (os.environ.get("MNEMESH_URL") if path is None else None)
-    places = [str(source if source in copies else source.resolve()) for source in sources]
-    place = address or str(find_workspace(path).root)
-    key = [place, agent, adopter, extras, format_, encoding, places]
-    progress = ProgressFile(key)
-    if restart:
-        progress.delete()
-    summary = ImportRun(node, target, items, progress).run()
-    updated = f"{summary.updated} updated, " if summary.updated else ""
-    text = (
-        f"{summary.stored} stored, {updated}{summary.deduped} known already, "
-        f"{summary.refused} refused, {summary.failed} failed"
-    )
-    _report(summary, as_json, text)
+    if dry_run or node is None:
+        summary = check_import(items, target, node, confirmed)
+        text = _would_import(summary, node is not None)
+    else:
+        address = url or (os.environ.get("MNEMESH_URL") if path is None else None)
+        places = [str(source if source in copies else source.resolve()) for source in sources]
+        place = address or str(find_workspace(path).root)
+        progress = ProgressFile([place, agent, adopter, extras, format_, encoding, places])
+        if restart or sync:  # a sync needs the node's result for every item
+            progress.delete()
+        summary = ImportRun(node, target, items, progress, confirmed).run()
+        updated = f"{summary.updated} updated, " if summary.updated else ""
+        text = (
+            f"{summary.stored} stored, {updated}{summary.deduped} known already, "
+            f"{summary.refused} refused, {summary.failed} failed"
+        )
+    notes = [
+        {"place": place, "note": note, "count": count}
+        for note, (place, count) in findings.notes.items()
+    ]
+    report = asdict(summary) | {"notes": notes} | ({"dry_run": True} if dry_run else {})
+    if not as_json:
+        _print_report(text, summary, notes)
+    try:
+        if node is not None and confirmed is not None:
+            owner = {"agent_id": adopter or agent} if adopter or agent else {}
+            stale = Sync(sources, findings.complete - confirmed.failed).stale(
+                node, owner, confirmed.ids
+            )
+            report |= {"stale": len(stale), "deleted": 0}
+            if _may_delete(stale, dry_run=dry_run, yes=yes):
+                delete(node, owner, [each["id"] for each in stale])
+                report["deleted"] = len(stale)
+            if not as_json:
+                click.echo(f"would delete {len(stale)}" if dry_run else f"{len(stale)} deleted")
+    finally:
+        if as_json:
+            print_json(report)
+    if summary.failed or summary.refused:
+        click.get_current_context().exit(1)
+
+
+def _projects(node: Node | None) -> frozenset[str]:
+    """The names and ids of the node's projects, as far as the credential may list them."""
+    try:
+        projects = node.get("/api/projects")["projects"] if node else []
+    except Failure as failure:
+        if failure.code != ERROR:
+            raise
+        projects = []
+    return frozenset(each[key].casefold() for each in projects for key in ("name", "id"))
+
+
+def _may_delete(stale: Sequence[dict[str, Any]], *, dry_run: bool, yes: bool) -> bool:
+    """Show the stale memories and ask. Raises Failure unless the user agrees."""
+    if not stale:
+        return False
+    click.echo(f"memories whose file or section is gone: {len(stale)}", err=True)
+    files = Counter(each["source_id"].partition("#")[0] for each in stale)
+    _list([(name, str(count)) for name, count in files.most_common(SHOWN)], len(files))
+    if dry_run or yes:
+        return not dry_run
+    if not sys.stdin.isatty():
+        raise Failure("nothing was deleted: --yes is required when not running in a terminal")
+    if not click.confirm("Delete them?", err=True):
+        raise Failure("nothing was deleted")
+    return True
 
 
 def _find_node(path: str | None, url: str | None, token: str | None) -> Node | None:
@@ -209,7 +285,7 @@ def _find_node(path: str | None, url: str | None, token: str | None) -> Node | N
 def _would_import(summary: Summary, has_node: bool) -> str:
     if not has_node:
         text = f"would import {summary.read - summary.failed}, {summary.failed} with errors"
-        return f"{text}; no node was asked what it has"
+        return f"{text}; no node is running, so duplicates were not checked"
     updated = f"update {summary.updated}, " if summary.updated else ""
     refused = f"{summary.refused} refused, " if summary.refused else ""
     return (
@@ -218,21 +294,25 @@ def _would_import(summary: Summary, has_node: bool) -> str:
     )
 
 
-def _report(summary: Summary, as_json: bool, text: str, *, dry_run: bool = False) -> None:
-    if as_json:
-        print_json(asdict(summary) | ({"dry_run": True} if dry_run else {}))
-    else:
-        click.echo(text)
-        if not summary.read:
-            click.echo(f"no items found; a folder is searched for {', '.join(BY_SUFFIX)}", err=True)
-        failures = [(each["place"], each["error"]) for each in summary.failures]
-        _list(failures, summary.failed + summary.refused)
-        if summary.skipped:
-            click.echo(f"{summary.skipped} files skipped", err=True)
-            skipped = [(each["place"], each["reason"]) for each in summary.skipped_files]
-            _list(skipped, summary.skipped)
-    if summary.failed or summary.refused:
-        click.get_current_context().exit(1)
+def _print_report(text: str, summary: Summary, notes: Sequence[dict[str, Any]]) -> None:
+    click.echo(text)
+    if not summary.read:
+        click.echo(f"nothing to import; the supported files are {', '.join(BY_SUFFIX)}", err=True)
+    failures = [(each["place"], each["error"]) for each in summary.failures]
+    _list(failures, summary.failed + summary.refused)
+    if summary.skipped:
+        click.echo(f"files skipped: {summary.skipped}", err=True)
+        _list([(each["place"], each["reason"]) for each in summary.skipped_files], summary.skipped)
+    if notes:
+        click.echo("notes:", err=True)
+        lines = [
+            (
+                each["place"],
+                each["note"] + (f" ({each['count']} times)" if each["count"] > 1 else ""),
+            )
+            for each in notes[: 3 * SHOWN]
+        ]
+        _list(lines, len(notes))
 
 
 def _list(lines: Sequence[tuple[str, str]], count: int) -> None:

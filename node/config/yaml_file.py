@@ -20,6 +20,7 @@ from yaml.events import AliasEvent, Event
 from yaml.nodes import MappingNode, Node, ScalarNode, SequenceNode
 
 from mnemesh.client.address import ownership_fault
+from node.text_files import TextError, decode
 
 MAX_FILE_BYTES: Final = 1 << 18
 MAX_DEPTH: Final = 20  # nested lists and mappings
@@ -58,9 +59,15 @@ def _open_nonblocking(path: str, flags: int) -> int:
 def parse_yaml_map(data: bytes) -> dict[str, Any]:
     """As `read_yaml_map`, for the bytes of a file."""
     try:
-        value = yaml.load(data.decode("utf-8"), Loader=_Loader)
-    except UnicodeDecodeError as error:
-        raise YamlProblem("is not UTF-8") from error
+        return parse_yaml_text(decode(data))
+    except TextError as error:
+        raise YamlProblem(str(error)) from error
+
+
+def parse_yaml_text(text: str, *, as_typed: bool = False) -> dict[str, Any]:
+    """As `read_yaml_map`. With `as_typed`, `01234` and `1.10` stay text, to keep their digits."""
+    try:
+        value = yaml.load(text, Loader=_AsTypedLoader if as_typed else _Loader)
     except yaml.MarkedYAMLError as error:
         raise YamlProblem(_where(error)) from error
     except (yaml.YAMLError, ValueError, RecursionError) as error:
@@ -77,7 +84,7 @@ def line_of(path: Path, key: str) -> int | None:
 
     For a missing key, the line of its nearest parent section, or None.
     """
-    node = yaml.compose(path.read_bytes().decode("utf-8"), Loader=_Loader)
+    node = yaml.compose(decode(path.read_bytes()), Loader=_Loader)
     line = None
     for part in re.findall(r"[^.\[\]]+", key):
         if isinstance(node, MappingNode):
@@ -141,6 +148,14 @@ for _tag, _pattern, _first in (
     _Loader.add_implicit_resolver(
         f"tag:yaml.org,2002:{_tag}", re.compile(f"(?:{_pattern})\\Z"), list(_first)
     )
+
+
+class _AsTypedLoader(_Loader):
+    def construct_object(self, node: Node, deep: bool = False) -> Any:
+        value = super().construct_object(node, deep)
+        is_changed = type(value) in (int, float) and str(value) != node.value
+        is_huge = type(value) is int and abs(value) > 2**53
+        return node.value if is_changed or is_huge else value
 
 
 class _Refused(yaml.MarkedYAMLError):

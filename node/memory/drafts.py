@@ -101,6 +101,8 @@ class Draft:
     """The actor recorded in the history."""
     exported: ExportedMemory | None = None
     """Set for a line of an export; only `remember_batch` accepts it."""
+    previous_source_ids: tuple[str, ...] = ()
+    """Source ids under which an earlier import may have stored it; see `earlier_imports`."""
     user_id: UserId | None = None
 
 

@@ -29,6 +29,7 @@ from node.memory.drafts import (
     normal_content,
     pop_suppressed,
 )
+from node.memory.earlier_imports import Earlier, key_of
 from node.memory.forget import checked_filters, missing
 from node.memory.soft_delete import expire_rows
 from node.memory.writer import CommittedBatch, RememberResult, publish, revise
@@ -48,7 +49,8 @@ from storage.model import (
     name_key,
 )
 from storage.postgres.pool import Tx
-from storage.rows import history, memories, memory_lists, new_memories, tombstones
+from storage.rows import history, imported, memories, memory_lists, new_memories, tombstones
+from storage.rows.imported import SourceKey
 from storage.rows.knowledge import derived_memories, graphs
 from storage.rows.maintenance import memory_jobs
 from storage.users import UserId
@@ -94,6 +96,8 @@ class Changes:
     sequence: str | None = None  # name of an ordered series, such as a conversation
     position: int | None = None
     created_at: datetime | None = None
+    source: SourceKey | None = None
+    """Replaces source id, source type, speaker and scope."""
 
     @property
     def hides(self) -> bool:
@@ -283,6 +287,36 @@ async def merge(
     old, new = (rows[0], done[0].memory) if done else (found, found)
     merged = tuple(name for name in RECORDED if getattr(old, name) != getattr(new, name))
     return RememberResult(new, deduped=True, merged=merged)
+
+
+async def rename_sources(context: MemoryContext, found: Sequence[Earlier]) -> None:
+    """Give imported memories the identity of their drafts, which can then be merged into them.
+
+    Raises as `modify`.
+    """
+    by_owner: dict[tuple[AgentId, UserId | None], dict[MemoryId, Earlier]] = {}
+    for each in found:
+        by_owner.setdefault((each.draft.agent_id, each.draft.user_id), {})[each.memory.id] = each
+
+    async def work(tx: Tx) -> list[Changed]:
+        changed = []
+        for old in await memories.lock_live(tx, [*group]):
+            draft, before = group[old.id].draft, group[old.id].memory.key
+            is_kept = before.visibility is draft.visibility or old.visibility is Visibility.ARCHIVED
+            changes = Changes(
+                source=key_of(draft),
+                sequence=draft.sequence,
+                visibility=None if is_kept else draft.visibility,
+                expires_at=old.expires_at or draft.expires_at,
+            )
+            with suppress(StateConflict):  # raised before anything is written
+                changed.append(await _change(tx, context, old, changes, None, draft.actor))
+                await imported.set_source_visibility(tx, old.id, draft.visibility)
+        return changed
+
+    for (agent_id, user_id), group in by_owner.items():
+        actor = next(iter(group.values())).draft.actor
+        await _commit(context, agent_id, user_id, [*group], actor, work)
 
 
 async def change_items(
@@ -533,6 +567,9 @@ def _apply(old: Memory, changes: Changes, text: _Text | None) -> Memory:
         position=old.position if changes.position is None else changes.position,
         created_at=changes.created_at or old.created_at,
     )
+    if (key := changes.source) is not None:
+        new = replace(new, source_id=key.source_id, source_type=key.source_type)
+        new = replace(new, who=key.who, scope_label=key.scope_label)
     if text is None:
         return new
     return replace(

@@ -6,13 +6,15 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from node.cli.imports.run import Items, Summary, batches
+from node.cli.imports.run import Confirmed, Items, Summary, batches
 from node.cli.imports.sources import ImportItem, SkippedFile
 from node.cli.node_api import Node
 from node.cli.progress import shown_progress
 
 
-def check_import(items: Items, target: Mapping[str, Any], node: Node | None) -> Summary:
+def check_import(
+    items: Items, target: Mapping[str, Any], node: Node | None, confirmed: Confirmed | None = None
+) -> Summary:
     """The summary that an import would produce; without a node, only the files are checked.
 
     `target` holds the fields that name the receiving agent.
@@ -49,4 +51,6 @@ def check_import(items: Items, target: Mapping[str, Any], node: Node | None) -> 
                 usage = answer["usage"]
                 for item, result in zip(new, answer["results"], strict=True):
                     summary.add(item, result)
+                    if confirmed is not None:
+                        confirmed.add(item, result)
     return summary

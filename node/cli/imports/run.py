@@ -35,13 +35,27 @@ Batch: TypeAlias = list[ImportItem | ImportFault]
 
 
 @dataclass(slots=True)
+class Confirmed:
+    """What `--sync` needs of the node's results."""
+
+    ids: set[str] = field(default_factory=set)  # of the memories that the sources still have
+    failed: set[str] = field(default_factory=set)  # trails of files with a rejected item
+
+    def add(self, item: ImportItem, result: Mapping[str, Any]) -> None:
+        if "error" in result:
+            self.failed.add(item.trail)
+        elif "id" in result:
+            self.ids.add(result["id"])
+
+
+@dataclass(slots=True)
 class Summary:
     """Counts of an import, as `--json` prints them."""
 
     read: int = 0  # items found in the files
     stored: int = 0  # new memories
-    updated: int = 0  # memories that have the new text of their source
-    deduped: int = 0  # items that the node had already
+    updated: int = 0  # memories whose text changed in the source
+    deduped: int = 0  # items that were already stored
     refused: int = 0  # items that were erased or forgotten on the node
     failed: int = 0  # items that cannot be stored
     resumed: int = 0  # items that an interrupted run had sent before
@@ -118,12 +132,14 @@ class ImportRun:
         target: Mapping[str, Any],
         items: Items,
         progress: ProgressFile,
+        confirmed: Confirmed | None = None,
     ) -> None:
         """`target` holds the fields, added to each line, that name the receiving agent."""
         self._node = node
         self._target = target
         self._items = items
         self._progress = progress
+        self._confirmed = confirmed
         self._summary = Summary()
         self._saving = True
 
@@ -197,7 +213,7 @@ class ImportRun:
             )
         except OSError as error:
             self._saving = False
-            click.echo(f"the progress cannot be saved: {error.strerror}", err=True)
+            click.echo(f"cannot save the progress: {error.strerror}", err=True)
 
     def _has(self, memory_id: str) -> bool:
         """Whether the node has a memory; False also for a token that may not read."""
@@ -221,6 +237,8 @@ class ImportRun:
         items = (item for item in batch if isinstance(item, ImportItem))
         for item, result in zip(items, results, strict=True):
             self._summary.add(item, result)
+            if self._confirmed is not None:
+                self._confirmed.add(item, result)
             last_id = result.get("id", last_id) if "error" not in result else last_id
         return last_id
 

@@ -1,7 +1,7 @@
 """Reads files and folders into items to import; `node/cli/readers/formats.py` lists the formats.
 
-Every item has a location (`place`, as `file:line`) and a source id, which makes a repeated import
-idempotent. A section that has changed replaces its memory, since its source id is the same.
+Every item has a location (`place`, such as `file:line`) and a source id, which makes a repeated
+import idempotent. A section that has changed replaces its memory, since its source id is the same.
 """
 
 from __future__ import annotations
@@ -9,23 +9,34 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import re
 from collections import Counter
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
-from itertools import chain
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 from unicodedata import normalize
 
+from node.cli.imports.origins import Origin, label, readable
 from node.cli.readers.formats import BY_SUFFIX, FORMATS, FileFormat
-from node.cli.readers.piece import Fault, Piece, Skipped, SourceFile, is_damaged
+from node.cli.readers.piece import Fault, Piece, Skipped, SourceFile
+from node.cli.readers.times import Times
+from node.text_files import is_damaged
 from storage.content import MAX_BYTES
 
 ARCHIVES: Final = (".zip", ".gz", ".tgz", ".tar", ".7z", ".rar", ".bz2", ".xz")
 CLOSED: Final = "cannot be read: Permission denied"
-LINK_OUT: Final = "is a link out of the folder"
-MAX_LABEL: Final = 250
-"""Maximum bytes of a `source_id`; longer ones are shortened and end in a hash."""
+LINK_OUT: Final = "is a link that leads out of the folder"
+EMPTY: Final = "has no text"
+MAX_NOTES: Final = 1_000
+_CONVERSIONS: Final = {
+    **dict.fromkeys((".doc", ".odt", ".rtf", ".pages"), ".docx"),
+    **dict.fromkeys((".xls", ".ods", ".xlsm", ".numbers"), ".xlsx"),
+    **dict.fromkeys((".ppt", ".odp", ".key"), ".pptx"),
+}
+_TEXT_IF_NAMED: Final = ("", ".log", ".text")
+"""Suffixes of files that are read as text if they are named, but not in a folder."""
+_MEANINGLESS_NAME: Final = re.compile(r"[a-z]?|\d{1,3}|index|readme|untitled ?\d*", re.IGNORECASE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,11 +45,12 @@ class ImportItem:
 
     place: str
     body: dict[str, Any]
+    trail: str = field(default="", compare=False)  # identifies its file; see `origins`
 
 
 @dataclass(frozen=True, slots=True)
 class ImportFault:
-    """An item that cannot be stored: its `file:line` and the error."""
+    """An item that cannot be stored."""
 
     place: str
     error: str
@@ -46,7 +58,7 @@ class ImportFault:
 
 @dataclass(frozen=True, slots=True)
 class SkippedFile:
-    """A file of a folder that has no memories, and why."""
+    """A file in a folder that gives no memories."""
 
     place: str
     reason: str
@@ -55,173 +67,248 @@ class SkippedFile:
 Entry: TypeAlias = ImportItem | ImportFault | SkippedFile
 
 
+@dataclass(frozen=True, slots=True)
+class ReadOptions:
+    """How the user wants files to be read."""
+
+    format: str | None = None  # overrides the suffix
+    encoding: str | None = None
+    date_order: str | None = None
+    header_row: int | None = None
+    projects: Collection[str] = ()  # the node's, in lower case
+
+
+@dataclass(slots=True)
+class Findings:
+    """What reading has shown apart from the items."""
+
+    notes: dict[str, tuple[str, int]] = field(default_factory=dict)
+    """The first place and the count of each guess or omission."""
+    complete: set[str] = field(default_factory=set)
+    """The trails of the files that were read without an error."""
+
+    def note(self, text: str, place: str, count: int = 1) -> None:
+        if text not in self.notes and len(self.notes) >= MAX_NOTES:
+            text = "further guesses or omissions, too many to list"
+        first, before = self.notes.get(text, (place, 0))
+        self.notes[text] = first, before + count
+
+
 def read_items(
     source: Path,
     extras: Mapping[str, Any],
-    format_: str | None = None,
-    encoding: str | None = None,
-    origin: str | None = None,
+    options: ReadOptions | None = None,
+    findings: Findings | None = None,
+    origin: Origin | None = None,
 ) -> Iterator[Entry]:
     """The items of a file or a folder, always in the same order.
 
-    `extras` are `project`, `type` and `tags` of the command line. `format_` names a reader and
-    overrides the file suffix. `encoding` applies to files that are not UTF-8. `origin` is where a
-    single file came from, by default its path. Hidden files and folders are left out.
+    `extras` are `project`, `type` and `tags` from the command line. `origin` is given for a copy of
+    piped input.
     """
-    reader = FORMATS[format_] if format_ else None
-    if not source.is_dir():
-        if reader is None and source.suffix.lower() in ARCHIVES:
-            yield ImportFault(_readable(source.name), _why_skipped(source))
+    reading = _Reading(extras, options or ReadOptions(), findings or Findings())
+    return reading.folder(source) if source.is_dir() else reading.named_file(source, origin)
+
+
+@dataclass(frozen=True, slots=True)
+class _Reading:
+    extras: Mapping[str, Any]
+    options: ReadOptions
+    findings: Findings
+
+    def _format(self, file: Path) -> FileFormat | None:
+        given = self.options.format
+        return FORMATS[given] if given else BY_SUFFIX.get(file.suffix.lower())
+
+    def named_file(self, file: Path, origin: Origin | None) -> Iterator[Entry]:
+        """Unlike a file in a folder, one that the user named is never just skipped."""
+        format_ = self._format(file)
+        if format_ is None and file.suffix.lower() in _TEXT_IF_NAMED:
+            format_ = FORMATS["text"]
+        if format_ is None:
+            is_known = file.suffix.lower() in (*ARCHIVES, *_CONVERSIONS)
+            hint = "" if is_known else "; if it is plain text, use --format text"
+            yield ImportFault(readable(file.name), f"{_why_skipped(file)}{hint}")
             return
-        chosen = reader or BY_SUFFIX.get(source.suffix.lower(), FORMATS["text"])
-        for entry in _entries(SourceFile(source, encoding), source.name, chosen, extras, origin):
-            # An explicitly named file is never skipped silently.
+        for entry in self._file(file, file.name, format_, origin):
             yield (
                 ImportFault(entry.place, entry.reason) if isinstance(entry, SkippedFile) else entry
             )
-        return
-    root = source.resolve()
-    unreadable = set() if _can_list(source) else {source}
-    if unreadable:
-        yield ImportFault(_readable(source.name), CLOSED)
-    for file in sorted(source.rglob("*")):
-        inside = file.relative_to(source)
-        if any(part.startswith(".") for part in inside.parts) or file.parent in unreadable:
-            continue
-        if file.is_symlink() and not file.is_file():
-            yield SkippedFile(_readable(inside.as_posix()), _why_not_followed(file, root))
-            continue
-        if file.is_dir() and not _can_list(file):
-            unreadable.add(file)
-            yield ImportFault(_readable(inside.as_posix()), CLOSED)
-        if not file.is_file():
-            continue
-        fitting = reader or BY_SUFFIX.get(file.suffix.lower())
-        if not file.resolve().is_relative_to(root):
-            yield ImportFault(inside.as_posix(), LINK_OUT)
-        elif fitting is None:
-            yield SkippedFile(inside.as_posix(), _why_skipped(file))
-        else:
-            given = SourceFile(file, encoding)
-            yield from _entries(given, inside.as_posix(), fitting, extras)
+
+    def folder(self, source: Path, inside: str = "") -> Iterator[Entry]:
+        root, folder = source.resolve(), source / inside
+        if not os.access(folder, os.R_OK | os.X_OK):
+            yield ImportFault(readable(inside.rstrip("/") or source.name), CLOSED)
+            return
+        for file in sorted(folder.iterdir()):
+            name = f"{inside}{file.name}"
+            if file.name.startswith((".", "~$")):  # `~$`: Office's lock files
+                self.findings.note("left out: hidden files and folders", readable(name))
+            elif file.is_symlink() and not file.is_file():
+                yield SkippedFile(readable(name), _why_not_followed(file, root))
+            elif file.is_dir():
+                yield from self.folder(source, f"{name}/")
+            elif not file.is_file():
+                yield SkippedFile(readable(name), "is not a regular file")
+            elif not file.resolve().is_relative_to(root):
+                yield ImportFault(readable(name), LINK_OUT)
+            elif (format_ := self._format(file)) is None:
+                yield SkippedFile(readable(name), _why_skipped(file))
+            else:
+                yield from self._file(file, name, format_)
+
+    def _file(
+        self, path: Path, given_name: str, format_: FileFormat, origin: Origin | None = None
+    ) -> Iterator[Entry]:
+        name = readable(given_name)
+        if is_damaged(os.fsencode(given_name).decode("utf-8", "surrogateescape")):
+            yield ImportFault(name, "its name is not UTF-8 text")
+            return
+        options, title = self.options, readable(path.stem).strip()
+        if origin is not None or _MEANINGLESS_NAME.fullmatch(title):
+            title = ""
+        file = SourceFile(
+            path,
+            options.encoding,
+            Times(options.date_order),
+            is_format_given=options.format is not None,
+            header_row=options.header_row,
+            projects=options.projects,
+        )
+        origin = origin or Origin.of(path)
+        sources, is_empty, is_complete = _Sources(origin, name), True, True
+        for each in format_.read(file):
+            is_empty = False
+            found = (_fault(each, file) or each) if isinstance(each, Piece) else each
+            if isinstance(found, Piece):
+                body = _body(found, title, self.extras)
+                body |= sources.fields(found, body)
+                yield ImportItem(f"{name}{found.at}", body, origin.trail)
+                continue
+            is_complete = False
+            if isinstance(found, Skipped):
+                yield SkippedFile(name, found.reason)
+            else:
+                yield ImportFault(f"{name}{found.at}", found.error)
+        for text, (at, count) in file.notes.items():
+            self.findings.note(text, f"{name}{at}", count)
+        if is_complete:
+            self.findings.complete.add(origin.trail)
+        if is_empty:
+            yield SkippedFile(name, EMPTY)
 
 
 def _why_not_followed(link: Path, root: Path) -> str:
-    """The reason for skipping a symlink that is dangling or points to a folder."""
     if not link.is_dir():
         return "is a broken link"
     return "is a link to another folder" if link.resolve().is_relative_to(root) else LINK_OUT
 
 
-def _can_list(folder: Path) -> bool:
-    return os.access(folder, os.R_OK | os.X_OK)
-
-
 def _why_skipped(file: Path) -> str:
-    suffix = file.suffix.lower()
+    suffix = readable(file.suffix.lower())
     if suffix in ARCHIVES:
         return "is an archive; unpack it first"
-    return f"there is no reader for {suffix or 'files without a suffix'}"
+    hint = f"; convert it to {_CONVERSIONS[suffix]}" if suffix in _CONVERSIONS else ""
+    return f"there is no reader for {suffix or 'files without a suffix'}{hint}"
 
 
-def _entries(
-    file: SourceFile,
-    name: str,
-    reader: FileFormat,
-    extras: Mapping[str, Any],
-    origin: str | None = None,
-) -> Iterator[Entry]:
-    if is_damaged(name):
-        yield ImportFault(_readable(name), "its name is not UTF-8 text")
-        return
-    origin = origin or origin_of(file.path)
-    used, positions = Counter[str](), Counter[str]()
-    taken = set[str]()
-    for number, each in enumerate(chain(reader.read(file), [None])):
-        if each is None:
-            if number == 0:
-                yield SkippedFile(name, "has no text")
-            return
-        if isinstance(each, Skipped):
-            yield SkippedFile(name, each.reason)
-            continue
-        fault = each if isinstance(each, Fault) else _fault(each, file)
-        if fault is not None:
-            yield ImportFault(f"{name}{fault.at}", fault.error)
-            continue
-        assert isinstance(each, Piece)
-        body = _body(each, extras)
-        if not {"id", "source_id", "idempotency_key"} & body.keys():
-            sequence = each.conversation or origin
-            if sequence.startswith("#"):
-                sequence = f"{origin}{sequence}"
-            source = label(f"{sequence}#{each.key or ' > '.join(each.titles) or _digest(each)}")
-            if not {"sequence", "position"} & body.keys():
-                body |= {"sequence": label(sequence), "position": positions[sequence]}
-                positions[sequence] += 1
-            body["source_type"] = body.get("source_type", "file")
-            body["source_id"] = _unique_id(source, used, taken)
-        yield ImportItem(f"{name}{each.at}", body)
+class _UniqueNames:
+    """Hands out `name`, `name.2`, and so on, skipping names such as `1.0.2` that are taken."""
+
+    def __init__(self) -> None:
+        self._last, self._taken = Counter[str](), set[str]()
+
+    def take(self, name: str) -> str:
+        while True:
+            self._last[name] += 1
+            unique = name if self._last[name] == 1 else f"{name}.{self._last[name]}"
+            if unique not in self._taken:
+                self._taken.add(unique)
+                return unique
 
 
-def _unique_id(source: str, used: Counter[str], taken: set[str]) -> str:
-    """Take the first free one of `source`, `source.2`, ...; `used` has the last number of each.
+class _Sources:
+    """Gives the pieces of one file their source ids and positions."""
 
-    The second part of a section `1.0` and a section `1.0.2` would otherwise replace each other.
-    """
-    while True:
-        used[source] += 1
-        name = source if used[source] == 1 else f"{source}.{used[source]}"
-        if name not in taken:
-            taken.add(name)
-            return name
+    def __init__(self, origin: Origin, name: str) -> None:
+        self._origin, self._name = origin, name
+        self._positions = Counter[str]()
+        self._names, self._earlier_names = _UniqueNames(), _UniqueNames()
+
+    def fields(self, piece: Piece, body: Mapping[str, Any]) -> dict[str, Any]:
+        if "id" in body:
+            return {}
+        origin, part = self._origin, piece.conversation or ""
+        key, *other_keys = _keys(piece)
+        is_in_file = part[:1] in ("", "#")
+        prefix = f"{origin.path}{part}" if is_in_file else part
+        earlier = [
+            self._earlier_names.take(label(f"{prefix}#{each}")) for each in (key, *other_keys)
+        ]
+        if "source_id" in body or "idempotency_key" in body:
+            # Earlier releases ignored these fields in tables.
+            return {"previous_source_ids": earlier} if "source_id" in body else {}
+        fields: dict[str, Any] = {"source_type": body.get("source_type", "file")}
+        if is_in_file and origin.trail:
+            fields["source_id"] = origin.source_id(self._names.take(f"{part}#{key}"))
+            redated = other_keys[1 : 1 + len(piece.other_times)]
+            earlier += [origin.source_id(self._names.take(f"{part}#{each}")) for each in redated]
+            earlier.insert(0, fields["source_id"])
+        else:
+            fields["source_id"] = earlier[0]
+        if not is_in_file:  # earlier releases read transcripts as plain records of the file
+            earlier = [
+                *earlier[:1],
+                self._earlier_names.take(label(f"{origin.path}#{_digest(piece.text)}")),
+            ]
+        elif not piece.titles and not piece.key:  # the first release used the name and the digest
+            earlier.append(label(f"{self._name[-200:]}#{key}"))
+        fields["previous_source_ids"] = earlier
+        if "sequence" not in body and "position" not in body:
+            fields["sequence"] = origin.sequence(part) if is_in_file else label(part)
+            fields["position"] = self._positions[part]
+            self._positions[part] += 1
+        return fields
 
 
-def origin_of(file: Path) -> str:
-    """The resolved path of a file, with the home folder abbreviated as `~`."""
-    path = file.resolve()
-    home = Path.home().resolve()
-    inside = path.is_relative_to(home)
-    return _readable(f"~/{path.relative_to(home).as_posix()}" if inside else path.as_posix())
+def _keys(piece: Piece) -> list[str]:
+    """The id of a piece within its file, then those that an earlier import may have given it."""
+    if named := piece.key or " > ".join(piece.titles):
+        return [named]
+    if piece.fields.get("type", "turn" if piece.is_message else None) != "turn":
+        return [_digest(piece.text)]
+    who = str(piece.fields.get("who") or "")
+    times = dict.fromkeys([piece.fields.get("created_at"), *piece.other_times, None])
+    own, *others = (_digest(f"{who}\n{time or ''}\n{piece.text}") for time in times)
+    return [own, _digest(piece.text), *others]
 
 
-def _readable(name: str) -> str:
-    """The name with invalid UTF-8 bytes escaped, such as `\\xe9`."""
-    return os.fsencode(name).decode("utf-8", "backslashreplace")
-
-
-def label(text: str) -> str:
-    """The text as a source id or sequence name; a long one is shortened and ends in a hash."""
-    if len(text.encode()) <= MAX_LABEL:
-        return text
-    return f"{text[:60]}…{text[-60:]}~{hashlib.sha256(text.encode()).hexdigest()[:16]}"
-
-
-def _digest(piece: Piece) -> str:
-    text = piece.text
-    if piece.fields.get("type") == "turn":  # a message of a conversation; `who` is its author
-        about = [str(piece.fields.get(name) or "") for name in ("who", "created_at")]
-        text = "\n".join([*about, text])
+def _digest(text: str) -> str:
     return hashlib.sha256(normalize("NFC", text).encode()).hexdigest()[:16]
 
 
-def _body(piece: Piece, extras: Mapping[str, Any]) -> dict[str, Any]:
-    """The import line for a part of a file: its fields, its headings and text, and `extras`."""
-    made = {name: value for name, value in piece.fields.items() if value is not None}
-    made["content"] = piece.text
-    if piece.titles:
-        section = " > ".join(piece.titles)
-        made["content"] = f"{section}\n\n{piece.text}"
-        made["metadata"] = {"section": section} | made.get("metadata", {})
+def _body(piece: Piece, file_title: str, extras: Mapping[str, Any]) -> dict[str, Any]:
+    """The import line for a piece: its fields, its headings and text, and `extras`."""
+    body = {name: value for name, value in piece.fields.items() if value is not None}
+    titles = piece.titles
+    if (
+        piece.is_untitled
+        and file_title
+        and file_title.casefold() not in map(str.casefold, titles[:1])
+    ):
+        titles = (file_title, *titles)
+    body["content"] = piece.text
+    if titles:
+        section = " > ".join(titles)
+        body["content"] = f"{section}\n\n{piece.text}"
+        body["metadata"] = {"section": section} | body.get("metadata", {})
     if extras.get("project"):
-        made["to_project"] = extras["project"]
-    if extras.get("type"):
-        made.setdefault("type", extras["type"])
-    if extras.get("tags"):
-        present = made.get("tags", [])
-        listed = present.split(",") if isinstance(present, str) else list(present)
-        made["tags"] = [*filter(None, listed), *(t for t in extras["tags"] if t not in listed)]
-    return made
+        body["to_project"] = extras["project"]
+    if kind := extras.get("type") or ("turn" if piece.is_message else None):
+        body.setdefault("type", kind)
+    if extras.get("tags") and isinstance(listed := body.get("tags", []), list):
+        body["tags"] = [*listed, *(tag for tag in extras["tags"] if tag not in listed)]
+    return body
 
 
 def _fault(piece: Piece, file: SourceFile) -> Fault | None:
@@ -229,17 +316,15 @@ def _fault(piece: Piece, file: SourceFile) -> Fault | None:
         return Fault(piece.at, "content is required")
     if len(piece.text.encode("utf-8", "replace")) > MAX_BYTES:
         return Fault(piece.at, f"content exceeds {MAX_BYTES} bytes")
-    if not isinstance(piece.fields.get("tags"), str | list | None):
-        return Fault(piece.at, "tags is invalid")
     try:
         every = [piece.text, piece.titles, piece.fields, piece.conversation, piece.key]
         json.dumps(every, ensure_ascii=False, allow_nan=False).encode()
     except UnicodeEncodeError as error:
-        if not "\udc80" <= error.object[error.start] <= "\udcff":  # escaped undecodable bytes
-            return Fault(piece.at, "a text contains a character that cannot be stored")
+        if not "\udc80" <= error.object[error.start] <= "\udcff":  # not an undecodable byte
+            return Fault(piece.at, "contains a character that cannot be stored")
         return Fault(_line_of_damage(piece), file.damage)
     except ValueError:
-        return Fault(piece.at, "a number is not finite")
+        return Fault(piece.at, "contains NaN or an infinite number")
     return None
 
 

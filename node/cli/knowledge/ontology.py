@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import sys
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final
@@ -13,7 +12,7 @@ from urllib.parse import quote
 import click
 
 from node.cli.command_group import ERROR, CommandGroup, Failure, agent_option, json_option
-from node.cli.imports.sources import origin_of
+from node.cli.imports.origins import Origin, label
 from node.cli.knowledge.changes import (
     CHANGE_COMMANDS,
     change_options,
@@ -23,6 +22,7 @@ from node.cli.knowledge.changes import (
 from node.cli.knowledge.claims import CLAIM_COMMANDS
 from node.cli.node_api import Node, with_node
 from node.cli.terminal import age, print_json, print_pairs, safe, table
+from node.text_files import TextError, json_objects
 
 AT_ONCE: Final = 500
 """Operations per request; each request is atomic."""
@@ -175,25 +175,15 @@ def _done(dry_run: bool, propose: bool) -> str:
     return "proposed" if propose else "applied"
 
 
-def _read_lines(source: str) -> list[tuple[int, Mapping[str, Any]]]:
+def _read_lines(source: str) -> list[tuple[int, dict[str, Any]]]:
     """The operations of a file with their line numbers. Raises Failure."""
     try:
-        text = sys.stdin.read() if source == "-" else Path(source).read_text("utf-8")
+        with click.open_file(source, "rb") as stream:
+            found = [*json_objects(stream)]
     except OSError as error:
         raise Failure(f"{source}: {error.strerror}") from error
-    except UnicodeDecodeError as error:
-        raise Failure(f"{source}: not UTF-8 text") from error
-    found: list[tuple[int, Mapping[str, Any]]] = []
-    for number, line in enumerate(text.split("\n"), 1):
-        if line.strip():
-            try:
-                one = json.loads(line)
-                json.dumps(one, ensure_ascii=False).encode()  # rejects lone surrogates
-            except ValueError:
-                one = None
-            if not isinstance(one, dict):
-                raise Failure(f"line {number}: not a JSON object in UTF-8; nothing was applied")
-            found.append((number, one))
+    except TextError as error:
+        raise Failure(f"{source}: {error}; nothing was applied") from error
     if not found:
         raise Failure(f"{source}: no operations")
     return found
@@ -379,7 +369,11 @@ def extract(
         raise click.UsageError("--propose and --lines cannot be combined")
     for path in (source, source.removeprefix("artifact:"), source.removeprefix("source:")):
         if Path(path).is_file():
-            source = origin_of(Path(path))
+            origin = Origin.of(Path(path))
+            earlier = node.get(
+                "/api/memories", agent_id=agent, sequence=label(origin.path), limit=1
+            )
+            source = label(origin.path) if earlier["memories"] else origin.sequence()
             break
     body = {"source": source, "propose": propose or None, "limit": limit, "agent_id": agent}
     answer = node.post("/api/ontology/extract", body)

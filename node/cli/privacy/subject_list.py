@@ -19,6 +19,7 @@ import click
 from node.cli.command_group import ERASURE_USAGE, Failure
 from node.cli.node_api import Node
 from node.cli.terminal import safe
+from node.text_files import TextError, json_objects
 from storage.errors import InvalidInput
 from storage.model import id_text, parse_id
 
@@ -42,7 +43,10 @@ class SubjectList:
 
     def read(self, line: bytes) -> None:
         """Parse a line. Raises ValueError, LookupError, TypeError or AttributeError if invalid."""
-        entry = json.loads(line)
+        self.add(json.loads(line))
+
+    def add(self, entry: dict[str, Any]) -> None:
+        """As `read`, for a parsed line."""
         kind = entry.get("kind")
         if kind == "search":
             self.conditions = dict(entry["conditions"])
@@ -132,22 +136,16 @@ def list_at(node: Node, file: Path) -> SubjectList:
 def read_list(file: Path, *, needs_memories: bool = True) -> SubjectList:
     """Parse a list. Raises Failure for an invalid line or, by default, a list without memories."""
     found = SubjectList()
-    with file.open("rb") as lines:
-        for number, line in enumerate(lines, 1):
-            if not line.strip():
-                continue
-            try:
-                found.read(line)
-            except (
-                ValueError,
-                LookupError,
-                TypeError,
-                AttributeError,
-                RecursionError,
-                InvalidInput,
-            ) as error:
-                text = f"{file}:{number}: not a line from `mnemesh subject search`"
-                raise Failure(text, ERASURE_USAGE) from error
+    number = 0
+    try:
+        with file.open("rb") as stream:
+            for number, entry in json_objects(stream):  # noqa: B007 - the error names the line
+                found.add(entry)
+    except TextError as error:
+        raise Failure(f"{file}: {error}", ERASURE_USAGE) from error
+    except (ValueError, LookupError, TypeError, AttributeError, InvalidInput) as error:
+        text = f"{file}:{number}: not a line from `mnemesh subject search`"
+        raise Failure(text, ERASURE_USAGE) from error
     if needs_memories and not found.found:
         raise Failure(f"{file} lists no memories", ERASURE_USAGE)
     return found

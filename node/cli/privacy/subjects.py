@@ -21,6 +21,7 @@ from node.cli.privacy.holdings import subject_lines
 from node.cli.privacy.subject_list import SubjectList, read_list
 from node.cli.progress import shown_progress
 from node.cli.terminal import one_line, print_json, safe, table
+from node.text_files import decode
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -210,7 +211,7 @@ def _add_to_list(node: Node, file: Path) -> SubjectList:
         raise Failure(f"{file} does not record the search conditions; recreate it with -o")
     before = len(listed.found)
     with new_file(file, force=True) as written, shown_progress("found") as advance:
-        written.write(file.read_bytes().rstrip() + b"\n")
+        written.write(decode(file.read_bytes()).rstrip().encode() + b"\n")
         for each in _new_lines(node, listed.conditions, listed, PAGE):
             written.write(f"{_text(each)}\n".encode())
             advance(each["kind"] != "node")

@@ -1,1 +1,5 @@
-"""Readers of files and chat exports, one module each; `formats.py` lists them."""
+"""Readers for `mnemesh import`, one module per format; `formats.py` lists them.
+
+A reader turns a file into pieces. Whatever it guesses or leaves out, it reports with
+`SourceFile.note`. Fields are mapped only in `record.py`, and times parsed only in `times.py`.
+"""

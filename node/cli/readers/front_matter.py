@@ -7,59 +7,77 @@ import re
 import tomllib
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from datetime import UTC, date, datetime, time
 from typing import Any, Final
 
-from node.config.yaml_file import YamlProblem, parse_yaml_map
+from node.cli.readers.piece import Fault, SourceFile
+from node.cli.readers.record import RESTRICTING, Shape, field_name, read_record
+from node.cli.readers.splitter import MAX_TITLE
+from node.config.yaml_file import MAX_FILE_BYTES, YamlProblem, parse_yaml_text
+from node.text_files import is_damaged
 
 _FRONT: Final = re.compile(
-    r"(---|\+\+\+)[ \t]*\n(.*?)^(?:\1|\.\.\.)[ \t]*(?:\n|\Z)", re.DOTALL | re.MULTILINE
+    r"\s*+(---|\+\+\+)[ \t]*\n(.*?)^(?:\1|\.\.\.)[ \t]*(?:\n|\Z)", re.DOTALL | re.MULTILINE
 )
-_KEY: Final = re.compile(r"\s*[\w-]+[ \t]*[:=](?:\s|$)")
+_KEY: Final = re.compile(r"^[ \t]*+[\"']?([\w-]++(?: [\w-]++){0,3})[\"']?[ \t]*+[:=](?:\s|$)", re.M)
 _PLAIN: Final = re.compile(r"^([\w-]+):[ \t]+(\S(?:.*[^ \t\n])?)[ \t]*$", re.MULTILINE)
-_DATES: Final = ("date", "created", "created_at")
+_HASH: Final = re.compile(r"^([\w-]++:[ \t]++|[ \t]*+- ++)(?![\"'\[{])(?=(?:.* )?#\w)(.*)", re.M)
+"""A value such as `Issue #4` or `#todo`, most of which YAML would take for a comment."""
 
 
 @dataclass(frozen=True, slots=True)
 class FrontMatter:
-    """A document's metadata, and the text after it."""
+    """A document's properties, and the text after them."""
 
     text: str
-    lines: int = 0  # lines before the text
+    lines: int = 0  # before the text
+    source: str = ""  # the properties as they were written
     title: str | None = None
-    fields: Mapping[str, Any] = field(default_factory=dict)  # of `POST /api/memory/import`
+    fields: Mapping[str, Any] = field(default_factory=dict)  # as in Piece
     error: str | None = None
+    is_refused: bool = False  # the text must not be stored without its properties
 
 
-def read_front_matter(text: str) -> FrontMatter:
-    """Parse the front matter; a leading horizontal rule alone is not front matter."""
+def read_front_matter(text: str, file: SourceFile) -> FrontMatter:
+    """Parse the front matter; text between two horizontal rules is not front matter."""
     found = _FRONT.match(text)
-    if found is None:
+    keys = {field_name(key) for key in _KEY.findall(found[2])} if found else set()
+    if found is None or (found[2].strip() and not keys):
         return FrontMatter(text)
-    rest, lines = text[found.end() :], found[0].count("\n")
+    rest, lines, source = text[found.end() :], found[0].count("\n"), found[2].strip()
+    if is_damaged(source):
+        return FrontMatter(rest, lines, error=file.damage, is_refused=True)
     try:
+        if len(source) > MAX_FILE_BYTES:
+            raise YamlProblem(f"it is larger than the limit of {MAX_FILE_BYTES // 1024} KiB")
         is_toml = found[1] == "+++"
-        values = tomllib.loads(found[2]) if is_toml else _parse_yaml(found[2])
-    except (YamlProblem, tomllib.TOMLDecodeError) as error:
-        if _KEY.match(found[2]) is None:
+        values = tomllib.loads(source, parse_float=_as_typed) if is_toml else _parse_yaml(found[2])
+    except (YamlProblem, ValueError) as error:
+        if not keys.isdisjoint(RESTRICTING):
+            return FrontMatter(rest, error=f"the front matter is invalid: {error}", is_refused=True)
+        if _KEY.match(source) is None:
             return FrontMatter(text)
         return FrontMatter(rest, lines, error=f"the front matter is ignored: {error}")
-    title = values.pop("title", None)
-    fields: dict[str, Any] = {}
-    tags = _tags(values.pop("tags", None))
-    if tags:
-        fields["tags"] = tags
-    named = next((name for name in _DATES if name in values), None)
-    moment = None if named is None else _moment(values[named])
-    if named is not None and moment is not None and moment <= datetime.now(UTC):
-        fields["created_at"] = moment.isoformat(timespec="milliseconds")
-        del values[named]
-    if "section" in values:  # imports use this metadata key for headings
-        values["front_matter.section"] = values.pop("section")
-    kept = {name: _json(value) for name, value in values.items() if value is not None}
-    if kept:
-        fields["metadata"] = kept
-    return FrontMatter(rest, lines, None if title is None else str(title).strip(), fields)
+    title = None
+    for key, value in [*values.items()]:
+        name = field_name(key)
+        if (
+            name == "title"
+            and not isinstance(value, list | dict | None)
+            and len(str(value)) <= MAX_TITLE
+        ):
+            title = str(values.pop(key)).strip()
+        elif name == "tags" and isinstance(value, str) and not re.search("[,;|]", value):
+            values[key] = value.split()  # as in Jekyll
+        elif key == "section":  # imports use this metadata key for the headings
+            values["front_matter.section"] = values.pop(key)
+    piece = read_record(values, ":1", file, Shape.PROPERTIES)
+    if isinstance(piece, Fault):
+        return FrontMatter(rest, lines, error=piece.error, is_refused=True)
+    return FrontMatter(rest, lines, source, title, piece.fields)
+
+
+def _as_typed(text: str) -> float | str:
+    return number if str(number := float(text)) == text and text[-1].isdigit() else text
 
 
 def _parse_yaml(source: str) -> dict[str, Any]:
@@ -67,13 +85,16 @@ def _parse_yaml(source: str) -> dict[str, Any]:
 
     Raises YamlProblem for other errors.
     """
+    source = _HASH.sub(
+        lambda line: line[1] + json.dumps(line[2].strip(), ensure_ascii=False), source
+    )
     try:
-        return parse_yaml_map(source.encode())
+        return parse_yaml_text(source, as_typed=True)
     except YamlProblem:
         quoted = _PLAIN.sub(_quoted_if_invalid, source)
         if quoted == source:
             raise
-        return parse_yaml_map(quoted.encode())
+        return parse_yaml_text(quoted, as_typed=True)
 
 
 def _quoted_if_invalid(line: re.Match[str]) -> str:
@@ -82,38 +103,7 @@ def _quoted_if_invalid(line: re.Match[str]) -> str:
     if value[0] in "\"'[{|>&*":
         return line[0]
     try:
-        parse_yaml_map(f"{name}: {value}".encode())
+        parse_yaml_text(f"{name}: {value}", as_typed=True)
     except YamlProblem:
         return f"{name}: {json.dumps(value, ensure_ascii=False)}"
     return f"{name}: {value}"
-
-
-def _tags(value: object) -> list[str]:
-    """The tags in a list, or in a string separated by commas or else by whitespace."""
-    if isinstance(value, str):
-        value = value.split("," if "," in value else None)
-    if not isinstance(value, list):
-        return []
-    return [tag for tag in (str(each).strip().lstrip("#") for each in value) if tag]
-
-
-def _moment(value: object) -> datetime | None:
-    """A date or time as an aware datetime, UTC by default; None for other values."""
-    if isinstance(value, str):
-        try:
-            value = datetime.fromisoformat(value.strip())
-        except ValueError:
-            return None
-    if isinstance(value, date) and not isinstance(value, datetime):
-        value = datetime.combine(value, time())
-    if not isinstance(value, datetime):
-        return None
-    return value if value.tzinfo else value.replace(tzinfo=UTC)
-
-
-def _json(value: Any) -> Any:
-    if isinstance(value, dict):
-        return {str(name): _json(each) for name, each in value.items()}
-    if isinstance(value, list):
-        return [_json(each) for each in value]
-    return value if isinstance(value, str | int | float | bool | None) else str(value)

@@ -1,58 +1,29 @@
-"""JSON: application exports, detected by content, and lists of memories."""
+"""`.json` files: one JSON value, or JSON Lines under the wrong name."""
 
 from __future__ import annotations
 
-import json
-from collections.abc import Iterator, Sequence
-from dataclasses import replace
-from pathlib import Path
-from typing import Any, Final
+from collections.abc import Iterator
+from itertools import islice
 
-from node.cli.readers import message_list, meta, slack, telegram
-from node.cli.readers.assistants import chatgpt, claude, gemini, grok
-from node.cli.readers.piece import ExportReader, Fault, ReadResult, Skipped, SourceFile
-
-EXPORTS: Final = (
-    chatgpt.READER,
-    claude.READER,
-    gemini.READER,
-    grok.READER,
-    telegram.READER,
-    slack.READER,
-    meta.READER,  # Messenger and Instagram
-    message_list.READER,
-    message_list.RECORD_READER,
-)
+from node.cli.readers import exports, json_lines
+from node.cli.readers.piece import ReadResult, SourceFile
+from node.text_files import TextError, parse_json
 
 
 def read(file: SourceFile) -> Iterator[ReadResult]:
-    """The conversations and memories of a file, read by the first matching reader in EXPORTS."""
-    text = file.read()
+    """The memories or messages of a file."""
+    return json_lines.read(file) if _has_lines(file) else exports.read_file(file)
+
+
+def _has_lines(file: SourceFile) -> bool:
+    """Whether the first line is a whole object and more follows, as in older MCP memory files."""
+    lines = [line for _, line in islice(file.read_lines(), 2)]
+    if not lines or not isinstance(lines[0], str) or not lines[0].lstrip().startswith("{"):
+        return False
+    if len(lines) == 1 and len(lines[0]) > 1 << 16:
+        return False
     try:
-        value = json.loads(text)
-    except json.JSONDecodeError as error:
-        hint = "; --format jsonl reads one object a line" if error.msg == "Extra data" else ""
-        yield Fault(f":{error.lineno}", f"is not JSON: {error.msg}{hint}")
-        return
-    except (ValueError, RecursionError) as error:
-        yield Fault("", f"is not JSON: {error}")
-        return
-    for reader in EXPORTS:
-        conversations = reader.conversations(value)
-        if conversations:
-            yield from _read_conversations(reader, conversations, file.path)
-            return
-    yield Skipped("is neither a chat export nor a list of memories")
-
-
-def _read_conversations(
-    reader: ExportReader, conversations: Sequence[Any], file: Path
-) -> Iterator[ReadResult]:
-    """The messages of all conversations; a damaged one does not stop the others."""
-    for number, conversation in enumerate(conversations, 1):
-        at = f"[{number}]" if len(conversations) > 1 else ""
-        try:
-            for found in reader.read(conversation, file):
-                yield found if isinstance(found, Skipped) else replace(found, at=f"{at}{found.at}")
-        except (AttributeError, KeyError, TypeError, ValueError) as error:
-            yield Fault(at, f"is damaged: {type(error).__name__} {error}")
+        first = parse_json(lines[0])
+    except TextError:
+        return False
+    return len(lines) > 1 or first.get("type") == "entity"

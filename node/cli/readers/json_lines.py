@@ -1,36 +1,66 @@
-"""JSON lines: memories, chat messages, and lists of messages as `{"messages": [...]}`."""
+"""JSON Lines: memories, messages, conversations, agent transcripts and MCP memory files."""
 
 from __future__ import annotations
 
-import json
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
+from itertools import chain, islice
+from typing import Any, Final
 
-from node.cli.readers import json_file, message_list
+from node.cli.readers import exports, mcp_memory, message_list
+from node.cli.readers.assistants import claude_code, codex
 from node.cli.readers.piece import Fault, Piece, ReadResult, Skipped, SourceFile
 from node.cli.readers.record import read_record
+from node.text_files import TextError, parse_json
+
+_TRANSCRIPTS: Final = (claude_code, codex)
+_SNIFFED: Final = 3
+"""Leading lines in which a transcript must identify itself."""
 
 
 def read(file: SourceFile) -> Iterator[ReadResult]:
-    """Yield each line's memory or messages; a file that starts with `[` is read as JSON."""
-    for number, line in file.read_lines():
-        if number == 1 and line.lstrip().startswith("["):
-            yield from json_file.read(file)
-            return
-        yield from read_line(line, f":{number}")
+    """The memory or messages of each line. A file that is one indented value is read as JSON."""
+    first = next((line for _, line in file.read_lines()), "")
+    if isinstance(first, str) and (first.lstrip().startswith("[") or first.strip() == "{"):
+        yield from exports.read_file(file)
+        return
+    lines = _parsed(file.read_lines())
+    head = [*islice(lines, _SNIFFED)]
+    objects = [value for _, value in head if isinstance(value, dict)]
+    kind = next((each for each in _TRANSCRIPTS if any(map(each.fits, objects))), None)
+    transcript = kind and kind.Transcript(file)
+    for at, value in chain(head, lines):
+        if transcript and isinstance(value, dict):
+            yield from transcript.read(value, at)
+        else:
+            yield from read_value(value, at, file)
 
 
-def read_line(line: str, at: str) -> Iterator[ReadResult]:
-    """The memory or the messages of a line; `at` is its location in the file, such as `:12`."""
+def _parsed(lines: Iterable[tuple[int, str | TextError]]) -> Iterator[tuple[str, Any]]:
+    for number, line in lines:
+        yield f":{number}", parse_line(line)
+
+
+def parse_line(line: str | TextError) -> Any:
+    """The value of a line, or a TextError."""
     try:
-        value = json.loads(line)
-    except (ValueError, RecursionError):
-        yield Fault(at, "is not JSON")
-        return
-    if not isinstance(value, dict) or not message_list.conversations(value):
-        yield read_record(value, at)
-        return
-    for found in message_list.read(value):
-        if isinstance(found, Piece):
-            found = replace(found, conversation=f"#{at}")
-        yield found if isinstance(found, Skipped) else replace(found, at=f"{at}{found.at}")
+        return line if isinstance(line, TextError) else parse_json(line)
+    except TextError as error:
+        return error
+
+
+def read_value(value: Any, at: str, file: SourceFile) -> Iterator[ReadResult]:
+    """The memories of a parsed line; `at` is its location, such as `:12`."""
+    if isinstance(value, TextError):
+        yield Fault(at, str(value))
+    elif mcp_memory.fits(value):
+        yield from mcp_memory.read(value, at, file)
+    elif isinstance(value, dict) and message_list.conversations(value):
+        for found in message_list.read(value, file):
+            if isinstance(found, Piece):
+                found = replace(found, conversation=f"#{at}")
+            yield found if isinstance(found, Skipped) else replace(found, at=f"{at}{found.at}")
+    elif isinstance(value, dict) and isinstance(value.get("results"), list) and len(value) == 1:
+        yield from exports.read_value(value, file)  # mem0, piped
+    else:
+        yield read_record(value, at, file)

@@ -10,15 +10,28 @@ from typing import Any, Final
 from markdown_it import MarkdownIt
 from markdown_it.token import Token
 
-from node.cli.readers import signal, whatsapp
+from node.cli.readers import signal
 from node.cli.readers.front_matter import read_front_matter
 from node.cli.readers.piece import Fault, ReadResult, SourceFile
-from node.cli.readers.splitter import Block, Heading, Kind, block_of, has_text, split
+from node.cli.readers.splitter import (
+    MAX_TITLE,
+    Block,
+    Heading,
+    Kind,
+    block_of,
+    has_text,
+    has_title,
+    split,
+)
 
+WINDOW: Final = 20_000
+"""Lines that are parsed at a time."""
+MAX_WINDOW: Final = 160_000
+"""A single block with more lines is cut there."""
 _PARSER: Final = MarkdownIt("commonmark").enable("table").disable("inline")
 """Parses blocks only, which halves the time; `_strip_markup` parses titles inline."""
 _ANCHOR: Final = re.compile(r"\{[#.:][^{}]*\}$")
-_TAGS: Final = re.compile(r"<!--.*?-->|(<!--.*)|<[^<>]*>", re.DOTALL)
+_TAGS: Final = re.compile(r"<!--.*?-->|(<!--.*)|</?[A-Za-z][\w-]*+(?:\s[^<>]*+)?/?>", re.DOTALL)
 """Comments and tags. Group 1 is a comment that is never closed, which counts as text."""
 _LINE_END: Final = re.compile(r"\n|\r(?!\n)")
 """Where the parser ends a line; notebook cells and HTML entities can have a bare `\\r`."""
@@ -34,32 +47,60 @@ _KINDS: Final = {
 
 
 def read(file: SourceFile) -> Iterator[ReadResult]:
-    """The sections of a file; each gets the title, tags and date of the front matter.
-
-    A Signal chat export is read as messages.
-    """
-    text, faults = file.read_text()
-    yield from faults
-    if whatsapp.fits(text):  # Signal's exports have the same line format
-        yield from signal.read(text)
+    """The sections of a file, each with the fields of its front matter; or a Signal chat."""
+    text = file.read()
+    if not file.is_format_given and signal.fits(text):
+        yield from signal.read(text, file)
         return
-    try:
-        front = read_front_matter(text)
-    except UnicodeEncodeError:  # undecodable front matter affects all sections
-        yield Fault(":1", file.damage)
-        return
+    front = read_front_matter(text, file)
     if front.error is not None:
         yield Fault(":1", front.error)
+    if front.is_refused:
+        return
+    parts = [*parts_of(file.without_embedded(front.text), front.lines)]
     titles = (front.title,) if front.title else ()
-    for piece in split(parts_of(front.text, front.lines), titles):
-        yield replace(piece, fields=front.fields)
+    is_untitled = not titles and not has_title(parts)
+    if not parts and front.source:  # a note with properties only
+        parts = [block_of(2, front.source.split("\n"))]
+    for piece in split(parts, titles):
+        yield replace(piece, fields=front.fields, is_untitled=is_untitled)
 
 
 def parts_of(text: str, skipped: int = 0) -> Iterator[Heading | Block]:
-    """Yield the headings and blocks of a text; `skipped` offsets their line numbers."""
+    """The headings and blocks of a text; `skipped` offsets their line numbers.
+
+    The parser's tokens take a hundred times the memory of the text, so a long text is parsed in
+    windows. The last block of a window may be incomplete, and starts the next one.
+    """
     lines = _LINE_END.split(text)
-    env: dict[str, Any] = {}
-    tokens = _PARSER.parse(text, env)
+    start, size = 0, WINDOW
+    while start < len(lines):
+        window = lines[start : start + size]
+        env: dict[str, Any] = {}
+        tokens = _PARSER.parse("\n".join(window), env)
+        if start + size < len(lines):
+            last = _last_start(tokens)
+            if last is None and size < MAX_WINDOW:
+                size *= 2
+                continue
+            if last is not None:
+                window, tokens = window[: line_of(tokens[last])], tokens[:last]
+        yield from _parts(window, tokens, env, skipped + start)
+        start, size = start + len(window), WINDOW
+
+
+def _last_start(tokens: Sequence[Token]) -> int | None:
+    """The index of the last block, or else the last list item, that is not on the first line."""
+    for fits in (lambda token: token.level == 0, lambda token: token.type == "list_item_open"):
+        for at in range(len(tokens) - 1, 0, -1):
+            if tokens[at].level < 2 and fits(tokens[at]) and line_of(tokens[at]):
+                return at
+    return None
+
+
+def _parts(
+    lines: list[str], tokens: Sequence[Token], env: dict[str, Any], skipped: int
+) -> Iterator[Heading | Block]:
     top_level = [at for at, token in enumerate(tokens) if token.level == 0 and token.map]
     done = 0
     for at, after in zip(top_level, [*top_level, len(tokens)][1:], strict=True):
@@ -70,7 +111,9 @@ def parts_of(text: str, skipped: int = 0) -> Iterator[Heading | Block]:
             yield from _link_definitions(lines, done, start, skipped)
         done = next((at for at in range(end, following) if lines[at].strip()), following)
         if token.type == "heading_open":
-            title = _ANCHOR.sub("", _strip_markup(tokens[at + 1].content, env)).strip()
+            title = tokens[at + 1].content
+            if len(title) <= 4 * MAX_TITLE:
+                title = _ANCHOR.sub("", _strip_markup(title, env)).strip()
             source = "\n".join(lines[start:end])
             yield Heading(skipped + start + 1, int(token.tag[1]), title, source)
         elif not _is_invisible(token) and has_text(lines[start:done]):
@@ -98,6 +141,7 @@ def _block(line: int, lines: list[str], tokens: Sequence[Token]) -> Block:
         first = line_of(tokens[0])
         # `cuts`: the lines that begin items or rows, where the block may be split.
         cuts = [line_of(one) - first for one in tokens if one.type in _ITEMS and one.level < 3]
+        cuts = [cut for cut in cuts if cut < len(block.lines)]
         return replace(block, cuts=cuts, head=2 if tokens[0].type == "table_open" else 0)
     return block
 

@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any, Final
 
-from node.cli.readers.conversation import TEXT, first_of, list_if_any, text_of, turns
-from node.cli.readers.piece import ExportReader, ReadResult
-from node.cli.readers.record import is_record, read_record
+from node.cli.readers.content import text_of
+from node.cli.readers.conversation import list_if_any, turns
+from node.cli.readers.piece import ExportReader, ReadResult, SourceFile
+from node.cli.readers.record import is_record, read_record, text_in
 
 _NOTICES: Final = (
     *("GuildMemberJoin", "ChannelPinnedMessage", "ChannelNameChange", "ChannelIconChange"),
     *("RecipientAdd", "RecipientRemove", "Call", "ThreadCreated", "UserPremiumGuild"),
 )
 """Type prefixes of system messages."""
+_WRAPPERS: Final = ("memories", "results", "data", "items")
 
 
 def conversations(value: Any) -> list[Any]:
@@ -28,7 +29,7 @@ def conversations(value: Any) -> list[Any]:
     )
 
 
-def read(conversation: dict[str, Any]) -> Iterator[ReadResult]:
+def read(conversation: dict[str, Any], file: SourceFile) -> Iterator[ReadResult]:
     """The messages, titled with the name of the conversation, room or channel, if any."""
     channel = conversation.get("channel")
     names = (
@@ -40,8 +41,8 @@ def read(conversation: dict[str, Any]) -> Iterator[ReadResult]:
     title = next((name for name in names if isinstance(name, str)), None)
     if isinstance(channel, dict) and isinstance(channel.get("name"), str):
         title = channel["name"]
-    seen = (_with_embeds(each) for each in conversation["messages"] if not _is_notice(each))
-    yield from turns(seen, title=title)
+    seen = ({} if _is_notice(each) else _with_embeds(each) for each in conversation["messages"])
+    yield from turns(seen, file, title=title)
 
 
 def _with_embeds(message: Any) -> Any:
@@ -49,14 +50,14 @@ def _with_embeds(message: Any) -> Any:
     embeds = message.get("embeds") if isinstance(message, dict) else None
     if not isinstance(embeds, list):
         return message
-    texts = [text_of(first_of(message, TEXT))]
+    texts = [text_of(message.get("content"))]
     for embed in (each for each in embeds if isinstance(each, dict)):
         values = [embed.get(name) for name in ("title", "description", "url")]
         for field in embed.get("fields") or ():
             values += [field.get("name"), field.get("value")] if isinstance(field, dict) else []
         lines = [value for value in values if isinstance(value, str) and value not in texts[0]]
         texts.append("\n".join(filter(None, lines)))
-    return message | {"content": "\n\n".join(filter(None, texts))}
+    return message | {"content": "\n\n".join(filter(None, texts)), "embeds": None}
 
 
 def _is_notice(message: Any) -> bool:
@@ -65,17 +66,25 @@ def _is_notice(message: Any) -> bool:
 
 
 def _records(value: Any) -> list[Any]:
-    """The list of memories in a value: bare, or wrapped as by `mnemesh list --json`."""
-    listed = value.get("memories") if isinstance(value, dict) else value
-    return [listed] if isinstance(listed, list) and any(map(is_record, listed)) else []
+    """The list of memories in a value: bare, or wrapped as by `mnemesh list --json` and mem0."""
+    lists = [value.get(name) for name in _WRAPPERS] if isinstance(value, dict) else [value]
+    found = next(
+        (each for each in lists if isinstance(each, list) and any(map(is_record, each))), None
+    )
+    graph = value.get("relations") if isinstance(value, dict) else None
+    return [(found, graph if isinstance(graph, list) else [])] if found else []
 
 
-def _read_records(records: Any, file: Path) -> Iterator[ReadResult]:
+def _read_records(found: tuple[list[Any], list[Any]], file: SourceFile) -> Iterator[ReadResult]:
+    records, relations = found
     for number, each in enumerate(records, 1):
-        if not isinstance(each, dict) or text_of(first_of(each, TEXT)).strip():
-            # `is_local`: a time without a zone is local time
-            yield read_record(each, f"[{number}]", is_local=True)
+        if isinstance(each, dict) and not text_in(each):
+            file.note("left out: records without a text field", f"[{number}]")
+        else:
+            yield read_record(each, f"[{number}]", file)
+    # They name no user, so storing them would show one user's data to all.
+    file.note("left out: the graph relations that mem0 derived", count=len(relations))
 
 
-READER: Final = ExportReader(conversations, lambda conversation, file: read(conversation))
+READER: Final = ExportReader(conversations, read)
 RECORD_READER: Final = ExportReader(_records, _read_records)

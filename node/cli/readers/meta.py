@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any, Final
 
 from node.cli.readers.conversation import list_if_any, turns
-from node.cli.readers.piece import ExportReader, ReadResult
+from node.cli.readers.piece import ExportReader, ReadResult, SourceFile
 
 
 def _conversations(value: Any) -> list[Any]:
@@ -17,7 +16,7 @@ def _conversations(value: Any) -> list[Any]:
     )
 
 
-def _read(conversation: Any, file: Path) -> Iterator[ReadResult]:
+def _read(conversation: Any, file: SourceFile) -> Iterator[ReadResult]:
     """The messages of a thread, the oldest first."""
     yield from turns(
         [
@@ -28,6 +27,7 @@ def _read(conversation: Any, file: Path) -> Iterator[ReadResult]:
             }
             for each in reversed(conversation["messages"])
         ],
+        file,
         f"meta:{conversation['thread_path']}",
         _repaired(conversation.get("title")),
     )

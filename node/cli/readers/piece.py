@@ -1,53 +1,57 @@
-"""Result types of the readers, and decoding of files into text and lines.
-
-Lines end at `\\n` only: U+2028, U+2029 and U+0085 are characters of a text. A byte that is not
-UTF-8 becomes a surrogate, and a piece with surrogates is a fault. When the file is read again with
-its encoding named, the other pieces stay the same.
-"""
+"""What readers take and return."""
 
 from __future__ import annotations
 
-import codecs
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import IO, Any, Final, TypeAlias
 
-MAX_LINE: Final = 16 << 20
-"""Maximum bytes of a streamed line; the rest is discarded."""
-HEAD: Final = 1 << 16
-"""Bytes sampled to detect a file's line endings."""
-NOT_UTF8: Final = "is not UTF-8 text; --encoding names its encoding, such as windows-1252"
-NO_TEXT: Final = "is not a text file; --encoding names another encoding, such as utf-16-le"
-_UTF16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
-"""Byte order marks; these also match the start of a UTF-32 LE file."""
-_SURROGATE: Final = re.compile("[\ud800-\udfff]")
+from node.cli.readers.times import Times
+from node.text_files import MIB, TextError, numbered_lines, open_text, too_large
+
+MAX_TEXT: Final = 16 * MIB
+"""Maximum bytes of a text file that is parsed as a whole."""
+MAX_NOTES: Final = 200
+"""Distinct notes per file; further ones are counted together."""
+NOT_UTF8: Final = "is not UTF-8 text; give its encoding, such as --encoding windows-1252"
+NO_TEXT: Final = "contains NUL characters; if it is UTF-16 text, use --encoding utf-16-le"
+_EMBEDDED: Final = re.compile(
+    r"(?:^\[[^\[\]\n]{1,100}\]: ?<?)?"  # Google Docs defines its images as link references
+    r"data:[\w.+-]{1,40}/[\w.+-]{1,80}(?:;[\w=.-]{1,40}){0,4};base64,"
+    r"[A-Za-z0-9+/%]{16,}+(?:\n[A-Za-z0-9+/]{60,}+)*(?:\n[A-Za-z0-9+/]*+(?=[=)\"']))?=*(?:>$)?",
+    re.MULTILINE,
+)
 
 
 @dataclass(frozen=True, slots=True)
 class Piece:
     """A part of a file that becomes one memory."""
 
-    at: str  # its location in the file, `:LINE` or `[NUMBER]`
+    at: str  # its location, appended to the file name: `:LINE`, `[NUMBER]` or ` page 2`
     text: str
-    titles: tuple[str, ...] = ()  # headings above it, the outermost first
-    fields: Mapping[str, Any] = field(default_factory=dict)  # of `POST /api/memory/import`
-    conversation: str | None = None  # the conversation that it belongs to; None: the file
-    key: str | None = None  # id within file or conversation; None: titles or text serve as id
+    titles: tuple[str, ...] = ()  # the headings above it, outermost first
+    fields: Mapping[str, Any] = field(default_factory=dict)  # for `POST /api/memory/import`
+    conversation: str | None = None  # defaults to the file; `#NAME` is a part of the file
+    key: str | None = None  # its id in the file or conversation; defaults to titles, then text
+    is_untitled: bool = False  # the file name serves as its title
+    is_message: bool = False  # its type defaults to `turn`
+    other_times: tuple[str | None, ...] = ()  # times that an earlier import may have given it
 
 
 @dataclass(frozen=True, slots=True)
 class Fault:
     """A part of a file that cannot be stored."""
 
-    at: str  # as in Piece; empty for the file
+    at: str  # as in Piece; empty for the whole file
     error: str
 
 
 @dataclass(frozen=True, slots=True)
 class Skipped:
-    """A file that is skipped because it holds nothing to import."""
+    """The file has nothing that can be imported."""
 
     reason: str
 
@@ -55,87 +59,75 @@ class Skipped:
 ReadResult: TypeAlias = Piece | Fault | Skipped
 
 
-@dataclass(frozen=True, slots=True)
-class ExportReader:
-    """The functions that read one application's JSON export."""
-
-    conversations: Callable[[Any], list[Any]]
-    """The conversations in a JSON value; empty for another application's format."""
-    read: Callable[[Any, Path], Iterator[ReadResult]]
-    """The messages of a conversation; may raise AttributeError, KeyError, TypeError, ValueError."""
-
-
-def is_damaged(text: str) -> bool:
-    """Whether a text has bytes in another encoding, or half a surrogate pair."""
-    return _SURROGATE.search(text) is not None
-
-
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class SourceFile:
-    """A file, and the user's fallback encoding in case it is not UTF-8."""
+    """A file that is being read, with the user's options and the notes made so far."""
 
     path: Path
-    encoding: str | None = None
+    encoding: str | None = None  # applies if the file is not UTF-8
+    times: Times = field(default_factory=Times)
+    is_format_given: bool = False  # by `--format`, so readers must not switch to another one
+    header_row: int | None = None  # from `--header-row`; 0 means that tables have no header
+    projects: Collection[str] = ()  # names and ids of the node's projects
+    notes: dict[str, tuple[str, int]] = field(default_factory=dict)  # first location and count
+
+    def note(self, text: str, at: str = "", count: int = 1) -> None:
+        """Report a guess, or something that was left out, `count` times."""
+        if text not in self.notes and len(self.notes) >= MAX_NOTES:
+            text = "further guesses or omissions, too many to list"
+        first, before = self.notes.get(text, (at, 0))
+        if count:
+            self.notes[text] = first, before + count
 
     @property
     def damage(self) -> str:
-        """The error message for text that no known encoding decodes."""
+        """The error for text that cannot be decoded."""
         if self.encoding is None:
             return NOT_UTF8
         return f"is neither UTF-8 nor {self.encoding} text"
 
-    def read(self) -> str:
-        """The file's text, with surrogates for undecodable bytes and `\\n` line endings.
+    @contextmanager
+    def open(self) -> Iterator[IO[str]]:
+        """The text, with surrogates for undecodable bytes. Reading may raise UnicodeError."""
+        with self.path.open("rb") as stream, open_text(stream, self.encoding) as text:
+            yield text
 
-        It is UTF-8, or UTF-16 with a byte order mark, else in the named encoding. Raises
-        UnicodeDecodeError when all of it is damaged.
-        """
-        return decode(self.path.read_bytes(), self.encoding)
+    def check_size(self, limit: int) -> None:
+        """Raise TextError if the file has more than `limit` bytes."""
+        if self.path.stat().st_size > limit:
+            raise too_large(limit)
 
-    def read_text(self) -> tuple[str, list[Fault]]:
-        """As `read`, but an undecodable file gives a Fault."""
-        try:
-            text = self.read()
-        except UnicodeDecodeError:
-            return "", [Fault("", self.damage)]
+    def read(self, limit: int = MAX_TEXT) -> str:
+        """The whole text. Raises TextError or UnicodeError."""
+        self.check_size(limit)
+        with self.open() as stream:
+            text = stream.read().removeprefix("\ufeff")
         if "\0" in text:
-            return "", [Fault("", NO_TEXT)]
-        return text, []
+            raise TextError(NO_TEXT)
+        return text
 
-    def read_lines(self) -> Iterator[tuple[int, str]]:
-        """Yield the non-blank lines with their numbers, without line endings.
+    def read_lines(self) -> Iterator[tuple[int, str | TextError]]:
+        """Stream the lines, as `numbered_lines` does. Raises TextError or UnicodeError."""
+        with self.open() as stream:
+            for number, line in numbered_lines(stream):
+                if number == 1 and isinstance(line, str) and "\0" in line[:4]:
+                    raise TextError(NO_TEXT)
+                yield number, line
 
-        A UTF-8 file is streamed, unless its lines end with a bare `\\r`. Other files are decoded at
-        once, which raises UnicodeDecodeError.
-        """
-        with self.path.open("rb") as stream:
-            head = stream.read(HEAD)
-            has_only_returns = b"\r" in head and b"\n" not in head
-            if self.encoding is not None or head.startswith(_UTF16) or has_only_returns:
-                lines = enumerate(self.read().split("\n"), 1)
-                yield from ((number, line) for number, line in lines if line.strip())
-                return
-            stream.seek(0)
-            number = 0
-            while raw := stream.readline(MAX_LINE):
-                number += 1
-                rest = raw
-                while rest and not rest.endswith(b"\n"):  # discard the rest of an overlong line
-                    rest = stream.readline(MAX_LINE)
-                if number == 1:
-                    raw = raw.removeprefix(codecs.BOM_UTF8)
-                text = raw.decode("utf-8", "surrogateescape").rstrip("\r\n")
-                if text.strip():
-                    yield number, text
+    def without_embedded(self, text: str, at: str = "") -> str:
+        """The text without base64 data URLs, such as pasted images; line numbers are preserved."""
+        if ";base64," not in text:
+            return text
+        text, count = _EMBEDDED.subn(lambda found: "\n" * found[0].count("\n"), text)
+        self.note("left out: embedded images and other base64 data", at, count)
+        return text
 
 
-def decode(raw: bytes, encoding: str | None = None) -> str:
-    """Decode bytes as `SourceFile.read` describes."""
-    if raw.startswith(_UTF16):
-        is_long = raw[2:4] == b"\0\0"
-        text = raw.decode("utf-32" if is_long else "utf-16", "surrogatepass")
-    else:
-        text = raw.removeprefix(codecs.BOM_UTF8).decode("utf-8", "surrogateescape")
-        if encoding is not None and (is_damaged(text) or "\0" in text):
-            text = raw.decode(encoding, "surrogateescape")
-    return text.replace("\r\n", "\n").replace("\r", "\n")
+@dataclass(frozen=True, slots=True)
+class ExportReader:
+    """Reads one application's JSON export."""
+
+    conversations: Callable[[Any], list[Any]]
+    """The conversations in a JSON value; empty if it is in another format."""
+    read: Callable[[Any, SourceFile], Iterator[ReadResult]]
+    """The messages of a conversation; may raise AttributeError, KeyError, TypeError, ValueError."""

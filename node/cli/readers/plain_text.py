@@ -17,13 +17,14 @@ _TABLE: Final = re.compile(r"(?:\+[-=]|\||={2,}\s+=)")
 
 
 def read(file: SourceFile) -> Iterator[ReadResult]:
-    """The paragraphs of a file, with short ones merged, or the messages of a WhatsApp export."""
-    text, faults = file.read_text()
-    yield from faults
-    if whatsapp.fits(text):
-        yield from whatsapp.read(text)
-    else:
-        yield from split(blocks_of(text.split("\n")), enough=MIN_CHARS)
+    """The paragraphs of a file, with short ones joined; or a WhatsApp chat."""
+    text = file.read()
+    if not file.is_format_given and whatsapp.fits(text, file.path.name):
+        file.note("guessed: this is a WhatsApp chat; --format text reads it as plain text")
+        yield from whatsapp.read_messages(text, file)
+        return
+    for piece in split(blocks_of(file.without_embedded(text).split("\n")), enough=MIN_CHARS):
+        yield replace(piece, is_untitled=True)
 
 
 def blocks_of(lines: Sequence[str], skipped: int = 0) -> Iterator[Block]:

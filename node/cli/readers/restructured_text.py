@@ -12,7 +12,9 @@ from typing import Final, NamedTuple
 from node.cli.readers.piece import ReadResult, SourceFile
 from node.cli.readers.plain_text import blocks_of
 from node.cli.readers.splitter import Block, Heading, split
+from node.text_files import TextError
 
+MAX_DEPTH: Final = 20
 _ADORNMENT: Final = re.compile(r"([!-/:-@\[-`{-~])\1*\s*")
 _MARKS: Final = frozenset(string.punctuation)
 """Characters of adornments, the underlines and overlines of titles."""
@@ -21,7 +23,8 @@ _SIGNATURE: Final = re.compile(
     r"|decorator|describe|option|envvar|confval|macro|type|member|property)::[ \t]+(\S.*)"
 )
 _INVISIBLE: Final = re.compile(
-    r"\.\.(?:\s*| _.*:.*| (?:index|module|currentmodule|highlight|sectionauthor|moduleauthor)::.*)"
+    r"\.\.(?:\s*| _[^:]*+:.*"
+    r"| (?:index|module|currentmodule|highlight|sectionauthor|moduleauthor)::.*)"
 )
 _ROLE: Final = re.compile(r"(?::(?:[\w+-]+:){1,3})?(?<!`)`+([^`]+)`+")
 _BELOW_SECTIONS: Final = 100
@@ -36,9 +39,10 @@ class _Title(NamedTuple):
 
 def read(file: SourceFile) -> Iterator[ReadResult]:
     """The sections of a file."""
-    text, faults = file.read_text()
-    yield from faults
-    yield from split(_parts(text.split("\n"), 0, _BELOW_SECTIONS, []))
+    parts = [*_parts(file.without_embedded(file.read()).split("\n"), 0, _BELOW_SECTIONS, [])]
+    is_untitled = not any(isinstance(part, Heading) and part.level == 1 for part in parts)
+    for piece in split(parts):
+        yield replace(piece, is_untitled=is_untitled)
 
 
 def _parts(
@@ -49,6 +53,8 @@ def _parts(
     `skipped` is the number of lines in the file before `lines`; `level` is the heading level of the
     signatures in them.
     """
+    if level > _BELOW_SECTIONS + MAX_DEPTH:
+        raise TextError(f"is nested deeper than the limit of {MAX_DEPTH} descriptions")
     done = at = 0
     while at < len(lines):
         title = _title(lines, at)

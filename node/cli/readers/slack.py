@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import html
-import json
 import re
 from collections.abc import Iterator, Mapping
 from functools import lru_cache
 from pathlib import Path
 from typing import Any, Final
 
-from node.cli.readers.conversation import list_if_any, speaker_of, turns
-from node.cli.readers.piece import ExportReader, ReadResult
+from node.cli.readers.content import speaker_of
+from node.cli.readers.conversation import list_if_any, turns
+from node.cli.readers.piece import ExportReader, ReadResult, SourceFile
+from node.text_files import MIB, parse_json
 
 _NOTICES: Final = ("channel_", "group_", "bot_add", "bot_remove", "pinned_item", "tombstone")
 """Subtype prefixes of system messages."""
@@ -23,9 +24,9 @@ def _conversations(value: Any) -> list[Any]:
     return [day] if day else []
 
 
-def _read(conversation: Any, file: Path) -> Iterator[ReadResult]:
+def _read(conversation: Any, file: SourceFile) -> Iterator[ReadResult]:
     """The messages of a day in a channel, with names instead of ids."""
-    channel = file.resolve().parent
+    channel = file.path.resolve().parent
     names = _names(channel.parent / "users.json")
     messages = []
     for each in (each for each in conversation if isinstance(each, dict)):
@@ -34,15 +35,17 @@ def _read(conversation: Any, file: Path) -> Iterator[ReadResult]:
         known = names.get(user) or next(filter(None, shown), user)
         is_notice = str(each.get("subtype") or "").startswith(_NOTICES)
         text = "" if is_notice else _readable(_said(each), names)
+        if each.get("text") and any(map(each.get, ("attachments", "files", "reactions"))):
+            file.note("left out: link previews, files and reactions")
         messages.append({"ts": each.get("ts"), "text": text, "who": known or None})
-    yield from turns(messages, f"slack:{channel.name}", channel.name)
+    yield from turns(messages, file, f"slack:{channel.name}", channel.name)
 
 
 @lru_cache(maxsize=4)
 def _names(file: Path) -> Mapping[str, str]:
     """User names by id; empty if the file is missing or invalid."""
     try:
-        users = json.loads(file.read_bytes())
+        users = parse_json(SourceFile(file).read(64 * MIB))
         named = {user["id"]: speaker_of(user.get("profile")) or user.get("name") for user in users}
     except (OSError, ValueError, KeyError, TypeError, AttributeError):
         return {}

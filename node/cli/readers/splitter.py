@@ -9,6 +9,7 @@ each part repeats the code fence or the table header.
 from __future__ import annotations
 
 import re
+from array import array
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
@@ -23,6 +24,8 @@ MAX_CHARS: Final = 1_200
 """Maximum characters of a paragraph, or of a text of several blocks."""
 MAX_BLOCK_CHARS: Final = 6_000
 """Maximum characters of code, a list or a table that stays whole."""
+MAX_TITLE: Final = 500
+"""A longer heading is read as a paragraph, since every text below it would repeat it."""
 SIGNATURE: Final = 400
 """Maximum characters of a block that counts as a function signature."""
 CONTINUED: Final = "(continued)"
@@ -30,7 +33,7 @@ CONTINUED: Final = "(continued)"
 _SENTENCE: Final = re.compile(r"(?<=[.!?…])\s+|(?<=[。！？])|\n")
 _LINE: Final = re.compile("\n")
 _BLANK: Final = re.compile(r"\s+")
-_SIGNATURE: Final = re.compile(r"(?:\)(?:\s*->[^\n]*)?[`:*]*|\*\*)\Z")
+_SIGNATURE: Final = re.compile(r"(?:\)(?:\s*+->[^\n]*+)?[`:*]*+|\*\*)\Z")
 """The end of a signature, or of a line in bold."""
 
 
@@ -112,19 +115,27 @@ def split(
 ) -> Iterator[Piece]:
     """Split a document into texts; `titles` precede the headings of each.
 
-    A text ends before a paragraph as soon as it has `enough` characters. A single heading without
-    text is left out, unless there is nothing else.
+    A text ends before a paragraph as soon as it has `enough` characters. A heading with nothing
+    below it is text of the section above.
     """
-    sections = _sections(list(parts), titles)
-    has_text = any(section.blocks for section in sections)
-    for section in sections:
-        blocks = section.blocks
-        if blocks or len(section.bare) > 1 or not has_text:
-            blocks = [*blocks, *section.bare]
-        for group in _packed(blocks, enough):
+    for section in _sections([*map(_short_or_block, parts)], titles):
+        for group in _packed([*section.blocks, *section.bare], enough):
             text = "".join(block.text + "\n" * (block.blanks + 1) for block in group)
             if text := text.rstrip():  # a part of a long line can be blank
                 yield Piece(f":{group[0].line}", text, section.path)
+
+
+def has_title(parts: Sequence[Heading | Block]) -> bool:
+    """Whether a document starts with a top-level heading that all other headings are below."""
+    if not parts or not isinstance(first := parts[0], Heading) or first.level > 1:
+        return False
+    return not any(isinstance(part, Heading) and part.level <= first.level for part in parts[1:])
+
+
+def _short_or_block(part: Heading | Block) -> Heading | Block:
+    if isinstance(part, Heading) and len(part.title) > MAX_TITLE:
+        return Block(part.line, part.text.split("\n"))
+    return part
 
 
 def _sections(parts: Sequence[Heading | Block], titles: tuple[str, ...]) -> list[_Section]:
@@ -162,7 +173,7 @@ def _packed(blocks: Sequence[Block], enough: int) -> Iterator[list[Block]]:
         is_full = size + block.size > MAX_CHARS or (size >= enough and block.kind is Kind.PROSE)
         if is_full and size >= MIN_CHARS:
             kept = len(held)
-            while kept and held[kept - 1].introduces:
+            while kept and size <= MAX_BLOCK_CHARS and held[kept - 1].introduces:
                 kept -= 1
             if kept:
                 groups.append(held[:kept])
@@ -183,12 +194,18 @@ def _parts(block: Block) -> Iterator[Block]:
     if block.size <= most:
         yield block
         return
+    if sum(map(len, block.lines[: block.head])) > most // 2:  # too long to repeat
+        block = replace(block, head=0, foot=0)
     end = len(block.lines) - block.foot
     head, inner, foot = block.lines[: block.head], block.lines[block.head : end], block.lines[end:]
     body = "\n".join(inner)
     begins = [0, *(match.end() for match in _LINE.finditer(body))]
+    wanted: list[Sequence[int]]
     if block.kind is Kind.PROSE:
-        wanted = [[match.end() for match in each.finditer(body)] for each in (_SENTENCE, _BLANK)]
+        wanted = [
+            array("q", (match.end() for match in each.finditer(body)))
+            for each in (_SENTENCE, _BLANK)
+        ]
     elif block.cuts:
         wanted = [[begins[at - block.head] for at in block.cuts if at >= block.head], begins]
     else:
@@ -200,7 +217,7 @@ def _parts(block: Block) -> Iterator[Block]:
         lines = [*head, *body[start:stop].rstrip("\n").split("\n"), *foot]
         line = block.line
         if start:
-            line += block.head + body.count("\n", 0, start)
+            line += block.head + bisect_right(begins, start) - 1
             lines = lines if block.kind is Kind.PROSE else [CONTINUED, "", *lines]
         yield replace(block, line=line, lines=lines)
 

@@ -1,139 +1,158 @@
-"""Reads CSV whose header is the first row, or follows a title."""
+"""Finds the header of a CSV file or a sheet, and turns each row below it into a memory."""
 
 from __future__ import annotations
 
-import csv
 import re
-from collections.abc import Iterator, Sequence
-from itertools import chain
-from typing import Any, Final
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from itertools import chain, islice
+from typing import Final, TypeAlias
 
-from node.cli.readers.conversation import TEXT, TIME, WRITER, time_of
 from node.cli.readers.piece import Fault, Piece, ReadResult, SourceFile
+from node.cli.readers.record import (
+    RESTRICTING,
+    SPEAKER,
+    TIME,
+    Shape,
+    field_name,
+    read_record,
+    text_field,
+)
 
-_SEPARATORS: Final = ",;\t|"
-_NONE: Final = "\x1f"
-"""The separator of a table with one column, whose cells may have commas."""
-_NAMED_SEPARATOR: Final = re.compile(r"sep=(.)\n")
-"""Excel's optional first line, which names the separator."""
-_END: Final = "\ud800"
-"""Sentinel for the end of the input."""
-_TOP: Final = 10
-"""Leading lines that are searched for the header."""
-_TAG_SEPARATORS: Final = re.compile(r"[,;|\n]")
-
-
-def read(file: SourceFile) -> Iterator[ReadResult]:
-    """Yield one memory per row: its text column, or else all columns with their names."""
-    text, faults = file.read_text()
-    yield from faults
-    longest = len(text) + len(_END)
-    csv.field_size_limit(max(longest, csv.field_size_limit()))  # the limit is process-wide
-    named = _NAMED_SEPARATOR.match(text)
-    separator, skipped = (named[1], 1) if named else _layout(text)
-    names: list[str] = []
-    has_text = False
-    for line, row in _rows(text, separator, skipped):
-        if row is None:
-            yield Fault(f":{line}", "a quotation mark opens a cell that never ends")
-        elif names:
-            names += [f"column {at + 1}" for at in range(len(names), len(row))]
-            cells = zip(names, row, strict=False)
-            found = {name: cell.strip() for name, cell in cells if cell.strip()}
-            yield _piece(found, f":{line}", has_text=has_text)
-        else:
-            names = _columns([name.strip() for name in row])
-            has_text = _has_text_column(names)
+TOP: Final = 30
+"""Leading rows that are searched for the header."""
+MAX_COLUMNS: Final = 16_384
+Row: TypeAlias = tuple[str, list[str]]
+"""A row's location and its cells, of which at least one is not blank."""
+_MAX_NAME: Final = 500
+_KNOWN: Final = frozenset({*SPEAKER, *TIME, *RESTRICTING, "id", "tags", "type", "title"})
+_VALUE: Final = re.compile(r"[-+$€£(]?\d[\d\s.,:/T%+Z)-]*|\S+@\S+\.\w+|https?://\S+")
+_YEAR: Final = re.compile(r"(?:19|20)\d\d")
+_OVERRIDE: Final = "--header-row overrides this"
 
 
-def _layout(text: str) -> tuple[str, int]:
-    """Detect the separator and the number of lines above the header.
+def read_rows(rows: Iterable[Row | Fault], file: SourceFile) -> Iterator[ReadResult]:
+    """One memory per row: its text column, or else all its cells with their column names."""
+    rows = iter(rows)
+    first = [*islice(rows, TOP + (file.header_row or 0))]
+    top = [row for row in first if not isinstance(row, Fault)]
+    yield from (row for row in first if isinstance(row, Fault) and not top)
+    if not top:
+        return
+    index = _header_index(top, file)
+    header = [] if index is None else top[index][1]
+    above = {at for at, _ in top[: 0 if index is None else index + 1]}
+    title = " ".join(
+        cell.strip() for _, cells in top[: index or 0] for cell in cells if cell.strip()
+    )
+    if title:
+        shown = title if len(title) <= 200 else f"{title[:200]}…"
+        file.note(f"left out: the rows above the header, {shown!r}", top[0][0], index or 0)
+    names = _columns([" ".join(name.split()) for name in header])
+    has_text = text_field({field_name(name) for name in names}) is not None
+    count = 0
+    for row in chain(first, rows):
+        if isinstance(row, Fault):
+            yield row
+        elif row[0] not in above:
+            count += 1
+            yield _piece(row, names, file, has_text=has_text)
+    if not count:
+        file.note(f"left out: the header, which has no rows below it; {_OVERRIDE}", top[0][0])
 
-    Title lines have one cell, and all rows below them have the same number of cells.
-    """
-    lines = text.split("\n", _TOP)[:_TOP]
-    first = next((line for line in lines if line.strip()), "")
-    if not _has_text_column([first]):
-        for above, line in enumerate(lines):
-            separator = max(_SEPARATORS, key=line.count)
-            if sum(bool(cell.strip()) for cell in line.split(separator)) > 1:
-                rows = [row for row in csv.reader(lines[above:], delimiter=separator) if row]
-                if line is first or (len(rows) > 1 and len({len(row) for row in rows}) == 1):
-                    return separator, above
-                break
-    separator = max(_SEPARATORS, key=first.count)
-    return separator if separator in first else _NONE, 0
+
+def _header_index(top: Sequence[Row], file: SourceFile) -> int | None:
+    """The index of the header among the first rows; None if there is none."""
+    if file.header_row is not None:
+        numbers = (int(re.findall(r"\d+", at)[-1]) for at, _ in top)
+        found = (index for index, number in enumerate(numbers) if number >= file.header_row)
+        return next(found, None) if file.header_row else None
+    filled = [[cell.strip() for cell in cells if cell.strip()] for _, cells in top]
+    width = sorted(map(len, filled))[len(filled) * 2 // 3]
+    named = [
+        (len(names & _KNOWN), -index)
+        for index, cells in enumerate(filled)
+        if text_field(names := {field_name(cell[:_MAX_NAME]) for cell in cells})
+        and _can_be_header(cells)
+        and (index == 0 or names & _KNOWN or _is_below_titles(filled, index))
+    ]
+    # Full rows above a later candidate are data, unless that row names several known fields.
+    named = [
+        each for each in named if each[0] > 1 or -each[1] < 3 or _is_below_titles(filled, -each[1])
+    ]
+    if named:
+        index = -max(named)[1]
+        if index:
+            file.note(f"guessed: this row is the header; {_OVERRIDE}", top[index][0])
+        return index
+    index = next(at for at, cells in enumerate(filled) if not _is_title(cells, width))
+    if not _can_be_header(filled[index]) or (width == 1 and len(filled[index][0].split()) > 2):
+        file.note(f"guessed: the table has no header; {_OVERRIDE}", top[0][0])
+        return None
+    if index or len({field_name(cell) for cell in filled[index]} & _KNOWN) < 2:
+        shown = ", ".join(filled[index])[:80]
+        file.note(f"guessed: this row is the header ({shown}); {_OVERRIDE}", top[index][0])
+    return index
 
 
-def _has_text_column(names: Sequence[str]) -> bool:
-    """Whether one of the names is that of a text column, such as `content` or `body`."""
-    return not {_field(name) for name in names}.isdisjoint(map(str.lower, TEXT))
+def _is_title(cells: Sequence[str], width: int) -> bool:
+    """Whether a row above the header is a title, a label with its value or a row of group names."""
+    if len(cells) >= width:
+        return False
+    return len(cells) * 2 <= width or cells[0].startswith("#") or cells[0].endswith(":")
 
 
-def _field(name: str) -> str:
-    """The field name for a column name: `Created at` becomes `created_at`."""
-    return name.lower().replace(" ", "_")
+def _is_below_titles(filled: Sequence[Sequence[str]], index: int) -> bool:
+    width = len(filled[index])
+    return all(len(cells) < width or cells[0].endswith(":") for cells in filled[:index])
 
 
-def _rows(text: str, separator: str, skipped: int) -> Iterator[tuple[int, list[str] | None]]:
-    """Rows that are not empty, with the number of their first line.
-
-    A line with an unterminated cell gives None; parsing continues after it.
-    """
-    lines = text.split("\n")
-    while skipped < len(lines):
-        rows = csv.reader(
-            (f"{line}\n" for line in chain(lines[skipped:], [_END])), delimiter=separator
-        )
-        done = 0
-        for row in rows:
-            if row == [_END]:
-                return
-            if row and row[-1].endswith(f"{_END}\n"):
-                yield skipped + done + 1, None
-                break
-            if any(cell.strip() for cell in row):
-                yield skipped + done + 1, row
-            done = rows.line_num
-        skipped += done + 1
+def _can_be_header(cells: Sequence[str]) -> bool:
+    """Numbers, dates and addresses are values, but a header may have some, such as years."""
+    if max(map(len, cells)) > _MAX_NAME:
+        return False
+    values = [cell for cell in cells if _VALUE.fullmatch(cell) and not _YEAR.fullmatch(cell)]
+    return not values or not {field_name(cell) for cell in cells}.isdisjoint(
+        {*_KNOWN, "content", "text"}
+    )
 
 
 def _columns(names: Sequence[str]) -> list[str]:
-    """The column names; missing or duplicate ones get the column number."""
+    """The column names; missing and repeated ones get the column number."""
     first = {name: at for at, name in reversed([*enumerate(names)])}
     return [
-        name if name and first[name] == at else f"{name or 'column'} {at + 1}"
+        name[:_MAX_NAME]
+        if name and first[name] == at
+        else f"{name[:_MAX_NAME] or 'column'} {at + 1}"
         for at, name in enumerate(names)
     ]
 
 
-def _piece(cells: dict[str, str], at: str, *, has_text: bool) -> Piece | Fault:
-    """The memory of the row on line `at`; columns without a memory field become metadata."""
-    rest = dict(cells)
-    columns = {_field(name): name for name in reversed(cells)}
+def _piece(row: Row, names: Sequence[str], file: SourceFile, *, has_text: bool) -> Piece | Fault:
+    at, cells = row
+    if len(cells) > MAX_COLUMNS:
+        return Fault(at, f"has more than the limit of {MAX_COLUMNS:,} columns")
+    values = [(number, cell.strip()) for number, cell in enumerate(cells) if cell.strip()]
+    if not names:
+        return Piece(at, file.without_embedded(", ".join(cell for _, cell in values), at))
+    record = {names[n] if n < len(names) else f"column {n + 1}": cell for n, cell in values}
+    if values[-1][0] >= len(names):
+        if has_text and any(field_name(name) in RESTRICTING for name in names):
+            return Fault(
+                at, "has more cells than the header; quote cells that contain the separator"
+            )
+        file.note("a row has more cells than the header; is a separator missing its quotes?", at)
+    if has_text:
+        found = read_record(dict.fromkeys(names[:50]) | record, at, file, Shape.ROW)
+        is_empty = isinstance(found, Piece) and not found.text
+        return Fault(at, "the text column is empty") if is_empty else found
+    text = file.without_embedded("\n".join(f"{name}: {cell}" for name, cell in record.items()), at)
+    known = {name: cell for name, cell in record.items() if field_name(name) in _DESCRIBING}
+    found = read_record(known, at, file, Shape.PROPERTIES)
+    return found if isinstance(found, Fault) else replace(found, text=text)
 
-    def take(names: Sequence[str]) -> str | None:
-        found = next((name.lower() for name in names if name.lower() in columns), None)
-        return None if found is None else rest.pop(columns.pop(found))
 
-    text = take(TEXT)
-    if text is None:
-        if has_text:
-            return Fault(at, "the column of the text is empty")
-        return Piece(at, "\n".join(f"{name}: {cell}" for name, cell in cells.items()))
-    tags = _TAG_SEPARATORS.split(take(("tags",)) or "")
-    fields: dict[str, Any] = {
-        "who": take(WRITER),
-        "tags": [tag.strip() for tag in tags if tag.strip()] or None,
-        "type": take(("type",)),
-    }
-    for column in [columns[name.lower()] for name in TIME if name.lower() in columns]:
-        try:
-            fields["created_at"] = time_of(rest[column], is_local=True)
-        except ValueError:
-            continue
-        del rest[column]
-        break
-    if rest:
-        fields["metadata"] = rest
-    return Piece(at, text, fields=fields)
+_DESCRIBING: Final = frozenset(
+    {*_KNOWN - {"id", "title", "name", "role"}, "importance", "pinned", "metadata"}
+)
+"""Columns that set fields even in a table without a text column."""

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any, Final
 
-from node.cli.readers.conversation import list_if_any, text_of, turns
-from node.cli.readers.piece import ExportReader, ReadResult
+from node.cli.readers.content import text_of
+from node.cli.readers.conversation import list_if_any, turns
+from node.cli.readers.piece import ExportReader, ReadResult, SourceFile
 
 
 def _conversations(value: Any) -> list[Any]:
@@ -18,7 +18,7 @@ def _conversations(value: Any) -> list[Any]:
     return list_if_any(every or value, lambda chat: {"type", "id", "messages"} <= chat.keys())
 
 
-def _read(conversation: Any, file: Path) -> Iterator[ReadResult]:
+def _read(conversation: Any, file: SourceFile) -> Iterator[ReadResult]:
     """The messages of a chat, without system messages such as joins."""
     yield from turns(
         [
@@ -32,6 +32,7 @@ def _read(conversation: Any, file: Path) -> Iterator[ReadResult]:
             else {}
             for each in conversation["messages"]
         ],
+        file,
         f"telegram:{conversation['id']}",
         conversation.get("name"),
     )

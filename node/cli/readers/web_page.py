@@ -1,90 +1,80 @@
-"""HTML: the visible text as Markdown, without navigation and scripts."""
+"""HTML files: the visible text of a page, by section."""
 
 from __future__ import annotations
 
+import codecs
 import re
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
-from bs4 import BeautifulSoup, ParserRejectedMarkup, Tag
-from markdownify import ATX, MarkdownConverter
-
-from node.cli.readers.markdown import parts_of
+from node.cli.readers.html_text import outline_of, parse
 from node.cli.readers.piece import Fault, ReadResult, Skipped, SourceFile
-from node.cli.readers.splitter import split
+from node.cli.readers.splitter import MAX_TITLE, Block, Heading
+from node.text_files import is_damaged
 
-_HIDDEN: Final = (
-    "script, style, template, noscript, nav, button, label, select, textarea, svg, [hidden],"
-    " [role=navigation], [role=search], a.headerlink, a.anchor"
-)
-"""Of a form only the controls: some frameworks put the whole page into one."""
 _EXPORTS: Final = {
-    ".chat_page .message": "a chat of Telegram",
-    ".outer-cell .content-cell": "an activity of Google",
+    ".chat_page .message": "a Telegram chat",
+    ".outer-cell .content-cell": "a Google activity log",
 }
-"""Marker elements of HTML exports from applications that can also export JSON."""
-_LANGUAGE: Final = re.compile(r"(?:language|lang|highlight)-([\w+#-]+)")
-_TICKS: Final = re.compile("`+")
-
-
-class _Converter(MarkdownConverter):
-    """Makes each code fence longer than any run of backticks in the code."""
-
-    def convert_pre(self, element: Tag, text: str, parent_tags: set[str]) -> str:
-        longest = max((len(ticks) for ticks in _TICKS.findall(text)), default=0)
-        fence = "`" * max(3, longest + 1)
-        near = [
-            element,
-            element.find("code"),
-            element.parent,
-            element.parent and element.parent.parent,
-        ]
-        names = " ".join(
-            str(name) for tag in near if isinstance(tag, Tag) for name in tag.get("class") or ()
-        )
-        language = _LANGUAGE.search(names)
-        text = text.strip("\n")
-        return f"\n\n{fence}{language[1] if language else ''}\n{text}\n{fence}\n\n" if text else ""
-
-
-def markdown_of(page: Tag) -> str:
-    """The text of an element as Markdown. Raises ValueError if it is nested too deeply."""
-    try:
-        return _Converter(
-            heading_style=ATX, escape_asterisks=False, escape_underscores=False, bullets="-"
-        ).convert_soup(page)
-    except RecursionError:
-        raise ValueError("is nested too deeply") from None
+"""Elements that identify the HTML exports of applications that can also export JSON."""
+_CHARSET: Final = re.compile(
+    rb"<(?:meta|\?xml)\b[^<>]{0,200}?(?:charset|encoding)\s*=\s*[\"']?\s*([\w-]{1,30})", re.I
+)
+_SUPERSETS: Final = {
+    "iso8859-1": "windows-1252",
+    "ascii": "windows-1252",
+    "iso8859-9": "windows-1254",
+    "gb2312": "gb18030",
+    "gbk": "gb18030",
+    "shift_jis": "cp932",
+    "euc_kr": "cp949",
+}
+"""What browsers use in place of a declared encoding."""
+_EMPTY_ELEMENT: Final = re.compile(r"<(title|script|style|textarea|iframe|a)\b([^<>]*)/>")
 
 
 def read(file: SourceFile) -> Iterator[ReadResult]:
-    """The sections of a page, headed by its title unless the page has an `h1`."""
-    text, faults = file.read_text()
-    yield from faults
-    markup = text if "<" in text else f"<p>{text}</p>"  # else it is taken for a file name
-    try:
-        page = BeautifulSoup(markup, "html.parser")
-    except ParserRejectedMarkup:
-        yield Fault("", "is not valid HTML")
+    """The sections of a page, below its title unless the page has an `h1`."""
+    if file.encoding is None:
+        with file.path.open("rb") as stream:
+            file.encoding = declared_encoding(stream.read(1 << 16))
+    markup = file.read()
+    if is_damaged(markup):
+        yield Fault("", file.damage)
         return
+    page = parse(from_xhtml(markup) if file.path.suffix.lower() == ".xhtml" else markup)
     for selector, what in _EXPORTS.items():
-        if page.select_one(selector):
-            yield Skipped(f"is {what} in HTML; export it again in the format JSON")
+        if not file.is_format_given and page.css_first(selector):
+            yield Skipped(f"is {what} in HTML; export it again as JSON, or use --format html")
             return
-    title = page.title.get_text(" ", strip=True) if page.title else ""
-    for tag in page.select(_HIDDEN):
-        tag.decompose()
-    for link in page.select("a:not([href^=http])"):
-        link.unwrap()
-    for image in page.select("img"):
-        image.replace_with(str(image.get("alt") or ""))
-    body = page.select_one("main, [role=main]") or page.body or page
+    found = page.css_first("title:not(svg title)")
+    title = " ".join(found.text().split()) if found else ""
+    outline = outline_of(page, file)
+    first = next(
+        (each for each in outline.parts if isinstance(each, Heading) and each.level == 1), None
+    )
+    if title and (len(title) > MAX_TITLE or not outline.parts):
+        outline.parts.insert(0, Block(0, [title]))
+        title = ""
+    fields = {"metadata": {"title": title}} if first and title not in first.title else {}
+    for piece in outline.pieces((title,) if title and first is None else ()):
+        yield replace(
+            piece, fields=fields, is_untitled=piece.is_untitled and not title and not first
+        )
+
+
+def from_xhtml(markup: str) -> str:
+    """XHTML as HTML, in which `<title/>` would swallow the rest of the page."""
+    return _EMPTY_ELEMENT.sub(r"<\1\2></\1>", markup)
+
+
+def declared_encoding(head: bytes) -> str | None:
+    """The legacy encoding that a page declares, if it is a known one."""
+    found = _CHARSET.search(head)
     try:
-        converted = markdown_of(body)
-    except ValueError as error:
-        yield Fault("", str(error))
-        return
-    titles = (title,) if title and body.find("h1") is None else ()
-    for piece in split(parts_of(converted), titles):
-        yield replace(piece, at="")  # line numbers of the Markdown do not apply to the HTML file
+        name = codecs.lookup(found[1].decode()).name if found else "utf-8"
+        b"  ".decode(name, "ignore")  # raises for codecs such as `hex`
+    except (LookupError, UnicodeError):
+        return None
+    return None if name.startswith(("utf", "unicode", "raw")) else _SUPERSETS.get(name, name)

@@ -1,19 +1,24 @@
 """WhatsApp: `_chat.txt`, whose times are in the phone's locale.
 
-The order of day and month is inferred from the whole file, since times never decrease.
+Unless the user gives it, the order of day and month is inferred from the whole file, in which times
+never decrease.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from datetime import UTC, datetime
+from dataclasses import replace
+from datetime import datetime
 from itertools import pairwise
 from typing import Final
 
 from node.cli.readers.conversation import turn
-from node.cli.readers.piece import Fault, ReadResult
+from node.cli.readers.piece import Fault, Piece, ReadResult, SourceFile
+from node.cli.readers.times import DAY_FIRST, MONTH_FIRST, guessed_order, iso
+from node.text_files import MIB
 
+MAX_BYTES: Final = 32 * MIB
 _MARK: Final = "\u200e"
 """Precedes text that WhatsApp inserts: `image omitted`, `<This message was edited>`.
 
@@ -43,39 +48,61 @@ _OMITTED: Final = re.compile(
     r"<[^<>\n]{3,40}>|\S+ \(file attached\)|null"
     r"|This message was deleted\.?|You deleted this message\.?"
 )
-_SNIFFED: Final = 20
-"""Leading lines that are used to detect the format."""
+_CHAT_NAME: Final = re.compile(r"whatsapp|^_chat\b", re.IGNORECASE)
+_DIARY: Final = re.compile(r"\d{4}-\d\d-\d\d \d")
+"""The usual start of an entry in a diary or a log."""
 
+_Times = list[datetime | None]
 _Head = tuple[int, "re.Match[str]", list[str]]
 """A message's first line number, that line's match, and its continuation lines."""
 
 
-def fits(text: str) -> bool:
-    """Whether a text is a WhatsApp chat: a time first, and a speaker within 20 lines."""
-    heads = _heads(text.lstrip().split("\n", _SNIFFED)[:_SNIFFED])
+def fits(text: str, name: str) -> bool:
+    """Whether the whole of a file looks like a chat, and not like a diary with times in it."""
+    if not _heads([text.lstrip().partition("\n")[0]]):
+        return False
+    heads = _heads(text.split("\n"))
+    speakers = [found[1] for _, head, _ in heads if (found := _SPEAKER.fullmatch(head["text"]))]
+    if not heads or _CHAT_NAME.search(name):
+        return bool(speakers)
     return (
-        bool(heads)
-        and heads[0][0] == 1
-        and any(_SPEAKER.fullmatch(head["text"]) for _, head, _ in heads)
+        _DIARY.match(heads[0][1][0]) is None
+        and len(speakers) >= max(2, len(heads) * 3 / 4)
+        and len(set(speakers)) <= max(2, len(speakers) // 2)
     )
 
 
-def read(text: str) -> Iterator[ReadResult]:
+def read(file: SourceFile) -> Iterator[ReadResult]:
+    """The messages of a file."""
+    text = file.read(MAX_BYTES)
+    if not _heads([text.lstrip().partition("\n")[0]]):
+        yield Fault(":1", "is not a WhatsApp chat: it does not start with a date and time")
+    else:
+        yield from read_messages(text, file)
+
+
+def read_messages(text: str, file: SourceFile) -> Iterator[ReadResult]:
     """The messages with their continuation lines, without system messages and omitted media."""
     heads = _heads(text.split("\n"))
-    times = _times([head for _, head, _ in heads])
-    for (line, head, more), time in zip(heads, times, strict=True):
-        speaker = _SPEAKER.fullmatch(head["text"])
+    times, others = _times([head for _, head, _ in heads], file)
+    for (line, head, more), time, other in zip(heads, times, others, strict=True):
+        at, speaker = f":{line}", _SPEAKER.fullmatch(head["text"])
         # A system message may have a colon inside quotes: `Ann created group "Trip: Rome"`.
         if speaker is None or re.search('["“„«]', _QUOTED.sub("", speaker[1])):
+            file.note("left out: lines without a speaker, such as system messages", at)
             continue
         said = _without_added("\n".join([speaker[2] or "", *more]).strip())
         said = said.removeprefix(_MARK).replace(f"\n{_MARK}", "\n")
         if time is None:
-            yield Fault(f":{line}", "the time is invalid")
-        elif said and _OMITTED.fullmatch(said) is None:
+            yield Fault(at, "the date does not exist; check --date-order")
+        elif not said or _OMITTED.fullmatch(said):
+            file.note("left out: media, notices and deleted messages", at)
+        else:
             who = speaker[1].strip(f"~ \u202f\u00a0{_MARKS}")
-            yield turn(f":{line}", said, who, time.isoformat(timespec="milliseconds"))
+            found = turn({"who": who, "text": said, "time": time}, at, file)
+            if isinstance(found, Piece) and other not in (None, time):
+                found = replace(found, other_times=(other and iso(other.astimezone()),))
+            yield found
 
 
 def _without_added(text: str) -> str:
@@ -94,24 +121,31 @@ def _heads(lines: Sequence[str]) -> list[_Head]:
     return found
 
 
-def _times(heads: Sequence[re.Match[str]]) -> list[datetime | None]:
-    """The messages' local times, parsed in the most plausible order of year, month and day."""
-    if not heads:
-        return []
-    is_east_asian = heads[0]["before"] in _MORNING | _AFTERNOON
-    if len(heads[0][2]) == 4 or (is_east_asian and len(heads[0][4]) != 4):
-        return [_time(head, 0, 1, 2) for head in heads]
-    day_first, month_first = (
-        [_time(head, 2, *order) for head in heads] for order in ((1, 0), (0, 1))
+def _times(heads: Sequence[re.Match[str]], file: SourceFile) -> tuple[_Times, _Times]:
+    """The messages' times, and what they would be with day and month swapped."""
+    is_east_asian = bool(heads) and heads[0]["before"] in _MORNING | _AFTERNOON
+    if not heads or len(heads[0][2]) == 4 or (is_east_asian and len(heads[0][4]) != 4):
+        times = [_time(head, 0, 1, 2) for head in heads]
+        return times, times
+    ways = {
+        DAY_FIRST: [_time(head, 2, 1, 0) for head in heads],
+        MONTH_FIRST: [_time(head, 2, 0, 1) for head in heads],
+    }
+    # If the dates do not settle it: US phones write 3/4/24, with no leading zeros.
+    is_american = "/" in heads[0]["date"] and not any(
+        len(head[4]) != 2 or head[2].startswith("0") or head[3].startswith("0") for head in heads
     )
-    is_american = "/" in heads[0][0][:3] and len(heads[0][4]) == 2
-    ways = (month_first, day_first) if is_american else (day_first, month_first)
-    return min(ways, key=_contradictions)
+    likely = (MONTH_FIRST, DAY_FIRST) if is_american else (DAY_FIRST, MONTH_FIRST)
+    order = file.times.order or min(likely, key=lambda each: _contradictions(ways[each]))
+    times, other = ways.pop(order), ways.popitem()[1]
+    if file.times.order is None and times != other and None not in other:
+        file.note(guessed_order(order))
+    return times, other
 
 
 def _contradictions(times: Sequence[datetime | None]) -> int:
     """The number of times that are invalid, in the future, or earlier than the previous one."""
-    now = datetime.now(UTC)
+    now = datetime.now()
     known = [time for time in times if time is not None and time <= now]
     return len(times) - len(known) + sum(after < before for before, after in pairwise(known))
 
@@ -125,9 +159,11 @@ def _time(head: re.Match[str], year: int, month: int, day: int) -> datetime | No
     elif half in _MORNING or half in ("a", "A"):
         hour %= 12
     whole = date[year] + (2000 if date[year] < 100 else 0)
+    if not 1971 <= whole < 3000:
+        return None
     try:
         return datetime(
             whole, date[month], date[day], hour, int(head["minute"]), int(head["second"] or 0)
-        ).astimezone()
+        )
     except (ValueError, OverflowError):
         return None

@@ -18,6 +18,7 @@ from node.api.inputs import (
     Id,
     IncludeGeneral,
     Input,
+    Label,
     Name,
     SequenceNumber,
     Timestamp,
@@ -35,7 +36,10 @@ from node.api.validation import not_allowed
 from node.memory import reads
 from node.memory.delivery_feed import DeliveredMemory, Feed, follow
 from node.memory.drafts import Draft
+from node.memory.earlier_imports import Earlier, find_earlier
 from node.memory.exported_memory import ExportedMemory, find_copies
+from node.memory.forget import soft_delete
+from node.memory.modify import rename_sources
 from node.memory.operations.results import MemoryInfo, RowFields, memory_info, stored_fields
 from node.memory.operations.writes import (
     BatchItem,
@@ -123,6 +127,8 @@ class ImportLine(MemoryInput):
     to_agent: Name | None = None
     to_project: Name | None = None
     adopt: bool = False
+    # A memory with one of these source ids is updated, whatever its speaker, scope and visibility.
+    previous_source_ids: Annotated[list[Label], Field(max_length=8)] | None = None
 
 
 def _without_read_only(value: object) -> object:
@@ -229,11 +235,12 @@ class ImportReport(Result):
 
 
 class CheckedLine(Result):
-    """A line that an import would accept."""
+    """A line that an import would accept; `id` is that of the memory that it duplicates."""
 
     status: int
     deduped: bool
     merged: Omittable[list[str]] = UNSET
+    id: Omittable[str] = UNSET
 
 
 class QuotaUsage(Result):
@@ -297,13 +304,39 @@ async def import_lines(call: Call, given: ImportInput) -> ImportReport:
     """Store one memory per line; each line has its own result."""
     if not given.lines:
         raise InvalidInput("the body has no lines")
-    outcomes = await _in_batches(call, given.lines, partial(remember_batch, call.services.memory))
+    outcomes = await _in_batches(call, given.lines, partial(_store, call))
     count_deduped(call, list(outcomes.values()))
     report = _report(outcomes)
     metrics = call.services.metrics.gossip
     # Counts deleted data that was kept from coming back; G9 is the label for imports.
     metrics.resurrection_blocked_total.labels(guard="G9").inc(report.refused)
     return report
+
+
+async def _store(call: Call, drafts: list[Draft]) -> list[Outcome]:
+    context = call.services.memory
+    found = await _earlier(call, drafts)
+    await rename_sources(context, [each for each in found.values() if not each.changes_user])
+    outcomes = await remember_batch(context, drafts)
+    for at, each in found.items():
+        if each.changes_user and isinstance(outcomes[at], RememberResult):
+            general = call.agent(id_text(each.draft.agent_id)).for_user(None)
+            await soft_delete(context, general, [each.memory.id], actor=each.draft.actor)
+    return outcomes
+
+
+async def _check(call: Call, usages: Usages, drafts: list[Draft]) -> list[Outcome]:
+    found = await _earlier(call, drafts)
+    planned = [found[at].as_stored() if at in found else each for at, each in enumerate(drafts)]
+    return await check_drafts(call.services.memory, planned, usages)
+
+
+async def _earlier(call: Call, drafts: list[Draft]) -> dict[int, Earlier]:
+    """Moving a general memory to a user deletes it, which not every credential may do."""
+    credential = call.credential
+    may_move = credential.user_id is None and Permission.FORGET in credential.permissions
+    found = await find_earlier(call.services.memory, drafts)
+    return {at: each for at, each in found.items() if may_move or not each.changes_user}
 
 
 def _report(outcomes: Mapping[int, Outcome]) -> ImportReport:
@@ -333,7 +366,7 @@ async def check_import(call: Call, given: CheckImportInput) -> CheckedImport:
     usages = Usages.planned(
         {Scope(ScopeKind(each.kind), each.id): (each.memories, each.bytes) for each in given.usage}
     )
-    store = partial(check_drafts, call.services.memory, usages=usages)
+    store = partial(_check, call, usages)
     outcomes = await _in_batches(call, dict(enumerate(given.lines)), store)
     usage = [
         QuotaUsage(scope.kind.value, id_text(scope.id), count, size)
@@ -344,7 +377,8 @@ async def check_import(call: Call, given: CheckImportInput) -> CheckedImport:
 
 def _checked_line(outcome: Outcome) -> CheckedLine | ErrorBody:
     if isinstance(outcome, RememberResult):
-        return CheckedLine(200, outcome.deduped, [*outcome.merged] or UNSET)
+        memory_id = id_text(outcome.memory.id) if outcome.deduped else UNSET
+        return CheckedLine(200, outcome.deduped, [*outcome.merged] or UNSET, memory_id)
     return failed_item(outcome)
 
 
@@ -423,7 +457,7 @@ def _draft(call: Call, line: ImportLine) -> Draft:
     target = replace(line, agent_id=agent_id, project=line.to_project or project)
     draft = make_draft(call, target)
     if line.id is None:
-        return draft
+        return replace(draft, previous_source_ids=tuple(line.previous_source_ids or ()))
     return replace(draft, idempotency_key=None, exported=_exported(line))
 
 

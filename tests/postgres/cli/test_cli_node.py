@@ -16,6 +16,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from erasure import removal
 from erasure.settings import ErasureSettings
 from node.cli.command_group import Failure
+from node.cli.imports.origins import Origin
 from node.cli.main import cli
 from node.cli.node_api import Node
 from node.http import server
@@ -256,7 +257,7 @@ async def test_a_changed_section_replaces_its_memory(served: Edge, tmp_path: Pat
         "A > Status\n\nDone.": 1,
         "B > Status\n\nOpen.": 2,
     }
-    assert {row["sequence"] for row in rows} == {str(file.resolve())}
+    assert {row["sequence"] for row in rows} == {Origin.of(file).sequence()}
     assert [row["metadata"] for row in rows if row["position"] == 1] == [{"section": "A > Status"}]
 
 

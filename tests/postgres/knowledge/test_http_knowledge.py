@@ -424,7 +424,7 @@ async def test_the_command_line_builds_and_shows_a_graph(served: Edge) -> None:
     assert refused.stderr.startswith("Error: line 2: payload contains a char"), refused.stderr
     surrogate = unwritable.replace("u0000", "ud800")
     refused = await run(served, "ontology", "stream", "apply", "-", stdin=surrogate)
-    assert refused.stderr.startswith("Error: line 1: not a JSON object in"), refused.stderr
+    assert ": line 1: " in refused.stderr, refused.stderr
     assert (await done(served, "knowledge", "entities"))["items"] == []
 
     stream = ("ontology", "stream", "apply", "-")

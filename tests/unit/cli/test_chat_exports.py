@@ -536,7 +536,9 @@ def test_a_time_of_whatsapp_at_the_end_of_the_calendar_is_one_fault(
     monkeypatch.setenv("TZ", "EST5")
     time.tzset()
     (tmp_path / "_chat.txt").write_text("[31.12.9999, 23:59:59] Ann: hi\n")
-    assert read(tmp_path) == [ImportFault("_chat.txt:1", "the time is invalid")]
+    assert read(tmp_path) == [
+        ImportFault("_chat.txt:1", "the date does not exist; check --date-order")
+    ]
 
 
 def test_marks_in_a_text_of_whatsapp_do_not_end_it(tmp_path: Path) -> None:
@@ -584,7 +586,7 @@ def test_markup_that_is_never_closed_is_searched_in_linear_time(
 
 
 def test_a_date_before_many_blanks_begins_no_message_of_whatsapp() -> None:
-    assert not whatsapp.fits("1/5/24, " + " " * 500_000 + "x")
+    assert not whatsapp.fits("1/5/24, " + " " * 500_000 + "x", "_chat.txt")
 
 
 def test_a_notice_of_whatsapp_with_a_colon_has_no_speaker(tmp_path: Path) -> None:
@@ -617,7 +619,7 @@ def test_a_diary_is_not_taken_for_a_chat(tmp_path: Path) -> None:
     (tmp_path / "diary.txt").write_text(text)
     (entry,) = read(tmp_path)
     assert isinstance(entry, ImportItem)
-    assert entry.body["content"] == text
+    assert entry.body["content"] == f"diary\n\n{text}"
 
 
 def test_a_chat_of_signal_export_is_read_as_messages(tmp_path: Path) -> None:

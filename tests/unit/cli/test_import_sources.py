@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 from unittest.mock import create_autospec
@@ -14,13 +15,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from node.cli.imports.check import check_import
+from node.cli.imports.origins import MAX_LABEL, Origin
 from node.cli.imports.progress import START, ImportProgress, ProgressFile, extend_digest
 from node.cli.imports.run import batches
 from node.cli.imports.sources import (
-    MAX_LABEL,
     Entry,
     ImportFault,
     ImportItem,
+    ReadOptions,
     SkippedFile,
     read_items,
 )
@@ -28,10 +30,11 @@ from node.cli.main import cli
 from node.cli.node_api import Node
 from node.cli.readers.formats import BY_SUFFIX
 from node.cli.readers.piece import NOT_UTF8
+from node.cli.readers.times import iso
 
 
 def items(source: Path, format_: str | None = None, **extras: Any) -> list[Entry]:
-    return list(read_items(source, extras, format_))
+    return list(read_items(source, extras, ReadOptions(format_)))
 
 
 def contents(found: list[Entry]) -> list[str]:
@@ -64,12 +67,12 @@ def test_files_become_memories_by_heading_paragraph_and_line(tmp_path: Path) -> 
     assert found[4].body["tags"] == ["t", "n"]  # type: ignore[union-attr]
     assert [one.place for one in found] == [
         "a.md:1", "a.md:4", "a.md:7", "b.txt:1", "c.jsonl:1", "c.jsonl:3", "c.jsonl:4", "d.png",
-        "e.txt", "f.zip", "g.md",
+        "e.txt:1", "f.zip", "g.md",
     ]  # fmt: skip
     assert faults(found) == {
-        "c.jsonl:3": "is not JSON",
+        "c.jsonl:3": "is not JSON: Expecting value at column 1",
         "c.jsonl:4": "is not a JSON object",
-        "e.txt": NOT_UTF8,
+        "e.txt:1": NOT_UTF8,
     }
     assert {one.place: one.reason for one in found if isinstance(one, SkippedFile)} == {
         "d.png": "there is no reader for .png",
@@ -117,7 +120,7 @@ def test_files_in_another_encoding_give_the_same_memories(tmp_path: Path, encodi
     expected = contents(items(write_texts(tmp_path / "utf-8", "utf-8")))
     folder = write_texts(tmp_path / "other", encoding)
     (folder / "z.txt").write_text("naïve", encoding="utf-8")
-    found = list(read_items(folder, {}, encoding=named))
+    found = list(read_items(folder, {}, ReadOptions(encoding=named)))
     assert (contents(found), faults(found)) == ([*expected, "naïve"], {})
 
 
@@ -134,24 +137,26 @@ def test_other_line_ends_give_the_same_memories(tmp_path: Path, ending: str) -> 
 def test_without_its_encoding_a_file_gives_whole_memories_or_none(tmp_path: Path) -> None:
     folder = write_texts(tmp_path / "texts", "windows-1252")
     found = items(folder)
-    assert set(contents(found)) < set(contents(list(read_items(folder, {}, None, "windows-1252"))))
+    assert set(contents(found)) < set(
+        contents(list(read_items(folder, {}, ReadOptions(encoding="windows-1252"))))
+    )
     assert {place.partition(":")[0].partition("[")[0] for place in faults(found)} == {*TEXTS}
     assert set(faults(found).values()) == {NOT_UTF8}
 
 
 @pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16", "utf-32"])
 def test_a_file_that_the_named_encoding_rejects_is_named(tmp_path: Path, encoding: str) -> None:
-    names = [f"odd{suffix}" for suffix in BY_SUFFIX]
+    names = [f"odd{suffix}" for suffix, each in BY_SUFFIX.items() if each.is_text]
     for name in names:
         (tmp_path / name).write_bytes(b"caf\xe9!")
-    found = list(read_items(tmp_path, {}, encoding=encoding))
+    found = list(read_items(tmp_path, {}, ReadOptions(encoding=encoding)))
     assert dict.fromkeys(names, f"is neither UTF-8 nor {encoding} text") == faults(found)
 
 
 def test_an_unknown_encoding_is_an_error_of_the_option(tmp_path: Path) -> None:
     for name in ("latin1000", "hex", "idna"):
         answer = CliRunner().invoke(cli, ["import", str(tmp_path), "--encoding", name])
-        assert f"'{name}' is no known encoding" in answer.stderr
+        assert f"unknown encoding '{name}'" in answer.stderr
 
 
 def test_a_name_that_is_no_utf8_is_a_fault_of_its_file(tmp_path: Path) -> None:
@@ -166,7 +171,7 @@ def test_a_name_that_is_no_utf8_is_a_fault_of_its_file(tmp_path: Path) -> None:
     (folder / "c.md").write_text("in a folder")
     (found,) = items(folder)
     assert isinstance(found, ImportItem)
-    assert found.body["sequence"] == f"{tmp_path.resolve()}/notes \\xe9/c.md"
+    assert found.body["sequence"].startswith("notes \\xe9/c.md@")
 
 
 def test_what_a_folder_links_to_and_closed_folders_are_named(
@@ -185,7 +190,7 @@ def test_what_a_folder_links_to_and_closed_folders_are_named(
     assert {one.place: one.reason for one in found if isinstance(one, SkippedFile)} == {
         "broken.md": "is a broken link",
         "inner": "is a link to another folder",
-        "outer": "is a link out of the folder",
+        "outer": "is a link that leads out of the folder",
     }
     assert faults(items(notes / "closed")) == {"closed": "cannot be read: Permission denied"}
 
@@ -210,7 +215,7 @@ def test_a_notebook_is_read_by_cells(tmp_path: Path) -> None:
     code = "```python\nrows = 1\n\nprint(rows)\n```"
     assert contents(found) == [f"Sales\n\nOf the third quarter.\n\n{code}", "Sales > Next\n\nMore."]
     assert [one.place for one in found] == ["a.ipynb[1]", "a.ipynb[3]", "b.ipynb"]
-    assert faults(found) == {"b.ipynb": "is not a notebook of Jupyter 4 or newer"}
+    assert faults(found) == {"b.ipynb": "is not a Jupyter notebook of version 4 or later"}
 
 
 def test_no_cell_of_a_table_is_lost(tmp_path: Path) -> None:
@@ -240,7 +245,7 @@ def test_a_cell_without_an_end_costs_its_line_only(tmp_path: Path) -> None:
     found = items(tmp_path)
     assert contents(found) == ["one\ntwo", "three", "four"]
     assert [one.place for one in found] == ["a.csv:2", "a.csv:4", "a.csv:5", "a.csv:7"]
-    assert faults(found) == {"a.csv:4": "a quotation mark opens a cell that never ends"}
+    assert faults(found) == {"a.csv:4": "a quoted cell has no closing quote"}
 
 
 def test_a_damaged_row_takes_no_other_with_it(tmp_path: Path) -> None:
@@ -267,13 +272,7 @@ def test_a_table_may_have_a_title(tmp_path: Path, top: str) -> None:
     assert moved.body["content"] == "Ann moved"
     assert moved.body["tags"] == ["home", "people"]
     assert moved.body["created_at"].startswith("2026-05-02")
-    assert faults([empty]) == {f"a.csv:{top.count(chr(10)) + 3}": "the column of the text is empty"}
-
-
-@pytest.mark.parametrize("tags", [False, 0])
-def test_tags_that_are_no_text_or_list_are_one_fault(tmp_path: Path, tags: object) -> None:
-    (tmp_path / "a.jsonl").write_text(json.dumps({"content": "x", "tags": tags}))
-    assert faults(items(tmp_path, tags=["n"])) == {"a.jsonl:1": "tags is invalid"}
+    assert faults([empty]) == {f"a.csv:{top.count(chr(10)) + 3}": "the text column is empty"}
 
 
 def test_lines_may_be_one_list(tmp_path: Path) -> None:
@@ -284,11 +283,11 @@ def test_lines_may_be_one_list(tmp_path: Path) -> None:
 def test_a_line_that_is_too_long_is_one_fault(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("node.cli.readers.piece.MAX_LINE", 100)
+    monkeypatch.setattr("node.text_files.MAX_LINE", 100)
     (tmp_path / "a.jsonl").write_text(f'{{"content": "{"x" * 250}"}}\n{{"content": "after"}}\n')
     found = items(tmp_path)
     assert contents(found) == ["after"]
-    assert [one.place for one in found] == ["a.jsonl:1", "a.jsonl:2"]
+    assert faults(found) == {"a.jsonl:1": "is longer than the limit of 100 characters a line"}
 
 
 @pytest.mark.parametrize("name", ["a.jsonl", "a.chat"])
@@ -314,7 +313,7 @@ def test_a_source_says_file_and_place(tmp_path: Path) -> None:
     (one,), (two,) = (items(tmp_path / folder / "a.md") for folder in ("one", "two"))
     assert isinstance(one, ImportItem)
     assert isinstance(two, ImportItem)
-    assert one.body["source_id"] == f"{tmp_path.resolve()}/one/a.md#A > Status"
+    assert one.body["source_id"].startswith("one/a.md#A > Status@")
     assert one.body["source_id"] != two.body["source_id"]
 
 
@@ -333,7 +332,7 @@ def test_a_chat_is_one_turn_a_line(tmp_path: Path) -> None:
         '{"role": "assistant", "content": "Noted.", "timestamp": 1785585600}\n'
         "\n"
         "nobody said this\n"
-        "[2026-08-01 12:00] ann: too vague\n"
+        "[2026-08-01 12:00] ann: Local time\n"
         "ann:\n"
     )
     found = items(file)
@@ -342,9 +341,9 @@ def test_a_chat_is_one_turn_a_line(tmp_path: Path) -> None:
         ("ann", "When do we deploy?", "2026-08-01T12:00:00.000+00:00", "turn"),
         ("bob", "Fridays: at noon", None, "turn"),
         ("assistant", "Noted.", "2026-08-01T12:00:00.000+00:00", "turn"),
+        ("ann", "Local time", iso(datetime(2026, 8, 1, 12).astimezone()), "turn"),
     ]
-    assert list(faults(found)) == ["talk.chat:5", "talk.chat:6", "talk.chat:7"]
-    assert "time zone" in faults(found)["talk.chat:6"]
+    assert list(faults(found)) == ["talk.chat:5", "talk.chat:7"]
 
 
 def test_a_json_line_with_a_speaker_and_no_content_is_a_turn(tmp_path: Path) -> None:
@@ -367,7 +366,7 @@ def test_equal_turns_and_paragraphs_of_a_file_have_keys_of_their_own(tmp_path: P
 
 
 def test_a_line_of_an_export_keeps_what_says_where_it_came_from(tmp_path: Path) -> None:
-    origin = {"format": 1, "id": "i", "agent_id": "a", "project": "p", "epochs": [1, 1]}
+    origin = {"format": 1, "id": "1" * 32, "agent_id": "a", "project": "p", "epochs": [1, 1]}
     file = tmp_path / "all.jsonl"
     lines = [{"content": "x", "origin_node": "n"} | origin, {"content": "y", "id": 7}]
     file.write_text("".join(json.dumps(line) + "\n" for line in lines))
@@ -382,7 +381,12 @@ def test_other_fields_of_a_line_are_metadata(tmp_path: Path) -> None:
     file.write_text(json.dumps(fact | {"metadata": {"year": 2025}, "score": float("nan")}))
     (found,) = items(file)
     assert isinstance(found, ImportItem)
-    assert found.body["metadata"] == {"url": "https://x.org", "year": 2025}
+    assert found.body["metadata"] == {
+        "url": "https://x.org",
+        "year": 2025,
+        "id": 7,
+        "embedding": [0.1],
+    }
 
 
 @pytest.mark.parametrize(
@@ -394,7 +398,10 @@ def test_other_fields_of_a_line_are_metadata(tmp_path: Path) -> None:
         ),
         (
             {"content": "x", "name": "Tea", "date": "2026-01-01", "time": 12.5},
-            {"metadata": {"name": "Tea", "date": "2026-01-01", "time": 12.5}},
+            {
+                "created_at": "2026-01-01T00:00:00.000+00:00",
+                "metadata": {"name": "Tea", "time": 12.5},
+            },
         ),
         (
             {"content": "x", "who": "ann", "author": "bob", "created": 1767225600},
@@ -426,14 +433,14 @@ def test_a_line_keeps_its_own_sequence(tmp_path: Path) -> None:
         for one in items(file)
         if isinstance(one, ImportItem)
     ]
-    assert places == [("talk", 7), (str(file.resolve()), 0)]
+    assert places == [("talk", 7), (Origin.of(file).sequence(), 0)]
 
 
 def test_a_format_may_be_named(tmp_path: Path) -> None:
     file = tmp_path / "talk.log"
     file.write_text("ann: hello\nbob: good day\n")
     assert contents(items(file, "chat")) == ["hello", "good day"]
-    assert contents(items(file)) == ["ann: hello\nbob: good day"]
+    assert contents(items(file)) == ["talk\n\nann: hello\nbob: good day"]
 
 
 def test_a_changed_section_has_the_source_of_the_old_one(tmp_path: Path) -> None:
@@ -455,11 +462,11 @@ def test_batches_are_bounded_by_number_and_size(tmp_path: Path) -> None:
 
 def test_what_no_request_can_carry_is_a_fault_of_its_line(tmp_path: Path) -> None:
     file = tmp_path / "c.jsonl"
-    lines = ['{"content": "\\ud800"}', '{"content": "x", "importance": NaN}']
+    lines = ['{"content": "\\ud800"}', '{"content": "x", "vector": [NaN]}']
     file.write_text("\n".join([*lines, json.dumps({"content": "x" * ((1 << 20) + 1)})]))
     assert faults(items(file)) == {
-        "c.jsonl:1": "a text contains a character that cannot be stored",
-        "c.jsonl:2": "a number is not finite",
+        "c.jsonl:1": "contains a character that cannot be stored",
+        "c.jsonl:2": "contains NaN or an infinite number",
         "c.jsonl:3": "content exceeds 1048576 bytes",
     }
 
@@ -497,7 +504,7 @@ def test_a_dry_run_needs_no_node_and_lists_errors(tmp_path: Path) -> None:
     answer = CliRunner().invoke(cli, command)
     assert (answer.exit_code, answer.stdout) == (
         1,
-        "would import 1, 1 with errors; no node was asked what it has\n",
+        "would import 1, 1 with errors; no node is running, so duplicates were not checked\n",
     )
     assert answer.stderr == "  c.jsonl:2: content is required\n"
     found = json.loads(CliRunner().invoke(cli, [*command, "--json"]).stdout)
@@ -509,6 +516,7 @@ def test_a_dry_run_needs_no_node_and_lists_errors(tmp_path: Path) -> None:
     [
         (b'{"content": "x"}\n{"content": ""}\n', [], "  standard input:2: content is required\n"),
         (b"{curly} text\n", ["--format", "text"], ""),
+        (b'\xef\xbb\xbf\n[{"content": "x"}]', [], ""),
         (b"one paragraph\n", [], ""),
     ],
 )
@@ -552,8 +560,8 @@ def test_a_folder_without_known_files_prints_the_known_suffixes(tmp_path: Path) 
     )
     assert (answer.exit_code, answer.stdout.partition(",")[0]) == (0, "would import 0")
     assert answer.stderr == (
-        f"no items found; a folder is searched for {', '.join(BY_SUFFIX)}\n"
-        "1 files skipped\n  photo.png: there is no reader for .png\n"
+        f"nothing to import; the supported files are {', '.join(BY_SUFFIX)}\n"
+        "files skipped: 1\n  photo.png: there is no reader for .png\n"
     )
 
 

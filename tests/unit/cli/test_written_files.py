@@ -150,7 +150,7 @@ def test_an_import_reads_nothing_outside_its_folder(tmp_path: Path) -> None:
     items = list(read_items(notes, {}))
     assert [each.body["content"] for each in items if isinstance(each, ImportItem)] == ["mine"] * 2
     assert [each for each in items if isinstance(each, ImportFault)] == [
-        ImportFault("outside.txt", "is a link out of the folder")
+        ImportFault("outside.txt", "is a link that leads out of the folder")
     ]
 
 

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from pathlib import Path
 from typing import Any, Final
 
-from node.cli.readers.conversation import branch, first_of, list_if_any, text_of, turns
-from node.cli.readers.piece import ExportReader, ReadResult
+from node.cli.readers.content import first_of, text_of
+from node.cli.readers.conversation import branch, list_if_any, turns
+from node.cli.readers.piece import ExportReader, ReadResult, SourceFile
 
 _SPEAKERS: Final = ("user", "assistant")
 _FRAGMENTS: Final = {"REQUEST": "user", "RESPONSE": "assistant"}
@@ -21,7 +21,7 @@ def _conversations(value: Any) -> list[Any]:
     return list_if_any(value, lambda conversation: isinstance(conversation.get("mapping"), dict))
 
 
-def _read(conversation: Any, file: Path) -> Iterator[ReadResult]:
+def _read(conversation: Any, file: SourceFile) -> Iterator[ReadResult]:
     """The user and assistant messages on the current branch."""
     nodes = {name: node for name, node in conversation["mapping"].items() if isinstance(node, dict)}
     parents = {name: node.get("parent") for name, node in nodes.items()}
@@ -32,7 +32,8 @@ def _read(conversation: Any, file: Path) -> Iterator[ReadResult]:
     name = first_of(conversation, ("conversation_id", "id"))
     program = "deepseek" if "inserted_at" in conversation else "chatgpt"
     yield from turns(
-        [_visible(nodes[name].get("message")) for name in branch(parents, last)],
+        [_visible(nodes[name].get("message")) for name in branch(parents, last, file)],
+        file,
         None if name is None else f"{program}:{name}",
         conversation.get("title"),
     )

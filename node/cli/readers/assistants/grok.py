@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any, Final
 
-from node.cli.readers.conversation import branch, first_of, list_if_any, turns
-from node.cli.readers.piece import ExportReader, ReadResult
+from node.cli.readers.content import first_of
+from node.cli.readers.conversation import branch, list_if_any, turns
+from node.cli.readers.piece import ExportReader, ReadResult, SourceFile
 
 _CARD: Final = re.compile(r"<grok:render\b.{0,2000}?</grok:render>", re.S)
 """Placeholder for an image or citation in an answer."""
@@ -19,7 +19,7 @@ def _conversations(value: Any) -> list[Any]:
     return list_if_any(every, lambda each: isinstance(each.get("responses"), list))
 
 
-def _read(conversation: Any, file: Path) -> Iterator[ReadResult]:
+def _read(conversation: Any, file: SourceFile) -> Iterator[ReadResult]:
     """The messages on the current branch, else on that of the last message."""
     about = conversation["conversation"]
     messages = {}
@@ -36,9 +36,10 @@ def _read(conversation: Any, file: Path) -> Iterator[ReadResult]:
     names = list(messages)
     if any(parents.values()):
         last = about.get("leaf_response_id")
-        names = branch(parents, last if last in messages else names[-1])
+        names = branch(parents, last if last in messages else names[-1], file)
     yield from turns(
         [messages[name] for name in names],
+        file,
         f"grok:{first_of(about, ('id', 'conversation_id'))}",
         about.get("title"),
     )

@@ -1,0 +1,1 @@
+"""Readers of PDF, Office and EPUB files. Their libraries are in the `documents` extra."""

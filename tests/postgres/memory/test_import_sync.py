@@ -1,0 +1,102 @@
+"""`import --sync`, and memories that were imported under another identity."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import shutil
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from node.cli.imports.origins import Origin
+from tests.postgres.cli.test_cli_node import done, run
+from tests.support.services import Edge, edge, served
+
+__all__ = ["edge", "served"]
+
+pytestmark = pytest.mark.postgres
+
+
+def write(folder: Path, files: dict[str, str]) -> str:
+    for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text)
+    return str(folder)
+
+
+async def stored(served: Edge) -> list[dict[str, Any]]:
+    query = "SELECT * FROM live_rows WHERE deleted_at IS NULL AND kind = 'cell' ORDER BY content"
+    return [dict(row) for row in await served.world.rows(query)]
+
+
+async def last_words(served: Edge) -> list[str]:
+    return sorted(row["content"].split()[-1] for row in await stored(served))
+
+
+async def test_a_sync_deletes_what_is_gone_and_nothing_else(served: Edge, tmp_path: Path) -> None:
+    files = {"a.md": "# A\nkept\n# B\ncut", "sub/deep/b.md": "removed", "c.md": "unreadable"}
+    notes = write(tmp_path / "notes", files | {"d.md": "emptied", ".e.md": "hidden"})
+    sibling = write(tmp_path / "notes2", {"a.md": "sibling"})
+    await done(served, "import", notes, sibling, f"{notes}/.e.md")
+    await done(served, "remember", "typed")
+    shutil.rmtree(tmp_path / "notes/sub")
+    write(tmp_path / "notes", {"a.md": "# A\nkept", "d.md": ""})
+    (tmp_path / "notes/c.md").write_bytes(b"caf\xe9")
+    planned = json.loads(
+        (await run(served, "import", notes, "--sync", "--dry-run", "--json")).stdout
+    )
+    unasked = await run(served, "import", notes, "--sync")
+    assert "is gone: 3" in unasked.stderr
+    assert "--yes is required" in unasked.stderr
+    assert (planned["stale"], planned["deleted"], len(await stored(served))) == (3, 0, 8)
+    assert "3 deleted" in (await run(served, "import", notes, "--sync", "--yes")).stdout
+    assert await last_words(served) == ["hidden", "kept", "sibling", "typed", "unreadable"]
+
+
+async def test_a_sync_leaves_the_memories_of_other_users(served: Edge, tmp_path: Path) -> None:
+    notes = write(tmp_path, {"a.csv": "text,user_id\ngeneral,\nann,ann"})
+    await done(served, "import", notes)
+    (tmp_path / "a.csv").unlink()
+    assert (await done(served, "import", notes, "--sync", "--yes"))["deleted"] == 1
+    assert await last_words(served) == ["ann"]
+
+
+async def test_marking_a_note_private_hides_its_memory(served: Edge, tmp_path: Path) -> None:
+    await done(served, "import", write(tmp_path, {"a.md": "# A\nText"}))
+    (before,) = await stored(served)
+    write(tmp_path, {"a.md": "---\nvisibility: private\nauthor: Ann\n---\n# A\nText"})
+    for _ in range(2):
+        assert (await done(served, "import", str(tmp_path)))["stored"] == 0
+    (now,) = await stored(served)
+    assert (now["id"], now["visibility"], now["who"]) == (before["id"], "private", "Ann")
+
+
+async def test_imports_of_earlier_releases_are_recognised(served: Edge, tmp_path: Path) -> None:
+    """Their ids had the file's path, and a row's author, visibility and user were not in them."""
+    table = "text,author,visibility,user_id\nrow,Ann,private,\nhers,Ann,,ann"
+    notes = write(tmp_path / "notes", {"a.md": "# A\nsection", "b.csv": table})
+    path = Origin.of(Path(notes)).path
+    row, hers = (hashlib.sha256(text).hexdigest()[:16] for text in (b"row", b"hers"))
+    earlier = [
+        ("a.md", "A", {"content": "A\n\nsection"}),
+        ("b.csv", row, {"content": "row", "who": "Ann"}),
+        ("b.csv", hers, {"content": "hers", "who": "Ann", "metadata": {"user_id": "ann"}}),
+        ("gone.md", "A", {"content": "gone"}),
+    ]
+    lines = [
+        fields | {"source_type": "file", "source_id": f"{path}/{name}#{key}"}
+        | {"sequence": f"{path}/{name}", "position": 0}
+        for name, key, fields in earlier
+    ]  # fmt: skip
+    write(tmp_path, {"old.jsonl": "\n".join(map(json.dumps, lines))})
+    await done(served, "import", str(tmp_path / "old.jsonl"))
+    ids = [each["id"] for each in await stored(served)]
+    planned = await done(served, "import", notes, "--sync", "--dry-run")
+    assert (planned["stored"], planned["stale"]) == (0, 1)
+    assert (await done(served, "import", notes, "--sync", "--yes"))["deleted"] == 1
+    section, moved, private = rows = await stored(served)
+    assert [section["id"], private["id"]] == [ids[0], ids[3]]
+    assert (private["visibility"], moved["user_id"]) == ("private", "ann")
+    assert path not in str(rows)

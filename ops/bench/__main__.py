@@ -16,7 +16,8 @@ NAMES: Final = {
     "smoke": "one node over HTTP next to a plain pgvector table; start and stop (about a minute)",
     "recall": "by vector over the agent port and HTTP next to pgvector and Chroma (4 minutes)",
     "ingest": "single memories and batches next to pgvector and PostgresStore (2 minutes)",
-    "import": "files over `mnemesh import` next to batches over the agent port (3 minutes)",
+    "import": "reading every format at 1 MB and 10 MB; --size is in bytes (3 minutes)",
+    "import-rate": "files over `mnemesh import` next to batches over the agent port (3 minutes)",
     "store": "items through LangGraph's store next to PostgresStore; puts in batches (2 minutes)",
     "quality": "recall on public data in FOLDER next to BM25, and without each signal (4 minutes)",
     "against": "storing and recalling next to an earlier commit: FOLDER [COMMIT] (1 minute)",
@@ -41,7 +42,8 @@ NAMES: Final = {
     "cold": "a corpus ten times the ceiling next to a pgvector HNSW index (about six minutes)",
 }
 MODULES: Final = {
-    "import": "import_files",
+    "import": "import_growth",
+    "import-rate": "import_files",
     "ask-nodes": "ask_nodes",
     "million": "million.growth",
     "users": "users.measure",
@@ -61,13 +63,13 @@ def main(arguments: Sequence[str] | None = None) -> int:
     )
     parser.add_argument("name", choices=NAMES, metavar="NAME")
     parser.add_argument(
-        "--size", "--rows", type=int, help="number of memories (not for smoke and import)"
+        "--size", "--rows", type=int, help="number of memories (not for smoke and import-rate)"
     )
     parser.add_argument(
         "folders",
         nargs="*",
         metavar="FOLDER",
-        help="what `import` imports; the model of `text`; the data of `quality` and `against`",
+        help="what `import-rate` imports; the model of `text`; the data of `quality` and `against`",
     )
     parser.add_argument(
         "--texts",
@@ -76,7 +78,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         help="real texts for `users` and `cold`, one per line; default: Python's documentation",
     )
     options = parser.parse_args(sys.argv[1:] if arguments is None else arguments)
-    if options.folders and options.name not in ("import", "text", "quality", "against"):
+    if options.folders and options.name not in ("import-rate", "text", "quality", "against"):
         parser.error(f"{options.name} reads no folders")
     if options.texts and options.name not in ("users", "cold"):
         parser.error(f"{options.name} has no option --texts")

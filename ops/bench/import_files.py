@@ -49,7 +49,7 @@ IMPORT_S: Final = 900.0
 
 def run(console: Console, folders: Sequence[str] = ()) -> int:
     """Run the benchmark on a new node; returns the exit code."""
-    return on_a_node("import", "agent port", 100_000, partial(_measure, folders), console)
+    return on_a_node("import-rate", "agent port", 100_000, partial(_measure, folders), console)
 
 
 def _measure(folders: Sequence[str], node: Node, result: Result, console: Console) -> None:

@@ -1,0 +1,104 @@
+"""Reads every import format at two sizes, to show that time grows linearly. It needs no node.
+
+Each file is read in a new process with 1 GiB of address space. The time is CPU time, after the
+reader's libraries are loaded.
+"""
+
+from __future__ import annotations
+
+import multiprocessing
+import random
+import resource
+import statistics
+import time
+from collections.abc import Callable
+from concurrent.futures import ProcessPoolExecutor
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final
+
+from rich.console import Console
+from rich.table import Table
+
+from node.cli.imports.sources import ImportItem, read_items
+from ops.bench.result import Result
+from ops.samples import WRITERS, Texts
+
+SIZE: Final = 1_000_000  # bytes of the smaller file
+FACTOR: Final = 10
+LIMIT: Final = 12.0
+"""How many times as long the larger file may take."""
+MEMORY: Final = 1 << 30
+_WORDS: Final = "the gate opens at six and Ann keeps a spare key near our blue harbour office"
+
+
+def _short(texts: Texts, form: str) -> str:
+    return "".join(form.format(text[at : at + 80]) for text in texts for at in range(0, 400, 80))
+
+
+SHAPES: Final[dict[str, Callable[[Texts], str | bytes]]] = {
+    **WRITERS,
+    "one-paragraph.md": " ".join,
+    "colons.md": lambda texts: _short(texts, "{}:\n\n"),
+    "one-list.md": lambda texts: _short(texts, "- {}\n"),
+    "one-list.html": lambda texts: "<ol>" + _short(texts, "<li>{}</li>"),
+    "links.html": lambda texts: "<p>" + _short(texts, '<a href="a.html">{}</a> '),
+}
+"""Every format, and the shapes that tend to make a reader quadratic."""
+
+
+def run(console: Console, size: int = SIZE) -> int:
+    """Run the benchmark; returns the exit code."""
+    result = Result("import")
+    table = Table("file", "MB", "s", "MB", "s", "memories", "peak MiB")
+    context = multiprocessing.get_context("forkserver")
+    with TemporaryDirectory(prefix="mnb-") as folder:
+        for name, write in SHAPES.items():
+            files = _write(Path(folder), name, write, size)
+            with ProcessPoolExecutor(1, context) as pool:
+                small, large, count, faults, peak = pool.submit(_measure, *files).result()
+            megabytes = [f"{file.stat().st_size / 1e6:.1f}" for file in files]
+            cells = [megabytes[0], f"{small:.2f}", megabytes[1], f"{large:.2f}"]
+            table.add_row(name, *cells, f"{count:,}", str(peak))
+            result.figures |= {f"{name}_s": round(large, 3), f"{name}_peak_mib": peak}
+            result.check(name, f"{name}: time for {FACTOR} x the size", large / small, "<=", LIMIT)
+            if faults or not count:
+                result.check(f"{name}_read", f"{name}: {faults}", False, "==", True)
+            for file in files:
+                file.unlink()
+    console.print(table)
+    result.show(console, "")
+    return 0 if result.ok else 1
+
+
+def _write(folder: Path, name: str, write: Callable[[Texts], str | bytes], size: int) -> list[Path]:
+    """A file of about `size` bytes, and one with FACTOR times as many texts."""
+    chosen, words = random.Random(1), _WORDS.split()
+    texts = [f"{' '.join(chosen.choices(words, k=90))[:399].strip()}." for _ in range(200)]
+    count = size * 100 // (len(write(texts)) - len(write(texts[:100])))
+    files = []
+    for factor in (1, FACTOR):
+        data = write([f"{n} {texts[n % len(texts)]}" for n in range(count * factor)])
+        files.append(folder / str(factor) / name)
+        files[-1].parent.mkdir(exist_ok=True)
+        files[-1].write_bytes(data.encode() if isinstance(data, str) else data)
+    return files
+
+
+def _measure(small: Path, large: Path) -> tuple[float, float, int, list[str], int]:
+    """Seconds for both files; memories and faults of the larger one; peak memory in MiB."""
+    resource.setrlimit(resource.RLIMIT_AS, (MEMORY, MEMORY))
+    before = [_read(small)[0] for _ in range(2)][1]  # the first run loads the libraries
+    seconds, count, faults = _read(large)
+    peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024
+    return statistics.mean([before, _read(small)[0]]), seconds, count, faults[:3], peak
+
+
+def _read(file: Path) -> tuple[float, int, list[str]]:
+    start, count, faults = time.process_time(), 0, []
+    for entry in read_items(file, {}):
+        if isinstance(entry, ImportItem):
+            count += 1
+        else:
+            faults.append(str(entry))
+    return time.process_time() - start, count, faults

@@ -47,13 +47,13 @@ MIB: Final = 1 << 20
 def run(console: Console, size: int = 1_000) -> int:
     """Run the benchmark with `size` memories on each answering node."""
     result = Result("relay")
-    texts = random.Random(1).sample(load_default(), size)
+    texts = [each.text for each in random.Random(1).sample(load_default(), size)]
     try:
         with open_network() as network:
             hub, ann, bob = network.server("hub"), network.laptop("ann"), network.laptop("bob")
             _join(hub, ann, result)
             bob.run("join", _ticket(hub, "far"))
-            ann.api.post("/api/tickets/redeem", {"ticket": _ticket(hub, "far")})
+            ann.run("join", _ticket(hub, "far"))
             _ask(hub, ann, bob, texts, result)
             _stall(hub, ann, bob, result)
     except Unsupported as reason:

@@ -25,6 +25,7 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
+from storage import signs
 from storage.hot.settings import MAX_CEILING
 
 ROW_BITS: Final = (MAX_CEILING - 1).bit_length()  # ceiling: the limit on residents
@@ -150,6 +151,21 @@ class Rows:
         cosines, errors = self.codes.cosines(query, rows)
         return labels[used], cosines[used], errors[used]
 
+    def scan(self, query: NDArray[np.float32], count: int) -> NDArray[np.int64]:
+        """The labels of up to `count` residents near a unit vector, by sign bits and int8 codes."""
+        codes = self.codes
+        if codes.signs is None:
+            codes.add_signs(self.live_labels() & ROW_MASK)
+        assert codes.signs is not None
+        bits = signs.encode(query[np.newaxis, :], codes.centre)
+        distances = signs.distances(codes.signs[:, : self.used], bits)
+        near = signs.nearest(distances, signs.short_list_size(self.used, count))
+        step = max(1, BLOCK_BYTES // (4 * len(query)))
+        parts = [self.compare(query, near[at : at + step]) for at in range(0, len(near), step)]
+        labels, cosines, _ = map(np.concatenate, zip(*parts, strict=True))
+        best: NDArray[np.int64] = labels[np.argsort(-cosines)[:count]]
+        return best
+
     def grow(self, capacity: int) -> None:
         """Make room for `capacity` rows, within a millisecond."""
         self.codes.grow(capacity)
@@ -187,11 +203,26 @@ class Int8Codes:
         self.codes: NDArray[np.int8] = _NO_CODES
         self.scales: NDArray[np.float32] = _NO_SCALES
         self._use_pages()
+        self.signs: NDArray[np.uint64] | None = None
+        """The sign bits of each row, of shape (words, capacity); None before `add_signs`."""
+        self.centre = np.zeros(dim, np.float32)
 
     @property
     def nbytes(self) -> int:
         """Allocated bytes; pages of rows that were never used take no memory."""
-        return self.codes.nbytes + self.scales.nbytes
+        signs_bytes = 0 if self.signs is None else self.signs.nbytes
+        return self.codes.nbytes + self.scales.nbytes + signs_bytes
+
+    def add_signs(self, rows: NDArray[np.int64]) -> None:
+        """Compute the sign bits of all used rows, and keep them current from now on."""
+        sample = rows[:: -(-len(rows) // signs.CENTRE_ROWS)]
+        self.centre = signs.centre_of(self.codes[sample] * self.scales[sample, np.newaxis])
+        self.signs = np.zeros((signs.words_of(self._dim), len(self.scales)), np.uint64)
+        step = max(1, BLOCK_BYTES // (4 * self._dim))
+        for start in range(0, len(rows), step):
+            part = rows[start : start + step]
+            vectors = self.codes[part] * self.scales[part, np.newaxis]
+            self.signs[:, part] = signs.encode(vectors, self.centre)
 
     def put(self, rows: NDArray[np.intp], units: NDArray[np.float32]) -> None:
         """Encode vectors of shape (n, dim) into these rows; a zero vector has the scale 0."""
@@ -200,11 +231,15 @@ class Int8Codes:
         codes = np.rint(units / steps[:, np.newaxis]).astype(np.int8)
         self.codes[rows] = codes
         self.scales[rows] = scales
+        if self.signs is not None:
+            self.signs[:, rows] = signs.encode(units, self.centre)
 
     def clear(self, row: int) -> None:
         """Zero a row."""
         self.codes[row] = 0
         self.scales[row] = 0
+        if self.signs is not None:
+            self.signs[:, row] = 0
 
     def cosines(
         self, query: NDArray[np.float32], rows: slice | NDArray[np.intp]
@@ -226,6 +261,8 @@ class Int8Codes:
         self._code_pages.grow(capacity * self._dim)
         self._scale_pages.grow(capacity * _SCALE.itemsize)
         self._use_pages()
+        if self.signs is not None:
+            self.signs = np.pad(self.signs, ((0, 0), (0, capacity - self.signs.shape[1])))
 
     def release(self, start: int, stop: int) -> None:
         """Return the memory of these zeroed rows to the system."""

@@ -235,6 +235,11 @@ class HotGraph:
         with self._state.lock:
             yield self._image()
 
+    @property
+    def evicts_idle(self) -> bool:
+        """Whether idle residents are evicted below the ceiling, too."""
+        return self._state.settings.idle_ms is not None
+
     def restore(self, image: Image) -> None:
         """Fill this empty graph from an image, before any other thread uses it.
 
@@ -249,6 +254,8 @@ class HotGraph:
         rows = Rows(state.dim, max(START_CAPACITY, int(used.max(initial=0)) + 1))
         for labels, units in vectors_of(index_state, image.labels):
             rows.codes.put(labels & ROW_MASK, units)
+        if state.scans(len(used), is_thorough=True):
+            rows.codes.add_signs(used)
         residents = Residents(rows)
         residents.restore(image.residents, image.labels)
         # Heat is the decaying access count by which eviction ranks residents.

@@ -20,11 +20,12 @@ import numpy as np
 from numpy.typing import NDArray
 
 from storage.hot.columns import Rows, label_of
-from storage.hot.index import LabelIndex
+from storage.hot.index import LabelIndex, clipped
 from storage.hot.residents import Residents
 from storage.hot.settings import HotSettings
 from storage.hot.shadow_index import ShadowIndex
 from storage.model import Resident
+from storage.signs import MIN_DIMENSION
 
 START_CAPACITY: Final = 1_024
 """Slots of a new index."""
@@ -38,6 +39,13 @@ EF_RESIDENTS: Final = 40_000
 """Number of residents up to which a search uses `settings.ef` unscaled."""
 EF_POWER: Final = 2 / 3
 """Exponent of that scaling. With 1/2, recall@10 in a million was 0.957 to 0.970 across builds."""
+THOROUGH_SCAN_RESIDENTS: Final = 30_000
+"""Residents from which a scan of sign bits is faster than a graph search that finds 98 % of the
+neighbours in real text."""
+SCAN_RESIDENTS: Final = 150_000
+"""Residents from which every search scans; below, the graph is about twice as fast, at 93 %."""
+SPARE_SCANNED: Final = 4
+"""Further neighbours whose vectors a scan compares, since int8 codes are rounded."""
 MAX_LONG_CHARACTERS: Final = 8 << 20
 """Maximum total characters of resident texts above LONG_TEXT, so that they cannot fill RAM."""
 
@@ -102,14 +110,45 @@ class GraphState:
         self.on_rebuild: Callable[[float], None] | None = None
 
     def nearest(
-        self, units: NDArray[np.float32], count: int, ef: int, threads: int = 1
+        self,
+        units: NDArray[np.float32],
+        count: int,
+        ef: int,
+        threads: int = 1,
+        *,
+        is_thorough: bool = False,
     ) -> tuple[NDArray[np.int64], NDArray[np.float32]] | None:
-        """`LabelIndex.nearest`, timed."""
+        """`LabelIndex.nearest`, timed; among many residents by a scan instead.
+
+        `is_thorough` prefers finding all neighbours to speed.
+        """
         begun = time.perf_counter()
-        found = self.index.nearest(units, count, ef, threads)
+        if self.scans(len(self.residents), is_thorough=is_thorough):
+            found = self._scan(units, count)
+        else:
+            found = self.index.nearest(units, count, ef, threads)
         if self.on_search is not None:
             self.on_search(time.perf_counter() - begun)
         return found
+
+    def scans(self, residents: int, *, is_thorough: bool) -> bool:
+        """Whether a scan serves so many residents better than the graph."""
+        least = THOROUGH_SCAN_RESIDENTS if is_thorough else SCAN_RESIDENTS
+        return residents >= least and self.dim >= MIN_DIMENSION
+
+    def _scan(
+        self, units: NDArray[np.float32], count: int
+    ) -> tuple[NDArray[np.int64], NDArray[np.float32]] | None:
+        labels = np.empty((len(units), count), np.int64)
+        cosines = np.empty((len(units), count), np.float32)
+        for at, unit in enumerate(units):
+            near = self.rows.scan(unit, count + SPARE_SCANNED)
+            if len(near) < count:
+                return None
+            exact = clipped(self.index.vectors(near.tolist()) @ unit)
+            best = np.argsort(-exact, kind="stable")[:count]
+            labels[at], cosines[at] = near[best], exact[best]
+        return labels, cosines
 
     @property
     def ef(self) -> int:

@@ -212,6 +212,7 @@ EXEMPT: Final[Mapping[str, str]] = MappingProxyType(
         "issued_tokens": "roles and dates of tokens; label and user id are deleted by an erasure",
         "clusters": "means of several memories: recomputed or dropped without an erased input",
         "tombstones": "ids and stamps that refuse late copies",
+        "deleted_memories": "hashes of deleted ids, for a day, by which indexes follow the rows",
         "selected_memories": "ids of erased memories until their tombstones are stable",
         "fences": "handles and epochs that refuse late copies",
         "projects": "name, key and access list of a project: signatures are verified with them",
@@ -275,6 +276,8 @@ class Probe(msgspec.Struct, frozen=True):
 OTHER_TIERS: Final[Mapping[str, tuple[str, str]]] = MappingProxyType(
     {
         "file.agent": ("L2", "unlink"),
+        # Zeroed in place. Released verifiers accept "overwrite" only for tiers in RAM.
+        "file.cold": ("L2", "rewrite"),
         "file.snapshot": ("L2", "unlink"),
         "mem.digests": ("L1", "drain"),  # what nodes hold, in brief, for routing searches
         "mem.gossip": ("L1", "drain"),

@@ -36,7 +36,7 @@ database:                           # [cold]
 
 eviction:                           # [hot]
   ceiling: 1000000                  # memories in RAM, 1 to 100000000, or a size such as 4GiB; 2.5 KB each at 256 dimensions
-  idle: null                        # evict memories not recalled for this long (such as 30d); null: off
+  idle: null                        # evict memories not recalled for this long; null: off. `mnemesh init` writes 7d
 
 gossip:                             # a new memory is sent from peer to peer (a walk); each copy
                                     # costs energy, which limits the number of copies

@@ -214,8 +214,8 @@ def _copy_files(workspace: Workspace, folder: Path) -> None:
     the parent of `folder` is deleted meanwhile.
     """
     root, servers = workspace.root, workspace.pg.parent.glob("pg*")
-    # `hot` has the vector index snapshots.
-    made = {workspace.hot, workspace.ledger, workspace.daemon, *servers}
+    # `hot` and `cold` have search indexes.
+    made = {workspace.hot, workspace.cold, workspace.ledger, workspace.daemon, *servers}
     files = [workspace.auth_secret]  # startup recreates the other files in `daemon`
     for place, folders, names in os.walk(root):
         here = Path(place)

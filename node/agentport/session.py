@@ -224,6 +224,7 @@ class AgentSession:
             elif (
                 isinstance(request, messages.Recall)
                 and request.fast
+                and not self._services.memory.residency.has_cold
                 and not self._services.memory.is_catching_up(agent.project_id)
                 and request.reach in (None, "local")
                 and not (request.filters or request.around or request.now or request.explain)

@@ -38,7 +38,8 @@ CONFIG: Final = (
     "# All keys are optional. `mnemesh reload` applies changes.\nversion: 1\nschema: "
     "mnemesh/v1\n\nnetwork:\n  port: {port}\n\n# Address that peers connect to. Without it, this "
     "node only makes outgoing connections.\n# gossip:\n#   listen: 0.0.0.0:3851\n#   advertise: "
-    "host.example:3851\n\nauth:\n  mode: local\n"
+    "host.example:3851\n\nauth:\n  mode: local\n\n# Memories that were not recalled for this "
+    "long leave RAM. Recalls still find them.\neviction:\n  idle: 7d\n"
 )
 
 

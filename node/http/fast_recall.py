@@ -83,8 +83,11 @@ class FastRecalls:
         self._waiting: list[tuple[PreparedQuery, asyncio.Future[EncodedAnswer]]] = []
 
     async def answer(self, call: Call, raw: bytes) -> Reply[bytes] | None:
-        """The reply to a fast recall by vector, None for any other body. Raises as `recall`."""
-        given = read(raw)
+        """The reply to a fast recall by vector, None for any other body. Raises as `recall`.
+
+        Also None while some memories are cold, since they need the database.
+        """
+        given = None if self._services.memory.residency.has_cold else read(raw)
         if given is None:
             return None
         services = self._services

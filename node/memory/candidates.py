@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from datetime import datetime, timedelta
 from typing import Final
 
 import numpy as np
@@ -15,8 +17,9 @@ from node.memory.resident_search import Labels, Matches, Near, passing
 from node.ranking.context import CONTEXT, REACH, Floats, context_signals, is_ordered
 from node.ranking.recency import SAME_TEXT
 from node.ranking.scoring import Pool, best_and_dated, in_period, is_spoken, said_by, score
+from storage.filters import Filters
 from storage.hot.lookup import in_rows_of
-from storage.model import MemoryId, Resident
+from storage.model import EPOCH, MemoryId, Resident
 from storage.rows.memories import FoundRow
 
 SEEDS: Final = 40
@@ -66,8 +69,26 @@ class Candidates:
                 self._labels.append(0)
                 self._cosines.append(row.cosine or 0.0)
                 self._words.append(0.0)
-            if not self._words[at]:
+            if self._matches.by_id is not None:
+                self._words[at] = self._words[at] or row.words
+            elif not self._words[at]:
                 self._words[at] = context.residency.words.score(row.memory.searched_text, weights)
+
+    def lacking(self, limit: int) -> list[Filters]:
+        """Filters for what `narrow` adds of a period or speaker, which cold rows may hold, too."""
+        question, filters = self.question, self._search.filters
+        if not (question.words and self._search.has_vector):
+            return []
+        anchored = question.anchored(each.created_ms for each in self.memories)
+        wanted = []
+        for period in dict.fromkeys((*question.periods, *anchored.periods)):
+            since, until = _moment(period.start_ms), _moment(period.end_ms)
+            since, until = max(since, filters.since or since), min(until, filters.until or until)
+            wanted.append(replace(filters, since=since, until=until))
+        speakers = frozenset(question.speakers) & (filters.who or frozenset(question.speakers))
+        if speakers and said_by(self.memories, question).sum() < limit:
+            wanted.append(replace(filters, who=speakers))
+        return wanted
 
     def narrow(self, limit: int) -> list[Resident]:
         """Keep the best candidates with their resident neighbours, if any is in a sequence.
@@ -192,6 +213,17 @@ class Candidates:
         matches, question = self._matches, self.question
         if not matches.words:
             return np.zeros((len(self.memories), 0), np.float32)
+        by_term = self._term_scores()
+        by_word: Floats = np.add.reduceat(by_term, _starts(matches.words), axis=1)
+        if question.names:
+            is_name = [forms[0] in question.names for forms in matches.words]
+            by_word[np.ix_([is_spoken(each) for each in self.memories], is_name)] = 0.0
+        return by_word
+
+    def _term_scores(self) -> Floats:
+        matches = self._matches
+        if matches.by_id is not None:
+            return matches.by_id([each.id for each in self.memories])
         residency, labels = self._context.residency, np.array(self._labels, np.int64)
         by_term = matches.by_term.of(labels)
         unindexed = (
@@ -204,11 +236,7 @@ class Candidates:
             for at in unindexed:
                 found = residency.words.term_scores(self.memories[at].content, matches.weights)
                 by_term[at] = [found.get(term, 0.0) for term in terms]
-        by_word: Floats = np.add.reduceat(by_term, _starts(matches.words), axis=1)
-        if question.names:
-            is_name = [forms[0] in question.names for forms in matches.words]
-            by_word[np.ix_([is_spoken(each) for each in self.memories], is_name)] = 0.0
-        return by_word
+        return by_term
 
     def _pool(self) -> Pool:
         if not self._has_context:
@@ -239,6 +267,11 @@ class Candidates:
             self.alpha,
         )
         return Pool(self.memories, cosines, words, context)
+
+
+def _moment(milliseconds: int) -> datetime:
+    """The bound of a period as a time; an open end is far in the past or future."""
+    return EPOCH + timedelta(milliseconds=max(min(milliseconds, 2**47), -(2**45)))
 
 
 def _starts(words: Sequence[tuple[str, ...]]) -> list[int]:

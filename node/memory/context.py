@@ -15,7 +15,8 @@ from node.agents.registry import AgentRegistry
 from node.embed.embedder import Embedder
 from node.embed.reranker import Reranker
 from node.knowledge.walk_report import WalkReport
-from node.memory.cold_search import ColdTier
+from node.memory.clusters import Clusters
+from node.memory.cold_tier import ColdTier
 from node.memory.fair_queue import PAUSE_FACTOR, CallerLocks, FairQueue
 from node.memory.group_commit import GroupCommit
 from node.memory.local_delivery import LocalDelivery
@@ -43,7 +44,8 @@ class MemoryContext:
     """Keeps the hot graph (in-memory vector index) in step with the rows."""
     queries: QueryBatcher
     cold: ColdTier
-    """The IVF search in PostgreSQL, for memories outside the hot graph."""
+    """The index on disk, which finds memories outside the hot graph, too."""
+    clusters: Clusters
     embedder: Embedder
     query_embedder: Embedder
     """The same model, for search queries."""

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import datetime
-from typing import Final
+from typing import Final, Literal
 
 import msgspec
 import trio
 
 from gossip.questions.ask_driver import MeshAnswer
 from node.knowledge.traversal import walk_of, with_claims
+from node.memory import cold_search
 from node.memory.candidates import Candidates
 from node.memory.context import MemoryContext
 from node.memory.degraded import CATCHING_UP
@@ -32,12 +34,20 @@ from node.memory.resident_search import (
     search_vectors_blocking,
     search_words_blocking,
 )
-from node.memory.searches import Found, Stage, metadata_lock, run_searches, search_around
+from node.memory.searches import (
+    Found,
+    Stage,
+    metadata_lock,
+    run_searches,
+    search_around,
+    search_lacking,
+)
 from node.ranking.context import is_ordered
 from node.ranking.question import Question
 from node.ranking.recency import COMPARED
-from storage.errors import MnemeshError
+from storage.errors import MnemeshError, Unavailable
 from storage.hot.reports import HotHit
+from storage.model import Resident
 from storage.rows import memory_lists
 from storage.rows.knowledge.graph_walk import WalkedClaim
 
@@ -190,22 +200,35 @@ async def with_neighbours(
 async def recall_fast(
     context: MemoryContext, queries: Sequence[RecallQuery]
 ) -> list[RecallResult | MnemeshError]:
-    """Hits of the vector search in the hot graph alone, for a batch of queries.
+    """Hits of the vector search alone, for a batch of queries.
 
+    Cold memories are found through the cold index, but never by a slow search of the rows.
     The result of an invalid query is its error. Raises what the embedder raises.
     """
     searches = await prepare_queries(context, queries)
     degraded = degraded_searches(context)
+    indexed: dict[int, RecallResult] = {}
+    if context.residency.has_cold:
+        with trio.move_on_after(context.settings.recall_deadline_s), suppress(Unavailable):
+            for position, search in enumerate(searches):
+                if isinstance(search, PreparedQuery) and await context.cold.catch_up():
+                    with suppress(cold_search.TooFew):
+                        indexed[position] = await _fast_in_index(context, search)
+        degraded = degraded or ("cold: not searched",)
     plain = {
         position: search
         for position, search in enumerate(searches)
-        if isinstance(search, PreparedQuery) and not search.filters.has_other_filters
+        if isinstance(search, PreparedQuery)
+        and not (search.filters.has_other_filters or position in indexed)
     }
     found = dict(zip(plain, search_hot_blocking(context, list(plain.values())), strict=True))
     results: list[RecallResult | MnemeshError] = []
     for position, search in enumerate(searches):
         if isinstance(search, MnemeshError):
             results.append(search)
+            continue
+        if position in indexed:
+            results.append(indexed[position])
             continue
         if position not in found:
             async with metadata_lock(context, search):
@@ -214,6 +237,21 @@ async def recall_fast(
         hits = tuple(_vector_hit(context.settings.alpha, hit) for hit in good)
         results.append(RecallResult(hits, (*degraded, *_catching_up(context, hits)), weak))
     return results
+
+
+async def _fast_in_index(context: MemoryContext, search: PreparedQuery) -> RecallResult:
+    settings, residency, node_id = context.settings, context.residency, context.node.node_id
+    hot, rows = await cold_search.nearest(context, search, search.filters, search.wanted)
+    hits = [_vector_hit(settings.alpha, hit) for hit in hot]
+    for row in rows:
+        near = HotHit(Resident.of(row.memory, node_id), row.cosine or 0.0)
+        hits.append(_vector_hit(settings.alpha, near, "cold"))
+    hits = [hit for hit in hits if not residency.was_removed(hit.memory.id)]
+    hits.sort(key=lambda hit: -hit.cosine)
+    good = tuple(hit for hit in hits[: search.wanted] if hit.score >= settings.min_score)
+    residency.want(hit.memory.id for hit in good if hit.tier == "cold")
+    residency.graph.touch([hit.memory.id for hit in good], now_ms(context))
+    return RecallResult(good, _catching_up(context, good), weak=bool(hits) and not good)
 
 
 def recall_residents(
@@ -239,12 +277,12 @@ def _widened(context: MemoryContext, search: PreparedQuery) -> PreparedQuery:
     return msgspec.structs.replace(search, wanted=wanted)
 
 
-def _vector_hit(alpha: float, hit: HotHit) -> RecallHit:
+def _vector_hit(alpha: float, hit: HotHit, tier: Literal["hot", "cold"] = "hot") -> RecallHit:
     """The hit for a cosine alone; `alpha` is its weight in the score."""
     cosine = max(hit.score, 0.0)
     score = alpha * cosine
     return RecallHit(
-        hit.resident, score, Source.VECTOR, "hot", cosine, 0.0, signals={"meaning": score}
+        hit.resident, score, Source.VECTOR, tier, cosine, 0.0, signals={"meaning": score}
     )
 
 
@@ -263,8 +301,11 @@ async def _ranked(
 ) -> Sequence[RecallHit]:
     """The best `limit` of what the searches found, and of the neighbours of that."""
     candidates = Candidates(context, search, found.hot, found.words)
-    if found.cold or found.text or found.period:
-        candidates.add_rows((*found.cold, *found.text, *found.period))
+    if found.cold or found.text:
+        candidates.add_rows((*found.cold, *found.text))
+    if context.residency.has_cold and (wanted := candidates.lacking(limit)):
+        await search_lacking(context, search, limit, wanted, found, deadline)
+        candidates.add_rows(found.period)
     seeds = candidates.narrow(limit)
     if seeds and context.residency.has_cold:
         known = [each.id for each in candidates.memories]

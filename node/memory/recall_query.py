@@ -52,7 +52,7 @@ class RecallQuery(msgspec.Struct, frozen=True, eq=False):
     superseded: bool = False
     """Whether superseded memories may be hits."""
     fast: bool = False
-    """Search the hot graph alone, without the database."""
+    """Search by vector alone, and without the database if all memories are resident."""
     vector: NDArray[np.float32] | None = None
     """Shape (dim,); the query is embedded when None."""
     deadline_s: float | None = None
@@ -148,7 +148,7 @@ def read_question(
         text,
         now or search.as_of or context.now(),
         lambda words: [*residency.graph.lookup.speakers(words, mask), *others(words)],
-        residency.words.languages,
+        {*residency.words.languages, *context.cold.index.languages},
     )
     return msgspec.structs.replace(search, question=question)
 

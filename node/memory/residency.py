@@ -1,12 +1,13 @@
 """Keeps the hot graph, the vector index in RAM, in sync with the rows of the database.
 
 Each change of memories is applied here after its commit. A memory in the graph is resident, one
-with only its row is cold. While any may be cold, recalls search the rows, too, and miss nothing.
+with only its row is cold. While any may be cold, recalls use the cold index and miss nothing.
 """
 
 from __future__ import annotations
 
 import logging
+import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from itertools import islice
@@ -51,6 +52,8 @@ MAX_WANTED = 1_000
 """Maximum cold memories queued for loading."""
 LOADED_AT_ONCE = 32
 """Cold memories that one call of `load_wanted` loads; each takes up to 3 ms."""
+IMPORT_GAP_S = 3.0
+"""Seconds without a deferred batch after which an import counts as ended."""
 MAX_REMOVED = 20_000
 """Maximum removed ids, and erased agents and projects, kept so that no late insert restores one."""
 
@@ -100,6 +103,9 @@ class Residency:
         self._fences: dict[Scope, Hlc] = {}
         self._accesses: Counter[MemoryId] = Counter()
         self._removals = 0
+        self._deferred_at: float | None = None
+        self.keeps_cold = False
+        """Whether rows are cold because they were idle before this start."""
 
     @property
     def has_cold(self) -> bool:
@@ -115,7 +121,23 @@ class Residency:
     def can_fill(self) -> bool:
         """Whether `load` may clear `has_cold`: rows are cold, but not for lack of capacity."""
         stats = self.graph.stats()
-        return self.has_cold and not stats.evicted_total and stats.resident < stats.ceiling
+        was_evicted = stats.evicted_total or self.keeps_cold
+        return self.has_cold and not was_evicted and stats.resident < stats.ceiling
+
+    @property
+    def has_deferred(self) -> bool:
+        """Whether memories of an import wait for `load`."""
+        return self._deferred_at is not None and self.can_fill
+
+    @property
+    def is_importing(self) -> bool:
+        """Whether an import is running, which `load` would slow down."""
+        return self._deferred_at is not None and time.monotonic() - self._deferred_at < IMPORT_GAP_S
+
+    def defer(self, stored: Sequence[Memory]) -> None:
+        """Leave the new memories of an import cold; `load` inserts them when it has ended."""
+        self.has_cold, self._deferred_at = True, time.monotonic()
+        self._announce(stored)
 
     async def load(self, db: Database) -> int:
         """Load rows, most accessed first, until the graph is full; returns the resident count.
@@ -128,6 +150,8 @@ class Residency:
         cold = [memory_id for memory_id in ids if memory_id not in self.graph]
         room = stats.ceiling - len(self.graph)
         for start in range(0, min(len(cold), room), LOAD_PAGE):
+            if self.is_importing:
+                return len(self.graph)
             chosen = cold[start : min(start + LOAD_PAGE, room)]
             page = await db.read(memories.with_vectors, chosen, self.model)
             await self._insert(page, only_absent=True)
@@ -136,6 +160,7 @@ class Residency:
         others = await db.read(memories.has_other_vectors, self.model, self._node.wall())
         if marks == self._cold_marks:
             self.has_cold = others or any(memory_id not in self.graph for memory_id in cold)
+            self._deferred_at = None
         self.degraded = None
         return len(self.graph)
 
@@ -326,6 +351,11 @@ class Residency:
         """Whether a memory is one of the last 20,000 that were hidden or forgotten."""
         return memory_id in self._removed
 
+    def note_erased(self, ids: Sequence[MemoryId]) -> None:
+        """Count memories as removed, so that a running recall drops their rows."""
+        self._removed.update(dict.fromkeys(ids[-MAX_REMOVED:]))
+        _drop_oldest(self._removed, MAX_REMOVED)
+
     def fence(self, scope: Scope) -> None:
         """Refuse inserts of a scope's (agent's or project's) memories up to now; residents stay."""
         self._fences[scope] = self._node.clock.last
@@ -444,10 +474,13 @@ class Residency:
             )
         if report.evicted or report.refused:
             self.has_cold = True
+        self._announce([row.memory for row in rows])
+
+    def _announce(self, stored: Sequence[Memory]) -> None:
         if self.maps.in_use:
-            self.maps.stored(row.memory for row in rows)
+            self.maps.stored(stored)
         if self.digests.in_use:
-            live = [row.memory for row in rows if not self._was_deleted(row.memory)]
+            live = [memory for memory in stored if not self._was_deleted(memory)]
             self.digests.stored(live, self._node.node_id)
 
     def _insert_now(self, rows: Sequence[StoredMemory], only_absent: bool) -> InsertReport:

@@ -6,7 +6,7 @@ filters that need it.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import groupby
 from typing import Final, NamedTuple
@@ -19,9 +19,9 @@ from node.memory.context import MemoryContext
 from node.memory.prepared_query import PreparedQuery, ResidentFilter, rights_of
 from node.memory.ranking import best_matches, word_pool
 from node.memory.recall_query import is_inline, now_ms, search_hot, selected, vector_query
-from storage.filters import readable_agents
 from storage.hot.lookup import ResidentLookup, in_rows_of
 from storage.hot.reports import HotHit
+from storage.model import MemoryId
 from storage.words.user_words import UserWords
 from storage.words.word_index import TermScores, term_weights, word_frequencies
 
@@ -60,6 +60,8 @@ class Matches(NamedTuple):
     frequencies: Sequence[int] = ()
     """For each word, the number of the reader's memories that contain it."""
     by_term: TermScores = TermScores()
+    by_id: Callable[[Sequence[MemoryId]], Scores] | None = None
+    """Replaces `by_term` after a search of the cold index; it covers cold memories, too."""
 
 
 async def search_vectors(context: MemoryContext, search: PreparedQuery) -> Near:
@@ -188,17 +190,15 @@ def with_row_counts(
     search: PreparedQuery,
     found: Matches,
     counts: Mapping[str, int],
-    total: int | None = None,
+    total: int,
 ) -> Matches:
     """Repeat the search with document frequencies over all rows that the reader may see.
 
     `counts` come from `full_text.search` and are exact for rare terms. For terms whose count
     reached the cap, the frequency is extrapolated from the residents. `total` is the number of
-    those rows, by default that of the readable agents.
+    those rows.
     """
     cap = context.settings.word_candidates
-    if total is None:
-        total = context.cold.count_rows(readable_agents(search.reader, search.filters.agents))
     terms = [term for word in found.words for term in word]
     rows = [
         counts[term]

@@ -1,11 +1,14 @@
-"""The searches of one recall, in memory and in PostgreSQL, run together under one deadline."""
+"""The searches of one recall, run together under one deadline.
+
+If all memories are resident, the hot graph and its words are searched. Otherwise the cold index is.
+While that is not usable, as during its first build, the rows are searched beside the hot graph.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, nullcontext
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import dataclass, field, replace
-from datetime import datetime, timedelta
 from functools import partial
 from types import MappingProxyType
 from typing import Any, TypeAlias
@@ -14,6 +17,7 @@ import msgspec
 import trio
 
 from node.knowledge.traversal import GraphWalk
+from node.memory import cold_search
 from node.memory.candidates import SEEDS
 from node.memory.context import MemoryContext
 from node.memory.prepared_query import PreparedQuery, ResidentFilter
@@ -31,13 +35,16 @@ from node.memory.resident_search import (
 )
 from node.ranking.context import REACH, is_ordered
 from storage.errors import MnemeshError
-from storage.filters import Filters
-from storage.model import EPOCH, MemoryId, Reader, Resident
+from storage.filters import Filters, readable_agents
+from storage.model import MemoryId, Reader, Resident
 from storage.postgres.pool import CALLER
-from storage.rows import full_text, memories, neighbours
+from storage.rows import cold_rows, full_text, memories, neighbours
 from storage.rows.knowledge.graph_walk import WalkedClaim
 from storage.rows.memories import FoundRow
 from storage.users import GENERAL
+
+GRACE_S = 0.25
+"""Seconds in which the hot graph may answer after the database has failed or used up the time."""
 
 _Work: TypeAlias = Callable[[], Awaitable[None]]
 
@@ -46,9 +53,10 @@ class Stage(msgspec.Struct, frozen=True):
     """One step of a recall."""
 
     name: str
-    """`embed`; `hot` and `words`, searches in memory by vector and by words; `cold` and `text`, the
-    same in PostgreSQL; `period` and `around`, rows of the named period and next to good candidates;
-    `fuse`; `rerank`."""
+    """`embed`; `hot` and `words`, searches in memory by vector and by words; `scan`, both in the
+    cold index, and `cold`, the fetch of its rows; without the index `cold` and `text`, searches in
+    PostgreSQL; `period` and `around`, rows of the named period or speaker and next to good
+    candidates; `fuse`; `rerank`."""
     seconds: float
     count: int
     """Number of candidates found."""
@@ -65,6 +73,9 @@ class Found:
     period: Sequence[FoundRow] = ()
     around: Sequence[FoundRow] = ()
     graph: Sequence[WalkedClaim] = ()
+    scan: cold_search.Scan | None = None
+    is_indexed: bool = False
+    """Whether the results come from the cold index."""
     degraded: tuple[str, ...] = ()
     stages: list[Stage] = field(default_factory=list)
 
@@ -74,9 +85,12 @@ class Found:
 
     def results(self) -> dict[str, Any]:
         """The fields that depend on the question."""
-        return {name: getattr(self, name) for name in ("hot", "words", "cold", "text", "period")}
+        names = ("hot", "words", "cold", "text", "is_indexed")
+        return {name: getattr(self, name) for name in names}
 
     def count(self, search: str) -> int:
+        if search == "scan":
+            return len(self.scan.cosines) if self.scan else 0
         found = {"hot": self.hot.labels, "words": self.words.labels}
         return len(found[search] if search in found else getattr(self, search))
 
@@ -102,9 +116,18 @@ class _Searches:
                 in_sql["text"] = self.text
         if by_vector and residency.has_cold:
             in_sql["cold"] = self.cold
-            if search.question.periods:
-                in_sql["period"] = self.period
         return in_memory, in_sql
+
+    async def scan(self) -> None:
+        self.found.scan = await cold_search.scan(self.context, self.search, self.search.wanted)
+
+    async def fetch(self) -> None:
+        found = self.found
+        if found.scan is None:
+            return
+        with suppress(cold_search.TooFew):
+            scanned = await cold_search.fetch(self.context, self.search, self.limit, found.scan)
+            (found.hot, found.words, found.cold), found.is_indexed = scanned, True
 
     async def hot(self) -> None:
         self.found.hot = await search_vectors(self.context, self.search)
@@ -120,13 +143,17 @@ class _Searches:
         limit = self.limit if is_plain else max(self.limit, SEEDS)
         self.found.cold = await self._nearest_rows(self.search.filters, limit)
 
-    async def period(self) -> None:
-        filters, periods = self.search.filters, self.search.question.periods
-        since = _moment(min(each.start_ms for each in periods))
-        until = _moment(max(each.end_ms for each in periods))
-        since, until = max(since, filters.since or since), min(until, filters.until or until)
-        within = replace(filters, since=since, until=until)
-        self.found.period = await self._nearest_rows(within, self.limit)
+    async def period(self, wanted: Sequence[Filters]) -> None:
+        rows: list[FoundRow] = []
+        for filters in wanted:
+            if self.found.is_indexed:
+                with suppress(cold_search.TooFew):
+                    rows += (await cold_search.nearest(self.context, self.search, filters, SEEDS))[
+                        1
+                    ]
+                    continue
+            rows += await self._nearest_rows(filters, self.limit)
+        self.found.period = rows
 
     async def around(self, seeds: Sequence[Resident], known: Sequence[MemoryId]) -> None:
         context, search = self.context, self.search
@@ -166,18 +193,22 @@ class _Searches:
     async def _nearest_general(
         self, reader: Reader, filters: Filters, limit: int
     ) -> Sequence[FoundRow]:
-        context, search, found = self.context, self.search, self.found
-        lookup = context.residency.graph.lookup
+        context, search = self.context, self.search
+        asked = search.vector, context.embedder.model_id, reader, context.now()
+        if not filters.has_other_filters:  # a scan of the vectors alone is several times as fast
+            general = msgspec.structs.replace(search, reader=reader, filters=filters)
+            accept, node_id = ResidentFilter(general, now_ms(context)), context.node.node_id
+            agents = readable_agents(reader, filters.agents)
+            rows, is_all = await context.db.read(cold_rows.nearest, *asked[:2], agents, 2 * limit)
+            rows = [row for row in rows if accept(Resident.of(row.memory, node_id))]
+            if is_all or len(rows) >= limit:
+                return rows[:limit]
         return await context.db.read(
-            context.cold.search,
-            search.vector,
-            context.embedder.model_id,
-            reader,
-            context.now(),
+            memories.search_vectors,
+            *asked,
             limit=limit,
             filters=filters,
             superseded=search.superseded,
-            known=frozenset(each.id for each in lookup.records(found.hot.labels) if each),
         )
 
     async def text(self) -> None:
@@ -188,6 +219,11 @@ class _Searches:
         read = (
             context.db.read if search.filters.is_indexed or user_id else context.db.read_committed
         )
+        if user_id is None:
+            agents = readable_agents(search.reader, search.filters.agents)
+            total = await context.db.read(cold_rows.count, agents)
+        else:
+            total = await context.db.read(memories.count_for_user, search.reader, context.now())
         found.text, counts = await read(
             full_text.search,
             found.words.weights,
@@ -198,15 +234,12 @@ class _Searches:
             limit=search.wanted,
             alpha=context.settings.alpha,
             cap=context.settings.word_candidates,
-            pool=word_pool(context.cold.count_rows(None)),
+            pool=word_pool(total),
             filters=search.filters,
             superseded=search.superseded,
             resident=context.residency.graph if has_words(context, search) else (),
         )
         if counts and not search.filters.has_other_filters:
-            total = None
-            if user_id is not None:
-                total = await context.db.read(memories.count_for_user, search.reader, context.now())
             found.words = with_row_counts(context, search, found.words, counts, total)
 
     async def graph(self, walk: GraphWalk) -> None:
@@ -229,8 +262,31 @@ async def run_searches(
     searches = _Searches(context, search, limit, found)
     in_memory, in_sql = searches.needed()
     walks: dict[str, _Work] = {} if walk is None else {"graph": partial(searches.graph, walk)}
+    if in_sql and await context.cold.try_catch_up((deadline - trio.current_time()) / 2):
+        scan, fetch = {"scan": searches.scan}, {"cold": searches.fetch}
+        await _run(found, deadline, scan, fetch, walks, metadata_lock(context, search))
+        if found.is_indexed:
+            return found
+        walks = {}
+        if not context.cold.is_built:  # damaged, and the rows can still answer in full
+            found.degraded = tuple(x for x in found.degraded if x.startswith("graph:"))
+        elif any(not each.startswith("graph:") for each in found.degraded):
+            in_sql, deadline = {}, max(deadline, trio.current_time() + GRACE_S)
     await _run(found, deadline, in_memory, in_sql, walks, metadata_lock(context, search))
     return found
+
+
+async def search_lacking(
+    context: MemoryContext,
+    search: PreparedQuery,
+    limit: int,
+    wanted: Sequence[Filters],
+    found: Found,
+    deadline: float,
+) -> None:
+    """Set `found.period` to the nearest cold rows for each of `Candidates.lacking`."""
+    searches = _Searches(context, search, limit, found)
+    await _run(found, deadline, {}, {"period": partial(searches.period, wanted)})
 
 
 async def search_around(
@@ -283,11 +339,6 @@ async def _run(
     if errors:
         raise errors[0]
     found.degraded += tuple(f"{name}: {reason}" for name, reason in missing.items())
-
-
-def _moment(milliseconds: int) -> datetime:
-    """The bound of a period as a time; an open end is far in the past or future."""
-    return EPOCH + timedelta(milliseconds=max(min(milliseconds, 2**47), -(2**45)))
 
 
 def metadata_lock(

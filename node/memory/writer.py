@@ -45,6 +45,12 @@ from storage.rows.user_scopes import UserRestricted
 
 MAX_CONFLICTS = 4
 """Maximum insert attempts per draft: it can conflict by source id, idempotency key and text."""
+BULK_ROWS = 100
+BULK_RESIDENTS = 10_000
+"""A batch of at least BULK_ROWS does not wait for a graph of this size, where inserting takes
+longer than all the rest. The cold index finds its memories until they are loaded."""
+BULK_WAIT_S = 0.5
+"""Seconds that such a batch waits for the cold index instead."""
 
 
 class RememberResult(msgspec.Struct, frozen=True):
@@ -139,7 +145,11 @@ async def publish(context: MemoryContext, written: CommittedBatch) -> list[Outco
     """Update the in-memory index, peers and subscribers after a commit; returns its outcomes."""
     if written.expired:
         await context.residency.hide(written.expired)
-    await context.residency.add(written.inserted, only_absent=True)  # a loaded one may be newer
+    is_bulk = len(written.inserted) >= BULK_ROWS and len(context.residency.graph) >= BULK_RESIDENTS
+    if is_bulk and context.cold.is_built:
+        context.residency.defer([memory for memory, _ in written.inserted])
+    else:
+        await context.residency.add(written.inserted, only_absent=True)  # a loaded one may be newer
     hot = context.residency.graph
     if changed := [each for each in {*written.replaced, *written.restated} if each in hot]:
         with trio.CancelScope(shield=True):
@@ -148,6 +158,8 @@ async def publish(context: MemoryContext, written: CommittedBatch) -> list[Outco
         context.notify_mesh()
     if written.recipients:
         context.deliveries.notify(written.recipients)
+    if is_bulk:  # an import must not outrun the index, which every recall waits for
+        await context.cold.try_catch_up(BULK_WAIT_S)
     return written.outcomes
 
 
@@ -458,17 +470,17 @@ def _with_announcements(
     admitted: Mapping[int, Memory],
     now: datetime,
 ) -> dict[int, NewMemory]:
-    """The memories with their vectors, IVF clusters, and signed diffs if shared, by position."""
+    """The memories with their vectors, clusters, and signed diffs if shared, by position."""
     new: dict[int, NewMemory] = {}
-    alike: dict[tuple[ProjectId | None, AgentId], dict[int, NDArray[np.float32]]] = {}
+    alike: dict[ProjectId | None, dict[int, NDArray[np.float32]]] = {}
     for at, memory in admitted.items():
         if (vector := batch[at].vector) is None:
             new[at] = NewMemory(memory, None, request_digest=batch[at].request_digest)
         else:
             group = memory.project_id if memory.announced_at else None
-            alike.setdefault((group, memory.agent_id), {})[at] = vector
-    for (group, agent_id), vectors in alike.items():
-        clusters = context.cold.place_many([*vectors.values()], group, agent_id)
+            alike.setdefault(group, {})[at] = vector
+    for group, vectors in alike.items():
+        clusters = context.clusters.place([*vectors.values()], group)
         for (at, vector), cluster in zip(vectors.items(), clusters, strict=True):
             memory, digests = admitted[at], (batch[at].request_digest, batch[at].stored_digest)
             diff = announcement(context, memory, vector, "add", now) if group else None
@@ -513,7 +525,7 @@ async def revise(
     if vector is not None and (has_new_text or new.visibility is not old.visibility):
         is_public = new.visibility is Visibility.GLOBAL and new.user_id is None
         shared_with = new.project_id if is_public else None
-        cluster = context.cold.place(vector, shared_with, new.agent_id)
+        (cluster,) = context.clusters.place([vector], shared_with)
         await memories.replace_vectors(tx, new, context.embedder.model_id, vector, cluster)
     if vector is None or not is_announced:
         if old.is_shared:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 from bisect import bisect_right
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from ctypes import CDLL, CFUNCTYPE, c_char_p, c_size_t, c_void_p
 from functools import partial
 from pathlib import Path
@@ -21,17 +21,21 @@ from gossip.questions.digest_pull import MemberDigests
 from gossip.questions.own_digests import OwnDigests
 from node.agents.directory import AgentDirectory
 from node.knowledge.walk_report import WalkReport
+from node.memory.cold_tier import ColdTier
 from node.memory.maps.cache import MapCache
 from node.memory.residency import Residency
 from node.runtime.workspace import Workspace
 from node.workers.memory_summary import SummaryFile
 from node.workers.snapshot_schedule import Snapshots
+from storage.cold.files import SUFFIX, count_keys
+from storage.cold.segment import Damaged, key_of_id
 from storage.durable_files import sync_folder
 from storage.foreground import pause
 from storage.model import ID_BYTES, OWNERS, AgentId, MemoryId, Scope, ScopeKind, id_text
 from storage.postgres.pool import Database
 from storage.rows import memories
 from storage.rows.scopes import OpenEpochs, ScopeKey, drop_epochs
+from storage.words.terms import clear_caches
 from storage.words.word_index import WordIndex
 
 SEARCHED_IDS: Final = 20
@@ -52,12 +56,15 @@ def build_tiers(
     workspace: Workspace,
     snapshots: Snapshots,
     summary: SummaryFile,
+    cold: ColdTier,
+    rewrites: Callable[[], bool],
 ) -> TierRegistry:
     """Build the registry of these tiers, with the read paths that verification probes.
 
     Covers the hot graph, word index, snapshots, relay cache (gossip messages kept for forwarding),
     profiles, digests, running queries, cached 2D or 3D projections of vectors, identity files (a
-    person's description of an agent) and `MEMORY.md`.
+    person's description of an agent), `MEMORY.md` and the cold index, whose files are replaced
+    rather than overwritten if `rewrites` says so.
     """
 
     async def by_id(ids: Collection[MemoryId]) -> int:
@@ -76,6 +83,7 @@ def build_tiers(
             _words(residency.words),
             _maps(residency.maps),
             _snapshot(snapshots),
+            _cold(cold, residency, rewrites),
             _agent_files(workspace.agents),
             _summary(summary),
         ),
@@ -290,6 +298,42 @@ def _snapshot(snapshots: Snapshots) -> ExternalTier:
         )
 
     return ExternalTier("file.snapshot", holding, remove, count)
+
+
+def _cold(cold: ColdTier, residency: Residency, rewrites: Callable[[], bool]) -> ExternalTier:
+    """The codes and postings in the cold index. Takes time in proportion to the target."""
+    index = cold.index
+
+    def held(target: Target) -> list[str]:
+        """Also overwrites what was deleted earlier, which the target does not list."""
+        try:
+            ids = index.holds(target.ids, next(iter(_whole(target)), None))
+        except Damaged as error:  # `erase` then deletes all files
+            cold.report_damage(error)
+            ids = set()
+        trio.from_thread.run_sync(residency.note_erased, target.ids)
+        remove(target, ())
+        return [memory_id.hex() for memory_id in sorted({*ids, *index.holds(target.ids)})]
+
+    def remove(_: Target, names: Collection[str]) -> None:
+        ids = [bytes.fromhex(name) for name in names]
+        trio.from_thread.run(partial(cold.erase, ids, rewrite=rewrites()))
+        clear_caches()
+
+    def count(target: Target) -> int:
+        """Search the files on disk, and the rows that are not saved yet."""
+        keys = {key_of_id(memory_id) for memory_id in target.ids}
+        owner = next(map(key_of_id, _whole(target)), None)
+        left = len(index.stray_files())
+        for name in index.folder.names():
+            if name.endswith(SUFFIX) and name != index.writing:
+                left += count_keys(index.folder.path / name, keys, owner)
+        for segment in set(index.segments).difference(index.files):
+            left += len(keys.intersection(segment.keys.tolist()))
+            left += int((segment.owners[:, :2] == owner).sum()) if owner else 0
+        return left
+
+    return ExternalTier("file.cold", held, remove, count)
 
 
 def _agent_files(folder: Path) -> ExternalTier:

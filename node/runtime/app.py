@@ -148,7 +148,7 @@ async def open_local_node(
 
 
 async def load(services: Services) -> None:
-    """Load revoked tokens, access lists, agents, the vector index and IVF clusters into memory."""
+    """Load revoked tokens, access lists, agents, the search indexes and clusters into memory."""
     record_durations(services)
     revoked = await services.db.read(issued_tokens.revoked, services.local.wall())
     services.authority.revoke(revoked)
@@ -163,9 +163,10 @@ async def load(services: Services) -> None:
         services.roster_due.set()
     await services.update_recipients()  # the local agents to which new memories are delivered
     try:
-        async with trio.open_nursery() as nursery:  # one counts rows, the other reads a file
+        async with trio.open_nursery() as nursery:  # they wait for the database and for files
             model = services.memory.embedder.model_id
-            nursery.start_soon(services.memory.cold.refresh, services.db, model)
+            nursery.start_soon(services.memory.clusters.refresh, services.db, model)
+            nursery.start_soon(services.memory.cold.open)
             await services.snapshots.load()
     except* MnemeshError as errors:
         raise first_error(errors) from None

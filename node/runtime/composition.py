@@ -33,7 +33,8 @@ from node.embed.embedder import Embedder
 from node.embed.prefixes import for_queries
 from node.embed.reranker import Reranker
 from node.knowledge.walk_report import WalkReport
-from node.memory.cold_search import ColdTier
+from node.memory.clusters import Clusters
+from node.memory.cold_tier import ColdTier
 from node.memory.context import MemoryContext
 from node.memory.local_delivery import LocalDelivery
 from node.memory.maps.maker import MapMaker
@@ -59,6 +60,7 @@ from node.workers.memory_summary import MemorySummary, SummaryFile
 from node.workers.retention import Retention
 from node.workers.settings import retention_periods, retention_settings
 from node.workers.snapshot_schedule import Snapshots
+from storage.cold.index import ColdIndex
 from storage.hot.graph import HotGraph
 from storage.hot.settings import HotSettings
 from storage.hot.snapshot import SnapshotFolder, SnapshotOwner
@@ -120,11 +122,10 @@ def compose(
         consolidation=Consolidation(
             node,
             db,
-            parts.cold,
+            parts.clusters,
             parts.model,
             owner=lambda: parts.agents.resolve(DEFAULT_AGENT).id,
             k_min=lambda: parts.erasure.settings.k_min,  # minimum memories in a cluster summary
-            metrics=parts.metrics.hot,
         ),
         # The pipeline detects superseded memories; maps are 2D or 3D plots of their vectors.
         pipeline=Pipeline(parts.memory, lambda: reloader.current.pipeline),
@@ -172,7 +173,9 @@ class _Parts:
             node, self.access, workspace, lambda: reloader.current.agent.name
         )
         self.deliveries = LocalDelivery(node)
-        self.cold = ColdTier()  # vector search in the database
+        index = ColdIndex(workspace.cold, self.model, embedder.dimension)
+        self.cold = ColdTier(index, db, node, self.metrics.hot)
+        self.clusters = Clusters()
         self.outbox_due = Notifier()
         self.relay = RelayCache()  # memories being forwarded to other peers
         self.profiles = KnownProfiles()  # peers' interests
@@ -214,6 +217,8 @@ class _Parts:
                 self.workspace,
                 self.snapshots,
                 self.summary_file,
+                self.cold,
+                lambda: self.erasure.settings.graph == "rebuild",
             ),
             ledger_dir=self.workspace.ledger,  # the audit log of erasures
             software=Software(version=VERSION, commit=commit(), schema=self.schema),
@@ -226,7 +231,7 @@ class _Parts:
                 self.epochs,
                 self.last_walks,
             ),
-            clusters_changed=partial(self.cold.refresh, self.db, self.model),
+            clusters_changed=partial(self.clusters.refresh, self.db, self.model),
             count=count_into(self.metrics.erasure),
             not_covered=() if own_server else (SERVER_LOG, SERVER_COPIES),
         )
@@ -304,6 +309,7 @@ class _Parts:
             residency=self.residency,
             queries=QueryBatcher(self.graph),
             cold=self.cold,
+            clusters=self.clusters,
             embedder=self.embedder,
             query_embedder=self.query_embedder,
             agents=self.agents,

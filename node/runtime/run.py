@@ -282,6 +282,8 @@ def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) 
     # `words` maintains the full-text index; `wanted` loads queued cold memories.
     nursery.start_soon(partial(repeat, lambda: 1.0, words, name="words", first_after=0.0))
     nursery.start_soon(partial(repeat, lambda: 1.0, wanted, name="cold memories"))
+    follow = services.memory.cold.tick
+    nursery.start_soon(partial(repeat, lambda: 1.0, follow, name="cold index", first_after=0.0))
     trim = heap_trim.HeapTrim().tick
     nursery.start_soon(partial(repeat, lambda: heap_trim.INTERVAL_S, trim, name="heap"))
     nursery.start_soon(services.consolidation.run)  # summarises clusters of memories

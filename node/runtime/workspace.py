@@ -51,6 +51,11 @@ class Workspace(msgspec.Struct, frozen=True):
         return self.root / "memory" / "hot"
 
     @property
+    def cold(self) -> Path:
+        """Files of the cold index: the codes and words of all memories."""
+        return self.root / "memory" / "cold"
+
+    @property
     def scripts(self) -> Path:
         """Scripts of the user."""
         return self.root / "memory" / "scripts"
@@ -150,7 +155,8 @@ class Workspace(msgspec.Struct, frozen=True):
                 _make(folder, outer_mode)
                 self.check_owner(folder)
             private = (self.keys, self.ledger, self.secrets, self.daemon)
-            for folder in (*private, self.logs, self.hot, self.scripts, self.agents, self.skills):
+            indexes = (self.hot, self.cold)
+            for folder in (*private, *indexes, self.logs, self.scripts, self.agents, self.skills):
                 _make(folder, 0o700)
         except OSError as error:
             raise StartRefused(

@@ -60,9 +60,10 @@ class HotMetrics:
     snapshots_total: Annotated[Counter, "Snapshots", "result"]
     starts_total: Annotated[Counter, "Starts, by the source of the graph", "source"]
     degraded: Annotated[Gauge, "1 while the graph is being filled; searches use PostgreSQL"]
-    measured_recall: Annotated[Gauge, "Recall at 10 of the last self-test, NaN before it"]
-    # A cold search runs in PostgreSQL, over memories outside the hot graph.
-    row_budget: Annotated[Gauge, "Rows that a cold search compares; follows the measured recall"]
+    measured_recall: Annotated[
+        Gauge, "Recall at 10 of the cold index in self-tests, NaN before one"
+    ]
+    row_budget: Annotated[Gauge, "Rows that the last self-test of the cold index compared exactly"]
 
 
 @dataclass(frozen=True, slots=True)

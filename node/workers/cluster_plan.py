@@ -1,6 +1,6 @@
 """Plans the clustering of vectors. Deterministic, no IO.
 
-Clusters have about 64 members, so that a search reads few rows. A cluster of more than 128 is
+Clusters have about 64 members, so that a summary has one topic. A cluster of more than 128 is
 split, then vectors around it move to their nearest cluster, as in the LIRE protocol of SPFresh
 (Xu et al., 2023).
 """

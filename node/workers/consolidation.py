@@ -1,16 +1,14 @@
-"""Consolidation: clusters of similar memories, and summary texts for the clusters of a project.
+"""Consolidation: clusters of the similar memories of a project, and their summary texts.
 
 Each run does a bounded part of every step, in small transactions, with the arithmetic in a thread.
 A trigger marks a cluster dirty when a member leaves it, so that its centroid and text are
-recomputed. Summaries are never sent to peers: they route searches and describe the topics that
-the node wants from peers. A beacon is the summary of a parent cluster that was unchanged for 24 h.
+recomputed. Summaries are never sent to peers: they describe the topics that the node wants from
+peers. A beacon is the summary of a parent cluster that was unchanged for 24 h.
 """
 
 from __future__ import annotations
 
 import logging
-import math
-import random
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass
@@ -20,8 +18,7 @@ from typing import Final
 import numpy as np
 import trio
 
-from node.memory.cold_search import MAX_TESTS, MIN_TESTS, ColdTier
-from node.telemetry.metrics import HotMetrics
+from node.memory.clusters import Clusters
 from node.workers import cluster_plan
 from node.workers.periodic import every
 from storage.content import normalize
@@ -73,6 +70,8 @@ MAX_DRIFTED: Final = 2_000
 """Maximum centroids recomputed per run because of DRIFT."""
 MAX_DIRTY: Final = 5_000
 """Maximum dirty clusters recomputed per step."""
+MAX_DROPPED: Final = 500
+"""Maximum clusters without a project, left by earlier versions, that are deleted per run."""
 SOURCE: Final = "consolidation"
 """Source type and author of summary texts."""
 
@@ -100,21 +99,18 @@ class Consolidation:
         self,
         node: LocalNode,
         db: Database,
-        cold: ColdTier,  # the IVF search over the vectors in PostgreSQL
+        clusters: Clusters,
         model: str,
         *,
         owner: Callable[[], AgentId],
         k_min: Callable[[], int],  # fewest members of a cluster with a summary
-        metrics: HotMetrics | None = None,
     ) -> None:
         self._node = node
         self._db = db
-        self._cold = cold
+        self._clusters = clusters
         self._model = model
         self._owner = owner
         self._k_min = k_min
-        self._metrics = metrics
-        self._rng = random.Random(int.from_bytes(node.random_bytes(8), "big"))
         self._whole: dict[int, int] = {}
         """Size of each cluster when a split last failed because its vectors were all equal."""
         self._refined = (node.wall(), 0)
@@ -135,6 +131,7 @@ class Consolidation:
     async def tick(self) -> ConsolidationCounts:
         """Run every step once."""
         async with self._one_pass:
+            await self._drop_unshared()
             recomputed = await self._recompute_dirty()
             placed = await self._place()
             split, moved = await self._split()
@@ -143,19 +140,17 @@ class Consolidation:
             parents = await self._parents()
             texts += await self._texts()
             beacons = await self._beacons()
-            recall = self._cold.measured_recall
-            has_changed = any((recomputed, placed, split, moved))
-            if has_changed or not self._cold.is_measured:
-                await self._cold.refresh(self._db, self._model)
-                most = MAX_TESTS if has_changed else MIN_TESTS  # queries that measure recall
-                recall = await self._cold.measure(self._db, self._model, self._rng, most=most)
-            if self._metrics is not None:
-                self._metrics.measured_recall.set(math.nan if recall is None else recall)
-                self._metrics.row_budget.set(self._cold.row_budget)  # rows read per search
+            if any((recomputed, placed, split, moved)):
+                await self._clusters.refresh(self._db, self._model)
         done = ConsolidationCounts(recomputed, placed, split, moved, texts, parents, beacons)
         if done != ConsolidationCounts():
             log.info("consolidation", extra={"data": asdict(done)})
         return done
+
+    async def _drop_unshared(self) -> None:
+        for _ in range(MAX_DROPPED // cluster_rows.RECOMPUTE_BATCH):
+            if not await self._db.transact(cluster_rows.drop_unshared):
+                break
 
     async def _recompute_dirty(self) -> int:
         total = 0
@@ -172,7 +167,7 @@ class Consolidation:
         rows = await self._db.read(cluster_rows.unassigned, self._model, MAX_PLACED)
         if not rows:
             return 0
-        clusters = await self._cold.clusters(self._db, self._model)
+        clusters = await self._clusters.current(self._db, self._model)
         placed = 0
         for project_id in {row.project_id for row in rows}:
             group = [row for row in rows if row.project_id == project_id]
@@ -188,15 +183,15 @@ class Consolidation:
             for start in range(0, len(pairs), ROWS_PER_COMMIT):
                 part = pairs[start : start + ROWS_PER_COMMIT]
                 placed += await self._db.transact(cluster_rows.assign, self._model, part, None)
-                self._cold.count_placed([cluster_id for _, cluster_id in part])
+                self._clusters.count_placed([cluster_id for _, cluster_id in part])
             await self._recompute_dirty()
-        await self._cold.refresh(self._db, self._model)
+        await self._clusters.refresh(self._db, self._model)
         return placed
 
     async def _split(self) -> tuple[int, int]:
         split = moved = 0
-        clusters = await self._cold.clusters(self._db, self._model)
-        counts = self._cold.rows.copy()
+        clusters = await self._clusters.current(self._db, self._model)
+        counts = self._clusters.rows.copy()
         by_id = {each.id: each for each in clusters}
         self._whole = {each.id: self._whole.get(each.id, 0) for each in clusters}
         large = [
@@ -209,7 +204,7 @@ class Consolidation:
             new = [await self._split_one(each) for each in large[start : start + SPLITS_PER_MOVE]]
             split += sum(bool(parts) for parts in new)
             await self._recompute_dirty()
-            fresh = await self._cold.clusters(self._db, self._model)
+            fresh = await self._clusters.current(self._db, self._model)
             by_id = {each.id: each for each in fresh}
             regions = await trio.to_thread.run_sync(_regions, new, by_id, limiter=self._limiter)
             for near in regions:
@@ -226,7 +221,7 @@ class Consolidation:
             )
             await self._recompute_dirty()
         if split or drifted:
-            await self._cold.refresh(self._db, self._model)
+            await self._clusters.refresh(self._db, self._model)
         return split, moved
 
     async def _split_one(self, cluster: Cluster) -> list[int]:
@@ -273,7 +268,7 @@ class Consolidation:
         )
         if not fresh:
             return 0
-        clusters = await self._cold.clusters(self._db, self._model)
+        clusters = await self._clusters.current(self._db, self._model)
         neighbours = await trio.to_thread.run_sync(_Neighbours, clusters, limiter=self._limiter)
         by_id = {each.id: each for each in clusters}
         changed = [by_id[cluster_id] for _, cluster_id in fresh if cluster_id in by_id]
@@ -293,7 +288,7 @@ class Consolidation:
         moves = await trio.to_thread.run_sync(
             _plan_refining, part, neighbours, members, limiter=self._limiter
         )
-        self._cold.rows.update(new for _, _, new in moves)
+        self._clusters.rows.update(new for _, _, new in moves)
         return await self._db.transact(_move_members, self._model, moves, recentre=False)
 
     # Summary texts and parents

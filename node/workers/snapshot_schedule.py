@@ -144,7 +144,10 @@ class Snapshots:
                 break
             await trio.sleep(RETRY_S)
         self._gauge()
-        await every(lambda: TICK_S, self._pass, name="snapshots", health=self._node.health)
+        await every(self._interval, self._pass, name="snapshots", health=self._node.health)
+
+    def _interval(self) -> float:
+        return RETRY_S if self._residency.has_deferred else TICK_S
 
     async def _pass(self) -> None:
         try:
@@ -274,8 +277,11 @@ class Snapshots:
                 present, changed = await self._db.read(
                     _changes, residency.model, stamp.xid, self._node.wall()
                 )
-        except* MnemeshError as errors:
-            raise first_error(errors) from None
+        except ExceptionGroup as errors:  # before Python 3.11.4, `except*` wraps what it raises
+            known, others = errors.split(MnemeshError)
+            if known is None or others is not None:
+                raise
+            raise first_error(known) from None
         gone = [resident.id for resident in image.residents if resident.id not in present]
         await trio.to_thread.run_sync(residency.forget_now, gone)
         done, until = 0, time.monotonic() + RELOAD_S
@@ -289,6 +295,8 @@ class Snapshots:
         await trio.to_thread.run_sync(graph.hide, self._changed)  # their rows may differ
         # Cold memories are those that are only in the database.
         residency.has_cold = any(memory_id not in graph for memory_id in present)
+        if graph.evicts_idle:  # a restart must not undo their eviction
+            residency.keeps_cold = len(present) > len(graph) + len(self._changed)
         return GraphLoadResult(len(graph), "snapshot", gone=len(gone), reloaded=len(changed))
 
     async def _reload_changed(self) -> None:
@@ -300,7 +308,7 @@ class Snapshots:
             self._changed = self._changed[PAGE:]
 
     async def _fill(self) -> None:
-        if self._residency.can_fill:
+        if self._residency.can_fill and not self._residency.is_importing:
             await self._residency.load(self._db)
 
     async def _stamp(self) -> SnapshotStamp:

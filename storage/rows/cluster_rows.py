@@ -1,10 +1,10 @@
 """Rows of `clusters`: groups of similar vectors, and their summaries.
 
 Clusters form a tree: level 1 groups memories, level 2 groups clusters of level 1, and level 3 is a
-level 2 cluster that has stayed unchanged. Those of level 1 are the IVF lists for the search of rows
-that are not in the hot graph. A cluster whose members are all shared with one project may have a
-summary: a memory of kind l1, l2 or beacon (level 1, 2 or 3) with the text of the medoid. Members
-refer to their cluster by `embeddings.cluster_id`, clusters to their parent by `parent_id`.
+level 2 cluster that has stayed unchanged. The members of a cluster are all shared with one
+project, and it may have a summary: a memory of kind l1, l2 or beacon (level 1, 2 or 3) with the
+text of the medoid. Members refer to their cluster by `embeddings.cluster_id`, clusters to their
+parent by `parent_id`.
 
 When a member is deleted or changed, triggers mark its cluster and the ancestors dirty and delete
 their summaries in the same transaction. A dirty cluster is not used until `recompute`.
@@ -21,7 +21,7 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from storage.model import AgentId, MemoryId, MemoryKind, NodeId, ProjectId
+from storage.model import MemoryId, MemoryKind, NodeId, ProjectId
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
 
@@ -36,7 +36,7 @@ RECOMPUTE_BATCH: Final = 50
 class Cluster(msgspec.Struct, frozen=True, eq=False):
     """A cluster; `centroid` is the mean of its members, float32 of shape (dim,), not normalised.
 
-    `project_id` is None for the group of memories that are not shared; it has no summaries.
+    `project_id` is None only in clusters of earlier versions; see `drop_unshared`.
     """
 
     id: int
@@ -82,15 +82,17 @@ async def routing(
     return found, [row["cluster_id"] for row in rows if row["cluster_id"] not in present]
 
 
-async def member_counts(tx: Tx, model: str) -> dict[int | None, int]:
-    """The number of vectors in each cluster, deleted memories included; None is no cluster."""
+async def member_counts(tx: Tx, model: str) -> dict[int, int]:
+    """The number of vectors in each cluster, deleted memories included."""
     rows = await tx.fetch(SQL.member_counts, model=model)
     return {row["cluster_id"]: row["n"] for row in rows}
 
 
-async def agent_counts(tx: Tx, model: str) -> dict[AgentId, int]:
-    """The number of vectors of each agent."""
-    return {row["agent_id"]: row["n"] for row in await tx.fetch(SQL.agent_counts, model=model)}
+async def drop_unshared(tx: Tx) -> int:
+    """Delete some clusters without a project, left by earlier versions; returns their number."""
+    ids = [row["cluster_id"] for row in await tx.fetch(SQL.unshared, limit=RECOMPUTE_BATCH)]
+    await drop(tx, ids)
+    return len(ids)
 
 
 async def recompute(tx: Tx, now: datetime, limit: int = RECOMPUTE_BATCH) -> int:
@@ -152,7 +154,7 @@ async def lock_unchanged(tx: Tx, read: Sequence[Cluster], others: Collection[int
 
 
 async def unassigned(tx: Tx, model: str, limit: int) -> list[ClusterMember]:
-    """Live memories without a cluster, in no order."""
+    """Live shared memories without a cluster, in no order."""
     rows = await tx.fetch(SQL.unassigned, model=model, limit=limit)
     return [ClusterMember(row["memory_id"], row["vector"], row["project_id"]) for row in rows]
 

@@ -1,4 +1,4 @@
-"""Full-text search in PostgreSQL, for memories that are not resident (in the in-memory index).
+"""Full-text search in PostgreSQL, for cold memories while the cold index cannot be used.
 
 A row has the same terms as a resident has in the word index. BM25 ranks ids by the presence of
 terms; the caller rescores the texts of the best, so that a score does not depend on whether the

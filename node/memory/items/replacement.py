@@ -55,9 +55,7 @@ async def _replace_private(
         if not changed:
             unchanged.add(old.id)
             continue
-        vector = draft.vector
-        cluster = None if vector is None else context.cold.place(vector, None, new.agent_id)
-        values[old.id] = NewValue(NewMemory(new, vector, cluster), old.hlc, changed), draft
+        values[old.id] = NewValue(NewMemory(new, draft.vector), old.hlc, changed), draft
     if not values:
         return unchanged
     given = [value for value, _ in values.values()]

@@ -137,6 +137,7 @@ CREATE TABLE public.memories (
     dated boolean DEFAULT false NOT NULL,
     restated_at timestamp with time zone,
     user_id text,
+    changed xid8 DEFAULT pg_current_xact_id(),
     CONSTRAINT memories_agent_epoch_check CHECK ((agent_epoch >= 1)),
     CONSTRAINT memories_importance_check CHECK (((importance >= (0)::double precision) AND (importance <= (1)::double precision))),
     CONSTRAINT memories_kind_check CHECK ((kind = ANY (ARRAY['cell'::text, 'l1'::text, 'l2'::text, 'beacon'::text, 'agent'::text]))),
@@ -345,6 +346,12 @@ BEGIN
     END IF;
     RETURN NULL;
 END $$;
+
+CREATE FUNCTION public.id_key(id bytea) RETURNS bigint
+    LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    AS $$
+    SELECT ('x' || encode(substr(sha256(id), 1, 8), 'hex'))::bit(64)::bigint
+$$;
 
 CREATE FUNCTION public.is_general(user_id text) RETURNS boolean
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
@@ -674,6 +681,16 @@ CREATE FUNCTION public.metadata_passes(metadata json, conditions jsonb) RETURNS 
             AND metadata_matches(metadata, conditions))
 $$;
 
+CREATE FUNCTION public.note_deletions() RETURNS trigger
+    LANGUAGE plpgsql
+    SET search_path TO 'pg_catalog', 'public'
+    AS $$
+BEGIN
+    INSERT INTO deleted_memories (changed, key, deleted_at)
+    SELECT pg_current_xact_id(), id_key(id), now() FROM deleted_rows ON CONFLICT DO NOTHING;
+    RETURN NULL;
+END $$;
+
 CREATE FUNCTION public.user_key(user_id text) RETURNS bytea
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
     AS $$
@@ -787,6 +804,15 @@ BEGIN
        OR (NEW.handle <> OLD.handle AND OLD.closed_epoch > 0) THEN
         RAISE EXCEPTION 'a closed epoch stays closed' USING ERRCODE = 'check_violation';
     END IF;
+    RETURN NEW;
+END $$;
+
+CREATE FUNCTION public.stamp_change() RETURNS trigger
+    LANGUAGE plpgsql
+    SET search_path TO 'pg_catalog', 'public'
+    AS $$
+BEGIN
+    NEW.changed := pg_current_xact_id();
     RETURN NEW;
 END $$;
 
@@ -953,6 +979,12 @@ ALTER TABLE public.clusters ALTER COLUMN cluster_id ADD GENERATED ALWAYS AS IDEN
     NO MINVALUE
     NO MAXVALUE
     CACHE 1
+);
+
+CREATE TABLE public.deleted_memories (
+    changed xid8 NOT NULL,
+    key bigint NOT NULL,
+    deleted_at timestamp with time zone NOT NULL
 );
 
 CREATE TABLE public.deliveries (
@@ -1791,6 +1823,9 @@ ALTER TABLE ONLY public.agents
 ALTER TABLE ONLY public.clusters
     ADD CONSTRAINT clusters_pkey PRIMARY KEY (cluster_id);
 
+ALTER TABLE ONLY public.deleted_memories
+    ADD CONSTRAINT deleted_memories_pkey PRIMARY KEY (changed, key);
+
 ALTER TABLE ONLY public.deliveries
     ADD CONSTRAINT deliveries_pkey PRIMARY KEY (seq);
 
@@ -2120,6 +2155,8 @@ ALTER INDEX public.issued_tokens_user_digest ALTER COLUMN 1 SET STATISTICS 0;
 
 CREATE INDEX memories_agent ON public.memories USING btree (agent_id, created_at DESC, first_hlc DESC);
 
+CREATE INDEX memories_changed ON public.memories USING btree (changed) WHERE (changed IS NOT NULL);
+
 CREATE INDEX memories_deleted ON public.memories USING btree (deleted_at, id) WHERE (deleted_at IS NOT NULL);
 
 CREATE INDEX memories_expires ON public.memories USING btree (expires_at) WHERE ((expires_at IS NOT NULL) AND (deleted_at IS NULL));
@@ -2338,7 +2375,11 @@ CREATE TRIGGER members_forward BEFORE UPDATE ON public.members FOR EACH ROW EXEC
 
 CREATE TRIGGER memories_changed AFTER UPDATE ON public.memories FOR EACH ROW WHEN (((old.kind = 'cell'::text) AND ((old.deleted_at IS DISTINCT FROM new.deleted_at) OR ((old.superseded_by)::bytea IS DISTINCT FROM (new.superseded_by)::bytea) OR (old.visibility IS DISTINCT FROM new.visibility) OR ((old.project_id)::bytea IS DISTINCT FROM (new.project_id)::bytea) OR (old.content IS DISTINCT FROM new.content)))) EXECUTE FUNCTION public.memories_changed();
 
+CREATE TRIGGER memories_deleted AFTER DELETE ON public.memories REFERENCING OLD TABLE AS deleted_rows FOR EACH STATEMENT EXECUTE FUNCTION public.note_deletions();
+
 CREATE TRIGGER memories_held AFTER INSERT ON public.memories FOR EACH ROW WHEN ((new.user_id IS NOT NULL)) EXECUTE FUNCTION public.hold_user_memories();
+
+CREATE TRIGGER memories_stamp BEFORE UPDATE ON public.memories FOR EACH ROW WHEN ((old.seen_count = new.seen_count)) EXECUTE FUNCTION public.stamp_change();
 
 CREATE TRIGGER memory_entity_mentions_delete AFTER DELETE ON public.memory_entity_mentions REFERENCING OLD TABLE AS changed_links FOR EACH STATEMENT EXECUTE FUNCTION public.count_mentions();
 

@@ -1,10 +1,10 @@
--- Clusters of similar vectors, their summaries, and the search that they route. A cluster is dirty
+-- Clusters of similar vectors, and their summaries. A cluster is dirty
 -- from a change of its members until its centroid is recomputed, otherwise clean.
 
 -- name: cluster_versions
 -- Clusters of level 1 without their centroids; `version` changes with every update of the row.
 SELECT cluster_id, dirty, xmin::text::bigint AS version FROM clusters
-WHERE model = :model AND level = 1 ORDER BY cluster_id;
+WHERE model = :model AND level = 1 AND project_id IS NOT NULL ORDER BY cluster_id;
 
 -- name: clean_clusters
 -- Those of the given clusters that are clean.
@@ -12,12 +12,12 @@ SELECT cluster_id, project_id, centroid, size, xmin::text::bigint AS version FRO
 WHERE cluster_id = ANY (:ids::bigint[]) AND NOT dirty;
 
 -- name: member_counts
--- Vectors of each cluster, those of deleted memories included; NULL is the group without a cluster.
-SELECT cluster_id, count(*) AS n FROM embeddings WHERE model = :model GROUP BY cluster_id;
+-- Vectors of each cluster, those of deleted memories included.
+SELECT cluster_id, count(*) AS n FROM embeddings WHERE model = :model AND cluster_id IS NOT NULL GROUP BY cluster_id;
 
--- name: agent_counts
--- Vectors of each agent.
-SELECT agent_id, count(*) AS n FROM embeddings WHERE model = :model GROUP BY agent_id;
+-- name: unshared
+-- Clusters of memories that are not shared, which earlier versions made to route searches.
+SELECT cluster_id FROM clusters WHERE project_id IS NULL ORDER BY cluster_id LIMIT :limit;
 
 -- name: lock_dirty
 -- The first dirty clusters, locked.
@@ -87,11 +87,11 @@ UPDATE clusters SET parent_id = NULL WHERE parent_id = ANY (:ids::bigint[]);
 DELETE FROM clusters WHERE cluster_id = ANY (:ids::bigint[]);
 
 -- name: unassigned
--- Live memories without a cluster, in no order.
+-- Live shared memories without a cluster, in no order.
 SELECT e.memory_id, e.vector, cluster_group(m.project_id, m.visibility, m.user_id) AS project_id
 FROM embeddings e JOIN live_rows m ON m.id = e.memory_id
 WHERE e.cluster_id IS NULL AND e.model = :model AND m.kind = 'cell'
-  AND m.superseded_by IS NULL
+  AND m.superseded_by IS NULL AND e.project_id IS NOT NULL AND m.visibility = 'global' AND m.user_id IS NULL
 LIMIT :limit;
 
 -- name: members
@@ -196,69 +196,3 @@ SELECT c.aggregate_id, c.level, c.centroid, i.mass FROM candidates c CROSS JOIN 
 ) i
 WHERE i.own > 0.5 AND i.shown
 ORDER BY c.level DESC, i.mass DESC, c.cluster_id LIMIT :limit;
-
--- name: plan_once
--- Force generic plans and index scans in this transaction, so that all readers share one plan.
-SELECT set_config('plan_cache_mode', 'force_generic_plan', true), set_config('enable_seqscan', 'off', true);
-
--- name: near
--- The nearest visible rows among the vectors of the given clusters, of clusters newer than
--- `newest`, and without a cluster. For ids in `known`, which the caller has in memory, the columns
--- of the memory are NULL. Visibility is checked in order of distance until `limit` rows are found;
--- the CASE expressions keep the planner from reading the vectors by another index than that of the
--- clusters.
-SELECT n.memory_id, n.distance, m.* FROM (
-    SELECT e.memory_id, e.vector <#> :vector AS distance FROM embeddings e
-    WHERE (e.cluster_id = ANY (:clusters::bigint[]) OR e.cluster_id IS NULL OR e.cluster_id > :newest)
-      AND coalesce(e.model = :model, false)
-      AND CASE WHEN :agents::bytea[] IS NULL THEN true ELSE e.agent_id = ANY (:agents::bytea[]) END
-      AND CASE WHEN e.project_id IS NULL THEN true ELSE e.project_id = ANY (:projects::bytea[]) END
-      AND CASE WHEN e.agent_id = :reader AND NOT :confined THEN true
-               ELSE e.project_id IS NOT DISTINCT FROM :project END
-    ORDER BY distance LIMIT :candidates
-) n LEFT JOIN LATERAL (
-    SELECT r.* FROM live_rows r
-    WHERE r.id = CASE WHEN n.memory_id = ANY (:known::bytea[]) THEN NULL ELSE n.memory_id END
-      AND r.kind <> 'agent'
-      AND memory_visible(r, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
-                         :all_users, :now, :with_superseded)
-    OFFSET 0
-) m ON true
-WHERE m.id IS NOT NULL OR n.memory_id = ANY (:known::bytea[])
-ORDER BY n.distance LIMIT :limit;
-
--- name: near_all
--- The nearest vectors of these agents in projects that the reader may read; visibility is not
--- checked.
-SELECT e.memory_id, e.vector <#> :vector AS distance FROM embeddings e
-WHERE (:agents::bytea[] IS NULL OR e.agent_id = ANY (:agents::bytea[]))
-  AND coalesce(e.model = :model, false)
-  AND CASE WHEN e.project_id IS NULL THEN true ELSE e.project_id = ANY (:projects::bytea[]) END
-  AND CASE WHEN e.agent_id = :reader AND NOT :confined THEN true
-           ELSE e.project_id IS NOT DISTINCT FROM :project END
-ORDER BY distance LIMIT :limit;
-
--- name: visible_rows
--- Those of the given memories that the reader may see.
-WITH near AS MATERIALIZED (SELECT m FROM live_rows m WHERE m.id = ANY (:ids::bytea[]))
-SELECT (n.m).* FROM near n
-WHERE (n.m).kind <> 'agent'
-  AND memory_visible(n.m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general,
-                     :all_users, :now, :with_superseded);
-
--- name: probe_vectors
--- Stored vectors from an id on, as queries that measure the recall of the routed search.
-SELECT e.memory_id, e.vector FROM embeddings e WHERE e.model = :model AND e.memory_id >= :after
-ORDER BY e.memory_id LIMIT :limit;
-
--- name: probe_routed
--- The nearest vectors of the given clusters, of newer ones, and without a cluster.
-SELECT e.memory_id, e.vector FROM embeddings e
-WHERE (e.cluster_id = ANY (:clusters::bigint[]) OR e.cluster_id IS NULL OR e.cluster_id > :newest)
-  AND coalesce(e.model = :model, false)
-ORDER BY e.vector <#> :vector LIMIT :limit;
-
--- name: probe_exact
--- The nearest of all vectors, by a sequential scan.
-SELECT e.memory_id FROM embeddings e WHERE coalesce(e.model = :model, false)
-ORDER BY e.vector <#> :vector LIMIT :limit;

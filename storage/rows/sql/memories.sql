@@ -20,9 +20,13 @@ RETURNING id;
 
 -- name: upsert_vector
 -- Insert or replace the vector of a memory under one model. A cluster that no longer exists is
--- stored as NULL.
+-- stored as NULL. The memory's row is stamped, so that the cold index sees the change.
+WITH stamped AS (
+    UPDATE memories SET changed = pg_current_xact_id()
+    WHERE id = :memory_id::bytea AND changed IS DISTINCT FROM pg_current_xact_id()
+)
 INSERT INTO embeddings (memory_id, agent_id, project_id, model, vector, cluster_id)
-VALUES (:memory_id, :agent_id, :project_id, :model, :vector,
+VALUES (:memory_id::bytea, :agent_id, :project_id, :model, :vector,
         (SELECT c.cluster_id FROM clusters c WHERE c.cluster_id = :cluster_id FOR KEY SHARE))
 ON CONFLICT (memory_id, model) DO UPDATE
     SET vector = excluded.vector, cluster_id = excluded.cluster_id;

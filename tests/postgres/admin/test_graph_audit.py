@@ -205,7 +205,8 @@ async def test_a_repair_never_changes_a_row(world: World) -> None:
     stored = await filled(world)
     for memory, plant in zip(stored, (change_text, change_visibility, drop_vector), strict=False):
         await plant(world, memory)
-    digest = "SELECT md5(string_agg(m::text, '|' ORDER BY id)) FROM memories m"
+    row = "(to_jsonb(m) - 'changed')::text"  # a new vector stamps its row for the cold index
+    digest = f"SELECT md5(string_agg({row}, '|' ORDER BY id)) FROM memories m"
     before = await world.value(digest)
     await audit_graph(world.context, repair=True)
     assert await world.value(digest) == before

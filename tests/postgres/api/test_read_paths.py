@@ -104,8 +104,7 @@ class Path:
     """A way to read. `covers` names its route, or its message of the agent port.
 
     `own` leaves only what is the reader's own; `handed` only what the node handed to the reader.
-    `superseded` also shows what was replaced, `past` what is over as long as its text is kept,
-    `resident` may miss what is cold.
+    `superseded` also shows what was replaced, `past` what is over as long as its text is kept.
     """
 
     covers: str
@@ -114,7 +113,6 @@ class Path:
     handed: bool = False
     superseded: bool = False
     past: bool = False
-    resident: bool = False
 
 
 async def followed_over_http(asked: Asked, **headers: str) -> str:
@@ -170,7 +168,7 @@ PATHS: Final[dict[str, Path]] = {
     "http watch, lines": Path(WATCH, followed_over_http, handed=True),
     "http watch, events": Path(WATCH, lambda a: followed_over_http(a, **EVENTS), handed=True),
     "port watch": Path("Watch", by_port(lambda c, a: followed_over_port(c, a.last)), handed=True),
-    "http recall, fast": Path(RECALL, lambda a: a.recall(fast=True), resident=True),
+    "http recall, fast": Path(RECALL, lambda a: a.recall(fast=True)),
     "http recall": Path(RECALL, lambda a: a.recall()),
     "http recall, explained": Path(RECALL, lambda a: a.recall(explain=True)),
     "http recall, superseded too": Path(
@@ -179,13 +177,11 @@ PATHS: Final[dict[str, Path]] = {
     "http recall, filtered": Path(RECALL, lambda a: a.recall(filters={"type": "fact"})),
     "http recall, by vector": Path(RECALL, lambda a: a.recall(query="", vector=a.vector)),
     "http recall, fast, by vector": Path(
-        RECALL, lambda a: a.recall(query="", vector=a.vector, fast=True), resident=True
+        RECALL, lambda a: a.recall(query="", vector=a.vector, fast=True)
     ),
     "http recall, by words": Path(RECALL, lambda a: a.recall(vector=[-x for x in a.vector])),
     "http search": Path(SEARCH, lambda a: a.get("/api/memory/search", q=TEXT)),
-    "http search, fast": Path(
-        SEARCH, lambda a: a.get("/api/memory/search", q=TEXT, fast="true"), resident=True
-    ),
+    "http search, fast": Path(SEARCH, lambda a: a.get("/api/memory/search", q=TEXT, fast="true")),
     "http get": Path("GET /api/memory/{id}", lambda a: a.get(f"/api/memory/{a.memory_id}")),
     "http history": Path(
         "GET /api/memory/{id}/history",
@@ -225,16 +221,13 @@ PATHS: Final[dict[str, Path]] = {
     "tool get": Path("POST /mcp", lambda a: a.tool("get_memory", id=a.memory_id)),
     "tool list": Path("POST /mcp", lambda a: a.tool("list_memories")),
     "port recall": Path("Recall", by_port(lambda c, a: c.recall(TEXT))),
-    "port recall, fast": Path(
-        "Recall", by_port(lambda c, a: c.recall(TEXT, fast=True)), resident=True
-    ),
+    "port recall, fast": Path("Recall", by_port(lambda c, a: c.recall(TEXT, fast=True))),
     "port recall, fast, by vector": Path(
-        "Recall", by_port(lambda c, a: c.recall(vector=a.vector, fast=True)), resident=True
+        "Recall", by_port(lambda c, a: c.recall(vector=a.vector, fast=True))
     ),
     "port recall, fast, filtered": Path(
         "Recall",
         by_port(lambda c, a: c.recall(TEXT, fast=True, filters=filters(type="fact"))),
-        resident=True,
     ),
     "port recall, superseded too": Path(
         "Recall", by_port(lambda c, a: c.recall(TEXT, superseded=True)), superseded=True
@@ -414,7 +407,7 @@ async def sum_up(edge: Edge, memory_id: str) -> None:
     consolidation = Consolidation(
         world.node,
         world.db,
-        world.context.cold,
+        world.context.clusters,
         world.context.embedder.model_id,
         owner=lambda: owner,
         k_min=lambda: 1,
@@ -498,8 +491,8 @@ async def remembered(edge: Edge, agent: str, text: str, **body: Any) -> str:
     return found
 
 
-def expected(path: Path, case: Case, reader: str) -> bool | None:
-    """Whether the reader sees the text on this path; None where either is right."""
+def expected(path: Path, case: Case, reader: str) -> bool:
+    """Whether the reader sees the text on this path."""
     seen = reader in case.seen_by
     if path.superseded and case.superseded_by is not None:
         seen = reader in case.superseded_by
@@ -509,8 +502,6 @@ def expected(path: Path, case: Case, reader: str) -> bool | None:
         seen = seen and reader == "bob"
     if path.handed:
         seen = seen and reader in ("mate", "all")
-    if seen and path.resident and evict in case.happen:
-        return None
     return seen
 
 
@@ -543,6 +534,5 @@ async def test_every_path_shows_a_memory_to_those_who_may_see_it_alone(
             for way, path in PATHS.items():
                 should = expected(path, case, reader)
                 text = (await path.ask(asked)).replace(LAST, "")
-                if should is not None:
-                    wanted[way, reader], told[way, reader] = should, TEXT in text
+                wanted[way, reader], told[way, reader] = should, TEXT in text
     assert told == wanted

@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from erasure import requests
-from node.memory.cold_search import ColdTier
+from node.memory.clusters import Clusters
 from node.workers.consolidation import Consolidation
 from storage.postgres.pool import Database
 from storage.rows import cluster_rows
@@ -32,11 +32,11 @@ LIMIT = 60
 K_MIN = 5
 
 
-def worker(node: ErasureNode, owner: bytes, cold: ColdTier | None = None) -> Consolidation:
+def worker(node: ErasureNode, owner: bytes, clusters: Clusters | None = None) -> Consolidation:
     return Consolidation(
         node.ctx.node,
         node.db,
-        cold or ColdTier(),
+        clusters or Clusters(),
         MODEL,
         owner=lambda: owner,
         k_min=lambda: K_MIN,
@@ -108,20 +108,20 @@ async def test_centroids_are_recomputed_and_aggregates_of_fewer_than_k_min_dropp
             await remember(origin, a1, f"of a1, {number}", p1, seed=1)
         for number in range(4):
             await remember(origin, a2, f"of a2, {number}", p1, seed=2)
-        cold = ColdTier()
-        consolidation = worker(origin, a2, cold)
+        clusters = Clusters()
+        consolidation = worker(origin, a2, clusters)
         await consolidation.tick()
         (before,) = await origin.sql("SELECT centroid::text AS old, size FROM clusters")
         assert before["size"] == 6
         aggregate = await origin.one("SELECT id FROM memories WHERE kind = 'l1'")
 
-        origin.ctx.clusters_changed = partial(cold.refresh, origin.db, MODEL)
+        origin.ctx.clusters_changed = partial(clusters.refresh, origin.db, MODEL)
         await requests.erase(origin.ctx, request(agent(a1)))
 
         (after,) = await origin.sql("SELECT centroid::text AS new, size, dirty FROM clusters")
         assert (after["size"], after["dirty"]) == (4, False)
         assert after["new"] != before["old"]
-        assert cold.routes.near(vector_of(2), None, 1_000)
+        assert clusters.routes.nearest(vector_of(2)[None], p1)
         await consolidation.tick()
         assert await origin.one("SELECT count(*) FROM memories WHERE kind = 'l1'") == 0
         assert (

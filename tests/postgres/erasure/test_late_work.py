@@ -55,6 +55,8 @@ async def test_a_recall_across_an_erasure_has_nothing_of_it(
     reader = await world.agent("a2", project_id=p1, policy=ReadPolicy.SHARED)
     await world.store(a1, OLD, project_id=p1)
     assert await world.found(reader, OLD)
+    world.context.residency.evict([each.id for each in world.graph.residents()])
+    assert await world.context.cold.catch_up()
     look = world.db.read_committed
 
     async def erase_after(*args: Any, **kwargs: Any) -> Any:
@@ -63,7 +65,6 @@ async def test_a_recall_across_an_erasure_has_nothing_of_it(
         await requests.erase(world.services.erasure, request(agent(a1.id)))
         return rows
 
-    world.context.residency.has_cold = True
     monkeypatch.setattr(world.db, "read_committed", erase_after)
     with trio.fail_after(LIMIT):
         assert [await world.found(reader, OLD) for _ in range(2)] == [set(), set()]

@@ -20,7 +20,7 @@ from storage.filters import Filters
 from storage.model import AgentProfile, Memory, MemoryId, ReadPolicy, Visibility
 from storage.postgres.database_errors import DatabaseUnavailable
 from storage.postgres.pool import Database, Tx
-from storage.rows import full_text, memories, memory_lists
+from storage.rows import cold_rows, full_text, memories, memory_lists
 from storage.words.terms import bigrams
 from tests.support.memory import World, lit, statement
 
@@ -445,16 +445,18 @@ async def test_a_search_that_fails_or_hangs_is_named_and_residents_answer(
     world.context.residency.has_cold = True
     world.configure(recall_deadline_s=0.2)
     reason = failure.code if failure else "deadline"
-    searches = (full_text.search, world.context.cold.search)
-    db = world.db
-    world.context.db = Stalled(db, failure, *searches)  # type: ignore[assignment]
+    cold = await world.store(agent, "another text")
+    world.context.residency.evict([cold.id])
+    assert await world.context.cold.catch_up()
+    searches = (full_text.search, cold_rows.nearest, cold_rows.candidates)
+    world.context.db = Stalled(world.db, failure, *searches)  # type: ignore[assignment]
+    answer = await world.recall(agent, TEXT)
+    assert answer.degraded == (f"cold: {reason}",)
+    assert [(hit.memory.id, hit.words) for hit in answer.hits] == [(memory.id, 1.0)]
+    world.context.cold.report_damage(OSError())
     answer = await world.recall(agent, TEXT)
     assert answer.degraded == (f"text: {reason}", f"cold: {reason}")
     assert [hit.memory.id for hit in answer.hits] == [memory.id]
-    world.context.db = Stalled(db, failure, searches[1])  # type: ignore[assignment]
-    answer = await world.recall(agent, TEXT)
-    assert answer.degraded == (f"cold: {reason}",)
-    assert answer.hits[0].words == 1.0
 
 
 async def test_a_memory_forgotten_during_a_recall_is_not_in_its_answer(
@@ -462,6 +464,8 @@ async def test_a_memory_forgotten_during_a_recall_is_not_in_its_answer(
 ) -> None:
     agent = await world.agent("a1")
     memory = await world.store(agent, TEXT)
+    world.context.residency.evict([memory.id])
+    assert await world.context.cold.catch_up()
     look = world.db.read_committed
 
     async def forget_first(*args: Any, **kwargs: Any) -> Any:

@@ -7,8 +7,10 @@ from pathlib import Path
 import pytest
 
 from node.embed.embedder import BundledEmbedder, load_bundled
+from node.memory.cold_tier import ColdTier
 from node.memory.query_batcher import QueryBatcher
 from node.memory.residency import Residency
+from storage.cold.index import ColdIndex
 from storage.hot.graph import HotGraph
 from storage.hot.settings import HotSettings
 from storage.postgres.pool import Database
@@ -60,6 +62,9 @@ async def test_vectors_of_another_model_are_never_compared(
     graph = HotGraph(bundled.dimension, HotSettings(ceiling=100), old.ms)
     old.context.residency = Residency(graph, old.node, bundled.model_id)
     old.context.queries = QueryBatcher(graph)
+    index = ColdIndex(old.services.workspace.cold, bundled.model_id, bundled.dimension)
+    old.context.cold = ColdTier(index, db, old.node)
+    await old.context.cold.open()
     await old.context.residency.load(db)
     assert len(graph) == 0
     (hit,) = (await old.recall(agent, "office rent")).hits

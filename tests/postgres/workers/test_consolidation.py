@@ -2,26 +2,22 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Sequence
 
 import numpy as np
 import pytest
 import trio
 from numpy.typing import NDArray
-from prometheus_client import CollectorRegistry, generate_latest
 
 from node.memory import forget as ending
-from node.memory.cold_search import MIN_RECALL
 from node.memory.drafts import Draft
 from node.memory.modify import Changes, modify
 from node.memory.remember import remember_batch
 from node.memory.writer import RememberResult
-from node.telemetry.metrics import HotMetrics, Metrics, build_metrics
 from node.workers import consolidation as consolidating
 from node.workers.consolidation import Consolidation
 from storage.item_values import ITEM
-from storage.model import AgentProfile, Memory, MemoryId, ProjectId, ReadPolicy, Visibility
+from storage.model import AgentProfile, Memory, MemoryId, ProjectId, Visibility
 from storage.postgres.pool import Tx
 from storage.rows import cluster_rows
 from tests.support.memory import World, lit
@@ -31,17 +27,14 @@ PER_TOPIC = 12
 K_MIN = 5
 
 
-def worker(
-    world: World, owner: AgentProfile, k_min: int = K_MIN, metrics: HotMetrics | None = None
-) -> Consolidation:
+def worker(world: World, owner: AgentProfile, k_min: int = K_MIN) -> Consolidation:
     return Consolidation(
         world.node,
         world.db,
-        world.context.cold,
+        world.context.clusters,
         world.context.embedder.model_id,
         owner=lambda: owner.id,
         k_min=lambda: k_min,
-        metrics=metrics,
     )
 
 
@@ -97,11 +90,12 @@ async def mean_of(world: World, cluster_id: int) -> NDArray[np.float32]:
     return np.asarray(mean, np.float32)
 
 
-async def test_every_cell_gets_a_cluster_and_each_centroid_is_the_mean_of_its_members(
+async def test_every_shared_cell_gets_a_cluster_and_each_centroid_is_the_mean_of_its_members(
     world: World,
 ) -> None:
-    a1 = await world.agent("a1")
-    await topics(world, a1)
+    project = await world.project("team")
+    a1 = await world.agent("a1", project_id=project)
+    await topics(world, a1, project)
     await worker(world, a1).tick()
     assert (
         await world.value(
@@ -115,10 +109,11 @@ async def test_every_cell_gets_a_cluster_and_each_centroid_is_the_mean_of_its_me
 
 
 async def test_a_group_that_grows_is_cut_and_near_memories_share_a_cluster(world: World) -> None:
-    a1 = await world.agent("a1")
+    project = await world.project("team")
+    a1 = await world.agent("a1", project_id=project)
     consolidation = worker(world, a1)
     for first in range(0, 48, 16):
-        await topics(world, a1, numbers=range(first, first + 16))
+        await topics(world, a1, project, numbers=range(first, first + 16))
         await consolidation.tick()
     while (await consolidation.tick()).split:
         continue
@@ -134,8 +129,12 @@ async def test_a_large_cluster_of_equal_vectors_is_read_once(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("node.workers.cluster_plan.MAX_CLUSTER_SIZE", 8)
-    a1 = await world.agent("a1")
-    drafts = [Draft(f"line {n}", agent_id=a1.id, vector=around(0, 0)) for n in range(10)]
+    project = await world.project("team")
+    a1 = await world.agent("a1", project_id=project)
+    drafts = [
+        Draft(f"line {n}", agent_id=a1.id, project_id=project, vector=around(0, 0))
+        for n in range(10)
+    ]
     await remember_batch(world.context, drafts)
     consolidation = worker(world, a1)
     for _ in range(2):
@@ -149,26 +148,29 @@ async def test_a_large_cluster_of_equal_vectors_is_read_once(
 
 
 async def test_a_new_cell_gets_its_nearest_cluster_at_insert(world: World) -> None:
-    a1 = await world.agent("a1")
-    rows = await topics(world, a1, numbers=range(60))
+    project = await world.project("team")
+    a1 = await world.agent("a1", project_id=project)
+    rows = await topics(world, a1, project, numbers=range(60))
     await worker(world, a1).tick()
-    new = await world.store(a1, "one more of topic 2", vector=around(2, 999))
+    new = await world.store(a1, "one more of topic 2", project_id=project, vector=around(2, 999))
     assert await cluster_of(world, new.id) == await cluster_of(world, rows[2][0].id)
 
 
 async def test_a_cluster_that_is_gone_at_insert_counts_as_none(world: World) -> None:
-    a1 = await world.agent("a1")
-    await topics(world, a1)
+    project = await world.project("team")
+    a1 = await world.agent("a1", project_id=project)
+    await topics(world, a1, project)
     await worker(world, a1).tick()
     await world.change("UPDATE embeddings SET cluster_id = NULL")
     await world.change("DELETE FROM clusters")
-    new = await world.store(a1, "late", vector=around(1, 999))
+    new = await world.store(a1, "late", project_id=project, vector=around(1, 999))
     assert await cluster_of(world, new.id) is None
 
 
 async def test_members_that_are_nearer_to_another_cluster_change_over(world: World) -> None:
-    a1 = await world.agent("a1")
-    rows = await topics(world, a1, numbers=range(60))
+    project = await world.project("team")
+    a1 = await world.agent("a1", project_id=project)
+    rows = await topics(world, a1, project, numbers=range(60))
     consolidation = worker(world, a1)
     while (done := await consolidation.tick()).split or done.moved:
         world.pass_time(seconds=60)
@@ -228,9 +230,10 @@ async def test_aggregates_are_not_announced_nor_found_nor_listed_nor_resident(
 async def test_a_pass_places_no_more_rows_than_its_bound_and_the_next_goes_on(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    a1 = await world.agent("a1")
-    await topics(world, a1)
-    unplaced = "SELECT count(*) FROM embeddings WHERE cluster_id IS NULL"
+    project = await world.project("team")
+    a1 = await world.agent("a1", project_id=project)
+    await topics(world, a1, project)
+    unplaced = "SELECT count(*) FROM embeddings WHERE cluster_id IS NULL AND project_id IS NOT NULL"
     rows = await world.value(unplaced)
     monkeypatch.setattr(consolidating, "MAX_PLACED", 20)
     consolidation = worker(world, a1)
@@ -373,24 +376,10 @@ async def test_a_pass_over_clean_clusters_changes_nothing(world: World) -> None:
     assert [tuple(row) for row in after] == [tuple(row) for row in before]
 
 
-async def test_a_memory_without_a_cluster_is_found_before_the_next_pass(world: World) -> None:
-    a1 = await world.agent("a1", ReadPolicy.SHARED)
-    await topics(world, a1, numbers=range(60))
-    cold = world.context.cold
-    cold.exact_rows = 0
-    cold.budget = 1
-    await worker(world, a1).tick()
-    world.context.residency.has_cold = True
-    world.graph.hide([resident.id for resident in world.graph.residents()])
-    new = await world.store(a1, "quite new", vector=around(3, 500))
-    world.graph.hide([new.id])
-    answer = await world.recall(a1, "", vector=around(3, 500), limit=1)
-    assert [(hit.memory.id, hit.tier) for hit in answer.hits] == [(new.id, "cold")]
-
-
 async def test_clusters_that_did_not_change_are_not_read_again(world: World) -> None:
-    a1 = await world.agent("a1")
-    rows = await topics(world, a1, numbers=range(60))
+    project = await world.project("team")
+    a1 = await world.agent("a1", project_id=project)
+    rows = await topics(world, a1, project, numbers=range(60))
     await worker(world, a1).tick()
     model = world.context.embedder.model_id
     clean, dirty = await world.db.read(cluster_rows.routing, model)
@@ -403,73 +392,30 @@ async def test_clusters_that_did_not_change_are_not_read_again(world: World) -> 
     assert {each.id for each in left} == known.keys() - dirty
 
 
-async def test_members_of_a_dirty_cluster_are_found(world: World) -> None:
-    a1 = await world.agent("a1", ReadPolicy.SHARED)
-    rows = await topics(world, a1, numbers=range(60))
-    cold = world.context.cold
-    cold.exact_rows, cold.budget = 0, 1
+async def test_rows_placed_since_the_last_count_are_counted_without_reading_all(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    project = await world.project("team")
+    a1 = await world.agent("a1", project_id=project)
+    await topics(world, a1, project)
     await worker(world, a1).tick()
-    await ending.forget(world.context, a1, [rows[0][0].id])
-    await cold.refresh(world.db, world.context.embedder.model_id)
-    assert cold.routes.dirty
-    world.graph.hide([resident.id for resident in world.graph.residents()])
-    world.context.residency.has_cold = True
-    answer = await world.recall(a1, "", vector=around(0, 1), limit=1)
-    assert [hit.memory.id for hit in answer.hits] == [rows[0][1].id]
+    monkeypatch.setattr("node.memory.clusters.COUNTED_ROWS", 0)
+    await topics(world, a1, project, numbers=range(100, 103))
+    await world.context.clusters.refresh(world.db, world.context.embedder.model_id)
+    counted = await world.rows(
+        "SELECT cluster_id, count(*) FROM embeddings WHERE cluster_id IS NOT NULL GROUP BY 1"
+    )
+    assert world.context.clusters.rows == {row["cluster_id"]: row["count"] for row in counted}
 
 
-def shown(metrics: Metrics, name: str) -> float | None:
-    """A value as Prometheus reads it."""
-    lines = generate_latest(metrics.registry).decode().splitlines()
-    values = [line.split()[1] for line in lines if line.split()[0] == name]
-    return float(values[0]) if values else None
-
-
-async def test_the_self_test_is_a_metric_and_a_low_recall_raises_the_budget(world: World) -> None:
-    a1 = await world.agent("a1", ReadPolicy.SHARED)
-    rng = np.random.default_rng(5)
-    drafts = [
-        Draft(f"far apart {number}", a1.id, vector=rng.standard_normal(64).astype(np.float32))
-        for number in range(500)
-    ]
-    await remember_batch(world.context, drafts)
-    metrics, cold = build_metrics(CollectorRegistry()), world.context.cold
-    cold.exact_rows, cold.budget = 0, 10
-    consolidation = worker(world, a1, metrics=metrics.hot)
-    await consolidation.tick()
-    first = shown(metrics, "mnemesh_hot_measured_recall")
-    assert first == cold.measured_recall
-    assert first is not None
-    assert first < MIN_RECALL
-    while cold.budget == 10:
-        await consolidation.tick()
-        assert shown(metrics, "mnemesh_hot_row_budget") == cold.budget
-    assert cold.budget == 15
-
-
-async def test_no_self_test_is_no_recall_of_zero(world: World) -> None:
+async def test_memories_that_are_not_shared_leave_their_old_clusters(world: World) -> None:
     a1 = await world.agent("a1")
-    metrics = build_metrics(CollectorRegistry())
-    await worker(world, a1, metrics=metrics.hot).tick()
-    recall = shown(metrics, "mnemesh_hot_measured_recall")
-    assert recall is not None
-    assert math.isnan(recall)
-    assert shown(metrics, "mnemesh_hot_row_budget") == world.context.cold.budget
-
-
-async def test_a_small_scope_is_compared_whole(world: World) -> None:
-    a1 = await world.agent("a1")
-    a2 = await world.agent("a2")
-    await topics(world, a1, numbers=range(60))
-    mine = await world.store(a2, "the only one", vector=around(0, 700))
-    await worker(world, a1).tick()
-    cold = world.context.cold
-    cold.exact_rows, cold.budget = 10, 1
-    world.graph.hide([resident.id for resident in world.graph.residents()])
-    world.context.residency.has_cold = True
-    answer = await world.recall(a2, "", vector=-around(0, 700), limit=5, superseded=True)
-    answer = await world.recall(a2, "", vector=around(3, 1), limit=5)
-    assert {hit.memory.id for hit in answer.hits} <= {mine.id}
+    await topics(world, a1)
+    old = await world.db.transact(cluster_rows.insert, world.context.embedder.model_id, None)
+    await world.change(f"UPDATE embeddings SET cluster_id = {old}")
+    assert (await worker(world, a1).tick()).placed == 0
+    assert await world.value("SELECT count(*) FROM clusters") == 0
+    assert await world.value("SELECT count(cluster_id) FROM embeddings") == 0
 
 
 async def test_consolidation_gives_up_texts_of_an_erased_scope(world: World) -> None:

@@ -1,0 +1,275 @@
+"""Keeps the cold index current with the rows of the database.
+
+The index follows the rows rather than the calls that change them, so no way of writing can bypass
+it. A search first catches up with this process's commits; a worker does so each second, builds the
+index where it is missing, and saves and merges its files. While the index is not current, recalls
+search the rows instead, which is correct but slow.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import random
+import time
+from collections import deque
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from itertools import islice
+from typing import Final
+
+import msgspec
+import trio
+
+from node.telemetry.metrics import HotMetrics
+from storage.cold.entries import Entry
+from storage.cold.files import Progress
+from storage.cold.index import ColdIndex
+from storage.cold.search import measure
+from storage.cold.segment import Damaged, Keys, keys_of_ids
+from storage.errors import MnemeshError
+from storage.local_node import LocalNode
+from storage.model import MemoryId
+from storage.postgres.pool import Database
+from storage.rows import cold_rows
+
+log = logging.getLogger(__name__)
+
+PAGE_ROWS: Final = 1_000
+PAGE_CHARACTERS: Final = 1 << 18
+"""Rows and characters indexed at a time; a search or an erasure waits for at most one page."""
+START_PAGES: Final = 2
+"""Pages that are indexed before the node serves, so that a small workspace is never without."""
+MOST_BEHIND: Final = 20_000
+"""Rows to index above which a search does not wait."""
+MOST_UNSAVED: Final = 8
+"""No rows are added while memory holds this many times what should be saved, as on a full disk."""
+POLL_S: Final = 5.0
+"""Seconds after which the database is asked for changes although this process made none."""
+SAVE_S: Final = 60.0
+"""Seconds after which any change is saved, and the recall of a search is measured."""
+DROP_S: Final = 3_600.0
+"""Seconds between two drops of old notes of deletions."""
+AVERAGED_TESTS: Final = 32
+
+
+class ColdTier:
+    """The cold index of a node, and what it has yet to read. For the trio thread."""
+
+    def __init__(
+        self, index: ColdIndex, db: Database, node: LocalNode, metrics: HotMetrics | None = None
+    ) -> None:
+        self.index = index
+        self._db, self._node, self._metrics = db, node, metrics
+        self._lock = trio.StrictFIFOLock()
+        """Held from reading rows until they are in the index."""
+        self._seen: Progress | None = None
+        """The index reaches this state when `_pending` is empty."""
+        self._pending: deque[MemoryId] = deque()
+        self._done = 0
+        """Counts the ids taken from `_pending`."""
+        self._polled_writes, self._polled_at = -1, -math.inf
+        self._damage: Exception | None = None
+        self._has_news = False
+        self._saved_at = self._dropped_at = time.monotonic()
+        self._recalls: deque[float] = deque(maxlen=AVERAGED_TESTS)
+        self._rng = random.Random()
+        if metrics is not None:
+            metrics.measured_recall.set(math.nan)
+
+    @property
+    def is_built(self) -> bool:
+        """Whether the index has read all rows once, and is not known to be damaged."""
+        return self._seen is not None and self._seen.after is None and self._damage is None
+
+    @property
+    def measured_recall(self) -> float | None:
+        """Mean recall@10 of the last 32 self-tests; None before the first."""
+        return sum(self._recalls) / len(self._recalls) if self._recalls else None
+
+    async def open(self) -> None:
+        """Load the saved index, or begin a new one if it is missing, damaged or out of date."""
+        try:
+            await trio.to_thread.run_sync(self.index.open)
+        except (Damaged, OSError) as error:
+            self._damage = error
+        self._seen = self.index.progress
+        await self._step(self._poll)
+        for _ in range(START_PAGES):
+            await self._step(self._read_page)
+
+    async def catch_up(self) -> bool:
+        """Index what this process has committed so far; False if the index cannot be searched.
+
+        Raises what the database raises.
+        """
+        if not self.is_built or len(self._pending) > MOST_BEHIND:
+            return False
+        try:
+            return await self._catch_up()
+        except OSError as error:  # `tick` meets it again, and reports it
+            self._damage = error
+            return False
+
+    async def _catch_up(self) -> bool:
+        writes = self._db.writes
+        if self._polled_writes < writes:
+            await self._step(self._poll, lambda: self._polled_writes < writes)
+        until = self._done + len(self._pending)
+        while self.is_built and self._done < until:
+            if until - self._done > MOST_BEHIND or self.index.unsaved > MOST_UNSAVED:
+                return False
+            await self._step(self._read_page, lambda: self._done < until)
+        return self.is_built
+
+    async def try_catch_up(self, seconds: float) -> bool:
+        """`catch_up` that gives False after a time, or if the database fails."""
+        try:
+            with trio.move_on_after(seconds):
+                return await self.catch_up()
+        except MnemeshError as error:
+            log.debug("the cold index is behind: %s", error)
+        return False
+
+    def report_damage(self, error: Exception) -> None:
+        """Stop searching the index; the next `tick` starts to rebuild it."""
+        self._damage = error
+
+    async def tick(self) -> None:
+        """Index all that is missing, then save and merge what is due. Raises OSError."""
+        is_quiet = self._polled_writes == self._db.writes and self._damage is None
+        if not is_quiet or time.monotonic() - self._polled_at >= POLL_S:
+            await self._step(self._poll)
+        was_built = self.is_built
+        while self._pending or not self.is_built:
+            if self.index.unsaved >= 1:
+                await self._maintain(saves=True)
+                await self._step(self._poll)
+            await self._step(self._read_page)
+        if not was_built:
+            log.info("the cold index has %d memories", self.index.rows)
+        is_old = self._has_news and time.monotonic() - self._saved_at >= SAVE_S
+        await self._maintain(saves=is_old or not was_built or self.index.unsaved >= 1)
+        if is_old or not was_built:
+            await self._measure()
+        if self.index.saved is not None and time.monotonic() - self._dropped_at >= DROP_S:
+            await self._db.transact(cold_rows.drop_deletions, self.index.saved.snapshot)
+            self._dropped_at = time.monotonic()
+
+    async def save(self) -> None:
+        """Write all that is indexed to the files. Raises OSError."""
+        await self._maintain(saves=True)
+
+    async def erase(self, ids: Collection[MemoryId], *, rewrite: bool = False) -> None:
+        """Overwrite these memories, whose rows are gone, and all deleted earlier, in the files.
+
+        `rewrite` also replaces the files, which removes the gaps that they leave.
+        """
+        await self._step(self._poll)  # also waits for a page that was read before the deletion
+        try:
+            await trio.to_thread.run_sync(self.index.wipe, ids)
+            if rewrite:
+                await trio.to_thread.run_sync(self.index.rewrite_gaps)
+        except Damaged as error:
+            self._damage = error
+            await self._step(self._poll)
+
+    async def _step(
+        self, work: Callable[[], Awaitable[None]], is_needed: Callable[[], bool] = lambda: True
+    ) -> None:
+        async with self._lock:
+            try:
+                if self._damage is None and is_needed():
+                    await work()
+            except Damaged as error:
+                self._damage = error
+            if self._damage is not None:
+                log.warning("the cold index is rebuilt: %s", self._damage)
+                await self._clear()
+            if self._seen is None:
+                await self._poll()
+
+    async def _clear(self) -> None:
+        self._seen, self._done = None, self._done + len(self._pending)
+        self._pending.clear()
+        with trio.CancelScope(shield=True):
+            await trio.to_thread.run_sync(self.index.clear)
+        self._damage = None
+
+    async def _poll(self) -> None:
+        """Remove the rows that were deleted, and queue those that were written."""
+        writes, seen = self._db.writes, self._seen
+        found = await self._db.read_committed(cold_rows.changes, seen.snapshot if seen else None)
+        if seen is not None and (found.database != seen.database or not found.is_whole):
+            raise Damaged("the database was restored or replaced")
+        if len(found.deleted):
+            await self._apply(found.deleted, ())
+        self._pending.extend(found.written)
+        self._seen = Progress(found.database, found.snapshot, seen.after if seen else b"")
+        self._polled_writes, self._polled_at = writes, time.monotonic()
+        self._note_progress()
+
+    async def _read_page(self) -> None:
+        """Index the next changed rows, or else the next rows of the first build."""
+        seen, model = self._seen, self.index.model
+        if self._pending:
+            ids = list(dict.fromkeys(islice(self._pending, PAGE_ROWS)))
+        elif seen is not None and seen.after is not None:
+            ids = await self._db.read_committed(cold_rows.ids_after, seen.after, PAGE_ROWS)
+        else:
+            return
+        read = 0
+        if ids:
+            read, entries = await self._db.read_committed(
+                cold_rows.entries, ids, model, PAGE_CHARACTERS
+            )
+            await self._apply(keys_of_ids(ids[:read]), entries)
+        if self._pending:
+            taken = set(ids[:read])
+            while self._pending and self._pending[0] in taken:
+                self._pending.popleft()
+                self._done += 1
+        elif seen is not None:
+            after = None if read == len(ids) < PAGE_ROWS else ids[read - 1]
+            self._seen = msgspec.structs.replace(seen, after=after)
+        self._note_progress()
+
+    async def _apply(self, removed: Keys, added: Sequence[Entry]) -> None:
+        self._has_news = True
+        with trio.CancelScope(shield=True):
+            await trio.to_thread.run_sync(self.index.apply, removed, added)
+
+    def _note_progress(self) -> None:
+        if not self._pending:
+            self.index.progress = self._seen
+
+    async def _maintain(self, *, saves: bool) -> None:
+        index, check = self.index, trio.from_thread.check_cancelled
+
+        def work() -> None:
+            index.verify()
+            index.wipe()
+            if saves:
+                index.save(check)
+            while index.merge(check) and index.unsaved < 2:
+                check()
+
+        if saves:
+            self._has_news, self._saved_at = False, time.monotonic()
+        try:
+            with self._node.in_background():
+                await trio.to_thread.run_sync(work)
+        except Damaged as error:
+            self._damage = error
+        except BaseException:
+            self._has_news |= saves
+            raise
+
+    async def _measure(self) -> None:
+        if not self.is_built:
+            return
+        measured = await trio.to_thread.run_sync(measure, self.index.segments, self._rng)
+        if measured is not None:
+            self._recalls.append(measured[0])
+            if self._metrics is not None:
+                self._metrics.measured_recall.set(sum(self._recalls) / len(self._recalls))
+                self._metrics.row_budget.set(measured[1])

@@ -1,0 +1,190 @@
+"""What the cold index keeps of a memory, and the rows that a query may find.
+
+Fields that filters compare for equality are indexed as labels: terms that no text can contain. A
+filter is then an intersection of posting lists, and removing a row's postings removes its fields.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from decimal import Decimal
+from itertools import chain
+from typing import Final
+
+import msgspec
+import numpy as np
+from numpy.typing import NDArray
+
+from storage.cold.segment import LOWEST, NEVER, Segment, Sizes, key_of_id, keys_of_ids
+from storage.filters import Filters
+from storage.metadata import required_values, scalar_values
+from storage.model import AgentId, MemoryId, MemoryKind, ProjectId
+from storage.words import terms
+from storage.words.segment import MAX_WEIGHT, impacts
+
+GLOBAL, SUPERSEDED, EXPIRES, PERSONAL, ORDERED = 1, 2, 4, 8, 16
+"""The flags of an access class; PERSONAL is for users' memories, ORDERED for parts of sequences."""
+NO_PROJECT: Final = 0
+MAX_CODE: Final = 127
+
+
+class Entry(msgspec.Struct, frozen=True, gc=False):
+    """A memory that can be a hit. Times are milliseconds since 1970."""
+
+    id: MemoryId
+    agent_id: AgentId
+    project_id: ProjectId | None
+    text: str
+    vector: NDArray[np.float32] | None
+    is_global: bool = True
+    is_superseded: bool = False
+    created_ms: int = 0
+    expires_ms: int | None = None
+    importance: float = 0.5
+    kind: str = MemoryKind.CELL.value
+    type: str = "fact"
+    tags: Sequence[str] = ()
+    who: str | None = None
+    pinned: bool = False
+    scope_label: str | None = None
+    source_type: str | None = None
+    source_id: str | None = None
+    sequence: str | None = None
+    metadata: str | None = None
+    user_id: str | None = None
+    is_ordered: bool = False
+
+
+@dataclass(slots=True)
+class TextTotals:
+    """Statistics of all texts that were indexed, for BM25's mean length and for stemming."""
+
+    words: int = 0
+    documents: int = 0
+    languages: dict[str, int] = field(default_factory=dict)
+
+
+_TEXT_FIELDS: Final = ("scope_label", "source_type", "source_id", "sequence")
+
+
+def user_label(user_id: str) -> int:
+    """The label of a user's memories. All others have their agent's key as a label instead."""
+    return terms.key_of(f"user {user_id}")
+
+
+def required_labels(filters: Filters) -> list[list[int]]:
+    """Groups of labels; a memory that passes the filters has at least one of each group."""
+    groups = [[_label("tag", tag)] for tag in filters.tags]
+    groups += [[_label(name, value)] for name, value in _given(filters, _TEXT_FIELDS)]
+    groups += [[_value_label(*pair)] for pair in required_values(filters.metadata or "[]")]
+    if filters.pinned:
+        groups.append([_label("pinned", "")])
+    kinds = () if MemoryKind.CELL in filters.kinds else [each.value for each in filters.kinds]
+    for name, values in (("kind", kinds), ("type", filters.types), ("who", filters.who)):
+        if values:
+            groups.append([_label(name, value) for value in values])
+    return groups
+
+
+def _labels(entry: Entry) -> set[int]:
+    owner = key_of_id(entry.agent_id) if entry.user_id is None else user_label(entry.user_id)
+    found = {owner, *(_label("tag", tag) for tag in entry.tags)}
+    found.update(_label(*pair) for pair in _given(entry, ("type", "who", *_TEXT_FIELDS)))
+    if entry.kind != MemoryKind.CELL:
+        found.add(_label("kind", entry.kind))
+    if entry.pinned:
+        found.add(_label("pinned", ""))
+    if entry.metadata is not None:
+        found.update(_value_label(*pair) for pair in scalar_values(entry.metadata))
+    return found
+
+
+def _given(source: object, names: Iterable[str]) -> Iterator[tuple[str, str]]:
+    return ((name, value) for name in names if (value := getattr(source, name)) is not None)
+
+
+def _label(name: str, value: str) -> int:
+    return terms.cached_key(f"{name} {value}")  # no term of a text has a space
+
+
+def _value_label(key: str, value: object) -> int:
+    if isinstance(value, int | Decimal) and not isinstance(value, bool):
+        value = float(Decimal(value)) + 0.0  # equal numbers, however they are written
+    return _label("metadata", f"{key} {value}")
+
+
+def segment_of(entries: Sequence[Entry], dimension: int, totals: TextTotals) -> Segment:
+    """A segment in memory with distinct entries, at least one; adds their texts to `totals`."""
+    keys = keys_of_ids(each.id for each in entries)
+    order = keys.argsort()
+    entries = [entries[at] for at in order.tolist()]
+    term_keys, made, lengths = _postings(entries, totals)
+    by_term = term_keys.argsort()
+    distinct, counts = np.unique(term_keys, return_counts=True)
+    owners = [_owner(each) for each in entries]
+    numbers = {owner: at for at, owner in enumerate(dict.fromkeys(owners), 1)}
+    sizes = Sizes(dimension, len(entries), len(numbers) + 1, len(distinct) + 1, len(term_keys) + 1)
+    segment = Segment(sizes)
+    segment.owners[1:] = [
+        (key_of_id(agent), NO_PROJECT if project is None else key_of_id(project), flags)
+        for agent, project, flags in numbers
+    ]
+    segment.keys[:] = keys[order]
+    segment.ids[:] = np.frombuffer(b"".join(x.id for x in entries), np.uint64).reshape(-1, 2)
+    segment.classes[:] = [numbers[owner] for owner in owners]
+    segment.created[:] = [each.created_ms for each in entries]
+    segment.expires[:] = [NEVER if each.expires_ms is None else each.expires_ms for each in entries]
+    segment.importance[:] = [each.importance for each in entries]
+    _put_vectors(segment, entries)
+    segment.starts[:] = np.cumsum([1, *lengths])
+    segment.places[1:][by_term] = np.arange(1, sizes.postings)
+    segment.terms[0], segment.terms[1:] = LOWEST, distinct
+    segment.offsets[1:] = np.append(1, counts).cumsum()
+    segment.documents[1:] = np.repeat(np.arange(len(entries)), lengths)[by_term]
+    segment.impacts[1:] = made[by_term]
+    segment.seal()
+    return segment
+
+
+def _owner(entry: Entry) -> tuple[AgentId, ProjectId | None, int]:
+    flags = GLOBAL * entry.is_global + SUPERSEDED * entry.is_superseded
+    flags += EXPIRES * (entry.expires_ms is not None) + PERSONAL * (entry.user_id is not None)
+    return entry.agent_id, entry.project_id, flags + ORDERED * entry.is_ordered
+
+
+def _postings(
+    entries: Sequence[Entry], totals: TextTotals
+) -> tuple[NDArray[np.int64], NDArray[np.uint8], list[int]]:
+    """The term and impact of each posting, in the order of the entries, and how many each has."""
+    found = [terms.text_terms(each.text) for each in entries]
+    keys: list[int] = []
+    weights: list[int] = []
+    lengths: list[int] = []
+    for entry, text in zip(entries, found, strict=True):
+        labels = _labels(entry)
+        is_short = len(entry.text) <= terms.MAX_CACHED_TEXT_CHARS
+        keys += text.keys or map(terms.cached_key if is_short else terms.key_of, text.weights)
+        keys += labels
+        weights += chain(text.weights.values(), [1] * len(labels))
+        lengths.append(len(text.weights) + len(labels))
+    totals.words += sum(each.words for each in found)
+    totals.documents += len(found)
+    totals.languages = dict(Counter(totals.languages) + Counter(each.language for each in found))
+    made = impacts(
+        np.array(weights, np.float32).clip(max=MAX_WEIGHT),
+        np.array([each.words for each in found], np.float32).repeat(lengths),
+        totals.words / totals.documents,
+    )
+    return np.array(keys, np.int64), made, lengths
+
+
+def _put_vectors(segment: Segment, entries: Sequence[Entry]) -> None:
+    dimension = segment.sizes.dimension
+    nothing = np.zeros(dimension, np.float32)
+    vectors = np.array([nothing if each.vector is None else each.vector for each in entries])
+    scales = np.abs(vectors).max(axis=1) / np.float32(MAX_CODE)
+    steps = np.where(scales > 0, scales, np.float32(1))
+    segment.codes[:, :dimension] = np.rint(vectors / steps[:, np.newaxis])
+    segment.scales[:] = scales

@@ -1,0 +1,332 @@
+"""The cold index: a log-structured set of segments, the newest in memory and the others in files.
+
+It covers all memories that can be hits, resident or not, so eviction and loading do not change it.
+The files are page cache rather than the node's own memory, and only a copy: the manifest records
+how far they have followed the database, and whatever a crash loses is read from there again.
+"""
+
+from __future__ import annotations
+
+import copy
+import threading
+import time
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import numpy as np
+
+from storage.cold.entries import Entry, TextTotals, segment_of
+from storage.cold.files import MANIFEST, SUFFIX, ColdFolder, Manifest, Progress, SegmentFile
+from storage.cold.merge import Merge
+from storage.cold.segment import Damaged, Keys, Segment, key_of_id, keys_of_ids
+from storage.durable_files import sync_folder
+from storage.foreground import pause
+from storage.words.word_index import LANGUAGE_SHARE
+
+UNSAVED_ROWS: Final = 8_192
+UNSAVED_POSTINGS: Final = 1 << 19
+"""Rows or postings in memory from which they are written to a file."""
+FULL_ROWS: Final = 1 << 17
+FULL_POSTINGS: Final = 1 << 23
+"""Rows or postings from which a segment is no longer merged with others."""
+GROWTH: Final = 2
+"""A segment with fewer than this many times the rows of all smaller ones is merged with them."""
+MOST_REMOVED: Final = 0.2
+"""Share of removed rows above which a segment is rewritten at once."""
+GAPS_S: Final = 3_600.0
+"""Seconds after which a segment with any removed row is rewritten. Until then the gaps in its
+posting lists show which of the remaining words some removed row had."""
+
+
+class _Interrupted(Exception):
+    """An erasure needs the sources of a running merge."""
+
+
+class ColdIndex:
+    """The segments of one embedding model. Thread-safe; all but `segments` is for worker threads.
+
+    Methods that use files raise OSError, and Damaged, after which the caller calls `clear`.
+    """
+
+    def __init__(self, path: Path, model: str, dimension: int) -> None:
+        self.folder = ColdFolder(path)
+        self.model, self.dimension = model, dimension
+        self.segments: tuple[Segment, ...] = ()
+        self.totals = TextTotals()
+        self.progress: Progress | None = None
+        """How far `segments` have followed the database at least; the caller sets it."""
+        self.saved: Progress | None = None
+        """How far the files have."""
+        self.writing: str | None = None
+        """The file of the running merge."""
+        self._lock = threading.Lock()
+        self._merging = threading.Lock()
+        self._sources: Sequence[Segment] = ()
+        self._interrupts: set[int] = set()
+        """Threads that wait for the running merge to give up."""
+        self._gaps_since: dict[Path, float] = {}
+
+    @property
+    def rows(self) -> int:
+        """The number of memories."""
+        return sum(each.live for each in self.segments)
+
+    @property
+    def languages(self) -> list[str]:
+        """The languages of at least a hundredth of the texts."""
+        least = LANGUAGE_SHARE * self.totals.documents
+        return [name for name, count in self.totals.languages.items() if count >= least]
+
+    @property
+    def files(self) -> list[SegmentFile]:
+        """The segments that are in files."""
+        return [each for each in self.segments if isinstance(each, SegmentFile)]
+
+    @property
+    def unsaved(self) -> float:
+        """The size of the segments in memory, as a share of that from which `save` is due."""
+        new = [each.sizes for each in self.segments if not isinstance(each, SegmentFile)]
+        rows, postings = sum(each.rows for each in new), sum(each.postings for each in new)
+        return max(rows / UNSAVED_ROWS, postings / UNSAVED_POSTINGS)
+
+    def open(self) -> None:
+        """Map and verify the saved segments, before any other thread uses the index."""
+        manifest = self.folder.read()
+        if manifest is None:
+            self.folder.keep_only(())
+            return
+        if (manifest.model, manifest.dimension) != (self.model, self.dimension):
+            raise Damaged("the files are of another embedding model")
+        self.folder.keep_only([MANIFEST, *manifest.segments])
+        try:
+            files = [SegmentFile(self.folder.path / name) for name in manifest.segments]
+        except FileNotFoundError:
+            raise Damaged("a segment is missing") from None
+        for each in files:
+            if each.sizes.dimension != self.dimension:
+                raise Damaged("a segment has another dimension")
+            each.check()
+            each.sync()
+        self.segments, self.totals = tuple(files), manifest.totals
+        self.progress = self.saved = manifest.progress
+
+    def clear(self) -> None:
+        """Drop all segments and delete the files."""
+        with self._interrupting(), self._lock:
+            self.segments, self.totals = (), TextTotals()
+            self.progress = self.saved = None
+            self.folder.keep_only(())
+
+    def apply(self, removed: Keys, added: Sequence[Entry]) -> None:
+        """Hide the rows with these keys, then add entries. From one thread at a time."""
+        made = segment_of(added, self.dimension, self.totals) if added else None
+        with self._lock:
+            self._hide(removed)
+            if made is not None:
+                new = [made, *filter(self._is_new, self.segments)]
+                if chosen := _similar(new):
+                    made = Merge(chosen if made in chosen else [*chosen, made]).run(Segment)
+                self.segments = (*(each for each in self.segments if each not in chosen), made)
+
+    def holds(self, ids: Sequence[bytes], owner: bytes | None = None) -> set[bytes]:
+        """Those of these memories that have a row, and all of an agent or project."""
+        keys, found = keys_of_ids(ids), set()
+        for segment in self.readable():
+            found.update(segment.memory_ids(segment.find(keys)[1]))
+            if owner is not None:
+                is_theirs = (segment.owners[:, :2] == key_of_id(owner)).any(axis=1)
+                if is_theirs.any():
+                    found.update(segment.memory_ids(np.flatnonzero(is_theirs[segment.classes])))
+        return found
+
+    def readable(self) -> tuple[Segment, ...]:
+        """The segments, for a search. Raises Damaged if reading one would kill the process."""
+        segments = self.segments
+        if any(isinstance(each, SegmentFile) and each.is_cut for each in segments):
+            raise Damaged("a segment was truncated")
+        return segments
+
+    def wipe(self, ids: Collection[bytes] = ()) -> None:
+        """Remove these memories, and overwrite all hidden rows on disk.
+
+        A merge that may be copying one of them is interrupted, and its file is deleted.
+        """
+        with self._lock:
+            self._hide(keys_of_ids(ids))
+            is_copied = any(each.unwiped for each in self._sources)
+            if not is_copied:
+                self._wipe()
+        if is_copied:
+            with self._interrupting(), self._lock:
+                self._wipe()
+        self._sync()
+
+    def verify(self) -> None:
+        """Check that the files exist, and the rows of those that another program has changed."""
+        with self._merging:
+            if self.saved is not None and MANIFEST not in self.folder.names():
+                raise Damaged("the manifest is missing")
+            for each in self.files:
+                with self._lock:
+                    if each.was_changed():
+                        each.check()
+                        each.sync()
+
+    def save(self, check: Callable[[], object] = lambda: None) -> None:
+        """Write the segments in memory to a file, and record the progress."""
+        with self._merging:
+            self._rewrite(lambda: [*filter(self._is_new, self.segments)], check, saves=True)
+
+    def merge(self, check: Callable[[], object] = lambda: None) -> bool:
+        """Do one merge of files that is due; False when none was done. `check` may raise."""
+        with self._merging:
+            chosen = self._due()
+            return bool(chosen) and self._rewrite(lambda: chosen, check, saves=False)
+
+    def rewrite_gaps(self, check: Callable[[], object] = lambda: None) -> None:
+        """Rewrite every file that has removed rows."""
+        while True:
+            with self._merging:
+                chosen = [each for each in self.files if each.live < each.size][:1]
+                if not chosen:
+                    return
+                self._rewrite(chosen.copy, check, saves=False)
+
+    def stray_files(self) -> list[str]:
+        """Files in the folder that are no part of the index."""
+        with self._lock:
+            known = {self.writing, *(each.path.name for each in self.files)}
+            return [name for name in self.folder.names() if name not in known and _is_data(name)]
+
+    def _is_new(self, segment: Segment) -> bool:
+        return not isinstance(segment, SegmentFile) and segment not in self._sources
+
+    def _hide(self, keys: Keys) -> None:
+        if not len(keys):
+            return
+        keys, _ = np.unique(keys, return_counts=True)
+        for segment in self.readable():
+            _, rows = segment.find(keys)
+            if len(rows):
+                if isinstance(segment, SegmentFile):
+                    if self.folder.is_full:
+                        raise Damaged("the disk is too full to change a segment")
+                    segment.is_dirty = True
+                segment.hide(rows)
+
+    def _wipe(self) -> None:
+        for segment in self.readable():
+            if segment.unwiped:
+                if isinstance(segment, SegmentFile):
+                    segment.is_dirty = True
+                segment.wipe()
+
+    def _sync(self) -> None:
+        for each in self.files:
+            with self._lock:
+                if each.is_dirty and each in self.segments:
+                    each.was_changed()
+                    each.sync()
+
+    @contextmanager
+    def _interrupting(self) -> Iterator[None]:
+        """Take `_merging`; a running merge gives up at its next step."""
+        self._interrupts.add(threading.get_ident())
+        with self._merging:
+            self._interrupts.remove(threading.get_ident())
+            yield
+
+    def _due(self) -> Sequence[Segment]:
+        files, now = self.files, time.monotonic()
+        self._gaps_since = {
+            each.path: self._gaps_since.get(each.path, now)
+            for each in files
+            if each.live < each.size
+        }
+        for each in files:
+            is_old = now - self._gaps_since.get(each.path, now) >= GAPS_S
+            if is_old or each.size - each.live > MOST_REMOVED * each.size:
+                return [each]
+        return _similar(files)
+
+    def _rewrite(
+        self, choose: Callable[[], Sequence[Segment]], check: Callable[[], object], *, saves: bool
+    ) -> bool:
+        """Replace segments by one file; False if an erasure interrupted it. Needs `_merging`."""
+
+        def step() -> None:
+            check()
+            pause()
+            if self._interrupts:
+                raise _Interrupted
+
+        with self._lock:
+            self.readable()
+            progress, totals = self.progress if saves else self.saved, copy.copy(self.totals)
+            if progress is None:
+                return False
+            chosen = choose()
+            merge = Merge(chosen) if any(each.live for each in chosen) else None
+            path = self.folder.new_name()
+            self._sources, self.writing = chosen, path.name
+        made: list[SegmentFile] = []
+        try:
+            if merge is not None:
+                made.append(merge.run(partial(SegmentFile.create, path), step))
+            self._commit(chosen, made, progress, totals)
+        except BaseException as error:
+            if path.exists():
+                path.unlink()
+                sync_folder(path.parent)
+            with self._lock:
+                self._sources, self.writing = (), None
+            if isinstance(error, _Interrupted):
+                return False
+            raise
+        with self._lock:
+            self.segments = (*(each for each in self.segments if each not in chosen), *made)
+            self._sources, self.writing, self.saved = (), None, progress
+            for each in made:
+                if merge is not None and len(rows := each.find(merge.removed_since())[1]):
+                    each.is_dirty = True
+                    each.hide(rows)
+            self.folder.keep_only([MANIFEST, *(each.path.name for each in self.files)])
+        return True
+
+    def _commit(
+        self,
+        old: Sequence[Segment],
+        new: Sequence[SegmentFile],
+        progress: Progress,
+        totals: TextTotals,
+    ) -> None:
+        """Make new files and all removals durable, then list the files in the manifest."""
+        files = [each for each in self.files if each not in old]
+        for each in new:
+            each.write_checks()
+            each.sync()
+            files.append(each)
+        self._sync()
+        names = [each.path.name for each in files]
+        self.folder.write(Manifest(self.model, self.dimension, progress, totals, names))
+
+
+def _is_data(name: str) -> bool:
+    return name.endswith(SUFFIX) or MANIFEST not in name
+
+
+def _similar(segments: Sequence[Segment]) -> list[Segment]:
+    """The smallest segments, if GROWTH asks for their merge; at most twice a full one in all."""
+    small = [x for x in segments if x.size < FULL_ROWS and x.sizes.postings < FULL_POSTINGS]
+    by_size = sorted(small, key=lambda each: each.size)
+    count = rows = postings = 0
+    for at, each in enumerate(by_size):
+        if rows >= FULL_ROWS or postings >= FULL_POSTINGS:
+            break
+        if at and each.size < GROWTH * rows:
+            count = at + 1
+        rows, postings = rows + each.size, postings + each.sizes.postings
+    return by_size[:count]

@@ -1,0 +1,312 @@
+"""A segment of the cold index: the codes and postings of some memories, in flat arrays.
+
+The arrays are in memory or in a mapped file. They are built once, and afterwards only removal
+changes them, in two steps. `hide` marks rows, which excludes them from searches. `wipe` overwrites
+everything of the marked rows; it finds their postings through a forward index, so it takes time in
+proportion to the rows removed.
+
+Each row has its own checksum, which `hide` replaces by a mark. A crash during a removal therefore
+leaves a valid segment, and `check` finishes the job.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from hashlib import sha256
+from typing import Any, Final, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from storage import signs
+
+Rows = NDArray[np.intp]
+Keys = NDArray[np.int64]
+Layout = dict[str, tuple[str, tuple[int, ...]]]
+"""The type and shape of each array."""
+
+LOWEST: Final = np.iinfo(np.int64).min
+NEVER: Final = np.iinfo(np.int64).max
+HIDDEN: Final = np.uint64(0xDEADDEADDEADDEAE)
+"""The checksum of a removed row. Real ones are odd, and a zeroed page has neither."""
+BLOCK_BYTES: Final = 480 << 10
+"""Size of the temporary arrays of a step; larger ones need fresh pages from the system."""
+_MIX: Final = 0x9E3779B97F4A7C15
+
+
+class Damaged(Exception):
+    """A file of the cold index is not as it was written."""
+
+
+class Sizes(NamedTuple):
+    """The lengths of a segment's arrays. Class 0, term 0 and posting 0 are placeholders."""
+
+    dimension: int
+    rows: int
+    classes: int
+    terms: int
+    postings: int
+
+    def layout(self) -> Layout:
+        """The arrays of a segment of these sizes."""
+        words, rows = signs.words_of(self.dimension), self.rows
+        return {
+            "centre": ("<f4", (signs.WORD * words,)),
+            "owners": ("<i8", (self.classes, 3)),
+            "keys": ("<i8", (rows,)),
+            "ids": ("<u8", (rows, 2)),
+            "checks": ("<u8", (rows,)),
+            "classes": ("<i4", (rows,)),
+            "created": ("<i8", (rows,)),
+            "expires": ("<i8", (rows,)),
+            "importance": ("<f4", (rows,)),
+            "scales": ("<f4", (rows,)),
+            "signs": ("<u8", (words, rows)),
+            "codes": ("i1", (rows, signs.WORD * words)),
+            "starts": ("<i8", (rows + 1,)),
+            "places": ("<i4", (self.postings,)),
+            "terms": ("<i8", (self.terms,)),
+            "offsets": ("<i8", (self.terms + 1,)),
+            "documents": ("<i4", (self.postings,)),
+            "impacts": ("u1", (self.postings,)),
+        }
+
+
+def key_of_id(raw: bytes) -> int:
+    """The key of a memory, agent or project in the index; the SQL function `id_key`."""
+    return int.from_bytes(sha256(raw).digest()[:8], "big", signed=True)
+
+
+def keys_of_ids(ids: Any) -> Keys:
+    """`key_of_id` of each id of an iterable."""
+    return np.frombuffer(b"".join([sha256(raw).digest()[:8] for raw in ids]), ">i8").astype("<i8")
+
+
+class Segment:
+    """Rows in the order of their keys. Searches need no lock; changes must not run concurrently."""
+
+    def __init__(self, sizes: Sizes, arrays: Mapping[str, NDArray[Any]] | None = None) -> None:
+        if arrays is None:
+            arrays = {name: np.zeros(shape, kind) for name, (kind, shape) in sizes.layout().items()}
+        self.sizes = sizes
+        self.size = sizes.rows
+        self.centre: NDArray[np.float32] = arrays["centre"]
+        self.owners: Keys = arrays["owners"]
+        """The agent's key, the project's key and the flags of each access class."""
+        self.keys: Keys = arrays["keys"]
+        self.ids: NDArray[np.uint64] = arrays["ids"]
+        self.checks: NDArray[np.uint64] = arrays["checks"]
+        self.classes: NDArray[np.int32] = arrays["classes"]
+        """0 for a removed row."""
+        self.created: NDArray[np.int64] = arrays["created"]
+        self.expires: NDArray[np.int64] = arrays["expires"]
+        self.importance: NDArray[np.float32] = arrays["importance"]
+        self.scales: NDArray[np.float32] = arrays["scales"]
+        """A vector is its int8 code times its scale; 0 for a row without a vector."""
+        self.signs: NDArray[np.uint64] = arrays["signs"]
+        self.codes: NDArray[np.int8] = arrays["codes"]
+        self.starts: NDArray[np.int64] = arrays["starts"]
+        self.places: NDArray[np.int32] = arrays["places"]
+        """The forward index: row r has the postings at places[starts[r] : starts[r + 1]]."""
+        self.terms: Keys = arrays["terms"]
+        self.offsets: NDArray[np.int64] = arrays["offsets"]
+        self.documents: NDArray[np.int32] = arrays["documents"]
+        """The rows with term t are documents[offsets[t] : offsets[t + 1]]."""
+        self.impacts: NDArray[np.uint8] = arrays["impacts"]
+        """The quantised BM25 weight of each posting; 0 for a wiped one."""
+        self.counts = np.zeros(sizes.classes, np.int64)
+        """Rows by class."""
+        self.unwiped: list[Rows] = []
+        """Rows that are hidden, and whose bytes remain."""
+
+    @property
+    def live(self) -> int:
+        """The number of rows that were not removed."""
+        return self.size - int(self.counts[0])
+
+    def find(self, keys: Keys) -> tuple[Rows, Rows]:
+        """The positions of those keys that have a live row, and these rows."""
+        rows = np.minimum(self.keys.searchsorted(keys), self.size - 1)
+        found = np.flatnonzero((self.keys[rows] == keys) & (self.classes[rows] > 0))
+        return found, rows[found]
+
+    def memory_ids(self, rows: Rows) -> list[bytes]:
+        """The memory id of each row."""
+        ids: list[bytes] = np.frombuffer(self.ids[rows].tobytes(), "V16").tolist()
+        return ids
+
+    def spans(self, terms: Keys) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
+        """Where the postings of each term begin and end; an unknown term has none."""
+        at = np.minimum(self.terms.searchsorted(terms), len(self.terms) - 1)
+        starts = self.offsets[at]
+        return starts, np.where(self.terms[at] == terms, self.offsets[at + 1], starts)
+
+    def forward(self, rows: Rows) -> tuple[Rows, NDArray[np.int64]]:
+        """The indexes in `places` of these rows' postings, and the number for each row."""
+        starts = self.starts[rows]
+        lengths = self.starts[rows + 1] - starts
+        ends = lengths.cumsum()
+        at = np.repeat(starts - ends + lengths, lengths)
+        at += np.arange(len(at))
+        return at, lengths
+
+    def cosines(self, rows: Rows, unit: NDArray[np.float32]) -> NDArray[np.float32]:
+        """Cosines, within 0.01, to a unit vector that is padded like the codes."""
+        found = np.empty(len(rows), np.float32)
+        for part in blocks(len(rows), 4 * len(unit)):
+            np.matmul(self.codes.take(rows[part], axis=0).astype(np.float32), unit, out=found[part])
+        found *= self.scales[rows]
+        return found
+
+    def vectors(self, rows: slice) -> NDArray[np.float32]:
+        """The approximate vectors of these rows."""
+        vectors: NDArray[np.float32] = self.codes[rows] * self.scales[rows, np.newaxis]
+        return vectors
+
+    def seal(self) -> None:
+        """Compute what follows from the other arrays: sign bits and counts."""
+        step = -(-self.size // signs.CENTRE_ROWS)
+        if self.size > 2 * signs.CENTRE_ROWS:  # of fewer rows, the medians would tell too much
+            self.centre[:] = signs.centre_of(self.vectors(slice(None, None, step)))
+            for part in blocks(self.size, 4 * len(self.centre)):
+                self.signs[:, part] = signs.encode(self.vectors(part), self.centre)
+        self.counts = np.bincount(self.classes, minlength=self.sizes.classes)
+
+    @property
+    def has_signs(self) -> bool:
+        """Whether a scan of the sign bits is better than comparing all codes."""
+        return self.size > 2 * signs.CENTRE_ROWS and self.sizes.dimension >= signs.MIN_DIMENSION
+
+    def write_checks(self) -> None:
+        """Set the checksums of a sealed segment."""
+        self.checks[:] = self._checksums(self._posting_sums())
+
+    def hide(self, rows: Rows) -> None:
+        """Exclude distinct live rows from searches."""
+        self.checks[rows] = HIDDEN
+        np.subtract.at(self.counts, self.classes[rows], 1)
+        self.counts[0] += len(rows)
+        self.classes[rows] = 0
+        self.unwiped.append(rows)
+
+    def wipe(self) -> None:
+        """Overwrite the hidden rows. Their keys go last, so a row without its key is wiped."""
+        if not self.unwiped:
+            return
+        rows = np.sort(np.concatenate(self.unwiped))
+        for part in blocks(len(rows), 128):
+            at, _ = self.forward(rows[part])
+            places = self.places[at]
+            self.impacts[places] = 0
+            self.documents[places] = 0
+            terms, _ = np.unique(self.offsets.searchsorted(places, "right") - 1, return_counts=True)
+            _blank(self.terms, self._unused(terms[terms > 0]))
+            self.places[at] = 0
+        self.signs[:, rows] = 0
+        for column in (self.codes, self.scales, self.created, self.expires, self.importance):
+            column[rows] = 0
+        self.owners[np.flatnonzero((self.counts == 0) & self.owners.any(axis=1))] = 0
+        self.ids[rows] = 0
+        _blank(self.keys, rows)
+        self.unwiped = []
+
+    def check(self) -> None:
+        """Verify every row, and finish removals that a crash interrupted. Raises Damaged."""
+        try:
+            is_hidden = self.checks == HIDDEN
+            sums = self._posting_sums()
+            if ((self._checksums(sums) != self.checks) & ~is_hidden).any():
+                raise Damaged("a row differs from its checksum")
+            hidden = np.flatnonzero(is_hidden)
+            self.classes[hidden[self.classes[hidden] != 0]] = 0
+            self.counts = np.bincount(self.classes, minlength=self.sizes.classes)
+            before = np.where(hidden > 0, self.keys[hidden - 1], LOWEST)
+            is_left = (self.keys[hidden] != before) | (sums[hidden] != 0)
+            is_left |= self.ids[hidden].any(axis=1) | self.signs[:, hidden].any(axis=0)
+            for part in blocks(len(hidden), self.codes.shape[1]):
+                is_left[part] |= self.codes[hidden[part]].any(axis=1)
+            self.unwiped = [hidden[is_left]] if is_left.any() else []
+            if self.unwiped:
+                self.wipe()
+                if self._posting_sums()[hidden].any():
+                    raise Damaged("a removed row has postings")
+            is_used = np.maximum.reduceat(self.impacts, self.offsets[:-1]) > 0
+            _blank(self.terms, np.flatnonzero(~is_used[1:] & (np.diff(self.terms) != 0)) + 1)
+        except (IndexError, ValueError) as error:
+            raise Damaged("the arrays do not fit together") from error
+        if (self.keys[1:] < self.keys[:-1]).any() or (self.terms[1:] < self.terms[:-1]).any():
+            raise Damaged("the keys are not in order")
+
+    def _unused(self, terms: Rows) -> Rows:
+        """Those of these terms that have no posting left."""
+        starts, stops = self.offsets[terms], self.offsets[terms + 1]
+        is_unused = (self.impacts[starts] == 0) & (self.impacts[stops - 1] == 0)
+        for at in np.flatnonzero(is_unused & (stops - starts > 2)).tolist():
+            is_unused[at] = not self.impacts[starts[at] : stops[at]].max()
+        return terms[is_unused]
+
+    def _posting_sums(self) -> NDArray[np.uint64]:
+        """A hash of each row's postings, in both indexes; 0 for a row without any."""
+        offsets, starts = self.offsets, self.starts
+        for bounds in (offsets, starts):
+            if bounds[0] < 0 or bounds[-1] != len(self.impacts) or (np.diff(bounds) < 0).any():
+                raise Damaged("the postings are cut")
+        sums = np.zeros(self.size, np.uint64)
+        for part in blocks(len(self.impacts), 8):
+            values = self.terms.view(np.uint64)[_owners(offsets, part)]
+            values += np.arange(part.start, part.stop, dtype=np.uint64)
+            values *= self.impacts[part]
+            np.add.at(sums, self.documents[part], values)
+        for part in blocks(len(self.places) - 1, 8):
+            real = slice(part.start + 1, part.stop + 1)
+            np.add.at(sums, _owners(starts, real), self.places[real].astype(np.uint64) << 20)
+        return sums
+
+    def _checksums(self, posting_sums: NDArray[np.uint64]) -> NDArray[np.uint64]:
+        sums = posting_sums + _hashed(self.centre.view(np.uint64)[np.newaxis, :])
+        owners = _hashed(self.owners.view(np.uint64)).take(self.classes, mode="clip")
+        columns = (
+            *(each.view(np.uint64) for each in (self.keys, self.created, self.expires)),
+            *(each.view(np.uint32) for each in (self.classes, self.importance, self.scales)),
+            *self.ids.T,
+            *self.signs,
+            owners,
+            _hashed(self.codes.view(np.uint64)),
+        )
+        for column in columns:
+            sums *= np.uint64(_MIX)
+            sums ^= sums >> 32
+            sums += column
+        sums ^= sums << 1
+        return sums | 1
+
+
+def blocks(count: int, item_bytes: int) -> Iterator[slice]:
+    """Slices that cover `count` items, each of at most BLOCK_BYTES."""
+    step = max(BLOCK_BYTES // item_bytes, 1)
+    return (slice(start, min(start + step, count)) for start in range(0, count, step))
+
+
+def _owners(bounds: NDArray[np.int64], part: slice) -> Rows:
+    """For each position in `part`, the index of the span between `bounds` that contains it."""
+    first, last = bounds.searchsorted([part.start, part.stop - 1], "right") - 1
+    lengths = np.diff(bounds[first : last + 2].clip(part.start, part.stop))
+    return np.repeat(np.arange(first, last + 1), lengths)
+
+
+def _hashed(words: NDArray[np.uint64]) -> NDArray[np.uint64]:
+    """A hash of each row of a matrix."""
+    factors = (2 * np.arange(words.shape[1], dtype=np.uint64) + 1) * np.uint64(_MIX)
+    hashes: NDArray[np.uint64] = np.einsum("ij,j->i", words, factors)
+    return hashes
+
+
+def _blank(keys: Keys, places: Rows) -> None:
+    """Overwrite sorted keys, at ascending places, with their predecessors.
+
+    The order holds, and a binary search finds the first of equal keys. Those blanked earlier may
+    be copies of a key that goes now.
+    """
+    ends = keys.searchsorted(keys[places], "right")
+    for place, end in zip(places.tolist(), ends.tolist(), strict=True):
+        keys[place:end] = keys[place - 1] if place else LOWEST

@@ -1,0 +1,92 @@
+"""What the cold index reads to follow the rows, and the rows of its candidates.
+
+Triggers stamp each row with the transaction that wrote it and note the keys of deleted rows. So any
+process can keep a copy current, whichever code or process made the changes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from storage.cold.entries import Entry
+from storage.model import AgentId, MemoryId
+from storage.postgres.pool import Tx
+from storage.postgres.queries import load
+from storage.rows import memories
+from storage.rows.memories import FoundRow, from_row, split_ids
+
+SQL = load("cold_rows")
+
+
+class Changes(NamedTuple):
+    """What has changed between two snapshots of a database."""
+
+    database: str
+    snapshot: str
+    is_whole: bool
+    """False if changes are missing, and a copy must be rebuilt."""
+    written: list[MemoryId]
+    deleted: NDArray[np.int64]
+    """The keys of the ids; a row may have been written again afterwards."""
+
+
+async def changes(tx: Tx, since: str | None) -> Changes:
+    """The changes since a snapshot; none without one."""
+    row = await tx.fetchrow(SQL.changes, since=since)
+    assert row is not None  # a row of sub-queries
+    written, deleted = split_ids(row["written"]), np.array(row["deleted"], np.int64)
+    return Changes(row["database"], row["snapshot"], row["is_whole"], written, deleted)
+
+
+async def ids_after(tx: Tx, after: bytes, limit: int) -> list[MemoryId]:
+    """The ids of the next rows, ascending."""
+    return split_ids(await tx.fetchval(SQL.ids_after, after=after, limit=limit))
+
+
+async def entries(
+    tx: Tx, ids: Sequence[MemoryId], model: str, characters: int
+) -> tuple[int, list[Entry]]:
+    """Read the first ids, at least one, up to about `characters` of text.
+
+    Returns how many were read, and the entries of those that can be hits.
+    """
+    rows = await tx.fetch(SQL.entries, ids=list(ids), model=model, characters=characters)
+    found = [Entry(*row) for row in rows if row["id"] is not None]
+    return len(rows), [each for each in found if each.text or each.vector is not None]
+
+
+async def candidates(
+    tx: Tx, ids: Sequence[MemoryId], vector: NDArray[np.float32], model: str
+) -> list[FoundRow]:
+    """The live rows among these, in their order; the caller checks who may see them."""
+    rows = await tx.fetch(SQL.candidates, ids=list(ids), vector=vector, model=model)
+    return [
+        FoundRow(from_row(row), None if row["score"] is None else max(min(row["score"], 1.0), -1.0))
+        for row in rows
+    ]
+
+
+async def nearest(
+    tx: Tx, vector: NDArray[np.float32], model: str, agents: frozenset[AgentId] | None, limit: int
+) -> tuple[list[FoundRow], bool]:
+    """The live rows among the `limit` nearest of these agents, and whether there are no others."""
+    await tx.execute(memories.SQL.plan_for_values)
+    owners = None if agents is None else sorted(agents)
+    rows = await tx.fetch(SQL.nearest, vector=vector, model=model, agents=owners, limit=limit)
+    ids = [row["memory_id"] for row in rows]
+    return await candidates(tx, ids, vector, model), len(ids) < limit
+
+
+async def count(tx: Tx, agents: frozenset[AgentId] | None) -> int:
+    """About how many memories these agents have; None means all."""
+    await tx.execute(memories.SQL.plan_for_values)
+    return int(await tx.fetchval(SQL.count, agents=None if agents is None else sorted(agents)))
+
+
+async def drop_deletions(tx: Tx, snapshot: str) -> None:
+    """Drop the notes of deletions that are a day old and that a snapshot sees."""
+    await tx.execute(SQL.drop_deletions, snapshot=snapshot)

@@ -1,0 +1,247 @@
+"""The cold index follows the rows, recovers from damage, and is cleared by erasures."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+
+import numpy as np
+import pytest
+import trio
+
+from erasure import driver, requests
+from node.memory import cold_tier, forget, residency, writer
+from node.memory.drafts import Draft
+from node.memory.modify import Changes, modify
+from node.memory.remember import remember_batch
+from storage.cold.files import MANIFEST
+from storage.cold.segment import key_of_id
+from storage.filters import Filters
+from storage.hot.settings import DAY_MS
+from storage.model import AgentProfile, Memory
+from storage.postgres.pool import Tx
+from storage.words.terms import key_of
+from tests.support.erasure_nodes import agent as erased_agent
+from tests.support.erasure_nodes import predicate, request
+from tests.support.memory import World, lit, statement
+
+
+async def notes(world: World, agent: AgentProfile, count: int = 30) -> list[Memory]:
+    drafts = [Draft(f"note word{n} about topic{n % 4}", agent.id) for n in range(count)]
+    done = await remember_batch(world.context, drafts)
+    return [each.memory for each in done if isinstance(each, writer.RememberResult)]
+
+
+def evict_all(world: World) -> None:
+    world.context.residency.evict([each.id for each in world.graph.residents()])
+
+
+async def saved(world: World) -> None:
+    await world.context.cold.tick()
+    await world.context.cold.save()
+
+
+def in_files(world: World, *needles: bytes | str) -> list[bool]:
+    """Whether the files have each id, or the key of each word."""
+    data = b"".join(each.read_bytes() for each in world.services.workspace.cold.iterdir())
+    return [
+        (each if isinstance(each, bytes) else np.int64(key_of(each)).tobytes()) in data
+        for each in needles
+    ]
+
+
+async def best(world: World, agent: AgentProfile, query: str) -> tuple[str, bool]:
+    """The text of the first hit of a complete answer, and whether the cold index was searched."""
+    answer = await world.recall(agent, query)
+    assert answer.degraded == ()
+    return answer.hits[0].memory.content, "text" not in [each.name for each in answer.stages]
+
+
+async def test_hits_and_scores_are_the_same_hot_and_cold(world: World) -> None:
+    agent = await world.agent("a1")
+    stored = await notes(world, agent)
+    hot = await world.recall(agent, "word7 topic3", limit=5)
+    world.context.residency.evict([each.id for each in stored[3:]])
+    cold = await world.recall(agent, "word7 topic3", limit=5)
+    assert "scan" in [each.name for each in cold.stages]
+    assert [hit.memory.id for hit in cold.hits] == [hit.memory.id for hit in hot.hits]
+    assert [x.score for x in cold.hits] == pytest.approx([x.score for x in hot.hits], abs=0.005)
+
+
+async def test_the_index_follows_every_change_of_the_rows(world: World) -> None:
+    agent = await world.agent("a1")
+    first, second, third, *_ = await notes(world, agent)
+    await saved(world)
+    await modify(world.context, agent, first.id, Changes(content="a quagga"))
+    await forget.forget(world.context, agent, [second.id])
+    await world.change(f"UPDATE memories SET tags = '{{odd}}' WHERE id = {lit(third.id)}")
+    evict_all(world)
+    assert await best(world, agent, "quagga") == ("a quagga", True)
+    assert await world.found(agent, "note", filters=Filters(tags=frozenset(["odd"]))) == {third.id}
+    await saved(world)
+    assert in_files(world, "word0", "word1", second.id, "quagga") == [False, False, False, True]
+    assert await world.value(f"SELECT id_key({lit(first.id)})") == key_of_id(first.id)
+
+
+async def test_a_transaction_that_commits_late_is_not_missed(world: World) -> None:
+    agent = await world.agent("a1")
+    first, *_ = await notes(world, agent)
+    evict_all(world)
+
+    async def slowly(tx: Tx) -> None:
+        await tx.execute(statement(f"UPDATE memories SET who = 'Ann' WHERE id = {lit(first.id)}"))
+        await world.db.asyncio_thread.to_trio(meanwhile)
+
+    async def meanwhile() -> None:
+        await world.store(agent, "committed earlier")
+        assert await world.context.cold.catch_up()
+
+    await world.db.transact(slowly)
+    assert await world.found(agent, "note", filters=Filters(who=frozenset(["Ann"]))) == {first.id}
+
+
+async def test_changes_after_the_last_save_are_read_again_after_a_crash(world: World) -> None:
+    agent = await world.agent("a1")
+    first, *_ = await notes(world, agent)
+    await saved(world)
+    names = world.context.cold.index.folder.names()
+    await world.store(agent, "a quagga")
+    await forget.forget(world.context, agent, [first.id])
+    await world.restart()
+    evict_all(world)
+    assert await best(world, agent, "quagga") == ("a quagga", True)
+    assert (world.context.cold.index.rows, world.context.cold.index.folder.names()) == (30, names)
+
+
+def _segment(folder: Path) -> Path:
+    return next(folder.glob("*.segment"))
+
+
+def _overwrite(folder: Path) -> None:
+    with _segment(folder).open("r+b") as file:
+        file.seek(1_000)
+        file.write(b"\xff" * 2_000)
+
+
+@pytest.mark.parametrize(
+    "damage",
+    [
+        shutil.rmtree,
+        _overwrite,
+        lambda folder: os.truncate(_segment(folder), 100),
+        lambda folder: (folder / MANIFEST).unlink(),
+    ],
+    ids=["missing", "overwritten", "truncated", "no manifest"],
+)
+async def test_damaged_files_are_rebuilt_and_the_rows_answer_meanwhile(
+    world: World, monkeypatch: pytest.MonkeyPatch, damage: Callable[[Path], object]
+) -> None:
+    monkeypatch.setattr(cold_tier, "PAGE_ROWS", 4)
+    agent, expected = await world.agent("a1"), "note word7 about topic3"
+    await notes(world, agent)
+    for restarts in (True, False):
+        await saved(world)
+        damage(world.services.workspace.cold)
+        await (world.restart() if restarts else world.context.cold.tick())
+        evict_all(world)
+        assert await best(world, agent, "word7") == (expected, False)
+        await world.context.cold.tick()
+        assert await best(world, agent, "word7") == (expected, True)
+        assert in_files(world, "word7") == [True]
+
+
+async def test_a_file_that_is_truncated_under_a_search_does_not_kill_the_node(world: World) -> None:
+    agent = await world.agent("a1")
+    await notes(world, agent)
+    await saved(world)
+    evict_all(world)
+    os.truncate(_segment(world.services.workspace.cold), 0)
+    assert await best(world, agent, "word7") == ("note word7 about topic3", False)
+
+
+async def test_files_that_missed_dropped_deletions_are_rebuilt(world: World) -> None:
+    agent, folder = await world.agent("a1"), world.services.workspace.cold
+    first, *_ = await notes(world, agent)
+    await saved(world)
+    shutil.copytree(folder, folder.with_name("old"))
+    await forget.forget(world.context, agent, [first.id])
+    await world.change("UPDATE deleted_memories SET deleted_at = now() - interval '2 days'")
+    await world.change(
+        "INSERT INTO node_state SELECT 'deletions_dropped', convert_to(changed::text, 'UTF8') "
+        "FROM deleted_memories"
+    )
+    await world.change("DELETE FROM deleted_memories")
+    shutil.rmtree(folder)
+    folder.with_name("old").rename(folder)
+    await world.restart()
+    await saved(world)
+    assert in_files(world, first.id, "word1") == [False, True]
+
+
+async def test_notes_of_deletions_are_dropped_after_a_day(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(cold_tier, "DROP_S", 0.0)
+    agent = await world.agent("a1")
+    first, second, *_ = await notes(world, agent)
+    await forget.forget(world.context, agent, [first.id])
+    await world.change("UPDATE deleted_memories SET deleted_at = now() - interval '2 days'")
+    await forget.forget(world.context, agent, [second.id])
+    while await world.value("SELECT count(*) FROM deleted_memories") > 1:
+        await world.change("SELECT 1")  # transactions of other tests can hold the snapshot back
+        await saved(world)
+    assert await world.value("SELECT key FROM deleted_memories") == key_of_id(second.id)
+    assert await world.context.cold.catch_up()
+
+
+async def test_an_erasure_clears_the_files_and_names_them(world: World) -> None:
+    bob, ann = await world.agent("bob"), await world.agent("ann")
+    erased = [await world.store(bob, f"a quagga and word{number}") for number in range(4)]
+    await notes(world, ann)
+    await saved(world)
+    needles = ("quagga", *(each.id for each in erased), np.int64(key_of_id(bob.id)).tobytes())
+    assert all(in_files(world, *needles))
+    await forget.forget(world.context, bob, [erased[0].id])
+    await driver.resume(world.services.erasure)
+    done = await requests.erase(world.services.erasure, request(erased_agent(bob.id)))
+    tier = predicate(done.certificate)["tiers"]["file.cold"]
+    assert (tier["found"], tier["after"]) == (tier["removed"], 0)
+    assert tier["removed"] >= 3
+    assert not any(in_files(world, *needles))
+    evict_all(world)
+    assert await best(world, ann, "word1") == ("note word1 about topic1", True)
+
+
+async def test_a_bulk_import_is_found_before_it_is_in_the_graph(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(writer, "BULK_RESIDENTS", 0)
+    agent = await world.agent("a1")
+    stored = await notes(world, agent, writer.BULK_ROWS)
+    await world.services.snapshots.tick()
+    assert not any(each.id in world.graph for each in stored)
+    fast = await world.recall(agent, stored[7].content, fast=True, limit=3)
+    assert (fast.hits[0].memory.id, fast.hits[0].tier, len(fast.hits)) == (stored[7].id, "cold", 3)
+    monkeypatch.setattr(residency, "IMPORT_GAP_S", 0.0)
+    await world.services.snapshots.tick()
+    assert world.context.residency.is_complete
+    assert all(each.id in world.graph for each in stored)
+
+
+async def test_idle_memories_stay_cold_over_a_restart_until_they_are_recalled(world: World) -> None:
+    await world.restart(idle_ms=7 * DAY_MS)
+    agent = await world.agent("a1")
+    old = await world.store(agent, "a quagga")
+    world.pass_time(days=8)
+    await world.store(agent, "a zebra")
+    await world.services.eviction.tick()
+    await world.services.snapshots.last_write()
+    await world.restart()
+    await world.services.snapshots.tick()
+    assert old.id not in world.graph
+    assert await best(world, agent, "quagga") == ("a quagga", True)
+    with trio.fail_after(30):
+        await world.context.residency.load_wanted(world.db)
+    assert old.id in world.graph

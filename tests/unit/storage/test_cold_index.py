@@ -1,0 +1,262 @@
+"""The segments and files of the cold index, without a database."""
+
+from __future__ import annotations
+
+import errno
+import os
+import random
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from threading import Thread
+
+import numpy as np
+import pytest
+from numpy.typing import NDArray
+
+from storage import signs
+from storage.cold import segment as segments
+from storage.cold.entries import Entry, user_label
+from storage.cold.files import MANIFEST, Progress, SegmentFile, count_keys
+from storage.cold.index import ColdIndex
+from storage.cold.search import Searcher, Selection, measure, term_scores
+from storage.cold.segment import Damaged, Segment, key_of_id, keys_of_ids
+from storage.filters import NO_FILTERS, Filters
+from storage.hot.graph import HotGraph
+from storage.hot.settings import HotSettings
+from storage.model import MemoryKind, Reader, Resident, Visibility
+from storage.users import EVERYONE, GENERAL, UserView
+from storage.words.terms import key_of, query_words
+
+DIMENSION = 128
+AGENT, OTHER = b"agent number one", b"agent number two"
+PROGRESS = Progress("database", "1:1:", None)
+
+
+def vector(number: int) -> NDArray[np.float32]:
+    """A unit vector in one of 40 topics."""
+    made = np.random.default_rng(number % 40).standard_normal(DIMENSION)
+    made += np.random.default_rng(1_000 + number).standard_normal(DIMENSION)
+    return np.asarray(made / np.linalg.norm(made), np.float32)
+
+
+def entry(number: int, agent: bytes = AGENT, user_id: str | None = None) -> Entry:
+    text = f"note unique{number} about topic{number % 7}"
+    return Entry(b"memory%010d" % number, agent, None, text, vector(number), user_id=user_id)
+
+
+def opened(folder: Path, *batches: Sequence[Entry]) -> ColdIndex:
+    """The index in a folder, with one more file for each batch."""
+    index = ColdIndex(folder, "model", DIMENSION)
+    index.open()
+    index.progress = PROGRESS
+    for batch in batches:
+        index.apply(keys_of_ids(each.id for each in batch), batch)
+        index.save()
+    return index
+
+
+def searcher(
+    index: ColdIndex, users: UserView = GENERAL, filters: Filters = NO_FILTERS
+) -> Searcher:
+    return Searcher(index.readable(), Selection(Reader(AGENT, users=users), filters, False, 0))
+
+
+def by_words(index: ColdIndex, text: str, users: UserView = GENERAL) -> dict[bytes, float]:
+    search = searcher(index, users)
+    hits = search.matches(search.terms(query_words(text)), 1_000)
+    return dict(zip(search.ids(hits), hits.scores.tolist(), strict=True))
+
+
+def traces(index: ColdIndex, number: int) -> list[str]:
+    """What the files contain of an entry."""
+    data = b"".join(each.read_bytes() for each in index.folder.path.iterdir())
+    made = entry(number)
+    code = np.rint(vector(number) / (np.abs(vector(number)).max() / np.float32(127)))
+    parts = {
+        "id": made.id,
+        "key": np.int64(key_of_id(made.id)).tobytes(),
+        "code": code.astype(np.int8).tobytes(),
+        "word": np.int64(key_of(f"unique{number}")).tobytes(),
+    }
+    return [name for name, part in parts.items() if part in data]
+
+
+@pytest.fixture
+def index(tmp_path: Path) -> ColdIndex:
+    return opened(tmp_path, [*map(entry, range(60))], [*map(entry, range(60, 120))])
+
+
+@pytest.mark.parametrize("dimension", [128, 200, 384, 1_536])
+def test_distances_count_the_differing_signs(dimension: int) -> None:
+    vectors = np.random.default_rng(1).standard_normal((300, dimension)).astype(np.float32)
+    codes = signs.encode(vectors, np.zeros(dimension, np.float32))
+    expected = ((vectors > 0) != (vectors[0] > 0)).sum(axis=1)
+    assert signs.distances(codes, codes[:, :1]).tolist() == expected.tolist()
+
+
+def test_the_scan_finds_the_nearest_and_compares_a_user_exactly(tmp_path: Path) -> None:
+    entries = [entry(n, user_id="ann" if n % 2 else None) for n in range(5_000)]
+    index, vectors = opened(tmp_path, entries), np.array([each.vector for each in entries])
+    found = 0
+    for query in map(vector, range(9_000, 9_020)):
+        search = searcher(index, EVERYONE)
+        best = {entries[at].id for at in np.argsort(-(vectors @ query))[:10]}
+        found += len(best.intersection(search.ids(search.nearest(query, 14))))
+        assert search.compared < 1_000
+    assert found >= 196
+    search = searcher(index, UserView("ann", general=False))
+    search.nearest(vector(1), 10)
+    assert search.compared == 2_500
+    assert measure(index.segments, random.Random(1)) is not None
+
+
+def test_a_large_hot_graph_is_scanned(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("storage.hot.state.SCAN_RESIDENTS", 1)
+    graph = HotGraph(DIMENSION, HotSettings(exact_limit=0, m=2, ef_construction=2), lambda: 0)
+    vectors = np.array([*map(vector, range(2_000))])
+    residents = [
+        Resident(entry(n).id, MemoryKind.CELL, AGENT, None, Visibility.GLOBAL, "text", 0)
+        for n in range(len(vectors))
+    ]
+    for part in (slice(600), slice(600, None)):  # the second part grows the table
+        graph.insert(residents[part], vectors[part])
+        graph.search(vectors[0], 1)
+    graph.purge([residents[5].id], rebuild=False)
+    vectors[5] = 0
+    for query in map(vector, range(9_000, 9_010)):
+        best = np.argsort(-(vectors @ query))[:10]
+        assert [hit.resident for hit in graph.search(query, 10)] == [residents[at] for at in best]
+    assert graph._state.rows.codes.signs is not None
+    assert not graph._state.rows.codes.signs[:, 5].any()
+
+
+def test_other_users_change_neither_hits_nor_scores(tmp_path: Path) -> None:
+    own = [entry(n, user_id="ann" if n < 5 else None) for n in range(100)]
+    others = [entry(n, user_id="bob") for n in range(100, 110)]
+    alone, together = opened(tmp_path / "a", own), opened(tmp_path / "b", [*own, *others])
+    for users in (GENERAL, UserView("ann"), UserView("ann", general=False)):
+        assert by_words(together, "topic3", users) == by_words(alone, "topic3", users) != {}
+
+
+def test_merged_and_reopened_files_answer_alike(index: ColdIndex) -> None:
+    index.apply(keys_of_ids([entry(3).id]), [entry(3, OTHER)])
+    index.save()
+    before = by_words(index, "topic3 unique10")
+    assert entry(3).id not in before
+    assert max(before, key=before.__getitem__) == entry(10).id
+    while index.merge():
+        continue
+    again = opened(index.folder.path)
+    assert (again.rows, len(again.files) < 3) == (120, True)
+    assert by_words(again, "topic3 unique10").keys() == before.keys()
+    search = searcher(again)
+    terms = search.terms(query_words("topic3 unique10"))
+    summed = term_scores(again.segments, terms, [*before]).sum(axis=1)
+    assert dict(zip(before, summed, strict=True)) == pytest.approx(
+        by_words(again, "topic3 unique10")
+    )
+
+
+def test_a_wiped_memory_is_in_no_file_and_the_others_stay(index: ColdIndex) -> None:
+    assert traces(index, 7) == ["id", "key", "code", "word"]
+    order = random.Random(1).sample(range(120), 120)
+    for done in range(0, 120, 24):
+        index.wipe([entry(n).id for n in order[done : done + 24]])
+        left = order[done + 24 :]
+        assert [traces(index, n) for n in order[done : done + 24]] == [[]] * 24
+        assert by_words(opened(index.folder.path), "note").keys() == {entry(n).id for n in left}
+        assert all(by_words(index, f"unique{n}").keys() == {entry(n).id} for n in left[:20])
+    assert [count_keys(each.path, [], key_of_id(AGENT)) for each in index.files] == [0, 0]
+
+
+def test_the_label_of_a_user_goes_with_the_last_memory(tmp_path: Path) -> None:
+    index = opened(tmp_path, [entry(n, user_id=f"user{n % 3}") for n in range(30)])
+    label = np.int64(user_label("user1")).tobytes()
+    assert label in index.files[0].path.read_bytes()
+    index.wipe([entry(n).id for n in range(1, 30, 3)])
+    assert label not in index.files[0].path.read_bytes()
+
+
+@pytest.mark.parametrize("calls", range(3))
+def test_a_wipe_that_a_crash_interrupted_is_finished_at_the_start(
+    index: ColdIndex, monkeypatch: pytest.MonkeyPatch, calls: int
+) -> None:
+    blank, left = segments._blank, iter(range(calls))
+
+    def crashing(keys: NDArray[np.int64], places: NDArray[np.intp]) -> None:
+        next(left)
+        blank(keys, places)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(segments, "_blank", crashing)
+        with pytest.raises(StopIteration):
+            index.wipe([entry(7).id, entry(70).id])
+    again = opened(index.folder.path)
+    assert (again.rows, traces(again, 7), traces(again, 70)) == (118, [], [])
+
+
+def test_an_erasure_interrupts_a_merge_that_copies_its_rows(index: ColdIndex) -> None:
+    erasure = Thread(target=index.wipe, args=([entry(7).id],))
+
+    def erase_meanwhile() -> None:
+        if index.writing in index.folder.names() and erasure.ident is None:
+            erasure.start()
+            while not index._interrupts and erasure.is_alive():
+                erasure.join(0.001)
+
+    assert not index.merge(erase_meanwhile)
+    erasure.join(30)
+    assert (traces(index, 7), index.stray_files(), len(index.files)) == ([], [], 2)
+
+
+def test_a_row_that_is_replaced_during_a_merge_stays_replaced(index: ColdIndex) -> None:
+    assert index.merge(lambda: index.apply(keys_of_ids([entry(7).id]), []))
+    index.wipe()
+    assert (index.rows, traces(index, 7)) == (119, [])
+
+
+def test_damage_to_any_array_is_noticed(index: ColdIndex) -> None:
+    file = index.files[0]
+    for name in file.sizes.layout():
+        raw = getattr(file, name).reshape(-1).view(np.uint8)
+        raw[len(raw) // 2 + 1] ^= 4
+        with pytest.raises(Damaged):
+            opened(index.folder.path)
+        raw[len(raw) // 2 + 1] ^= 4
+    assert opened(index.folder.path).rows == 120
+
+
+@pytest.mark.parametrize(
+    "damage", [Path.unlink, lambda path: os.truncate(path, 10), lambda path: path.write_bytes(b"x")]
+)
+def test_a_missing_or_cut_file_is_noticed(index: ColdIndex, damage: Callable[[Path], None]) -> None:
+    damage(index.files[0].path)
+    for notice in (index.verify, lambda: opened(index.folder.path)):
+        with pytest.raises(Damaged):
+            notice()
+
+
+def test_a_full_disk_leaves_the_old_files_and_loses_no_row(
+    index: ColdIndex, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def full(path: Path, _: object) -> Segment:
+        path.write_bytes(b"half a file")
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    names = index.folder.names()
+    index.apply(keys_of_ids([]), [entry(500)])
+    with monkeypatch.context() as patch:
+        patch.setattr(SegmentFile, "create", full)
+        with pytest.raises(OSError, match="No space"):
+            index.save()
+    assert (index.folder.names(), [*by_words(index, "unique500")]) == (names, [entry(500).id])
+    index.save()
+    assert opened(index.folder.path).rows == 121
+
+
+def test_files_of_a_crashed_merge_are_deleted_at_the_start(index: ColdIndex) -> None:
+    names = index.folder.names()
+    for name in ("unfinished.segment", f".{MANIFEST}.new"):
+        (index.folder.path / name).write_bytes(b"left")
+    assert index.stray_files() == ["unfinished.segment"]
+    assert opened(index.folder.path).folder.names() == names

@@ -39,7 +39,7 @@ NAMES: Final = {
     "retention": "recalls and remembers during passes of retention and between them (3 minutes)",
     "hostile": "latency with and without 100 clients that break the protocols (4 minutes)",
     "users": "a user's recall among many next to pgvector, then erasures of users (15 minutes)",
-    "cold": "a corpus ten times the ceiling next to a pgvector HNSW index (about six minutes)",
+    "cold": "a corpus ten times the ceiling next to a pgvector HNSW index (10 minutes)",
 }
 MODULES: Final = {
     "import": "import_growth",
@@ -75,12 +75,12 @@ def main(arguments: Sequence[str] | None = None) -> int:
         "--texts",
         type=Path,
         metavar="FILE",
-        help="real texts for `users` and `cold`, one per line; default: Python's documentation",
+        help="real texts for users, cold and million, one per line; default: Python's manual",
     )
     options = parser.parse_args(sys.argv[1:] if arguments is None else arguments)
     if options.folders and options.name not in ("import-rate", "text", "quality", "against"):
         parser.error(f"{options.name} reads no folders")
-    if options.texts and options.name not in ("users", "cold"):
+    if options.texts and options.name not in ("users", "cold", "million"):
         parser.error(f"{options.name} has no option --texts")
     signal.signal(signal.SIGTERM, _interrupt)
     console = Console()

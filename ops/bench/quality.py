@@ -19,6 +19,7 @@ from ops.bench.bench_node import on_a_node
 from ops.bench.port_clients import drive, in_flight
 from ops.bench.quality_tasks import TOP, Corpus, Task
 from ops.bench.result import Result
+from ops.mesh.mesh_run import wait_until
 from ops.mesh.nodes import Node
 
 TARGETS: Final = {"locomo": 0.81, "realtalk": 0.55, "longmemeval": 0.88, "identifiers": 0.95}
@@ -48,6 +49,9 @@ def _measure(tasks: Sequence[Task], node: Node, result: Result, console: Console
         console.print(f"without {signal} ...")
         set_weights(node, {signal: 0.0})
         rows[f"without {signal}"] = {task.name: ask(node, task) for task in tasks}
+    console.print("with nine tenths cold ...")
+    keep_a_tenth(node)
+    rows["cold"] = {task.name: ask(node, task) for task in tasks}
     table = Table("", *(f"{x.name}\n{x.measure.__name__}" for x in tasks), header_style="bold")
     for title, row in rows.items():
         table.add_row(title, *(f"{each:.3f}" for each in row.values()))
@@ -57,6 +61,8 @@ def _measure(tasks: Sequence[Task], node: Node, result: Result, console: Console
     for task in tasks:
         least = TARGETS.get(task.name, round(rows["bm25s"][task.name], 3))
         result.check(task.name, task.measure.__name__, rows["mnemesh"][task.name], ">=", least)
+        change = abs(rows["cold"][task.name] - rows["mnemesh"][task.name])
+        result.check(f"{task.name}_cold", "change with nine tenths cold", change, "<=", 0.01)
 
 
 def store(node: Node, task: Task) -> None:
@@ -105,6 +111,14 @@ def set_weights(node: Node, weights: Mapping[str, float]) -> None:
     """Reload the node with these weights in place of the defaults."""
     node.write_config({"search": {"weights": dict(weights)}})
     node.api.post("/api/reload", {})
+
+
+def keep_a_tenth(node: Node) -> None:
+    """Reload the node with the default weights, and evict nine tenths of its memories."""
+    ceiling = node.api.get("/api/status")["resident"] // 10
+    node.write_config({"eviction": {"ceiling": ceiling}})
+    node.api.post("/api/reload", {})
+    wait_until(lambda: node.api.get("/api/status")["resident"] <= ceiling, 120, "the eviction")
 
 
 def _by_bm25(task: Task) -> float:

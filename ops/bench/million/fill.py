@@ -22,8 +22,7 @@ PAUSE_S: Final = 0.1
 """Seconds between single requests, so that they measure latency and not throughput."""
 STORING_S: Final = 2.0
 """Seconds of storing before a SIGTERM."""
-RATE: Final = 1_400.0  # memories per second that the last tenth must reach,
-SHARE: Final = 0.6  # or else this fraction of the first tenth's rate
+SHARE: Final = 0.8  # of the first part's rate, which the last must reach
 
 
 @dataclass(slots=True)
@@ -55,9 +54,8 @@ class Filler:
     def check(self, result: Result) -> None:
         """Add the insert rates and latencies to a result, with their limits."""
         rates = result.figures["stored_per_s"] = [round(part.rate) for part in self.parts]
-        what = f"the last tenth: a second, or share of the first ({rates[0]:,}/s)"
-        value, least = (rates[-1], RATE) if rates[-1] >= RATE else (rates[-1] / rates[0], SHARE)
-        result.check("last_tenth", what, value, ">=", least)
+        what = f"rate of the last part, by that of the first ({rates[0]:,}/s)"
+        result.check("last_part", what, rates[-1] / rates[0], ">=", SHARE)
         longest = max(max(part.latencies) for part in self.parts)
         result.check("longest_batch", "seconds of the longest batch", longest, "<=", 1)
         singles, pings = (Timing(tuple(each), sum(each)) for each in (self.singles, self.pings))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import json
 from collections import Counter
+from pathlib import Path
 
 import numpy as np
 import pytest
@@ -13,7 +14,8 @@ from rich.console import Console
 from ops.bench.__main__ import main
 from ops.bench.ask_mesh import Corpus, SimulatedMesh
 from ops.bench.ingest import parts_of
-from ops.bench.million.notes import NoteCorpus, notes, recall_of
+from ops.bench.million.notes import notes
+from ops.bench.real_corpus import RealCorpus
 from ops.bench.request_load import by_tasks
 from ops.bench.result import Result, Timing, Turns
 from ops.bench.smoke import TOTAL, make_texts, nearest, probes
@@ -126,11 +128,12 @@ def test_notes_are_distinct_and_their_words_follow_zipf() -> None:
     assert most[1] > 200 > 1 == least[1]
 
 
-def test_the_exact_answer_has_the_note_with_the_rare_words_of_its_question() -> None:
-    corpus = NoteCorpus(notes(500), np.full((500, 4), 0.5, np.float32))
-    for question, best in zip(corpus.checked, corpus.fused, strict=True):
-        assert any(set(question.text.split()[2:]) <= set(corpus.texts[at].split()) for at in best)
-    assert recall_of([sorted(best)[:3] for best in corpus.fused], corpus.fused) == 0.3
+def test_a_real_corpus_is_filled_up_and_knows_the_exact_answers(tmp_path: Path) -> None:
+    (tmp_path / "texts").write_text("\n".join(notes(125)), encoding="utf-8")
+    corpus = RealCorpus(300, tmp_path / "texts")
+    assert (len(set(corpus.texts)), corpus.real, len(corpus.questions)) == (300, 100, 25)
+    best = [np.argsort(-corpus.vectors[:200] @ each.vector)[:3] for each in corpus.questions]
+    assert corpus.recall(best, corpus.questions, corpus.tenth_cosines(200, corpus.questions)) == 0.3
 
 
 def test_a_simulated_node_finds_over_the_mesh_what_one_store_finds() -> None:

@@ -53,7 +53,7 @@ from storage.identity import clock
 from storage.local_node import LocalNode
 from storage.model import NodeId, ProjectId, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import erasures, ledger, outbox, scopes, tombstones, user_scopes
+from storage.rows import erasures, ledger, outbox, providers, scopes, tombstones, user_scopes
 from storage.rows.erasures import DocumentRow, ErasureRow, RecipientRow
 from storage.rows.outbox import OutboxTopic
 from storage.rows.scopes import Bounds
@@ -343,7 +343,8 @@ def pending(ctx: ErasureContext, row: ErasureRow, at: datetime, *, found: bool) 
 async def not_covered(tx: Tx, ctx: ErasureContext) -> tuple[str, ...]:
     """What no search of this node covers, whatever the scope."""
     one_role = [ONE_ROLE] if await ledger.role_owns_tables(tx) else []
-    return (*NOT_COVERED, *ctx.not_covered, *one_role)
+    sent = [f"copies kept by the recipient {each}" for each in await providers.recipients(tx)]
+    return (*NOT_COVERED, *ctx.not_covered, *one_role, *sent)
 
 
 async def _enqueue(

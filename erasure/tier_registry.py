@@ -78,6 +78,8 @@ def _summaries(kind: str) -> TableTier:
 GRAPH_TABLES: Final = (
     "memory_entity_mentions",
     "derived_memories",
+    "memory_hints",
+    "entity_comparisons",
     "task_meta",
     "entity_communities",
     "entity_dependency_history",

@@ -591,6 +591,7 @@ class DirectedLink(Record, frozen=True, kw_only=True):
     source_entity_name: str = field(name="sourceEntityName")
     target_entity_id: str = field(name="targetEntityId")
     target_entity_name: str = field(name="targetEntityName")
+    aspect_id: str | None = field(name="aspectId")
     created_at: datetime = field(name="createdAt")
     updated_at: datetime = field(name="updatedAt")
     direction: str
@@ -601,6 +602,12 @@ class DiskSpace(Record, frozen=True, kw_only=True):
 
     free_bytes: int
     total_bytes: int
+
+
+class DreamState(Record, frozen=True, kw_only=True):
+    """When the language model last went over the graph."""
+
+    last_pass_at: datetime | None = field(name="lastPassAt")
 
 
 class DuplicateMemory(Record, frozen=True, kw_only=True):
@@ -629,6 +636,20 @@ class DuplicateName(Record, frozen=True, kw_only=True):
     types: list[str]
 
 
+class EntityHealth(Record, frozen=True, kw_only=True):
+    """A session is a win if a prompt matched a memory about the entity that a context contained.
+
+    Its margin is the share of those memories that were matched, less the share that were not.
+    """
+
+    entity_id: str = field(name="entityId")
+    entity_name: str = field(name="entityName")
+    comparison_count: int = field(name="comparisonCount")
+    win_rate: float = field(name="winRate")
+    avg_margin: float = field(name="avgMargin")
+    trend: str
+
+
 class EntityInfo(Record, frozen=True, kw_only=True):
     """An entity."""
 
@@ -644,6 +665,7 @@ class EntityInfo(Record, frozen=True, kw_only=True):
     canonical_name: str = field(name="canonicalName")
     entity_type: str = field(name="entityType")
     description: str | None
+    last_synthesized_at: datetime | None = field(name="lastSynthesizedAt")
     pinned_at: datetime | None = field(name="pinnedAt")
     pinned: bool
 
@@ -682,6 +704,14 @@ class EntityRule(Record, frozen=True, kw_only=True):
     entity: str
     content: str | None
     importance: float
+
+
+class EntitySessions(Record, frozen=True, kw_only=True):
+    """Summaries of sessions, the most recent first; none for an unknown entity."""
+
+    entity_name: str = field(name="entityName")
+    summaries: list[SessionDigest]
+    total: int
 
 
 class EntityTree(Record, frozen=True, kw_only=True):
@@ -785,12 +815,18 @@ class ExpandedClaim(Record, frozen=True, kw_only=True):
 
 
 class ExpandedEntity(Record, frozen=True, kw_only=True):
-    """An entity with its claims and links; `leftOut` counts those that did not fit."""
+    """An entity with its claims and links; `leftOut` counts the claims that did not fit.
+
+    The rest of the budget goes to its summary, then to sessions and memories about it.
+    """
 
     entity: EntityInfo
     claims: list[ExpandedClaim]
     dependencies: list[LinkInfo]
     left_out: int = field(name="leftOut")
+    summary: str | None
+    sessions: list[SessionDigest]
+    memories: list[RelatedMemory]
 
 
 class ExportLine(Record, frozen=True, kw_only=True):
@@ -845,12 +881,16 @@ class ExtractedFact(Record, frozen=True, kw_only=True):
 
 
 class ExtractedFacts(Record, frozen=True, kw_only=True):
-    """The facts in `textCount` texts, and their `counts` by operation."""
+    """The facts in `textCount` texts, and their `counts` by operation.
+
+    The language model read `modelTextCount` of the texts, and the rules read the others.
+    """
 
     items: list[ExtractedFact]
     proposals: list[ProposalInfo]
     counts: dict[str, int]
     text_count: int = field(name="textCount")
+    model_text_count: int = field(name="modelTextCount")
     limit: int
     proposed: bool
 
@@ -988,13 +1028,14 @@ class GraphSketch(Record, frozen=True, kw_only=True):
     dependencies: list[SketchedLink]
     proposals: list[SketchedProposal]
     assertions: list[SketchedAssertion]
+    summaries: list[SketchedSummary]
     metadata: SketchMetadata
     limit: int
 
 
 class GraphStats(Record, frozen=True, kw_only=True):
     """The size of a graph. Coverage is the share of the memories that mention an entity which are a
-    claim or its source.
+    claim or its source. Feedback counts the aspects that sessions confirmed in 7 days.
     """
 
     entity_count: int = field(name="entityCount")
@@ -1006,6 +1047,9 @@ class GraphStats(Record, frozen=True, kw_only=True):
     unassigned_memory_count: int = field(name="unassignedMemoryCount")
     coverage_percent: float = field(name="coveragePercent")
     average_aspect_weight: float = field(name="averageAspectWeight")
+    feedback_updated_aspect_count: int = field(name="feedbackUpdatedAspectCount")
+    max_weight_aspect_count: int = field(name="maxWeightAspectCount")
+    min_weight_aspect_count: int = field(name="minWeightAspectCount")
 
 
 class GroupBranch(Record, frozen=True, kw_only=True):
@@ -1042,6 +1086,13 @@ class Health(Record, frozen=True, kw_only=True):
 
     status: str
     uptime_seconds: float = field(name="uptimeSeconds")
+
+
+class HealthList(Record, frozen=True, kw_only=True):
+    """Entities by ascending win rate."""
+
+    items: list[EntityHealth]
+    limit: int
 
 
 class HeldRecord(Record, frozen=True, kw_only=True):
@@ -1397,6 +1448,7 @@ class LinkInfo(Record, frozen=True, kw_only=True):
     source_entity_name: str = field(name="sourceEntityName")
     target_entity_id: str = field(name="targetEntityId")
     target_entity_name: str = field(name="targetEntityName")
+    aspect_id: str | None = field(name="aspectId")
     created_at: datetime = field(name="createdAt")
     updated_at: datetime = field(name="updatedAt")
 
@@ -1681,6 +1733,7 @@ class MentionedEntity(Record, frozen=True, kw_only=True):
     canonical_name: str = field(name="canonicalName")
     entity_type: str = field(name="entityType")
     description: str | None
+    last_synthesized_at: datetime | None = field(name="lastSynthesizedAt")
     pinned_at: datetime | None = field(name="pinnedAt")
     pinned: bool
     mentions: int
@@ -2157,6 +2210,13 @@ class Redeemed(Record, frozen=True, kw_only=True):
     restarting: bool
 
 
+class RelatedMemory(Record, frozen=True, kw_only=True):
+    """A memory that names an entity."""
+
+    id: str
+    content: str
+
+
 class Reloaded(Record, frozen=True, kw_only=True):
     """The keys that were applied or need a restart, or why the file was rejected."""
 
@@ -2313,6 +2373,17 @@ class SentCopy(Record, frozen=True, kw_only=True):
     at: datetime
 
 
+class SessionDigest(Record, frozen=True, kw_only=True):
+    """The summary of a session; `kind` is `given`, `extractive` or `model`."""
+
+    session_key: str = field(name="sessionKey")
+    harness: str | None
+    earliest_at: datetime = field(name="earliestAt")
+    latest_at: datetime = field(name="latestAt")
+    kind: str
+    content: str
+
+
 class SessionInfo(Record, frozen=True, kw_only=True):
     """A session. `summary_kind` is `given`, `model`, or `extractive` for quotations from turns.
 
@@ -2365,6 +2436,7 @@ class SketchMetadata(Record, frozen=True, kw_only=True):
     """Counts for the whole graph."""
 
     proposals: ProposalTotals
+    dreaming: DreamState
 
 
 class SketchedAspect(Record, frozen=True, kw_only=True):
@@ -2449,6 +2521,16 @@ class SketchedProposal(Record, frozen=True, kw_only=True):
     preview: str
 
 
+class SketchedSummary(Record, frozen=True, kw_only=True):
+    """The summary of one of the entities, or that of the last dreaming pass."""
+
+    id: str
+    kind: str
+    entity_id: str | None = field(name="entityId")
+    content: str
+    created_at: datetime = field(name="createdAt")
+
+
 class StageInfo(Record, frozen=True, kw_only=True):
     """A stage of a recall, and how many memories it found."""
 
@@ -2493,6 +2575,7 @@ class StoredLink(Record, frozen=True, kw_only=True):
     strength: float
     confidence: float
     reason: str | None
+    aspect_id: str | None = field(name="aspectId")
     memory_id: str | None = field(name="memoryId")
 
 
@@ -2547,7 +2630,7 @@ class SubjectReport(Record, frozen=True, kw_only=True):
 
 
 class SuggestedMerge(Record, frozen=True, kw_only=True):
-    """An operation that merges entities."""
+    """An operation that merges entities, or supersedes a claim."""
 
     operation: str
     payload: dict[str, Any]
@@ -2571,6 +2654,7 @@ class SuspiciousEntity(Record, frozen=True, kw_only=True):
     canonical_name: str = field(name="canonicalName")
     entity_type: str = field(name="entityType")
     description: str | None
+    last_synthesized_at: datetime | None = field(name="lastSynthesizedAt")
     pinned_at: datetime | None = field(name="pinnedAt")
     pinned: bool
     reason: str
@@ -2772,9 +2856,10 @@ class ValuePage(Record, frozen=True, kw_only=True):
 
 
 class WalkInfo(Record, frozen=True, kw_only=True):
-    """A traversal of the graph."""
+    """A traversal of the graph; `source` is what chose its start besides pinned entities."""
 
     at: datetime
+    source: str | None
     focal_entities: list[FocalEntity] = field(name="focalEntities")
     traversed_entities: int = field(name="traversedEntities")
     memory_count: int = field(name="memoryCount")

@@ -174,6 +174,29 @@ knowledge:                          # [hot]
     min_dependency_strength: 0.3    # minimum strength times confidence of a followed link
     min_confidence: 0.5             # minimum confidence of a followed link
     timeout: 2s                     # at most 5s; after that, a recall uses what was read so far
+  feedback:                         # how sessions change the weights of aspects
+    enabled: true
+    fts_weight_delta: 0.02          # added for each prompt that matches a memory of a context
+    min_aspect_weight: 0.1          # decay stops here
+    max_aspect_weight: 1.0          # feedback stops here
+    decay_rate: 0.005               # subtracted from a stale aspect; 0: no decay
+    stale_days: 14                  # days without a change, feedback or decay, 1 to 365
+    decay_interval_sessions: 10     # ended sessions between decays, 1 to 1000
+
+language_model:                     # [hot] extracts facts and writes summaries; see docs/knowledge.md
+  base_url: null                    # an OpenAI-compatible server, such as http://localhost:8080/v1; null: no model
+  model: null                       # its name there
+  api_key_env: null                 # environment variable or stored secret with the key
+  ca_file: null                     # absolute path of a private CA's PEM certificate
+  proxy: null                       # http://[user:password@]host:port; HTTPS_PROXY is not read
+  timeout: 2m                       # per request, at most 1h
+  max_output_tokens: 2048           # per answer; reasoning models need more
+  daily_tokens: 500000              # input and output per day in UTC; after that, work waits
+  private: false                    # true: also send private memories, which those of users are by default
+  agents: []                        # only these agents' memories are sent; empty: all
+  background: true                  # false: only `ontology extract --model` and `consolidate --model` use it
+  apply: false                      # true: apply extracted facts without review; never merges or supersessions
+  dream_interval: 6h                # minimum time between passes over a changed graph; null: none
 
 pipeline:                           # [hot] compares new memories with earlier ones
   enabled: false                    # compare each new memory; `mnemesh pipeline list` shows the results

@@ -36,6 +36,8 @@ TIERS: Final[Mapping[str, str]] = MappingProxyType(
         "pg.epistemic_assertions": "quotes and their speakers",
         "pg.memory_entity_mentions": "mentions of entities in memories",
         "pg.derived_memories": "which memories were derived from others",
+        "pg.memory_hints": "questions that memories answer",
+        "pg.entity_comparisons": "how useful entities were in sessions",
         "pg.task_meta": "entities that are tasks",
         "pg.entity_communities": "communities of related entities",
         "pg.ontology_proposals": "knowledge graph change log",

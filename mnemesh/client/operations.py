@@ -793,6 +793,8 @@ class Api:
 
         The newest waiting proposals to compare; `propose` stores the merges for a decision.
 
+        `use_model` also asks the language model for merges and supersessions.
+
         Defaults: `limit=50`.
         HTTP: `POST /api/ontology/consolidate`. Access: modify.
         """
@@ -993,6 +995,33 @@ class Api:
             mnemesh.types.SessionInfo,
             {"session": session, "agent_id": agent_id, "summary": summary, "entities": entities},
             is_read=False,
+        )
+
+    async def entity_health(
+        self,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        since: datetime | str | None = None,
+        min_comparisons: int | None = None,
+        limit: int | None = None,
+    ) -> types.HealthList:
+        """How often what contexts said about each entity was what the prompts asked for.
+
+        Defaults: `min_comparisons=3`, `limit=50`.
+        HTTP: `GET /api/knowledge/entities/health`. Access: recall.
+        """
+        return await self._invoke(
+            "entity_health",
+            mnemesh.types.HealthList,
+            {
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "since": since,
+                "min_comparisons": min_comparisons,
+                "limit": limit,
+            },
+            is_read=True,
         )
 
     async def erase(
@@ -1274,6 +1303,39 @@ class Api:
             is_read=False,
         )
 
+    async def expand_sessions(
+        self,
+        entity: str,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        session: str | None = None,
+        time_range: Literal["last_week", "last_month"] | None = None,
+        since: datetime | str | None = None,
+        max_results: int | None = None,
+    ) -> types.EntitySessions:
+        """The summaries of the sessions that were about an entity.
+
+        The sessions about an entity: one `session`, or those active in `time_range` or `since`.
+
+        Defaults: `max_results=10`.
+        HTTP: `POST /api/knowledge/expand/session`. Access: recall.
+        """
+        return await self._invoke(
+            "expand_sessions",
+            mnemesh.types.EntitySessions,
+            {
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "entity": entity,
+                "session": session,
+                "time_range": time_range,
+                "since": since,
+                "max_results": max_results,
+            },
+            is_read=False,
+        )
+
     async def explain_claim(
         self,
         *,
@@ -1359,11 +1421,12 @@ class Api:
         propose: bool | None = None,
         limit: int | None = None,
     ) -> types.ExtractedFacts:
-        """Find entities, claims and links in stored texts by fixed rules, and propose them if
-        asked.
+        """Find entities, claims and links in stored texts, and propose them if asked.
 
         The id of a memory, a source id, or a sequence such as an imported file; a prefix
-        `artifact:` or `source:` is ignored. `propose` stores the facts for a decision.
+        `artifact:` or `source:` is ignored, and `session:` names a session. `propose` stores the
+        facts for a decision. `use_model` asks the language model about the texts that may be sent
+        to it.
 
         Defaults: `limit=100`.
         HTTP: `POST /api/ontology/extract`. Access: modify.
@@ -3079,6 +3142,7 @@ class Api:
         chunks: Sequence[str] | None = None,
         messages: Sequence[types.MessageInput] | None = None,
         facts: types.FactsInput | None = None,
+        hints: Sequence[str] | None = None,
     ) -> types.NewMemory | types.DuplicateMemory | types.StoredChunks | types.StoredMessages:
         """Store a memory, a text in `chunks`, or `messages`; a duplicate raises its `seen_count`.
 
@@ -3119,6 +3183,7 @@ class Api:
                 "chunks": chunks,
                 "messages": messages,
                 "facts": facts,
+                "hints": hints,
             },
             is_read=False,
         )
@@ -3190,6 +3255,8 @@ class Api:
         """Find entities to merge, and optionally propose the merges.
 
         The newest waiting proposals to compare; `propose` stores the merges for a decision.
+
+        `use_model` also asks the language model for merges and supersessions.
 
         Defaults: `limit=50`.
         HTTP: `POST /api/ontology/proposals/repair/duplicates`. Access: modify.

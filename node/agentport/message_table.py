@@ -6,7 +6,7 @@ Fields were validated when the message was decoded. `views` converts the results
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import fields
+from dataclasses import dataclass, fields
 from datetime import UTC, datetime
 from typing import Any, Final, Generic, TypeVar
 
@@ -61,6 +61,7 @@ from node.memory.operations.writes import (
     REMEMBER_BATCH,
     BatchInput,
     FactsInput,
+    Hints,
     MessageInput,
     ModifyInput,
     RememberInput,
@@ -146,11 +147,17 @@ def memory_input(given: values.MemoryDraft) -> RememberInput:
     )
 
 
+@dataclass(slots=True, kw_only=True)
+class _FactsAndHints(FactsInput):
+    hints: Hints | None = None
+
+
 def _remember(services: Services, request: messages.Remember) -> RememberInput:
     given = memory_input(request.draft)
     if request.facts is not None:  # entries for the knowledge graph
         try:
-            given.facts = parse(FactsInput, parse_json(request.facts.encode()))
+            sent = parse(_FactsAndHints, parse_json(request.facts.encode()))
+            given.facts, given.hints = sent, sent.hints
         except InvalidInput as error:
             raise InvalidInput(f"facts: {error}") from None
     return given

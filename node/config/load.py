@@ -32,6 +32,7 @@ from node.config.sections import (
     ErasureSection,
     EvictionSection,
     KnowledgeSection,
+    LanguageModelSection,
     LogSection,
     NetworkSection,
     PipelineSection,
@@ -136,6 +137,7 @@ class Config(Section):
     search: SearchSection = SearchSection()
     reranker: RerankerSection = RerankerSection()
     knowledge: KnowledgeSection = KnowledgeSection()
+    language_model: LanguageModelSection = LanguageModelSection()
     pipeline: PipelineSection = PipelineSection()  # compares new memories with earlier ones
     ask: AskSection = AskSection()  # queries to other nodes
     retention: RetentionSection = RetentionSection()

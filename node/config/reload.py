@@ -54,6 +54,7 @@ HOT_KEYS: Final = frozenset(
         "gossip.tau_floor",
         "gossip.ttl_s",
         "knowledge",
+        "language_model",
         "log.level",
         "pipeline",  # compares new memories with earlier ones
         "quotas",

@@ -10,6 +10,7 @@ issues a certificate.
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
@@ -51,6 +52,7 @@ from storage.content import MAX_BYTES
 from storage.errors import InvalidInput, StartRefused
 from storage.hot.settings import HotSettings
 from storage.model import ReadPolicy, name_key
+from storage.rows.knowledge.feedback import Bounds
 from storage.rows.knowledge.graph_walk import TraversalConfig
 
 
@@ -327,6 +329,12 @@ def _path(root: Path, value: str | None, key: str) -> Path | None:
         raise StartRefused(f"{key}: the home folder in {value} does not exist") from error
 
 
+def _absolute(value: str | None) -> str | None:
+    if value is not None and not Path(value).is_absolute():
+        raise ValueError("expected an absolute path")
+    return value
+
+
 class EmbeddingSection(Section):
     """The embedding model; `open_embedder` checks what the provider needs."""
 
@@ -343,12 +351,7 @@ class EmbeddingSection(Section):
     ca_file: Text | None = None  # `remote`: absolute path of a private authority's PEM certificate
     proxy: Annotated[Text | None, Field(repr=False)] = None  # `remote`: `http://host:port`
 
-    @field_validator("ca_file")
-    @classmethod
-    def _absolute(cls, value: str | None) -> str | None:
-        if value is not None and not Path(value).is_absolute():
-            raise ValueError("expected an absolute path")
-        return value
+    _ca_file = field_validator("ca_file")(_absolute)
 
     def settings(self) -> EmbeddingSettings:
         """The settings of `open_embedder`."""
@@ -434,11 +437,80 @@ class TraversalSection(Section):
         return TraversalConfig(**self.model_dump())
 
 
+class FeedbackSection(Section):
+    """How the outcomes of sessions change the weights of aspects."""
+
+    enabled: bool = True
+    fts_weight_delta: Share = 0.02  # added for each prompt that matches a memory of a context
+    min_aspect_weight: Share = 0.1  # decay stops here
+    max_aspect_weight: Share = 1.0  # feedback stops here
+    decay_rate: Share = 0.005  # subtracted from a stale aspect; 0: no decay
+    stale_days: Annotated[int, Field(ge=1, le=365)] = 14  # without a change, feedback or decay
+    decay_interval_sessions: Annotated[int, Field(ge=1, le=1000)] = 10  # ended between decays
+
+    @model_validator(mode="after")
+    def _ordered(self) -> FeedbackSection:
+        if self.min_aspect_weight > self.max_aspect_weight:
+            raise ValueError("min_aspect_weight is above max_aspect_weight")
+        return self
+
+    @property
+    def bounds(self) -> Bounds:
+        """The two limits of the weight."""
+        return Bounds(self.min_aspect_weight, self.max_aspect_weight)
+
+
+class LanguageModelSection(Section):
+    """An optional language model with the OpenAI chat interface, for facts and summaries."""
+
+    base_url: Text | None = None  # `http://host:port/v1`; None: no model
+    model: Name | None = None
+    api_key_env: Name | None = None  # environment variable or secret with the key
+    ca_file: Text | None = None  # absolute path of a private authority's PEM certificate
+    proxy: Annotated[Text | None, Field(repr=False)] = None  # `http://host:port`
+    timeout: Annotated[PositiveDuration, Field(le=HOUR_MS)] = 2 * MINUTE_MS  # of one request
+    max_output_tokens: Annotated[int, Field(ge=64, le=100_000)] = 2_048  # of one answer
+    daily_tokens: Annotated[int, Field(ge=1)] = 500_000  # input and output, per day in UTC
+    private: bool = False  # also send private memories, which those of users are by default
+    agents: Annotated[tuple[LocalName, ...], BeforeValidator(as_tuple)] = ()  # empty: all
+    background: bool = True  # false: only for `ontology extract` and `consolidate` with `--model`
+    apply: bool = False  # apply extracted facts without review; never merges or supersessions
+    dream_interval: PositiveDuration | None = 6 * HOUR_MS  # between passes over a graph; None: none
+
+    _ca_file = field_validator("ca_file")(_absolute)
+
+    @field_validator("base_url")
+    @classmethod
+    def _url(cls, value: str | None) -> str | None:
+        if value is not None and not re.fullmatch(r"https?://[^\s/?#@]+([/?]\S*)?", value):
+            raise ValueError("expected an http:// or https:// URL without credentials")
+        return value
+
+    @model_validator(mode="after")
+    def _complete(self) -> LanguageModelSection:
+        if self.base_url is not None and self.model is None:
+            raise ValueError("model is required with base_url")
+        if self.daily_tokens < 2 * self.max_output_tokens:
+            raise ValueError("daily_tokens must be at least twice max_output_tokens")
+        return self
+
+    @property
+    def is_on(self) -> bool:
+        """Whether a model is configured."""
+        return self.base_url is not None
+
+    @property
+    def in_background(self) -> bool:
+        """Whether new texts are sent without a request."""
+        return self.is_on and self.background
+
+
 class KnowledgeSection(Section):
     """The knowledge graph."""
 
     supersede: bool = True  # an added value replaces one of the same claim that it corrects
     traversal: TraversalSection = TraversalSection()
+    feedback: FeedbackSection = FeedbackSection()
 
 
 class PipelineSection(Section):

@@ -9,9 +9,8 @@ from __future__ import annotations
 
 import json
 import re
-import ssl
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import aclosing, asynccontextmanager
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, Final
 
@@ -19,6 +18,13 @@ import httpx
 import numpy as np
 import trio
 
+from node.embed.connection import (
+    certificate_problem,
+    endpoint,
+    new_client,
+    read_body,
+    retry_after,
+)
 from node.embed.embedder import (
     EmbeddingFailed,
     EmbeddingUnavailable,
@@ -30,7 +36,6 @@ from node.embed.embedder import (
     sample,
     unit_rows,
 )
-from storage.errors import MAX_CAUSES, StartRefused
 
 RETRIES: Final = 3
 BACKOFF_S: Final = 0.5
@@ -159,14 +164,14 @@ class RemoteEmbedder:
         try:
             async with self._client.stream("POST", self._url, json=body) as response:
                 if response.status_code != 200:
-                    raise _error_of(response, await _read(response, _ERROR_BYTES))
-                answer = await _read(response, limit)
+                    raise _error_of(response, await read_body(response, _ERROR_BYTES))
+                answer = await read_body(response, limit)
         except httpx.TimeoutException as error:
             raise _RetryableFailure("did not respond in time", None) from error
         except httpx.ProxyError as error:
             raise _RetryableFailure("could not be reached through embedding.proxy", None) from error
         except httpx.TransportError as error:
-            if problem := _certificate_problem(error):
+            if problem := certificate_problem(error):
                 raise EmbeddingUnavailable(
                     f"the embedding server's certificate is not trusted: {problem}; "
                     "embedding.ca_file adds a private certificate authority"
@@ -225,23 +230,12 @@ class _Refused(Exception):
         self.is_too_long = is_too_long
 
 
-async def _read(response: httpx.Response, limit: int) -> bytes:
-    """The body, or its beginning once that is longer than `limit`."""
-    body = bytearray()
-    async with aclosing(response.aiter_bytes()) as chunks:  # type: ignore[type-var]  # a generator
-        async for chunk in chunks:
-            body += chunk
-            if len(body) > limit:
-                break
-    return bytes(body)
-
-
 def _error_of(response: httpx.Response, body: bytes) -> Exception:
     status = response.status_code
     if status in _REFUSAL_STATUSES or (status in (429, 500) and _REFUSAL_IN_DISGUISE.search(body)):
         return _Refused(status, status == 413 or _TOO_LONG.search(body) is not None)
     if status in _RETRY_STATUSES:
-        return _RetryableFailure(f"answered {status}", _retry_after(response))
+        return _RetryableFailure(f"answered {status}", retry_after(response))
     if status in (401, 403):
         return EmbeddingFailed("the embedding server refused the API key")
     if status == 407:
@@ -249,24 +243,10 @@ def _error_of(response: httpx.Response, body: bytes) -> Exception:
     return EmbeddingFailed(f"the embedding server answered {status}")
 
 
-def _certificate_problem(error: BaseException) -> str | None:
-    cause: BaseException | None = error
-    for _ in range(MAX_CAUSES):
-        if isinstance(cause, ssl.SSLCertVerificationError):
-            return cause.verify_message
-        cause = cause and (cause.__cause__ or cause.__context__)
-    return None
-
-
 def _index(value: object, count: int) -> int:
     if isinstance(value, bool) or not isinstance(value, int) or not 0 <= value < count:
         raise ValueError("index")
     return value
-
-
-def _retry_after(response: httpx.Response) -> float | None:
-    text = response.headers.get("retry-after", "")
-    return float(text) if text.isascii() and text.isdigit() else None
 
 
 @asynccontextmanager
@@ -288,62 +268,8 @@ async def open_remote(
     Connects on first use. Raises StartRefused for an unusable URL or `ca_file`, and when the
     variable named by `api_key_env` holds no usable key.
     """
-    url = _endpoint(base_url)
-    headers = {}
-    if api_key_env is not None:
-        key = environ.get(api_key_env, "").strip()
-        if not key or not key.isascii() or not key.isprintable():
-            raise StartRefused(f"embedding.api_key_env: {api_key_env} holds no usable key")
-        headers["authorization"] = f"Bearer {key}"
-        if "api-version" in url.params:  # Azure OpenAI reads its keys from another header
-            headers["api-key"] = key
-    trusted = await trio.to_thread.run_sync(_trusted, ca_file)
-    async with httpx.AsyncClient(
-        headers=headers,
-        timeout=timeout_ms / 1000,
-        follow_redirects=False,
-        trust_env=False,
-        verify=trusted,
-        proxy=None if proxy is None else _proxy(proxy, trusted),
-        transport=transport,
+    url = endpoint("embedding", base_url, "embeddings")
+    async with await new_client(
+        "embedding", url, api_key_env, environ, timeout_ms, ca_file, proxy, transport
     ) as client:
         yield RemoteEmbedder(client, url, model=model, dimension=dimension, batch_size=batch_size)
-
-
-def _endpoint(base_url: str) -> httpx.URL:
-    url = _http_url(base_url, "embedding.base_url")
-    if url.userinfo:
-        raise StartRefused("embedding.base_url must not carry credentials; use api_key_env")
-    path, mark, query = url.raw_path.partition(b"?")
-    path = path.rstrip(b"/").removesuffix(b"/embeddings") + b"/embeddings"
-    return url.copy_with(raw_path=path + mark + query)
-
-
-def _proxy(text: str, trusted: ssl.SSLContext) -> httpx.Proxy:
-    url = _http_url(text, "embedding.proxy")
-    return httpx.Proxy(url, ssl_context=trusted if url.scheme == "https" else None)
-
-
-def _http_url(text: str, key: str) -> httpx.URL:
-    """Errors do not repeat the URL, which may contain a password."""
-    try:
-        url = httpx.URL(text)
-    except httpx.InvalidURL:
-        raise StartRefused(f"{key} is not a valid URL") from None
-    if url.scheme not in ("http", "https") or not url.host:
-        raise StartRefused(f"{key} must start with http:// or https://")
-    return url
-
-
-def _trusted(ca_file: Path | None) -> ssl.SSLContext:
-    """Trusts the public certificate authorities, those of this machine, and those in `ca_file`."""
-    context = httpx.create_ssl_context(trust_env=False)
-    context.load_default_certs()
-    if ca_file is not None:
-        try:
-            context.load_verify_locations(ca_file)
-        except ssl.SSLError as error:
-            raise StartRefused(f"embedding.ca_file: {ca_file} has no PEM certificate") from error
-        except OSError as error:
-            raise StartRefused(f"embedding.ca_file: {ca_file}: {error.strerror}") from error
-    return context

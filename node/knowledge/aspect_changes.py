@@ -10,7 +10,7 @@ from node.knowledge.ontology_change import OntologyChange, choose_aspect
 from node.knowledge.payload import Names, Payload, Share
 from storage.errors import Conflict, InvalidInput
 from storage.model import id_text
-from storage.rows.knowledge import claims
+from storage.rows.knowledge import claims, entity_links
 from storage.rows.knowledge.entities import Aspect
 
 
@@ -89,6 +89,9 @@ async def merge_aspects(change: OntologyChange, given: MergeAspects) -> dict[str
         moved = await claims.move(change.tx, aspect.id, target.id)  # superseded and deleted too
         await change.save_aspect(change.archived(aspect, f"Merged into aspect '{target.name}'"))
         merged.append({"aspect": aspect.name, "attributes": len(moved)})  # attributes: claims
+    for link in await entity_links.of_entity(change.tx, change.graphs.readable, entity.id):
+        if link.aspect_id in chosen:
+            await entity_links.update(change.tx, change.stamped(replace(link, aspect_id=target.id)))
     if given.new_name is not None:
         target = _renamed(known, target, given.new_name)
     await change.save_aspect(target)

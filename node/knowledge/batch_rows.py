@@ -173,11 +173,10 @@ class BatchRows:
             self._counts |= {each: found.get(each, 0) for each in of}
         return self._counts[aspect_id]
 
-    async def add_memory(self, memory: NewMemory, source: MemoryId | None) -> None:
-        """Insert a memory; a source marks it as derived from another memory."""
+    async def add_memory(self, memory: NewMemory, sources: Sequence[MemoryId]) -> None:
+        """Insert a memory that is derived from `sources`, if any."""
         self._new.memories.append(memory)
-        if source is not None:
-            self._new.sources.append((memory.memory.id, source))
+        self._new.sources += [(memory.memory.id, source) for source in sources]
         await self._added()
 
     async def add_claim(self, claim: Claim) -> None:

@@ -46,6 +46,7 @@ from node.knowledge.link_changes import archive_link, attach_interface, create_l
 from node.knowledge.merge_changes import merge_entities, undo_merge
 from node.knowledge.ontology_change import OntologyChange
 from node.knowledge.payload import Payload
+from node.knowledge.summary_changes import write_summary
 from node.knowledge.task_changes import finish_task, set_task
 from storage.errors import InvalidInput
 
@@ -87,6 +88,7 @@ CHANGES: Final[Mapping[str, ChangeFunction]] = MappingProxyType(
             link_assertion,
             set_task,
             finish_task,
+            write_summary,
         )
     }
 )

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Final, Self
 
 import msgspec
@@ -18,7 +18,7 @@ from node.memory.context import MemoryContext
 from storage.errors import NotFound
 from storage.model import AgentId, AgentProfile, Reader, ReadPolicy
 from storage.postgres.pool import Tx
-from storage.rows.knowledge import drawn_rows, graphs, outlines, proposals
+from storage.rows.knowledge import drawn_rows, graph_summaries, graphs, outlines, proposals
 from storage.rows.knowledge.drawn_rows import (
     DrawnAspect,
     DrawnAssertion,
@@ -29,6 +29,7 @@ from storage.rows.knowledge.drawn_rows import (
     NetworkLink,
     ProposalCounts,
 )
+from storage.rows.knowledge.graph_summaries import GraphSummary
 from storage.rows.knowledge.proposals import PENDING, Proposal
 from storage.rows.memories import reader_arguments
 
@@ -65,6 +66,9 @@ class Constellation(msgspec.Struct, frozen=True):
     """The agent's own pending proposals."""
     assertions: Sequence[DrawnAssertion]
     counts: ProposalCounts
+    summaries: Sequence[GraphSummary]
+    """Of the agent's own graphs and entities."""
+    dreamed_at: datetime | None
 
 
 class GraphViewer(msgspec.Struct, frozen=True):
@@ -131,6 +135,8 @@ async def draw(
             ),
             await drawn_rows.assertions(tx, ids, seen, MAX_LISTED),
             await drawn_rows.count_proposals(tx, own, context.now() - RECENT),
+            await graph_summaries.current(tx, own, ids, context.now()),
+            await graph_summaries.last_dream(tx, own),
         )
 
     return await context.db.read(snapshot)

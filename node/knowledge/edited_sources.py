@@ -12,7 +12,7 @@ from node.memory.soft_delete import soft_delete_rows
 from storage.model import Memory, MemoryId
 from storage.postgres.pool import Tx
 from storage.rows import memories
-from storage.rows.knowledge import derived_memories, entity_links, proposals
+from storage.rows.knowledge import derived_memories, entity_links, hints, proposals
 
 REASON: Final = "Its source was edited"
 _VALUES: Final = ("value", "new_value", "content")
@@ -24,9 +24,12 @@ async def withdraw_unsupported(
 ) -> list[MemoryId]:
     """Follow a change of a memory's text; returns the derived memories that were deleted.
 
-    Claims and assertions are soft-deleted, links archived and proposals rejected. `keep` has the
-    ids of those that came with the new text. The caller has locked the agent's graphs.
+    Claims and assertions are soft-deleted, links archived and proposals rejected. Summaries and
+    hints go with any change. `keep` has the ids of those that came with the new text, and the
+    memory's own id if hints did. The caller has locked the agent's graphs.
     """
+    if old.id not in keep:
+        await hints.delete(tx, old.id)
     facts = await derived_memories.facts_of(tx, old.id)
     pending = await proposals.pending_from(tx, old.id)
     if not facts and not pending:
@@ -38,7 +41,11 @@ async def withdraw_unsupported(
             result = {"reason": REASON}
             rejected = replace(each, status=proposals.REJECTED, settled_by=actor, result=result)
             await proposals.settle(tx, rejected, now)
-    ended = [one for one in facts if one.id not in keep and not edit.keeps(one.value, one.names)]
+    ended = [
+        one
+        for one in facts
+        if one.id not in keep and (one.is_summary or not edit.keeps(one.value, one.names))
+    ]
     await entity_links.archive(tx, [one.id for one in ended if one.is_link], now, actor, REASON)
     ids = [one.id for one in ended if not one.is_link]
     rows = await memories.lock_live(tx, [*ids, *await derived_memories.derived_from(tx, ids)])

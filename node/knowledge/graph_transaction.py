@@ -20,7 +20,7 @@ from node.memory.drafts import PreparedDraft
 from storage.errors import Conflict, InvalidInput, MnemeshError, NotFound
 from storage.model import AgentProfile, Memory, MemoryId, find_id
 from storage.postgres.pool import Tx
-from storage.rows import memories
+from storage.rows import memories, user_scopes
 from storage.rows.knowledge import graphs, mentions, proposals
 from storage.rows.knowledge.graphs import OpenGraphs
 from storage.rows.knowledge.proposals import APPLIED, PENDING, Proposal
@@ -66,6 +66,7 @@ class GraphTransaction:
         Raises ScopeErased for an erased agent or project, NotHome if another node hosts the agent.
         """
         epochs = await context.node.scopes.epochs_for_write(tx, agent.id, agent.project_id)
+        await user_scopes.check_writable(tx, agent.id, agent.project_id, agent.user_id)
         context.graph_owners.add(agent.id)
         locked = await graphs.lock(tx, context.agents.reader(agent), epochs)
         return cls(tx, context, agent, epochs, locked)
@@ -147,6 +148,10 @@ class GraphTransaction:
             self.sources[source_id] = own[0] if own else None
         return self.sources[source_id]
 
+    async def _other_sources(self, proposal: Proposal, source: Memory | None) -> list[Memory]:
+        ids = [each for each in proposal.memory_ids if source is not None and each != source.id]
+        return await memories.by_ids(self.tx, ids, lock=True) if ids else []
+
     async def _change(self, ready: PreparedChange, rows: BatchRows) -> Proposal:
         """Apply one change; returns its completed proposal."""
         proposal = ready.proposal
@@ -174,6 +179,7 @@ class GraphTransaction:
             is_sourced=bool(proposal.evidence or proposal.source_id or proposal.source_path),
             statement=ready.statement,
             source=source,
+            other_sources=await self._other_sources(proposal, source),
             changes=self.changes,
         )
         result = await CHANGES[proposal.operation](change, ready.payload)

@@ -8,7 +8,7 @@ import msgspec
 
 from node.memory.drafts import MAX_TAG_BYTES
 from storage.identity.records import MAX_TAGS
-from storage.metadata import includes
+from storage.metadata import includes, metadata_object, metadata_text
 from storage.model import Memory
 from storage.rows.knowledge.claims import Claim
 
@@ -31,6 +31,14 @@ class Labels(msgspec.Struct, frozen=True):
             for each in claims
             if each.scope_label == self.scope_label and includes(each.metadata, self.metadata)
         ]
+
+
+def shared_labels(row: Memory) -> Labels:
+    """The labels that a turn has in common with the others of its conversation."""
+    shared = {
+        name: value for name, value in metadata_object(row.metadata).items() if name != "role"
+    }
+    return Labels(row.scope_label, metadata_text(dict(sorted(shared.items()))) if shared else None)
 
 
 def with_source_tags(own: Iterable[str], source: Iterable[str]) -> tuple[str, ...]:

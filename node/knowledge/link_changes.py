@@ -7,7 +7,7 @@ from typing import Any, Literal, TypeAlias
 
 from node.knowledge.entity_changes import EntityType
 from node.knowledge.entity_names import LINK_TYPES, UNKNOWN
-from node.knowledge.ontology_change import OntologyChange
+from node.knowledge.ontology_change import OntologyChange, choose_aspect
 from node.knowledge.payload import Payload, Share  # Share: a number from 0 to 1
 from storage.errors import Conflict, InvalidInput, NotFound
 from storage.model import find_id, id_text
@@ -22,11 +22,15 @@ MAX_REASON = 300
 
 
 class CreateLink(Payload, kw_only=True):
-    """A link; unknown names become entities of `source_type` and `target_type`."""
+    """A link; unknown names become entities of `source_type` and `target_type`.
+
+    `aspect` is an existing aspect of the source entity that the link belongs to.
+    """
 
     source_entity: str
     target_entity: str
     link_type: LinkType
+    aspect: str | None = None
     reason: str | None = None
     strength: Share = 0.5
     confidence: Share = 0.7
@@ -39,6 +43,7 @@ class UpdateLink(Payload, kw_only=True):
 
     link: str
     link_type: LinkType | None = None
+    aspect: str | None = None
     reason: str | None = None
     strength: Share | None = None
     confidence: Share | None = None
@@ -79,6 +84,7 @@ async def create_link(change: OntologyChange, given: CreateLink) -> dict[str, An
         confidence=given.confidence,
         reason=_reason(given.link_type, given.reason or change.rationale),
         memory_id=None if change.source is None else change.source.id,
+        aspect_id=await _aspect_id(change, source.id, given.aspect, former),
         proposal_id=change.proposal_id,  # this operation's entry in the log of changes
         created_at=former.created_at if former else change.now,
         updated_at=change.now,
@@ -108,7 +114,7 @@ async def attach_interface(change: OntologyChange, given: AttachInterface) -> di
 
 
 async def update_link(change: OntologyChange, given: UpdateLink) -> dict[str, Any]:
-    """Change type, reason, strength or confidence of a link."""
+    """Change type, aspect, reason, strength or confidence of a link."""
     link = await _link(change, given.link)
     link_type = given.link_type or link.dependency_type
     if link_type != link.dependency_type and await entity_links.exists(
@@ -118,6 +124,7 @@ async def update_link(change: OntologyChange, given: UpdateLink) -> dict[str, An
     changed = replace(
         link,
         dependency_type=link_type,
+        aspect_id=await _aspect_id(change, link.source_entity_id, given.aspect, link),
         reason=_reason(link_type, given.reason or link.reason),
         strength=link.strength if given.strength is None else given.strength,
         confidence=link.confidence if given.confidence is None else given.confidence,
@@ -143,6 +150,14 @@ async def _link(change: OntologyChange, text: str) -> EntityLink:
     if not found:
         raise NotFound("Link not found")
     return found
+
+
+async def _aspect_id(
+    change: OntologyChange, entity_id: bytes, selector: str | None, former: EntityLink | None
+) -> bytes | None:
+    if selector is None:
+        return None if former is None else former.aspect_id
+    return choose_aspect(await change.rows.aspects(entity_id), selector).id
 
 
 def _reason(link_type: str, given: str | None) -> str | None:

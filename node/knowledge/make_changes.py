@@ -59,6 +59,8 @@ class ChangeRequest:
     source_id: str | None = None
     source_path: str | None = None
     source_root: str | None = None
+    other_sources: Sequence[MemoryId] = ()
+    """Further memories that it takes words from; it is derived from them too."""
     actor: str = "operator"
 
 
@@ -167,9 +169,11 @@ def new_proposals(context: MemoryContext, given: Sequence[ChangeRequest]) -> lis
     if len(given) > MAX_OPERATIONS:
         raise InvalidInput(f"cannot apply more than {MAX_OPERATIONS} operations at once")
     now, made = context.now(), []
+    # Lists order rows of the same time by id, newest first; so the first operation is the oldest.
+    ids = sorted((context.node.new_id() for _ in given), reverse=True)
     for number, each in enumerate(given, 1):
         try:
-            made.append(_proposal(context.node.new_id(), each, now))
+            made.append(_proposal(ids[number - 1], each, now))
         except InvalidInput as error:
             raise with_position(error, f"operation {number}: " if len(given) > 1 else "") from None
     return made
@@ -181,7 +185,7 @@ def _proposal(proposal_id: bytes, given: ChangeRequest, now: Any) -> Proposal:
     if not given.payload:
         raise InvalidInput("payload object is required")
     fields = {name: getattr(given, name) for name in ChangeRequest.__dataclass_fields__}
-    actor = fields.pop("actor")
+    actor, others = fields.pop("actor"), fields.pop("other_sources")
     for name, value in fields.items():
         _check_texts(value, name)
     source = find_id(given.source_id or "") if given.source_kind == MEMORY else None
@@ -192,7 +196,7 @@ def _proposal(proposal_id: bytes, given: ChangeRequest, now: Any) -> Proposal:
         created_by=actor,
         settled_by=None,
         result=None,
-        memory_ids=() if source is None else (source,),
+        memory_ids=() if source is None else (source, *others),
         created_at=now,
         updated_at=now,
     )

@@ -144,6 +144,12 @@ async def _move_link(change: OntologyChange, link: EntityLink, old: bytes, new: 
         link = replace(link, archived_at=change.now, archived_by=change.actor)
     else:
         link = replace(link, source_entity_id=source, target_entity_id=target)
+        if link.aspect_id is not None and source == new:
+            own, former = await change.rows.aspects(new), await change.rows.aspects(old)
+            names = {x.canonical_name for x in (*own, *former) if x.id == link.aspect_id}
+            link = replace(
+                link, aspect_id=next((x.id for x in own if x.canonical_name in names), None)
+            )
     await entity_links.update(change.tx, change.stamped(link))
 
 

@@ -14,6 +14,7 @@ from typing import Concatenate, Final, ParamSpec, TypeVar
 
 import msgspec
 
+from node.knowledge.entity_context import EntityContext
 from node.knowledge.entity_names import canonical, refusal_of_name, slot_key
 from node.knowledge.ontology_change import choose_aspect
 from node.memory.context import MemoryContext
@@ -82,6 +83,9 @@ class Expansion(msgspec.Struct, frozen=True):
     links: Sequence[NamedLink]
     left_out: int
     """Number of claims omitted to stay within the budget."""
+    room: int
+    """Characters of the budget that are left."""
+    context: EntityContext = msgspec.field(default_factory=EntityContext)
 
 
 class HygieneReport(msgspec.Struct, frozen=True):
@@ -267,7 +271,7 @@ async def expand(
     near = await outlines.links(
         tx, graph_ids, found.entity.id, incoming=True, outgoing=True, as_of=as_of
     )
-    return Expansion(found.entity, kept, near, len(known) - len(kept))
+    return Expansion(found.entity, kept, near, len(known) - len(kept), room)
 
 
 async def hygiene(tx: Tx, graph_ids: Sequence[int], limit: int) -> HygieneReport:

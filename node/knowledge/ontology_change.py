@@ -32,6 +32,7 @@ from storage.rows import memories, tombstones
 from storage.rows.knowledge.claims import Claim
 from storage.rows.knowledge.entities import Archivable, Aspect, Entity
 from storage.rows.knowledge.entity_links import EntityLink
+from storage.rows.knowledge.graph_summaries import SUMMARY
 from storage.rows.knowledge.graphs import OpenGraphs
 from storage.rows.privacy import restrictions
 from storage.rows.scopes import Epochs
@@ -118,6 +119,8 @@ class OntologyChange:
     """The text of the claim that the payload contains, with its vector."""
     source: Memory | None
     """The memory that the operation derives from; deleting it also deletes derived data."""
+    other_sources: Sequence[Memory]
+    """Further memories that it derives from in the same way."""
     changes: TouchedMemories
     texts: set[MemoryId] = field(default_factory=set)
 
@@ -246,25 +249,24 @@ class OntologyChange:
     async def store_statement(self, labels: Labels, **fields: Any) -> MemoryId:
         """Store the payload's text as a memory with these fields of `Draft`; returns its id."""
         assert self.statement is not None
-        operation = id_text(self.proposal_id)
-        draft = replace(self.statement.draft, source_type="ontology", source_id=operation, **fields)
+        sources = [] if self.source is None else [self.source, *self.other_sources]
+        origin: dict[str, Any] = {"source_type": "ontology", "source_id": id_text(self.proposal_id)}
+        if sources:
+            is_shared = all(each.visibility is Visibility.GLOBAL for each in sources)
+            origin["visibility"] = Visibility.GLOBAL if is_shared else Visibility.PRIVATE
+            origin["expires_at"] = min(
+                (x.expires_at for x in sources if x.expires_at), default=None
+            )
+        draft = replace(self.statement.draft, **origin | fields)
         draft = replace(draft, scope_label=labels.scope_label, metadata=labels.metadata)
-        if self.source is not None:
-            draft = replace(
-                draft,
-                expires_at=self.source.expires_at,
-                tags=with_source_tags(draft.tags, self.source.tags),
-                who=draft.who or self.source.who,
-            )
-            is_shared = self.source.visibility is Visibility.GLOBAL
-            draft = replace(
-                draft, visibility=Visibility.GLOBAL if is_shared else Visibility.PRIVATE
-            )
+        if self.source is not None and draft.type != SUMMARY:
+            tags = with_source_tags(draft.tags, self.source.tags)
+            draft = replace(draft, tags=tags, who=draft.who or self.source.who)
         prepared = replace(self.statement, draft=draft)
         made = await new_row(self.tx, self.context, prepared, self.epochs, self.now)
         memory = made.memory
         self.texts.add(memory.id)
-        await self.rows.add_memory(made, None if self.source is None else self.source.id)
+        await self.rows.add_memory(made, [each.id for each in sources])
         assert made.vector is not None  # only key-value items can be without one
         self.changes.written.inserted.append((memory, made.vector))
         if made.diff is not None:

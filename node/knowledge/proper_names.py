@@ -46,7 +46,7 @@ monday tuesday wednesday thursday friday saturday sunday
 _MONTHS: Final = """
 january february march april may june july august september october november december will
 """
-_ROLES: Final = "ceo cto cfo coo cio vp pm hr qa am pm"
+_ROLES: Final = "ceo cto cfo coo cio vp pm hr qa am head director"
 _NEVER: Final = frozenset(_COMMON.lower().split())
 """Words that are capitalised for other reasons, and begin no name."""
 _NOT_ALONE: Final = frozenset((_MONTHS + _ROLES).split())
@@ -78,6 +78,7 @@ def read_sentence(text: str) -> Sentence:
     plain = re.sub(rf"{NAME}|\*\*|\[\[|\]\]", "", text.replace("\u2019", "'"))
     plain = " ".join(plain.split()).lstrip("-*> ")
     plain = re.sub(rf"\b(?:{'|'.join(_TITLES.split())})\.? (?=[A-Z])", "", plain)
+    plain = re.sub(r"\b(Inc|Corp|Ltd|Co|Jr|Sr)\.(?=,| [a-z])", r"\1", plain)
     names: list[str] = []
     masked, done = "", 0
     for start, end in _spans(plain):

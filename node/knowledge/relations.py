@@ -60,7 +60,7 @@ _VERBS: Final = {
     rf"(?:works?|{_IS} working|(?:has|have) worked(?=.* since )){_ADVERBS}"
     rf"(?: as {_JOB})? (?:at|for)|{_IS} employed (?:at|by)"
     rf"|(?:started|began) (?:working |work |a (?:new )?job )?at"
-    rf"|joined|got a (?:new )?job at|(?:was|were) hired by|teach(?:es)? at": WORKS_AT,
+    rf"|joined|got a (?:new )?job at|(?:was|were) hired by|teach(?:es)?(?: \w+)? at": WORKS_AT,
     rf"reports?{_ADVERBS} to|{_IS} reporting to|works? under": REPORTS_TO,
     rf"(?:lives?|resides?|{_IS} living|(?:has|have) lived(?=.* since )|settled) in"
     rf"|(?:moved|relocated)(?: back)?(?: from {NAME})? to": LIVES_IN,
@@ -68,6 +68,7 @@ _VERBS: Final = {
     r"(?:city|town|village|company|firm|startup|bank|school|university|hospital) in"
     r"|(?:has|have) (?:its headquarters|an office|offices) in": LOCATED_IN,
     rf"{_IS} the capital of": LOCATED_IN,
+    r"works? in": Kind("related_to", PERSON, PLACE, ("work", "location", "works in")),
     rf"{_IS} married to|married": MARRIED_TO,
     r"(?:was|were) born in": Kind("related_to", PERSON, PLACE, ("life", "born", "was born in")),
     rf"{_IS} from|comes? from|grew up in": Kind(
@@ -103,8 +104,14 @@ _VERBS: Final = {
         for verb in ("block", "implement", "maintain", "inform", "trigger", "produce", "consume")
     },
 }
+_AFTER_NAME: Final = (
+    r"(?:and|but|for|in|at|as|since|to|on|with|from|last|now|team|project|service|app|library"
+    r"|database|framework|group)\b"
+)
+"""What may follow "the Name" if the name is the object, unlike in "the Tokyo office"."""
 _OBJECTS: Final = (
-    rf"(?:the )?(?P<objects>{NAME}(?:(?:, {NAME})*,? and {NAME}"
+    rf"(?:the (?={NAME}(?! (?!{_AFTER_NAME})[a-z])))?"
+    rf"(?P<objects>{NAME}(?:(?:, {NAME})*,? and {NAME}"
     r"(?=$|[.,;!]| (?:and|for|in|at|as|since|to|on)\b))?)(?!'s)"
 )
 _PATTERNS: Final = [
@@ -130,7 +137,8 @@ _KINSHIPS: Final = (
 )
 _TRADES: Final = (
     r"(?:[\w-]*(?:[eo]r|ist|ian|ant|ent|yst|ect)|C[A-Z]O|VP|(?:head|VP|director) of (?:\w+|"
-    rf"{NAME})|head|lead|chef|nurse|intern|employee|coach|pilot|chair)"
+    rf"{NAME})|(?:Head|Director) of {NAME}"
+    r"|head|lead|chef|nurse|intern|employee|coach|pilot|chair)"
 )
 _POSITION: Final = re.compile(
     rf"(?:(?<= )(?:{_IS}|works?{_ADVERBS} as) |(?<={NAME}), )"
@@ -138,6 +146,18 @@ _POSITION: Final = re.compile(
     rf"{_TRADES}(?= at)|(?:the )?(?:C[A-Z]O|(?:co-?)?founder|president|director|chair)(?= of))"
     rf" (?:at|of) (?:the )?(?P<employer>{NAME})(?!'s)"
 )
+_TRADE: Final = re.compile(
+    rf"(?<= )(?:{_IS}|works?{_ADVERBS} as) (?P<role>an? (?:(?!former|ex-)[\w-]+ ){{0,2}}"
+    r"(?:engineer|developer|programmer|designer|architect|scientist|analyst|researcher|teacher"
+    r"|professor|student|doctor|nurse|dentist|lawyer|accountant|consultant|writer|journalist|artist"
+    r"|musician|photographer|chef|pilot|electrician|carpenter|farmer|(?:product|project) manager))"
+    r"(?=$|[.,;!]| (?:and|but|in|from|who)\b)"
+)
+_LEADING: Final = re.compile(
+    rf"(?:(?P<pronoun>I|He|She)|(?P<names>{NAME})) "
+    r"(?!.*(?:n't|\b(?:not|never|to|who|that|will|would|can|could|may|might|should|must|said)\b))"
+)
+"""The subject of a clause with an unknown verb, which a later "and" continues."""
 _NO_JOB: Final = re.compile(r"(?:student|customer|client|patient|visitor|user|member|ever)$")
 _LIKING: Final = re.compile(
     rf"(?<= )(?P<verb>(?:like|love|prefer|enjoy|hate|dislike)s?|{_IS} allergic to) "
@@ -204,18 +224,29 @@ class RelationReader:
     def _statements(self, sentence: Sentence) -> Iterator[tuple[str, Kind, str]]:
         text = sentence.masked
         matches = [(each, kind) for pattern, kind in _PATTERNS for each in pattern.finditer(text)]
-        matches += [(each, ROLE) for each in _POSITION.finditer(text)]
+        matches += [
+            (each, ROLE) for pattern in (_POSITION, _TRADE) for each in pattern.finditer(text)
+        ]
         matches += [(each, PREFERENCE) for each in _LIKING.finditer(text)]
         main: Sequence[str] = ()
         for match, kind in sorted(matches, key=lambda pair: pair[0].start()):
             before = _SUBJECT.search(text[: match.start()].rstrip() + " ")
             if before is None:
                 continue
+            if not main and (before["same"] or "").endswith(("and", "but")):
+                main = self._leading_subject(sentence, match.start())
             subjects = main if before["same"] else self._subjects(sentence, before, kind)
             if not (before["relative"] and main):
                 main = subjects
             for subject in subjects:
                 yield from self._predicate(sentence, subject, match, kind)
+
+    def _leading_subject(self, sentence: Sentence, end: int) -> Sequence[str]:
+        found = _LEADING.match(sentence.masked[:end])
+        if found is None:
+            return ()
+        pronoun = found["pronoun"]
+        return self._meant(pronoun.lower()) if pronoun else [sentence.name(found["names"])]
 
     def _predicate(
         self, sentence: Sentence, subject: str, match: re.Match[str], kind: Kind
@@ -224,6 +255,9 @@ class RelationReader:
             verb = re.sub(r"^(?:am|are)\b", "is", match["verb"])
             verb = verb if " " in verb else f"{verb.removesuffix('s')}s"
             yield subject, kind, f"{verb} {sentence.unmasked(match['what'])}"
+            return
+        if match.re is _TRADE:
+            yield subject, ROLE, match["role"]
             return
         if kind is ROLE:
             if _NO_JOB.search(match["role"]):

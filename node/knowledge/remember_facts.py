@@ -28,9 +28,12 @@ from node.memory.context import MemoryContext
 from node.memory.drafts import Draft, prepare
 from node.memory.remember import long_text_lock, merge_equal
 from node.memory.writer import RememberResult, store_batch
+from storage.content import check_text
 from storage.errors import InvalidInput, MnemeshError
 from storage.model import AgentProfile, find_id, id_text
+from storage.rows.knowledge import hints as hint_rows
 from storage.rows.knowledge.proposals import Proposal
+from storage.words.terms import query_words
 
 OPERATIONS: Final[Mapping[str, str]] = {
     "entities": "create_entity",
@@ -55,19 +58,23 @@ async def remember_facts(
     facts: Mapping[str, Sequence[Mapping[str, Any]]],
     *,
     apply: bool,
+    hints: Sequence[str] = (),
 ) -> WithFacts:
     """Store a memory, and apply or propose (queue for review) the operations with these payloads.
 
     `facts` maps keys of OPERATIONS to payloads. Equal texts, and equal proposals for one text, are
     deduplicated. Raises as `remember` and `apply_all`, with nothing stored; the error names the
-    list and the index in it.
+    list and the index in it. `hints` replace those that an equal memory has.
     """
     requests, prefixes = [], []
     for name, operation in OPERATIONS.items():
         for number, payload in enumerate(facts.get(name, ())):
             prefixes.append(f"{name}[{number}]: ")
             requests.append(_request(operation, payload, draft))
-    pending = new_proposals(context, requests)
+    for number, hint in enumerate(hints):
+        if not query_words(check_text(hint, f"hints[{number}]")):
+            raise InvalidInput(f"hints[{number}] has no word")
+    pending = new_proposals(context, requests) if requests else []
     ready: list[PreparedChange] = []
     if apply:
         ready = all_ready(await prepare_changes(context, agent, pending), prefixes)
@@ -86,6 +93,8 @@ async def remember_facts(
             graph.changes.written = written
             # Announced memories are those that are gossiped to peers.
             graph.changes.announced |= {each.memory.id: each for each in announced}
+            if hints:
+                await hint_rows.replace(graph.tx, graph.graphs.current, stored.memory.id, hints)
             if apply:
                 at = (draft.created_at or context.now()) if stored.deduped else None
                 given = [
@@ -97,7 +106,8 @@ async def remember_facts(
             return WithFacts(stored, await graph.propose_from_texts(proposed))
 
         done = await change_graph(context, agent, work)
-    merged = await merge_equal(context, prepared, {0: done.stored}, _ids_in(done.operations))
+    keep = _ids_in(done.operations) | ({done.stored.memory.id} if hints else set())
+    merged = await merge_equal(context, prepared, {0: done.stored}, keep)
     outcome = merged.get(0, done.stored)
     if isinstance(outcome, MnemeshError):
         raise outcome

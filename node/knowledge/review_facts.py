@@ -1,4 +1,4 @@
-"""Rule-based proposals: facts extracted from stored texts, and merges of duplicate entities.
+"""Proposals on request, by rules or the language model: facts of stored texts, and merges.
 
 Nothing here changes the graph; proposals await approval. A source names the memories to read: by
 memory id, by id in the system that they came from, or by their conversation or file.
@@ -12,19 +12,27 @@ from contextlib import suppress
 from typing import Any, Final
 
 import msgspec
+import trio
 
 from node.knowledge.entity_names import GENERAL, UNKNOWN, canonical, key_form
-from node.knowledge.fact_rules import FoundFact, find_facts
-from node.knowledge.graph_transaction import MEMORY, GraphTransaction
-from node.knowledge.make_changes import ChangeRequest, new_proposals, propose_all
+from node.knowledge.make_changes import ChangeRequest, propose_all
+from node.knowledge.model.extraction import extract_texts
+from node.knowledge.model.gateway import LanguageModel
+from node.knowledge.model.synthesis import suggest_changes
 from node.knowledge.navigation import read_graph
+from node.knowledge.sourced_facts import (
+    SourcedFact,
+    by_rules,
+    propose_facts,
+    without_known_entities,
+)
 from node.memory import reads
 from node.memory.context import MemoryContext
 from storage.errors import NotFound
 from storage.filters import Filters
 from storage.model import AgentProfile, Memory, find_id, id_text
 from storage.postgres.pool import Tx
-from storage.rows.knowledge import outlines, proposals
+from storage.rows.knowledge import graphs, outlines, proposals
 from storage.rows.knowledge.proposals import PENDING, Proposal
 
 MAX_TEXTS: Final = 100
@@ -33,6 +41,8 @@ EXCERPT: Final = 1_200
 """Characters of an excerpt, centred on its quote."""
 REFERENCES: Final = ("artifact:", "source:")
 """Prefixes that a source may have. Both name stored texts; no file is opened."""
+SESSIONS: Final = ("session:", "transcript:")
+"""Prefixes of a session's key."""
 CLAIMS: Final = ("add_claim_value", "set_claim_value")
 
 
@@ -40,7 +50,9 @@ class Extracted(msgspec.Struct, frozen=True):
     """Facts with their source memories, and their proposals if any."""
 
     texts: int
-    facts: Sequence[tuple[FoundFact, Memory]]
+    sent: int
+    """The texts that the language model read."""
+    facts: Sequence[SourcedFact]
     proposed: Sequence[Proposal]
 
 
@@ -80,33 +92,43 @@ async def extract(
     *,
     actor: str,
     propose: bool,
+    model: LanguageModel | None = None,
 ) -> Extracted:
     """Facts in the agent's memory with an id, or in those of a source; see `REFERENCES`.
 
-    A fact that was proposed from its text before is not proposed again. Raises NotFound, also when
-    a text is deleted meanwhile; then nothing is proposed.
+    `model` reads the texts that may be sent to it, and the rules read the others. A fact that was
+    proposed from its text before is not proposed again. Raises NotFound, also when a text is
+    deleted meanwhile; then nothing is proposed.
     """
     texts = await _texts(context, agent, source)
-    facts = [(fact, memory) for memory in texts for fact in find_facts(memory.content)][:limit]
-    if not propose or not facts:
-        return Extracted(len(texts), facts, ())
-    made = new_proposals(context, [_request(fact, memory, actor) for fact, memory in facts])
-
-    async def work(tx: Tx) -> list[Proposal]:
-        return await (await GraphTransaction.begin(tx, context, agent)).propose_from_texts(made)
-
-    return Extracted(len(texts), facts, await context.db.transact(work))
+    sent: list[Memory] = []
+    facts: list[SourcedFact] = []
+    if model is not None:
+        ordered = sorted(texts, key=lambda each: each.place_in_sequence)
+        sent = await model.read([each.id for each in ordered])
+        facts = await extract_texts(model, sent, limit)
+    ids = {each.id for each in sent}
+    facts += await trio.to_thread.run_sync(by_rules, [x for x in texts if x.id not in ids])
+    facts = await read_graph(context, agent, without_known_entities, facts, only_news=False)
+    facts = facts[:limit]
+    made = (
+        await propose_facts(context, agent, facts, actor, whole=True) if propose and facts else ()
+    )
+    return Extracted(len(texts), len(sent), facts, made)
 
 
 async def _texts(context: MemoryContext, agent: AgentProfile, source: str) -> list[Memory]:
-    """The memories of a source; if there are none, retried without a prefix of REFERENCES."""
+    """The memories of a source; if there are none, retried without a known prefix."""
     try:
         return await _memories_of_source(context, agent, source)
     except NotFound:
         path = source.partition(":")[2]
-        if not (path and source.startswith(REFERENCES)):
+        if not (path and source.startswith((*REFERENCES, *SESSIONS))):
             raise
-    return await _memories_of_source(context, agent, path)
+    found = await _memories_of_source(context, agent, path)
+    if source.startswith(SESSIONS) and found[0].sequence != path:
+        raise NotFound("session not found")
+    return found
 
 
 async def _memories_of_source(
@@ -148,25 +170,19 @@ def _around(text: str, quote: str) -> str:
     return text[start : start + EXCERPT]
 
 
-def _request(fact: FoundFact, memory: Memory, actor: str) -> ChangeRequest:
-    return ChangeRequest(
-        operation=fact.operation,
-        payload=fact.payload,
-        evidence=[{"quote": fact.quote}],
-        confidence=fact.confidence,
-        risk=fact.risk,
-        source_kind=MEMORY,
-        source_id=id_text(memory.id),
-        actor=actor,
-    )
-
-
 async def consolidate(
-    context: MemoryContext, agent: AgentProfile, limit: int, *, actor: str, propose: bool
+    context: MemoryContext,
+    agent: AgentProfile,
+    limit: int,
+    *,
+    actor: str,
+    propose: bool,
+    model: LanguageModel | None = None,
 ) -> Review:
     """Suggest merges of entities with the same name, and list conflicting pending proposals.
 
     Only untyped entities are merged into a typed one; entities of different types are distinct.
+    `model` adds merges of differently named entities, and supersessions.
     """
 
     async def look(
@@ -181,7 +197,14 @@ async def consolidate(
         return pending, [each for each in merges if each.payload not in known]
 
     pending, merges = await read_graph(context, agent, look)
-    proposed = await propose_all(context, agent, merges) if propose and merges else ()
+    suggested: list[SourcedFact] = []
+    if model is not None:
+        for graph_id in await context.db.read(graphs.own, context.agents.reader(agent)):
+            suggested += await suggest_changes(model, graph_id)
+    proposed = [*await propose_all(context, agent, merges)] if propose and merges else []
+    if propose and suggested:
+        proposed += await propose_facts(context, agent, suggested, actor)
+    merges += [each.request(actor) for each in suggested]
     return Review(len(pending), merges, conflicts(pending), proposed)
 
 

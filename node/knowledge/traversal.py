@@ -17,10 +17,12 @@ from node.memory.context import MemoryContext
 from node.memory.prepared_query import PreparedQuery, ResidentFilter
 from node.memory.ranking import RecallHit, Source, best_of, claim_score, path_matcher
 from node.memory.recall_query import RecallQuery, now_ms, reads_graph
+from storage.content import normal_label
 from storage.errors import MnemeshError
 from storage.filters import NO_FILTERS, Filters
 from storage.model import AgentProfile
 from storage.rows.knowledge.graph_walk import (
+    HINT,
     STARTS,
     Step,
     Visited,
@@ -28,10 +30,13 @@ from storage.rows.knowledge.graph_walk import (
     WalkStart,
     walk,
 )
+from storage.words.terms import query_words
 
 FOLDERS: Final = 2
 """Number of trailing path components that are matched against project names."""
 MIN_FOLDER_CHARS: Final = 2
+HINT_SCORE: Final = 0.75
+"""The score of a memory whose hint has exactly the words of the query."""
 _SEPARATOR: Final = re.compile(r"[/\\]+")
 
 
@@ -70,6 +75,7 @@ class GraphWalk:
 
     def report(self, now: datetime, *, is_whole: bool) -> WalkReport:
         """The report for `traversal/status`."""
+        reasons = [STARTS[each.start] for each in self.entities if each.start]
         return WalkReport(
             now,
             [(each.id, STARTS[each.start]) for each in self.entities if not each.hop],
@@ -78,6 +84,7 @@ class GraphWalk:
             sum(each.kind == "constraint" for each in self.claims),
             is_whole,
             self.timed_out,
+            next(iter(reasons), None if self.start.session is None else "session_key"),
             self.agent.user_id,
         )
 
@@ -88,12 +95,15 @@ def walk_from(
     entities: Sequence[bytes] = (),
     folder: str = "",
     filters: Filters = NO_FILTERS,
+    session: str | None = None,
 ) -> GraphWalk:
     """A walk from `entities`, else from the project of `folder`, else from entities in `text`.
 
     `folder` is the caller's working directory, matched against the names of project entities.
+    If nothing matches, the walk starts from the checkpoint of `session`.
     """
-    return GraphWalk(agent, WalkStart(entities, folder_names(folder), names_in(text), filters))
+    folders, words = folder_names(folder), query_words(text)
+    return GraphWalk(agent, WalkStart(entities, folders, names_in(text), filters, session, words))
 
 
 def folder_names(path: str) -> list[str]:
@@ -103,10 +113,12 @@ def folder_names(path: str) -> list[str]:
 
 
 def walk_of(context: MemoryContext, query: RecallQuery) -> GraphWalk | None:
-    """The traversal for a recall, if it has a text, entities or a folder and the agent a graph."""
-    if not (query.query or query.entities or query.folder) or not reads_graph(context, query.agent):
+    """The traversal for a recall, if it has anything to start from and the agent a graph."""
+    has_start = query.query or query.entities or query.folder or query.session
+    if not has_start or not reads_graph(context, query.agent):
         return None
-    return walk_from(query.agent, query.query, query.entities, query.folder, query.filters)
+    session = None if query.session is None else normal_label(query.session, "session_key")
+    return walk_from(query.agent, query.query, query.entities, query.folder, query.filters, session)
 
 
 def with_claims(
@@ -134,19 +146,25 @@ def with_claims(
         known = hits.get(claim.id)
         cosine = max(estimated, 0.0) if known is None else known.cosine
         score = claim_score(cosine, claim.importance, match(claim.path), settings.graph_weight)
+        signal = "graph"
+        if claim.kind == HINT:
+            score, signal = HINT_SCORE * claim.importance, HINT
         if known is None and score >= settings.min_score:
             hits[claim.id] = RecallHit(
-                memory, score, Source.GRAPH, "hot", cosine, 0.0, signals={"graph": score}
+                memory, score, Source.GRAPH, "hot", cosine, 0.0, signals={signal: score}
             )
         elif known is not None and score > max(known.score, settings.min_score):
             hits[claim.id] = replace(
                 known,
                 score=score,
                 source=Source.GRAPH,
-                signals={**known.signals, "graph": score - known.score},
+                signals={
+                    **known.signals,
+                    signal: known.signals.get(signal, 0.0) + score - known.score,
+                },
             )
     best = sorted(hits.values(), key=lambda hit: -hit.score)
-    paths = {claim.id: claim.path for claim in claims}
+    paths = {claim.id: claim.path for claim in claims if claim.path}
     return tuple(
         replace(best[at], claim=paths.get(best[at].memory.id, ""))
         for at in best_of([hit.source is Source.GRAPH for hit in best], limit)

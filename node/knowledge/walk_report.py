@@ -21,5 +21,7 @@ class WalkReport(msgspec.Struct, frozen=True):
     is_whole: bool
     """False when the walk failed or took too long."""
     timed_out: bool
+    source: str | None
+    """The reason of the start entities that are not pinned, else `session_key` if there is one."""
     user_id: str | None = None
     """The end user of the recall; only calls for this user get the report."""

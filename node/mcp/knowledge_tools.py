@@ -38,7 +38,10 @@ async def show_knowledge(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     found = msgspec.structs.replace(whole, links=whole.links[offset : offset + PAGE])
     fields = as_json(expanded_entity(found))
     entity = found.entity
-    lines = [f"{entity.name} ({entity.entity_type})", *filter(None, [entity.description])]
+    lines = [
+        f"{entity.name} ({entity.entity_type})",
+        *filter(None, [entity.description, found.context.summary]),
+    ]
     for aspect, claim in found.claims:
         kind = "rule" if claim.kind == "constraint" else "claim"
         place = f"{aspect.name}, {claim.claim_key}"
@@ -46,6 +49,10 @@ async def show_knowledge(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     lines += [
         f"- {each.source_entity_name} {each.dependency_type} {each.target_entity_name}"
         for each in found.links
+    ]
+    lines += [
+        f"- session of {session.active_at:%Y-%m-%d}: {summary.text}"
+        for session, summary in found.context.sessions
     ]
     if found.left_out:
         lines.append(f"{found.left_out} more omitted; raise max_tokens or name an aspect")

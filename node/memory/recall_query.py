@@ -63,6 +63,8 @@ class RecallQuery(msgspec.Struct, frozen=True, eq=False):
     """The agent's working directory, matched against project names in the knowledge graph."""
     now: datetime | None = None
     """The moment from which "yesterday" counts, in the caller's time zone; None for the clock."""
+    session: str | None = None
+    """The key of the session whose checkpoint starts a traversal if the query names no entity."""
 
     @property
     def as_of(self) -> datetime | None:

@@ -69,7 +69,7 @@ async def lift(context: MemoryContext, ids: Sequence[MemoryId], *, actor: str) -
     A memory stays deleted if it was deleted before the restriction, has expired, was erased under a
     legal hold, or its text was stored again meanwhile. Idempotent.
     """
-    derived = await context.db.read(derived_memories.derived_from, ids)
+    derived = await context.db.read(derived_memories.released_with, ids)
     restored = []
     for memory_id in sorted({*ids, *derived}):
         work = partial(_lift, context=context, memory_id=memory_id, actor=actor)

@@ -46,6 +46,8 @@ class Session(SessionKey, frozen=True):
     """Positions of the turns that the extractive summary quotes."""
     checkpoint: Sequence[bytes]
     """Ids of the entities that it is about; some may no longer exist."""
+    reviewed_at: datetime | None
+    """When the knowledge graph last learnt from its contexts."""
 
 
 class Fingerprint(msgspec.Struct, frozen=True):

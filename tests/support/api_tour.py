@@ -191,9 +191,10 @@ async def _knowledge(ask: Tour) -> None:
     await ask("POST /api/memory/recall", query="What are the fees of the Harbour?", explain=True)
     for path in (
         *("entities", "entities/pinned", "navigation/entities", "stats", "traversal/status"),
-        *("network", "communities", "hygiene"),
+        *("network", "communities", "hygiene", "entities/health"),
     ):
         await ask(f"GET /api/knowledge/{path}")
+    await ask("POST /api/knowledge/expand/session", entity="Harbour")
     for path in (
         *("navigation/entity", "navigation/tree", "navigation/aspects", "entities/{entity}"),
         *("entities/{entity}/aspects", "entities/{entity}/dependencies"),

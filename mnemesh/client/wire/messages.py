@@ -75,7 +75,7 @@ class Remember(Message, tag=2, frozen=True):
 
     id: RequestId
     draft: MemoryDraft
-    # `entities`, `claims`, `links` and `apply` as in the HTTP API, as JSON text
+    # `entities`, `claims`, `links`, `apply` and `hints` as in the HTTP API, as JSON text
     facts: Annotated[str, Meta(max_length=1 << 18)] | None = None
 
 

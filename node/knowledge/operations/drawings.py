@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from collections import defaultdict
 from dataclasses import dataclass
-from typing import Annotated, Final
+from typing import Annotated, Final, Literal
 
 from node.api.inputs import MAX_OFFSET, Id, Names, clamped, described
 from node.api.operation import Call
-from node.api.results import CamelResult
+from node.api.results import CamelResult, Time
 from node.api.route import Route
 from node.api.validation import not_allowed, one_of
 from node.knowledge.constellation import Constellation, SubgraphLimits, draw, read_network
 from node.knowledge.entity_names import ENTITY_TYPES, canonical
 from node.knowledge.operations.entities import GraphInput, read_operation
 from node.knowledge.operations.results import from_row
-from storage.model import id_text
+from storage.model import id_text, iso_time
 from storage.rows.knowledge.proposals import Proposal
 
 PREVIEW: Final = 140
@@ -133,6 +133,22 @@ class SketchedAssertion(CamelResult):
     claim_attribute_id: str | None
 
 
+class SketchedSummary(CamelResult):
+    """The summary of one of the entities, or that of the last dreaming pass."""
+
+    id: str
+    kind: Literal["entity", "dreaming"]
+    entity_id: str | None
+    content: str
+    created_at: Time
+
+
+class DreamState(CamelResult):
+    """When the language model last went over the graph."""
+
+    last_pass_at: Time | None
+
+
 class ProposalTotals(CamelResult):
     """Proposals by status."""
 
@@ -145,6 +161,7 @@ class SketchMetadata(CamelResult):
     """Counts for the whole graph."""
 
     proposals: ProposalTotals
+    dreaming: DreamState
 
 
 class GraphSketch(CamelResult):
@@ -154,6 +171,7 @@ class GraphSketch(CamelResult):
     dependencies: list[SketchedLink]
     proposals: list[SketchedProposal]
     assertions: list[SketchedAssertion]
+    summaries: list[SketchedSummary]
     metadata: SketchMetadata
     limit: int
 
@@ -203,7 +221,14 @@ async def draw_graph(call: Call, given: ConstellationInput) -> GraphSketch:
             )
             for each in found.assertions
         ],
-        metadata=SketchMetadata(ProposalTotals(counts.pending, counts.applied, counts.failed)),
+        summaries=[
+            from_row(SketchedSummary, each, kind="entity" if each.entity_id else "dreaming")
+            for each in found.summaries
+        ],
+        metadata=SketchMetadata(
+            ProposalTotals(counts.pending, counts.applied, counts.failed),
+            DreamState(iso_time(found.dreamed_at)),
+        ),
         limit=given.limit,
     )
 

@@ -29,6 +29,7 @@ from node.api.results import CamelResult, JsonObject, Time
 from node.api.route import Route
 from node.knowledge import navigation
 from node.knowledge.entity_changes import EntityType
+from node.knowledge.entity_context import context_of
 from node.knowledge.entity_names import canonical
 from node.knowledge.navigation import (
     Expansion,
@@ -41,11 +42,13 @@ from node.knowledge.operations.results import (
     EntityOverview,
     LinkInfo,
     OffsetPage,
+    SessionDigest,
     archive_status,
     aspect_info,
     entity_info,
     entity_overview,
     from_row,
+    session_digest,
 )
 from storage.model import id_text, iso_time
 from storage.postgres.pool import Tx
@@ -254,13 +257,26 @@ class ExpandedClaim(CamelResult):
     memory_id: str
 
 
+class RelatedMemory(CamelResult):
+    """A memory that names an entity."""
+
+    id: str
+    content: str
+
+
 class ExpandedEntity(CamelResult):
-    """An entity with its claims and links; `leftOut` counts those that did not fit."""
+    """An entity with its claims and links; `leftOut` counts the claims that did not fit.
+
+    The rest of the budget goes to its summary, then to sessions and memories about it.
+    """
 
     entity: EntityInfo
     claims: list[ExpandedClaim]
     dependencies: list[LinkInfo]
     left_out: int
+    summary: str | None
+    sessions: list[SessionDigest]
+    memories: list[RelatedMemory]
 
 
 class DirectedLink(LinkInfo):
@@ -285,6 +301,7 @@ class StoredLink(ArchivableFields):
     strength: float
     confidence: float
     reason: str | None
+    aspect_id: str | None
     memory_id: str | None
 
 
@@ -452,9 +469,18 @@ def _group_line(slots: Sequence[SlotSummary]) -> GroupLine:
 
 async def expand_entity(call: Call, given: ExpandInput) -> Expansion:
     """What is known about an entity, the most important first."""
-    return await read_graph(
-        call, given, navigation.expand, given.entity, given.aspect, given.max_tokens, given.as_of
-    )
+    agent, now = call.reader(given.agent_id), call.services.memory.now()
+
+    async def find(tx: Tx, graph_ids: tuple[int, ...]) -> Expansion:
+        found = await navigation.expand(
+            tx, graph_ids, given.entity, given.aspect, given.max_tokens, given.as_of
+        )
+        if given.aspect is not None or given.as_of is not None:
+            return found
+        around = await context_of(tx, graph_ids, agent, found.entity, now, found.room)
+        return structs.replace(found, context=around)
+
+    return await read_graph(call, given, find)
 
 
 def expanded_entity(found: Expansion) -> ExpandedEntity:
@@ -466,6 +492,9 @@ def expanded_entity(found: Expansion) -> ExpandedEntity:
         ],
         dependencies=[from_row(LinkInfo, each) for each in found.links],
         left_out=found.left_out,
+        summary=found.context.summary,
+        sessions=[session_digest(*each) for each in found.context.sessions],
+        memories=[from_row(RelatedMemory, each) for each in found.context.memories],
     )
 
 

@@ -156,7 +156,8 @@ class RejectionInput(ProposalInput):
 @dataclass(slots=True, kw_only=True)
 class ExtractInput(GraphInput):
     """The id of a memory, a source id, or a sequence such as an imported file; a prefix
-    `artifact:` or `source:` is ignored. `propose` stores the facts for a decision."""
+    `artifact:` or `source:` is ignored, and `session:` names a session. `propose` stores the facts
+    for a decision. `use_model` asks the language model about the texts that may be sent to it."""
 
     source: Annotated[str, Field(min_length=1, max_length=1_024)]
     propose: Flag = False
@@ -165,7 +166,10 @@ class ExtractInput(GraphInput):
 
 @dataclass(slots=True, kw_only=True)
 class ConsolidateInput(GraphInput):
-    """The newest waiting proposals to compare; `propose` stores the merges for a decision."""
+    """The newest waiting proposals to compare; `propose` stores the merges for a decision.
+
+    `use_model` also asks the language model for merges and supersessions.
+    """
 
     propose: Flag = False
     limit: Limit = 50
@@ -228,18 +232,22 @@ class ExtractedFact(CamelResult):
 
 
 class ExtractedFacts(CamelResult):
-    """The facts in `textCount` texts, and their `counts` by operation."""
+    """The facts in `textCount` texts, and their `counts` by operation.
+
+    The language model read `modelTextCount` of the texts, and the rules read the others.
+    """
 
     items: list[ExtractedFact]
     proposals: list[ProposalInfo]
     counts: dict[str, int]
     text_count: int
+    model_text_count: int
     limit: int
     proposed: bool
 
 
 class SuggestedMerge(CamelResult):
-    """An operation that merges entities."""
+    """An operation that merges entities, or supersedes a claim."""
 
     operation: str
     payload: JsonObject
@@ -384,7 +392,7 @@ def _request(call: Call, given: ChangeItem) -> ChangeRequest:
 
 
 async def extract_facts(call: Call, given: ExtractInput) -> ExtractedFacts:
-    """Find entities, claims and links in stored texts by fixed rules, and propose them if asked."""
+    """Find entities, claims and links in stored texts, and propose them if asked."""
     found = await extract(
         call.services.memory,
         call.agent(given.agent_id),
@@ -395,12 +403,13 @@ async def extract_facts(call: Call, given: ExtractInput) -> ExtractedFacts:
     )
     return ExtractedFacts(
         items=[
-            from_row(ExtractedFact, fact, memory_id=id_text(memory.id))
-            for fact, memory in found.facts
+            from_row(ExtractedFact, each.fact, memory_id=id_text(each.source.id))
+            for each in found.facts
         ],
         proposals=[*map(proposal_info, found.proposed)],
-        counts=dict(Counter(fact.operation for fact, _ in found.facts)),
+        counts=dict(Counter(each.fact.operation for each in found.facts)),
         text_count=found.texts,
+        model_text_count=found.sent,
         limit=given.limit,
         proposed=given.propose,
     )

@@ -11,10 +11,11 @@ from node.api.operation import Call
 from node.api.results import CamelResult, Result, Time
 from node.api.route import Route
 from node.knowledge import community_detection, navigation
+from node.knowledge.constellation import RECENT
 from node.knowledge.operations.entities import GraphInput, Limit, Offset, read_graph, read_operation
 from node.knowledge.operations.results import EntityInfo, OffsetPage, entity_info, from_row
 from storage.model import id_text, iso_time
-from storage.rows.knowledge import outlines
+from storage.rows.knowledge import feedback, outlines
 from storage.rows.knowledge.communities import Community
 
 
@@ -35,7 +36,7 @@ class CommunityListInput(GraphInput):
 
 class GraphStats(CamelResult):
     """The size of a graph. Coverage is the share of the memories that mention an entity which are
-    a claim or its source."""
+    a claim or its source. Feedback counts the aspects that sessions confirmed in 7 days."""
 
     entity_count: int
     aspect_count: int
@@ -46,6 +47,9 @@ class GraphStats(CamelResult):
     unassigned_memory_count: int
     coverage_percent: float
     average_aspect_weight: float
+    feedback_updated_aspect_count: int
+    max_weight_aspect_count: int
+    min_weight_aspect_count: int
 
 
 class SuspiciousEntity(EntityInfo):
@@ -80,9 +84,10 @@ class FocalEntity(CamelResult):
 
 
 class WalkInfo(CamelResult):
-    """A traversal of the graph."""
+    """A traversal of the graph; `source` is what chose its start besides pinned entities."""
 
     at: Time
+    source: str | None
     focal_entities: list[FocalEntity]
     traversed_entities: int
     memory_count: int
@@ -119,6 +124,9 @@ class CommunityPage(OffsetPage):
 async def graph_totals(call: Call, given: GraphInput) -> GraphStats:
     """The size of an agent's knowledge graph."""
     found = await read_graph(call, given, outlines.totals)
+    bounds = call.services.reloader.current.knowledge.feedback.bounds
+    since = call.services.memory.now() - RECENT
+    weights = await read_graph(call, given, feedback.weights, since, bounds)
     return GraphStats(
         entity_count=found.entities,
         aspect_count=found.aspects,
@@ -129,6 +137,9 @@ async def graph_totals(call: Call, given: GraphInput) -> GraphStats:
         unassigned_memory_count=found.texts - found.used,
         coverage_percent=round(100 * found.used / found.texts, 1) if found.texts else 0.0,
         average_aspect_weight=round(found.weight, 3),
+        feedback_updated_aspect_count=weights.confirmed,
+        max_weight_aspect_count=weights.at_ceiling,
+        min_weight_aspect_count=weights.at_floor,
     )
 
 
@@ -156,6 +167,7 @@ async def last_walk(call: Call, given: GraphInput) -> LastWalk:
     return LastWalk(
         WalkInfo(
             at=iso_time(report.at),
+            source=report.source,
             focal_entities=[
                 FocalEntity(id_text(each.entity.id), each.entity.name, reasons[each.entity.id])
                 for each in existing

@@ -11,17 +11,19 @@ from typing import Any, Literal, TypeVar
 from msgspec import UNSET, structs
 
 from node.api.results import CamelResult, JsonObject, Omittable, Result, Time
+from node.sessions.summaries import Summary
 from storage.model import id_text, iso_time
 from storage.rows.knowledge.claims import Claim, Contradiction
 from storage.rows.knowledge.entities import Archivable, Aspect, Entity
 from storage.rows.knowledge.entity_links import EntityLink
 from storage.rows.knowledge.outlines import EntitySummary
 from storage.rows.knowledge.proposals import APPLIED, REJECTED, Proposal
+from storage.rows.sessions import Session
 
 S = TypeVar("S", bound=Result)
 
 
-def from_row(kind: type[S], row: object, **others: Any) -> S:
+def from_row(kind: type[S], row: object, /, **others: Any) -> S:
     """A result whose fields, except `others`, are the row's fields of the same name."""
     names = (name for name in kind.__struct_fields__ if name not in others)
     return kind(**{name: _public(getattr(row, name)) for name in names}, **others)
@@ -62,6 +64,7 @@ class EntityInfo(ArchivableFields):
     canonical_name: str
     entity_type: str
     description: str | None
+    last_synthesized_at: Time | None
     pinned_at: Time | None
     pinned: bool
 
@@ -149,6 +152,7 @@ class LinkInfo(CamelResult):
     source_entity_name: str
     target_entity_id: str
     target_entity_name: str
+    aspect_id: str | None
     created_at: Time
     updated_at: Time
 
@@ -208,6 +212,22 @@ class ProposalInfo(CamelResult):
     applied_at: Time | None
     rejected_by: str | None
     rejected_at: Time | None
+
+
+class SessionDigest(CamelResult):
+    """The summary of a session; `kind` is `given`, `extractive` or `model`."""
+
+    session_key: str
+    harness: str | None
+    earliest_at: Time
+    latest_at: Time
+    kind: str
+    content: str
+
+
+def session_digest(session: Session, summary: Summary) -> SessionDigest:
+    times = iso_time(session.started_at), iso_time(session.active_at)
+    return SessionDigest(session.key, session.harness, *times, summary.kind, summary.text)
 
 
 def archive_status(row: Archivable | EntityLink) -> str:

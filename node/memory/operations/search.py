@@ -182,6 +182,7 @@ async def recall_memories(call: Call, given: RecallInput) -> RecallResult:
         deadline_s=None if given.deadline_ms is None else given.deadline_ms / 1000,
         entities=tuple(given.entities),
         folder=given.folder,
+        session=given.session_key,
         now=given.now,
     )
     context = call.services.memory

@@ -117,6 +117,7 @@ PER_MESSAGE_FIELDS: Final = (
     "source_id",
     "idempotency_key",
     "facts",
+    "hints",
 )
 """Fields that cannot be given for a whole conversation."""
 
@@ -148,6 +149,9 @@ _WITH_TEXT: Final = {"required": ["content"], "properties": {"content": NON_BLAN
 Payloads: TypeAlias = Annotated[list[dict[str, Any]], Field(max_length=MAX_FACTS)]
 
 
+Hints: TypeAlias = Annotated[list[Annotated[NonBlank, Field(max_length=256)]], Field(max_length=8)]
+
+
 # An ontology operation is one change of the knowledge graph; a proposed one waits for review.
 @dataclass(slots=True, kw_only=True)
 class FactsInput(Input):
@@ -177,7 +181,9 @@ class RememberInput(MemoryInput):
             {"required": ["content"], "properties": dict.fromkeys(("chunks", "messages"), False)},
             {
                 "required": ["chunks"],
-                "properties": dict.fromkeys(("vector", "source_type", "source_id", "facts"), False),
+                "properties": dict.fromkeys(
+                    ("vector", "source_type", "source_id", "facts", "hints"), False
+                ),
             },
             {
                 "required": ["messages"],
@@ -198,6 +204,7 @@ class RememberInput(MemoryInput):
         | None
     ) = None
     facts: FactsInput | None = None
+    hints: Hints | None = None  # questions that it answers; a recall with their words finds it
 
 
 def _item_or_error(value: object, validate: Callable[[object], object]) -> object:
@@ -312,8 +319,8 @@ async def remember_one(call: Call, given: RememberInput) -> Stored:
     """Store a memory, a text in `chunks`, or `messages`; a duplicate raises its `seen_count`."""
     if given.messages is not None:
         return await _remember_messages(call, given, given.messages)
-    if given.chunks is None and given.facts is not None:
-        return await _remember_facts(call, given, given.facts)
+    if given.chunks is None and (given.facts is not None or given.hints):
+        return await _remember_facts(call, given, given.facts or FactsInput())
     if given.chunks is None:
         result = await remember(call.services.memory, make_draft(call, given))
         count_deduped(call, [result])
@@ -322,6 +329,8 @@ async def remember_one(call: Call, given: RememberInput) -> Stored:
         raise InvalidInput("content and chunks cannot be combined")
     if given.facts is not None:
         raise InvalidInput("facts and chunks cannot be combined")
+    if given.hints is not None:
+        raise InvalidInput("hints and chunks cannot be combined")
     done = await remember_chunks(call.services.memory, make_draft(call, given), given.chunks)
     call.services.metrics.memory.deduped_total.inc(done.duplicates)
     return done
@@ -334,12 +343,14 @@ async def _remember_facts(call: Call, given: RememberInput, facts: FactsInput) -
         )
     payloads = {"entities": facts.entities, "claims": facts.claims, "links": facts.links}
     draft = make_draft(call, given)
-    if not any(payloads.values()):
+    if not (any(payloads.values()) or given.hints):
         result = await remember(call.services.memory, draft)
         count_deduped(call, [result])
         return result
     agent = call.agent(given.agent_id)
-    done = await remember_facts(call.services.memory, agent, draft, payloads, apply=facts.apply)
+    done = await remember_facts(
+        call.services.memory, agent, draft, payloads, apply=facts.apply, hints=given.hints or ()
+    )
     count_deduped(call, [done.stored])
     return done
 

@@ -454,6 +454,7 @@ CREATE TABLE public.entity_dependencies (
     created_at timestamp with time zone NOT NULL,
     updated_at timestamp with time zone NOT NULL,
     memory_id public.memory_id,
+    aspect_id public.id16,
     CONSTRAINT entity_dependencies_confidence_check CHECK (((confidence >= (0)::double precision) AND (confidence <= (1)::double precision))),
     CONSTRAINT entity_dependencies_ends CHECK (((source_entity_id)::bytea <> (target_entity_id)::bytea)),
     CONSTRAINT entity_dependencies_reason CHECK (((dependency_type <> 'related_to'::text) OR (COALESCE(reason, ''::text) ~ '\S'::text))),
@@ -705,6 +706,9 @@ CREATE TABLE public.graphs (
     project_epoch integer NOT NULL,
     detected_links text,
     user_id text,
+    summary_id bytea,
+    dreamed_at timestamp with time zone,
+    session_ends integer DEFAULT 0 NOT NULL,
     CONSTRAINT graphs_user_id_check CHECK (((octet_length(user_id) >= 1) AND (octet_length(user_id) <= 256)))
 );
 ALTER TABLE ONLY public.graphs ALTER COLUMN user_id SET STATISTICS 0;
@@ -806,6 +810,19 @@ BEGIN
     END IF;
     RETURN NEW;
 END $$;
+
+CREATE FUNCTION public.sendable_rows(agents bytea[], visibilities text[], at timestamp with time zone) RETURNS SETOF public.live_rows
+    LANGUAGE sql STABLE
+    AS $$
+    SELECT m.* FROM live_rows m
+    WHERE m.kind = 'cell' AND m.agent_id = ANY (agents) AND m.visibility = ANY (visibilities)
+      AND m.source_type IS DISTINCT FROM 'store-item' AND (m.expires_at IS NULL OR m.expires_at > at)
+      AND NOT EXISTS (SELECT FROM selected_memories s WHERE s.memory_id = m.id)
+      AND NOT EXISTS (SELECT FROM scopes u WHERE u.user_digest = user_digest(m.user_id)
+                        AND u.owner_id IN (m.agent_id, m.project_id) AND (u.open_epoch IS NULL OR u.restricted))
+      AND NOT EXISTS (SELECT FROM derived_memories d WHERE d.memory_id = m.id AND NOT EXISTS (
+          SELECT FROM live_rows s WHERE s.id = d.source_id AND s.visibility = ANY (visibilities)))
+$$;
 
 CREATE FUNCTION public.stamp_change() RETURNS trigger
     LANGUAGE plpgsql
@@ -911,7 +928,9 @@ CREATE TABLE public.entities (
     proposal_id public.id16 NOT NULL,
     created_at timestamp with time zone NOT NULL,
     updated_at timestamp with time zone NOT NULL,
-    mentions integer DEFAULT 0 NOT NULL
+    mentions integer DEFAULT 0 NOT NULL,
+    summary_id bytea,
+    last_synthesized_at timestamp with time zone
 );
 ALTER TABLE ONLY public.entities ALTER COLUMN description SET STATISTICS 0;
 ALTER TABLE ONLY public.entities ALTER COLUMN archive_reason SET STATISTICS 0;
@@ -1079,6 +1098,8 @@ CREATE TABLE public.entity_aspects (
     proposal_id public.id16 NOT NULL,
     created_at timestamp with time zone NOT NULL,
     updated_at timestamp with time zone NOT NULL,
+    confirmed_at timestamp with time zone,
+    decayed_at timestamp with time zone,
     CONSTRAINT entity_aspects_weight_check CHECK (((weight >= (0)::double precision) AND (weight <= (1)::double precision)))
 );
 ALTER TABLE ONLY public.entity_aspects ALTER COLUMN archive_reason SET STATISTICS 0;
@@ -1089,6 +1110,25 @@ CREATE TABLE public.entity_communities (
     community_id public.id16 NOT NULL,
     created_at timestamp with time zone NOT NULL,
     updated_at timestamp with time zone NOT NULL
+);
+
+CREATE TABLE public.entity_comparisons (
+    id bigint NOT NULL,
+    graph_id integer NOT NULL,
+    entity_id public.id16 NOT NULL,
+    won boolean NOT NULL,
+    margin real NOT NULL,
+    created_at timestamp with time zone NOT NULL,
+    CONSTRAINT entity_comparisons_margin_check CHECK (((margin >= ('-1'::integer)::double precision) AND (margin <= (1)::double precision)))
+);
+
+ALTER TABLE public.entity_comparisons ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY (
+    SEQUENCE NAME public.entity_comparisons_id_seq
+    START WITH 1
+    INCREMENT BY 1
+    NO MINVALUE
+    NO MAXVALUE
+    CACHE 1
 );
 
 CREATE TABLE public.entity_dependency_history (
@@ -1244,6 +1284,18 @@ CREATE TABLE public.memory_entity_mentions (
     merged_from public.id16
 );
 
+CREATE TABLE public.memory_hints (
+    memory_id public.memory_id NOT NULL,
+    number integer NOT NULL,
+    graph_id integer NOT NULL,
+    hint text NOT NULL,
+    terms text[] NOT NULL,
+    words integer NOT NULL,
+    CONSTRAINT memory_hints_words_check CHECK ((words > 0))
+);
+ALTER TABLE ONLY public.memory_hints ALTER COLUMN hint SET STATISTICS 0;
+ALTER TABLE ONLY public.memory_hints ALTER COLUMN terms SET STATISTICS 0;
+
 CREATE TABLE public.ontology_contradictions (
     id public.id16 NOT NULL,
     graph_id integer NOT NULL,
@@ -1351,7 +1403,7 @@ UNION ALL
 UNION ALL
  SELECT 'derived_memories'::text AS place,
     derived_memories.graph_id,
-    encode((derived_memories.memory_id)::bytea, 'hex'::text) AS rid
+    encode(((derived_memories.memory_id)::bytea || (derived_memories.source_id)::bytea), 'hex'::text) AS rid
    FROM public.derived_memories
 UNION ALL
  SELECT 'task_meta'::text AS place,
@@ -1362,7 +1414,17 @@ UNION ALL
  SELECT 'entity_communities'::text AS place,
     entity_communities.graph_id,
     encode((entity_communities.entity_id)::bytea, 'hex'::text) AS rid
-   FROM public.entity_communities;
+   FROM public.entity_communities
+UNION ALL
+ SELECT 'entity_comparisons'::text AS place,
+    entity_comparisons.graph_id,
+    encode(int8send(entity_comparisons.id), 'hex'::text) AS rid
+   FROM public.entity_comparisons
+UNION ALL
+ SELECT 'memory_hints'::text AS place,
+    memory_hints.graph_id,
+    encode(((memory_hints.memory_id)::bytea || int4send(memory_hints.number)), 'hex'::text) AS rid
+   FROM public.memory_hints;
 
 ALTER TABLE public.graphs ALTER COLUMN graph_id ADD GENERATED ALWAYS AS IDENTITY (
     SEQUENCE NAME public.graphs_graph_id_seq
@@ -1531,6 +1593,11 @@ ALTER TABLE public.memory_jobs ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY 
     CACHE 1
 );
 
+CREATE TABLE public.model_usage (
+    day date NOT NULL,
+    tokens bigint NOT NULL
+);
+
 CREATE TABLE public.node_state (
     key text NOT NULL,
     value bytea NOT NULL
@@ -1601,6 +1668,11 @@ CREATE TABLE public.projects (
     acl bytea NOT NULL,
     acl_version integer NOT NULL,
     CONSTRAINT projects_acl_version_check CHECK ((acl_version >= 1))
+);
+
+CREATE TABLE public.providers (
+    host text NOT NULL,
+    service text NOT NULL
 );
 
 CREATE TABLE public.recall_log (
@@ -1742,7 +1814,8 @@ CREATE TABLE public.sessions (
     next_position integer DEFAULT 0 NOT NULL,
     summarised_to integer DEFAULT 0 NOT NULL,
     "extract" integer[] DEFAULT '{}'::integer[] NOT NULL,
-    checkpoint bytea[] DEFAULT '{}'::bytea[] NOT NULL
+    checkpoint bytea[] DEFAULT '{}'::bytea[] NOT NULL,
+    reviewed_at timestamp with time zone
 );
 ALTER TABLE ONLY public.sessions ALTER COLUMN user_id SET STATISTICS 0;
 ALTER TABLE ONLY public.sessions ALTER COLUMN key SET STATISTICS 0;
@@ -1830,7 +1903,7 @@ ALTER TABLE ONLY public.deliveries
     ADD CONSTRAINT deliveries_pkey PRIMARY KEY (seq);
 
 ALTER TABLE ONLY public.derived_memories
-    ADD CONSTRAINT derived_memories_pkey PRIMARY KEY (memory_id);
+    ADD CONSTRAINT derived_memories_pkey PRIMARY KEY (memory_id, source_id);
 
 ALTER TABLE ONLY public.diff_marks
     ADD CONSTRAINT diff_marks_pkey PRIMARY KEY (diff_id, mark);
@@ -1861,6 +1934,9 @@ ALTER TABLE ONLY public.entity_attributes
 
 ALTER TABLE ONLY public.entity_communities
     ADD CONSTRAINT entity_communities_pkey PRIMARY KEY (entity_id);
+
+ALTER TABLE ONLY public.entity_comparisons
+    ADD CONSTRAINT entity_comparisons_pkey PRIMARY KEY (id);
 
 ALTER TABLE ONLY public.entity_dependencies
     ADD CONSTRAINT entity_dependencies_pkey PRIMARY KEY (id);
@@ -1943,11 +2019,17 @@ ALTER TABLE ONLY public.memory_accesses
 ALTER TABLE ONLY public.memory_entity_mentions
     ADD CONSTRAINT memory_entity_mentions_pkey PRIMARY KEY (memory_id, entity_id);
 
+ALTER TABLE ONLY public.memory_hints
+    ADD CONSTRAINT memory_hints_pkey PRIMARY KEY (memory_id, number);
+
 ALTER TABLE ONLY public.memory_history
     ADD CONSTRAINT memory_history_pkey PRIMARY KEY (id);
 
 ALTER TABLE ONLY public.memory_jobs
     ADD CONSTRAINT memory_jobs_pkey PRIMARY KEY (id);
+
+ALTER TABLE ONLY public.model_usage
+    ADD CONSTRAINT model_usage_pkey PRIMARY KEY (day);
 
 ALTER TABLE ONLY public.node_state
     ADD CONSTRAINT node_state_pkey PRIMARY KEY (key);
@@ -1978,6 +2060,9 @@ ALTER TABLE ONLY public.projects
 
 ALTER TABLE ONLY public.projects
     ADD CONSTRAINT projects_pkey PRIMARY KEY (project_id);
+
+ALTER TABLE ONLY public.providers
+    ADD CONSTRAINT providers_pkey PRIMARY KEY (host, service);
 
 ALTER TABLE ONLY public.recall_log
     ADD CONSTRAINT recall_log_pkey PRIMARY KEY (id);
@@ -2102,6 +2187,12 @@ CREATE INDEX entity_attributes_slot ON public.entity_attributes USING btree (asp
 
 CREATE INDEX entity_communities_graph ON public.entity_communities USING btree (graph_id, community_id);
 
+CREATE INDEX entity_comparisons_entity ON public.entity_comparisons USING btree (entity_id, id);
+
+CREATE INDEX entity_comparisons_graph ON public.entity_comparisons USING btree (graph_id);
+
+CREATE INDEX entity_dependencies_aspect ON public.entity_dependencies USING btree (aspect_id) WHERE (aspect_id IS NOT NULL);
+
 CREATE INDEX entity_dependencies_graph ON public.entity_dependencies USING btree (graph_id, source_entity_id);
 
 CREATE INDEX entity_dependencies_memory ON public.entity_dependencies USING btree (memory_id) WHERE (memory_id IS NOT NULL);
@@ -2216,6 +2307,10 @@ CREATE INDEX memory_entity_mentions_entity ON public.memory_entity_mentions USIN
 
 CREATE INDEX memory_entity_mentions_graph ON public.memory_entity_mentions USING btree (graph_id, entity_id);
 
+CREATE INDEX memory_hints_graph ON public.memory_hints USING btree (graph_id);
+
+CREATE INDEX memory_hints_terms ON public.memory_hints USING gin (terms) WITH (fastupdate=off);
+
 CREATE INDEX memory_history_age ON public.memory_history USING btree (created_at);
 
 CREATE INDEX memory_history_agent ON public.memory_history USING btree (agent_id);
@@ -2231,7 +2326,7 @@ ALTER INDEX public.memory_history_user_digest ALTER COLUMN 1 SET STATISTICS 0;
 
 CREATE INDEX memory_jobs_agent ON public.memory_jobs USING btree (agent_id);
 
-CREATE UNIQUE INDEX memory_jobs_memory ON public.memory_jobs USING btree (memory_id);
+CREATE UNIQUE INDEX memory_jobs_memory ON public.memory_jobs USING btree (memory_id, kind);
 
 CREATE INDEX memory_jobs_status ON public.memory_jobs USING btree (status, created_at);
 
@@ -2441,6 +2536,15 @@ ALTER TABLE ONLY public.entity_communities
 ALTER TABLE ONLY public.entity_communities
     ADD CONSTRAINT entity_communities_graph_id_fkey FOREIGN KEY (graph_id) REFERENCES public.graphs(graph_id) ON DELETE CASCADE;
 
+ALTER TABLE ONLY public.entity_comparisons
+    ADD CONSTRAINT entity_comparisons_entity_id_fkey FOREIGN KEY (entity_id) REFERENCES public.entities(id) ON DELETE CASCADE;
+
+ALTER TABLE ONLY public.entity_comparisons
+    ADD CONSTRAINT entity_comparisons_graph_id_fkey FOREIGN KEY (graph_id) REFERENCES public.graphs(graph_id) ON DELETE CASCADE;
+
+ALTER TABLE ONLY public.entity_dependencies
+    ADD CONSTRAINT entity_dependencies_aspect_id_fkey FOREIGN KEY (aspect_id) REFERENCES public.entity_aspects(id) ON DELETE SET NULL;
+
 ALTER TABLE ONLY public.entity_dependencies
     ADD CONSTRAINT entity_dependencies_graph_id_fkey FOREIGN KEY (graph_id) REFERENCES public.graphs(graph_id) ON DELETE CASCADE;
 
@@ -2488,6 +2592,12 @@ ALTER TABLE ONLY public.memory_entity_mentions
 
 ALTER TABLE ONLY public.memory_entity_mentions
     ADD CONSTRAINT memory_entity_mentions_memory_id_fkey FOREIGN KEY (memory_id) REFERENCES public.memories(id) ON DELETE CASCADE;
+
+ALTER TABLE ONLY public.memory_hints
+    ADD CONSTRAINT memory_hints_graph_id_fkey FOREIGN KEY (graph_id) REFERENCES public.graphs(graph_id) ON DELETE CASCADE;
+
+ALTER TABLE ONLY public.memory_hints
+    ADD CONSTRAINT memory_hints_memory_id_fkey FOREIGN KEY (memory_id) REFERENCES public.memories(id) ON DELETE CASCADE;
 
 ALTER TABLE ONLY public.ontology_contradictions
     ADD CONSTRAINT ontology_contradictions_graph_id_fkey FOREIGN KEY (graph_id) REFERENCES public.graphs(graph_id) ON DELETE CASCADE;

@@ -38,6 +38,7 @@ class DerivedFact(msgspec.Struct, frozen=True):
     """Its text; empty for a link."""
     names: str
     """The names of its entities."""
+    is_summary: bool
 
 
 async def facts_of(tx: Tx, memory_id: MemoryId) -> list[DerivedFact]:
@@ -57,6 +58,13 @@ async def derived_from(tx: Tx, ids: Sequence[MemoryId]) -> list[MemoryId]:
     found = await tx.fetch(SQL.derived_from, ids=list(ids))
     given = set(ids)
     return [row["memory_id"] for row in found if row["memory_id"] not in given]
+
+
+async def released_with(tx: Tx, ids: Sequence[MemoryId]) -> list[MemoryId]:
+    """The memories derived from `ids` that have no other restricted source."""
+    made = await derived_from(tx, ids)
+    rows = await tx.fetch(SQL.other_restricted_sources, derived=made, ids=[*ids, *made])
+    return sorted({*made} - {*await derived_from(tx, [row["source_id"] for row in rows])})
 
 
 async def prepare_deletion(
@@ -143,7 +151,7 @@ async def erase(tx: Tx, left: OrphanCandidates) -> dict[str, set[str]]:
     gone = [("entity_aspects", row["id"]) for row in aspects]
     gone += [(row["place"], row["id"]) for row in rows if row["entity_id"] in entities]
     gone += await _drop_merged(tx, list(entities))
-    ids = [*left.links, *(one for _, one in gone)]
+    ids = [*left.links, *(one for table, one in gone if table != "entity_comparisons")]
     if not ids:
         return {}
     logged = await tx.fetch(

@@ -43,6 +43,7 @@ class Entity(Archivable):
     entity_type: str
     description: str | None = None
     pinned_at: datetime | None = None  # if set: listed first, and kept even when unused
+    last_synthesized_at: datetime | None = None  # when its summary was last written
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

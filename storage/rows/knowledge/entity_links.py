@@ -38,6 +38,8 @@ class EntityLink:
     """The operation on the graph that changed the link last."""
     created_at: datetime
     updated_at: datetime
+    aspect_id: bytes | None = None
+    """The aspect of the source entity that the link belongs to."""
     archived_at: datetime | None = None
     archived_by: str | None = None
     archive_reason: str | None = None

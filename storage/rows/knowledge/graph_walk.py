@@ -23,7 +23,12 @@ MAX_CLAIMS: Final = 50
 """The default of `TraversalConfig.max_traversal_paths`."""
 MAX_TEXTS: Final = 100
 """Memories that mention an entity and are read as candidates, unless more are to be returned."""
-STARTS: Final = ("pinned", "given", "folder", "name")
+MAX_HINTED: Final = 10
+"""Most memories that a walk finds by their hints."""
+MIN_HINT_MATCH: Final = 0.4
+"""Minimum cosine between the words of a query and of a hint."""
+HINT: Final = "hint"
+STARTS: Final = ("pinned", "given", "folder", "name", "checkpoint")
 """The reasons for which an entity can be a start entity."""
 
 
@@ -50,6 +55,10 @@ class WalkStart(msgspec.Struct, frozen=True):
     """Canonical names and aliases."""
     filters: Filters = NO_FILTERS
     """For the claims and memories; `as_of` also applies to links."""
+    session: str | None = None
+    """The key of the reader's session, whose checkpoint is the last resort."""
+    words: Sequence[Sequence[str]] = ()
+    """The forms of each word of the query, for hints."""
 
 
 class Visited(msgspec.Struct, frozen=True):
@@ -70,7 +79,10 @@ class WalkedClaim(msgspec.Struct, frozen=True):
     entity: str
     hop: int
     kind: str
-    """`constraint` (a rule), `attribute` (any other claim) or `text`."""
+    """`constraint` (a rule), `attribute` (any other claim), `text`, or `hint`.
+
+    A memory that was found by a hint has no entity, and its match as `importance`.
+    """
     content: str | None
     """None for a text."""
     importance: float
@@ -93,7 +105,7 @@ async def walk(
     entities, near = await _step(tx, reader, start, config, 0, [])
     steps.append((entities, near))
     if any(each.hop for each in entities):
-        known = [each.id for each in near if each.kind != "constraint"]
+        known = [each.id for each in near if each.kind not in ("constraint", HINT)]
         steps.append(await _step(tx, reader, start, config, 1, known))
 
 
@@ -113,6 +125,12 @@ async def _step(
         names=list(start.names),
         is_filtered=start.filters != Filters(as_of=start.filters.as_of),
         **arguments(start.filters),
+        session=start.session,
+        terms=[term for forms in start.words for term in forms],
+        term_words=[number for number, forms in enumerate(start.words) for _ in forms],
+        words=len(start.words),
+        hinted=0 if hop else MAX_HINTED,
+        min_match=MIN_HINT_MATCH,
         hop=hop,
         known=known,
         in_folder=MAX_PROJECTS,

@@ -33,6 +33,12 @@ async def readable(tx: Tx, reader: Reader) -> tuple[int, ...]:
     return tuple(await tx.fetchval(SQL.open_graphs, **reader_arguments(reader)))
 
 
+async def own(tx: Tx, reader: Reader) -> tuple[int, ...]:
+    """The readable graphs that the reader may change: for a user, not the general one."""
+    alone = UserView(reader.user_id, general=reader.user_id is None)
+    return await readable(tx, replace(reader, users=alone))
+
+
 def reader_arguments(reader: Reader) -> dict[str, Any]:
     """The parameters of the SQL function `open_graphs`."""
     return {
@@ -64,9 +70,8 @@ async def lock(tx: Tx, reader: Reader, epochs: Epochs) -> OpenGraphs:
     }
     await tx.execute(SQL.ensure_graph, **current)
     rows = await tx.fetch(SQL.lock_graphs, **current)
-    (own,) = (row["graph_id"] for row in rows if row["is_current"])
-    alone = replace(reader, users=UserView(reader.user_id, general=reader.user_id is None))
-    return OpenGraphs(tuple({own, *await readable(tx, alone)}), own)
+    (newest,) = (row["graph_id"] for row in rows if row["is_current"])
+    return OpenGraphs(tuple({newest, *await own(tx, reader)}), newest)
 
 
 async def lock_user(tx: Tx, agent_id: AgentId, user_id: UserId | None) -> None:

@@ -65,6 +65,7 @@ class NamedLink(msgspec.Struct, frozen=True):
     source_entity_name: str
     target_entity_id: bytes
     target_entity_name: str
+    aspect_id: bytes | None
     created_at: datetime
     updated_at: datetime
 

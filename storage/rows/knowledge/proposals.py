@@ -110,6 +110,11 @@ async def pending_from(tx: Tx, memory_id: MemoryId) -> list[Proposal]:
     return [_from_row(row) for row in await tx.fetch(SQL.pending_from, memory_id=memory_id)]
 
 
+async def pending_entities(tx: Tx, graphs: Sequence[int]) -> list[tuple[str, str]]:
+    """Name and type of the entities that the newest pending proposals create."""
+    return [(row[0], row[1]) for row in await tx.fetch(SQL.pending_entities, graphs=list(graphs))]
+
+
 async def page(
     tx: Tx,
     graphs: Sequence[int],

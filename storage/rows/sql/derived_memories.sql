@@ -15,16 +15,22 @@ WITH RECURSIVE found AS (
 )
 SELECT memory_id FROM found ORDER BY memory_id;
 
+-- name: other_restricted_sources
+-- Restricted sources of the given memories that are not among them.
+SELECT DISTINCT d.source_id FROM derived_memories d JOIN memories s ON s.id = d.source_id AND s.restricted_at IS NOT NULL
+WHERE d.memory_id = ANY (:derived::bytea[]) AND d.source_id <> ALL (:ids::bytea[]);
+
 -- name: facts_of
 -- The live claims, assertions and links derived directly from a memory, with their entities' names.
-SELECT m.id::bytea, false AS is_link, m.content AS value, coalesce(e.name, '') AS names
+SELECT m.id::bytea, false AS is_link, m.content AS value, coalesce(e.name, '') AS names,
+       m.type = 'summary' AS is_summary
 FROM derived_memories d JOIN memories m ON m.id = d.memory_id AND m.deleted_at IS NULL
 LEFT JOIN entity_attributes c ON c.id = m.id LEFT JOIN entity_aspects p ON p.id = c.aspect_id
 LEFT JOIN epistemic_assertions a ON a.id = m.id
 LEFT JOIN entities e ON e.id = coalesce(p.entity_id, a.entity_id)
 WHERE d.source_id = :id::bytea
 UNION ALL
-SELECT l.id, true, '', s.name || ' ' || t.name
+SELECT l.id, true, '', s.name || ' ' || t.name, false
 FROM entity_dependencies l JOIN entities s ON s.id = l.source_entity_id JOIN entities t ON t.id = l.target_entity_id
 WHERE l.memory_id = :id::bytea AND l.archived_at IS NULL;
 
@@ -105,6 +111,7 @@ SELECT e.id AS entity_id, e.graph_id, r.place, r.id FROM chosen e CROSS JOIN LAT
     UNION ALL SELECT 'entity_aliases', id FROM entity_aliases WHERE entity_id = e.id
     UNION ALL SELECT 'entity_aspects', id FROM entity_aspects WHERE entity_id = e.id
     UNION ALL SELECT 'entity_communities', entity_id FROM entity_communities WHERE entity_id = e.id
+    UNION ALL SELECT 'entity_comparisons', int8send(id) FROM entity_comparisons WHERE entity_id = e.id
     UNION ALL SELECT 'entity_dependencies', id FROM entity_dependencies
     WHERE (source_entity_id = e.id OR target_entity_id = e.id) AND archived_at IS NOT NULL) r;
 

@@ -3,16 +3,16 @@
 -- name: put_links
 -- Insert links, or update and reactivate those with the same source, target and type.
 INSERT INTO entity_dependencies (id, graph_id, source_entity_id, target_entity_id, dependency_type, strength,
-                                 confidence, reason, memory_id, proposal_id, created_at, updated_at)
+                                 confidence, reason, memory_id, proposal_id, created_at, updated_at, aspect_id)
 SELECT r.id, :graph, r.source, r.target, r.type, r.strength, r.confidence, r.reason, r.memory_id, r.proposal_id,
-       r.created_at, r.updated_at
+       r.created_at, r.updated_at, r.aspect_id
 FROM unnest(:id::bytea[], :source_entity_id::bytea[], :target_entity_id::bytea[], :dependency_type::text[],
             :strength::real[], :confidence::real[], :reason::text[], :memory_id::bytea[], :proposal_id::bytea[],
-            :created_at::timestamptz[], :updated_at::timestamptz[])
-    AS r (id, source, target, type, strength, confidence, reason, memory_id, proposal_id, created_at, updated_at)
+            :created_at::timestamptz[], :updated_at::timestamptz[], :aspect_id::bytea[])
+    AS r (id, source, target, type, strength, confidence, reason, memory_id, proposal_id, created_at, updated_at, aspect_id)
 ON CONFLICT (source_entity_id, target_entity_id, dependency_type) DO UPDATE
     SET strength = excluded.strength, confidence = excluded.confidence, reason = excluded.reason,
-        memory_id = excluded.memory_id,
+        memory_id = excluded.memory_id, aspect_id = excluded.aspect_id,
         proposal_id = excluded.proposal_id, updated_at = excluded.updated_at, archived_at = NULL, archived_by = NULL,
         archive_reason = NULL;
 
@@ -38,12 +38,13 @@ ORDER BY id;
 UPDATE entity_dependencies d
 SET source_entity_id = r.source, target_entity_id = r.target, dependency_type = r.type, strength = r.strength,
     confidence = r.confidence, reason = r.reason, archived_at = r.archived_at, archived_by = r.archived_by,
-    archive_reason = r.archive_reason, memory_id = r.memory_id, proposal_id = r.proposal_id, updated_at = r.updated_at
+    archive_reason = r.archive_reason, memory_id = r.memory_id, proposal_id = r.proposal_id, updated_at = r.updated_at,
+    aspect_id = r.aspect_id
 FROM unnest(:id::bytea[], :source_entity_id::bytea[], :target_entity_id::bytea[], :dependency_type::text[],
             :strength::real[], :confidence::real[], :reason::text[], :archived_at::timestamptz[], :archived_by::text[],
-            :archive_reason::text[], :memory_id::bytea[], :proposal_id::bytea[], :updated_at::timestamptz[])
+            :archive_reason::text[], :memory_id::bytea[], :proposal_id::bytea[], :updated_at::timestamptz[], :aspect_id::bytea[])
     AS r (id, source, target, type, strength, confidence, reason, archived_at, archived_by, archive_reason, memory_id,
-          proposal_id, updated_at)
+          proposal_id, updated_at, aspect_id)
 WHERE d.id = r.id;
 
 -- name: link_exists

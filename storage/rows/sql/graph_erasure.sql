@@ -6,6 +6,8 @@
 WITH made AS (
     SELECT 'entity_attributes' AS place, id::bytea AS id FROM entity_attributes WHERE id = ANY (:selected::bytea[])
     UNION ALL
+    SELECT 'memory_hints', memory_id || int4send(number) FROM memory_hints WHERE memory_id = ANY (:selected::bytea[])
+    UNION ALL
     SELECT 'epistemic_assertions', id FROM epistemic_assertions WHERE id = ANY (:selected::bytea[])
     UNION ALL
     SELECT 'ontology_contradictions', id FROM ontology_contradictions
@@ -41,7 +43,7 @@ WHERE m.memory_id = substr(decode(r, 'hex'), 1, 16) AND m.entity_id = substr(dec
 
 -- name: remove_derived_memories
 -- Delete the records of which memories were derived from which.
-DELETE FROM derived_memories WHERE memory_id = ANY (SELECT decode(r, 'hex') FROM unnest(:rids::text[]) AS r);
+DELETE FROM derived_memories WHERE memory_id = ANY (SELECT substr(decode(r, 'hex'), 1, 16) FROM unnest(:rids::text[]) AS r);
 
 -- name: remove_task_meta
 -- Delete the states of tasks.
@@ -90,3 +92,11 @@ DELETE FROM graphs WHERE graph_id = ANY (SELECT r::integer FROM unnest(:rids::te
 -- name: remove_epistemic_assertions
 -- Delete assertions; their texts are deleted with the memories.
 DELETE FROM epistemic_assertions WHERE id = ANY (SELECT decode(r, 'hex') FROM unnest(:rids::text[]) AS r);
+
+-- name: remove_memory_hints
+-- Delete the hints of memories.
+DELETE FROM memory_hints WHERE memory_id = ANY (SELECT substr(decode(r, 'hex'), 1, 16) FROM unnest(:rids::text[]) AS r);
+
+-- name: remove_entity_comparisons
+-- Delete the outcomes of entities in sessions.
+DELETE FROM entity_comparisons WHERE id = ANY (SELECT ('x' || r)::bit(64)::bigint FROM unnest(:rids::text[]) AS r);

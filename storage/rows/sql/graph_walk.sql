@@ -1,7 +1,8 @@
 -- name: walk
 -- One step of a traversal: the start entities and those that they link to, with the active claims of
 -- those at the distance `hop`. Start entities are the pinned ones plus the first of these sets that is
--- not empty: the given ids, projects with a folder in their name, matches of a name or alias.
+-- not empty: the given ids, projects with a folder in their name, matches of a name or alias, the
+-- checkpoint of the session. Memories whose hints match the query's words come last.
 -- Constraints come first and count toward no limit. Then claims come before the memories that mention
 -- an entity. The filters apply to claims and memories before any limit.
 WITH readable AS MATERIALIZED (
@@ -24,6 +25,10 @@ WITH readable AS MATERIALIZED (
     UNION ALL
     SELECT e.id, 3 FROM entity_aliases a JOIN entities e ON e.id = a.entity_id AND e.archived_at IS NULL
     WHERE a.graph_id = ANY ((SELECT ids FROM readable)::integer[]) AND a.canonical_alias = ANY (:names::text[])
+    UNION ALL
+    SELECT e.id, 4 FROM sessions s JOIN entities e ON e.id = ANY (s.checkpoint) AND e.archived_at IS NULL
+    WHERE s.agent_id = :agent_id AND s.key = :session::text AND s.user_id IS NOT DISTINCT FROM :user_id::text
+      AND e.graph_id = ANY ((SELECT ids FROM readable)::integer[])
 ), focal AS MATERIALIZED (
     SELECT e.id::bytea AS id, e.name, s.kind FROM entities e
     JOIN (SELECT id, max(kind) AS kind FROM starts
@@ -76,6 +81,20 @@ WITH readable AS MATERIALIZED (
       AND NOT EXISTS (SELECT FROM entity_attributes c JOIN entity_aspects p ON p.id = c.aspect_id
                       WHERE c.id = m.id AND p.entity_id IN (SELECT id FROM visited))
     ORDER BY m.id, v.hop, v.id
+), hinted AS (
+    SELECT h.memory_id AS id, max(w.match)::real AS match FROM memory_hints h
+    CROSS JOIN LATERAL (
+        SELECT count(DISTINCT t.word) / sqrt(greatest(h.words * :words::integer, count(DISTINCT t.word) ^ 2)) AS match
+        FROM unnest(:terms::text[], :term_words::integer[]) AS t (term, word) WHERE t.term = ANY (h.terms)) w
+    JOIN memories m ON m.id = h.memory_id AND m.deleted_at IS NULL
+    WHERE h.terms && :terms::text[] AND h.graph_id = ANY ((SELECT ids FROM readable)::integer[])
+      AND w.match >= :min_match::float8 AND (NOT :is_filtered::boolean OR EXISTS (
+            SELECT FROM live_rows r WHERE r.id = h.memory_id
+              AND memory_passes(r, :of_agents, :of_projects, :of_kinds, :of_types, :with_tags, :by_who, :since, :until,
+                                :importance_min, :is_pinned, :of_visibility, :of_label, :of_source_type,
+                                :of_source_id, :of_sequence, :of_metadata)
+            OFFSET 0))
+    GROUP BY h.memory_id ORDER BY 2 DESC, 1 LIMIT :hinted
 ), others AS (
     SELECT id, entity, hop, kind, content, importance, path, 1 AS part FROM found
     WHERE kind = 'attribute' AND place <= :per_aspect
@@ -90,5 +109,7 @@ SELECT id, entity, hop, kind, content, importance, path, start FROM (
     SELECT id, entity, hop, kind, content, importance, path, 0, 0 FROM found WHERE kind = 'constraint'
     UNION ALL
     SELECT id, entity, hop, kind, content, importance, path, 0, part FROM others
+    UNION ALL
+    SELECT id, '', 0, 'hint', NULL, match, '', 0, 3 FROM hinted
 ) known
 ORDER BY part > 0, hop, part, importance DESC, id;

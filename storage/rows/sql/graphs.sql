@@ -43,6 +43,9 @@ SELECT (SELECT count(*) FROM entities JOIN graphs g USING (graph_id) WHERE g.age
        (SELECT count(*) FROM memory_entity_mentions JOIN graphs g USING (graph_id) WHERE g.agent_id = :agent)
            AS memory_entity_mentions,
        (SELECT count(*) FROM derived_memories JOIN graphs g USING (graph_id) WHERE g.agent_id = :agent) AS derived_memories,
+       (SELECT count(*) FROM memory_hints JOIN graphs g USING (graph_id) WHERE g.agent_id = :agent) AS memory_hints,
+       (SELECT count(*) FROM entity_comparisons JOIN graphs g USING (graph_id) WHERE g.agent_id = :agent)
+           AS entity_comparisons,
        (SELECT count(*) FROM task_meta JOIN graphs g USING (graph_id) WHERE g.agent_id = :agent) AS task_meta,
        (SELECT count(*) FROM epistemic_assertions JOIN graphs g USING (graph_id) WHERE g.agent_id = :agent)
            AS epistemic_assertions,

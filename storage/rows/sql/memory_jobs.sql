@@ -2,31 +2,31 @@
 
 -- name: newest
 -- When the newest memory with a job was stored.
-SELECT max(created_at) FROM memory_jobs;
+SELECT max(created_at) FROM memory_jobs WHERE kind = 'judge';
 
 -- name: enqueue
 -- Add jobs for live memories of the given agents that were stored since a time and have none.
 INSERT INTO memory_jobs (memory_id, agent_id, project_id, kind, created_at)
 SELECT h.memory_id, h.agent_id, h.project_id, 'judge', h.created_at FROM memory_history h
 WHERE h.created_at >= :since AND h.event = 'created' AND h.agent_id = ANY (:agents::bytea[])
-  AND NOT EXISTS (SELECT FROM memory_jobs j WHERE j.memory_id = h.memory_id)
+  AND NOT EXISTS (SELECT FROM memory_jobs j WHERE j.memory_id = h.memory_id AND j.kind = 'judge')
   AND EXISTS (SELECT FROM live_rows l WHERE l.id = h.memory_id)
 ORDER BY h.created_at LIMIT :limit
-ON CONFLICT (memory_id) DO NOTHING
+ON CONFLICT (memory_id, kind) DO NOTHING
 RETURNING created_at;
 
 -- name: requeue
 -- Judge a memory again that changed, and the memories whose decision about it awaits review. A
 -- reviewer's verdict stands.
 UPDATE memory_jobs SET status = 'pending', attempts = 0, completed_at = NULL
-WHERE status = 'completed' AND payload->>'settled' IS NULL
+WHERE status = 'completed' AND kind = 'judge' AND payload->>'settled' IS NULL
   AND ((memory_id = :id AND :itself::boolean) OR (target_id = :id AND (payload->>'review')::boolean));
 
 -- name: enqueue_one
 -- Judge a memory, for the first time or again, unless a reviewer has decided about it.
 INSERT INTO memory_jobs (memory_id, agent_id, project_id, kind, created_at)
 VALUES (:id, :agent_id, :project_id, 'judge', :at)
-ON CONFLICT (memory_id) DO UPDATE SET status = 'pending', attempts = 0, completed_at = NULL
+ON CONFLICT (memory_id, kind) DO UPDATE SET status = 'pending', attempts = 0, completed_at = NULL
 WHERE memory_jobs.status = 'completed' AND memory_jobs.payload->>'settled' IS NULL;
 
 -- name: release
@@ -52,7 +52,7 @@ WHERE id = ANY (:ids::bigint[]);
 -- name: settle
 -- Record a reviewer's verdict on the decision about a memory.
 UPDATE memory_jobs SET payload = payload || jsonb_build_object('review', false, 'settled', :settled::text)
-WHERE memory_id = :memory_id AND status = 'completed';
+WHERE memory_id = :memory_id AND kind = 'judge' AND status = 'completed';
 
 -- name: decisions
 -- Decisions about live memories of an agent that name an earlier one, newest first.

@@ -63,7 +63,7 @@ ORDER BY created_at DESC, version DESC, id LIMIT :limit OFFSET :offset;
 -- name: links_page
 -- Active links between an entity and other active entities, strongest first.
 SELECT d.id, d.dependency_type, d.strength, d.confidence, d.reason, d.source_entity_id, s.name AS source_entity_name,
-       d.target_entity_id, t.name AS target_entity_name, d.created_at, d.updated_at
+       d.target_entity_id, t.name AS target_entity_name, d.created_at, d.updated_at, d.aspect_id
 FROM entity_dependencies d JOIN entities s ON s.id = d.source_entity_id JOIN entities t ON t.id = d.target_entity_id
 WHERE ((d.source_entity_id = :entity_id AND :outgoing::boolean) OR (d.target_entity_id = :entity_id AND :incoming::boolean))
   AND d.graph_id = ANY (:graphs::integer[]) AND s.archived_at IS NULL AND t.archived_at IS NULL

@@ -41,3 +41,10 @@ ORDER BY updated_at DESC, id LIMIT :limit OFFSET :offset;
 UPDATE ontology_proposals
 SET status = :status, settled_by = :settled_by, result = :result::text::json, memory_ids = :memory_ids, updated_at = :now
 WHERE id = :id AND status = 'pending';
+
+-- name: pending_entities
+-- Name and type of the entities that the newest pending proposals create.
+SELECT payload->>'name' AS name, coalesce(payload->>'entity_type', 'unknown') AS entity_type FROM ontology_proposals
+WHERE graph_id = ANY (:graphs::integer[]) AND status = 'pending' AND operation = 'create_entity'
+  AND payload->>'name' IS NOT NULL
+ORDER BY updated_at DESC LIMIT 2000;

@@ -89,6 +89,8 @@ browse_aspects        yes   403     yes      yes      yes   yes     403    401  
 browse_groups         yes   403     yes      yes      yes   yes     403    401     401     401
 browse_claims         yes   403     yes      yes      yes   yes     403    401     401     401
 expand_entity         yes   403     yes      yes      yes   yes     403    401     401     401
+expand_sessions       yes   403     yes      yes      yes   yes     403    401     401     401
+entity_health         yes   403     yes      yes      yes   yes     403    401     401     401
 check_graph           yes   403     yes      yes      yes   yes     403    401     401     401
 draw_graph            yes   403     yes      yes      yes   yes     403    401     401     401
 draw_network          yes   403     yes      yes      yes   yes     403    401     401     401

@@ -135,6 +135,7 @@ REQUIRED: Final[dict[str, dict[str, Any]]] = {
     "explain_claim": {"entity": "x", "aspect": "x", "group": "x", "claim": "x"},
     "list_links": {"entity": "x"},
     "expand_entity": {"entity": "x"},
+    "expand_sessions": {"entity": "x"},
     "get_link": {"link": "0" * 32},
     "list_aliases": {"entity": "x"},
     "change_ontology": {

@@ -105,6 +105,11 @@ OTHER_ROWS = (
     " SELECT {project}, home_node, 1, '' FROM agent_cards WHERE agent_id = {agent}",
     "INSERT INTO derived_memories SELECT m.id, m.id, g.graph_id FROM memories m, graphs g"
     " WHERE m.id = {memory} AND g.agent_id = {agent}",
+    "INSERT INTO memory_hints SELECT {memory}, 0, graph_id, 'Tide?', '{{tide}}', 1 FROM graphs"
+    " WHERE agent_id = {agent}",
+    "INSERT INTO entity_comparisons (graph_id, entity_id, won, margin, created_at)"
+    " SELECT graph_id, id, true, 1, now() FROM entities JOIN graphs g USING (graph_id)"
+    " WHERE g.agent_id = {agent}",
     "INSERT INTO entity_communities SELECT e.id, graph_id, e.id, now(), now() FROM entities e"
     " JOIN graphs g USING (graph_id) WHERE g.agent_id = {agent}",
 )

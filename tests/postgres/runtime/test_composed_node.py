@@ -59,7 +59,8 @@ def merged(one: dict[str, Any], other: dict[str, Any]) -> dict[str, Any]:
     """Two files as one."""
     both = one | other
     for name in one.keys() & other.keys():
-        both[name] = merged(one[name], other[name])
+        if isinstance(one[name], dict):
+            both[name] = merged(one[name], other[name])
     return both
 
 
@@ -68,6 +69,10 @@ def other_value(key: str, default: Any) -> dict[str, Any]:
     others: tuple[object, ...] = OTHERS
     if isinstance(default, bool):
         others = (not default,)
+    elif key == "language_model.base_url":
+        return {"language_model": {"base_url": "http://localhost/v1", "model": "small"}}
+    elif key == "language_model.ca_file":
+        others = ("/ca.pem",)
     elif key == "search.weights":
         others = ({"recency": 0},)
     elif isinstance(default, int | float):

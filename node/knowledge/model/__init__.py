@@ -1,0 +1,1 @@
+"""The optional language model: extraction, consolidation and summaries, all as proposals."""

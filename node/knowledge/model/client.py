@@ -1,0 +1,143 @@
+"""One request to a server with the OpenAI `/v1/chat/completions` interface.
+
+Compatible servers differ in the parameters that they take. A request begins with the strictest
+form, and whatever a server objects to is relaxed and remembered.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+import httpx
+import trio
+
+from node.config.sections import LanguageModelSection
+from node.embed.connection import certificate_problem, endpoint, new_client, read_body, retry_after
+from node.knowledge.model.errors import BadAnswer, ModelGaveUp, ModelUnavailable
+from node.knowledge.model.prompt import Task
+from storage.errors import StartRefused
+
+SECTION: Final = "language_model"
+MAX_RESPONSE: Final = 1 << 21
+"""Bytes of a response."""
+_REFUSALS: Final = frozenset({400, 413, 422})
+_ABOUT_FORMAT: Final = re.compile(rb"response_format|json_schema|json_object|schema|grammar")
+
+
+class Completion(NamedTuple):
+    """The text of an answer, and the tokens that the server says it took."""
+
+    text: str
+    tokens: int | None
+
+
+@dataclass(slots=True)
+class Dialect:
+    """The parameters that a server is known to take."""
+
+    response_format: str | None = "json_schema"
+    limit: str = "max_tokens"
+    has_temperature: bool = True
+
+    def relax(self, complaint: bytes) -> bool:
+        """Give up the parameter that an error names; False if it names none."""
+        if self.limit == "max_tokens" and b"max_completion_tokens" in complaint:
+            self.limit = "max_completion_tokens"
+        elif self.has_temperature and b"temperature" in complaint:
+            self.has_temperature = False
+        elif self.response_format and _ABOUT_FORMAT.search(complaint):
+            self.response_format = "json_object" if self.response_format == "json_schema" else None
+        else:
+            return False
+        return True
+
+    def body(self, settings: LanguageModelSection, task: Task, text: str) -> dict[str, Any]:
+        """The JSON of a request."""
+        body: dict[str, Any] = {
+            "model": settings.model,
+            "messages": [
+                {"role": "system", "content": task.system_message()},
+                {"role": "user", "content": text},
+            ],
+            self.limit: settings.max_output_tokens,
+        }
+        if self.has_temperature:
+            body["temperature"] = 0
+        if self.response_format:
+            body["response_format"] = {"type": self.response_format}
+        if self.response_format == "json_schema":
+            schema = {"name": "answer", "strict": True, "schema": task.schema()}
+            body["response_format"]["json_schema"] = schema
+        return body
+
+
+async def complete(
+    settings: LanguageModelSection,
+    environ: Mapping[str, str],
+    dialect: Dialect,
+    task: Task,
+    text: str,
+) -> Completion | None:
+    """The model's answer; None if `dialect` was relaxed and the request should be repeated.
+
+    Raises ModelUnavailable, ModelGaveUp and BadAnswer.
+    """
+    response, body = await _post(settings, environ, dialect.body(settings, task, text))
+    status = response.status_code
+    if status == 200:
+        return _completion(body)
+    if status in _REFUSALS:
+        if dialect.relax(body):
+            return None
+        raise BadAnswer(f"the language model refused the request with status {status}")
+    if status in (401, 403):
+        raise ModelUnavailable("the language model refused the API key")
+    if status == 404:
+        raise ModelUnavailable(
+            f"the language model answered 404; check {SECTION}.base_url and model"
+        )
+    failure = ModelGaveUp if status in (500, 504) else ModelUnavailable
+    raise failure(f"the language model answered {status}", retry_after(response))
+
+
+async def _post(
+    settings: LanguageModelSection, environ: Mapping[str, str], body: Mapping[str, Any]
+) -> tuple[httpx.Response, bytes]:
+    ca_file = None if settings.ca_file is None else Path(settings.ca_file)
+    try:
+        url = endpoint(SECTION, settings.base_url or "", "chat/completions")
+        client = await new_client(
+            SECTION, url, settings.api_key_env, environ, settings.timeout, ca_file, settings.proxy
+        )
+        with trio.fail_after(settings.timeout / 1000):  # httpx limits only each read
+            async with client, client.stream("POST", url, json=body) as response:
+                return response, await read_body(response, MAX_RESPONSE)
+    except StartRefused as error:
+        raise ModelUnavailable(str(error)) from error
+    except (trio.TooSlowError, httpx.ReadTimeout) as error:
+        raise ModelGaveUp(f"the language model did not answer within {SECTION}.timeout") from error
+    except httpx.TransportError as error:
+        if problem := certificate_problem(error):
+            raise ModelUnavailable(
+                f"the language model's certificate is not trusted: {problem}; {SECTION}.ca_file "
+                "adds a private certificate authority"
+            ) from error
+        raise ModelUnavailable("the language model could not be reached") from error
+    except httpx.DecodingError as error:
+        raise BadAnswer("the language model's response cannot be decompressed") from error
+
+
+def _completion(body: bytes) -> Completion:
+    try:
+        found = json.loads(body)
+        text = found["choices"][0]["message"]["content"]
+        tokens = (found.get("usage") or {}).get("total_tokens")
+    except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
+        raise BadAnswer("the language model's response is no chat completion") from None
+    is_count = isinstance(tokens, int) and tokens > 0
+    return Completion(text if isinstance(text, str) else "", tokens if is_count else None)

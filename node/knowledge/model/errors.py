@@ -1,0 +1,33 @@
+"""Failures of the language model. None quotes the server, whose messages may echo a text."""
+
+from __future__ import annotations
+
+from storage.errors import Unavailable
+
+
+class ModelUnavailable(Unavailable):
+    """The language model cannot be reached, is busy, or refuses the configuration."""
+
+    code = "model_unavailable"
+
+    def __init__(self, message: str, wait_s: float | None = None) -> None:
+        super().__init__(message)
+        self.wait_s = wait_s
+
+
+class ModelGaveUp(ModelUnavailable):
+    """The language model timed out or failed while it worked on a request."""
+
+    code = "model_gave_up"
+
+
+class BadAnswer(Unavailable):
+    """The language model refused a request, or its answer cannot be used."""
+
+    code = "model_bad_answer"
+
+
+class BudgetSpent(Unavailable):
+    """Today's `language_model.daily_tokens` do not cover the request."""
+
+    code = "model_budget_spent"

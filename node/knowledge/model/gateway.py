@@ -1,0 +1,121 @@
+"""The only way from stored texts to the language model.
+
+Right before each request, one transaction checks that every source may still be sent, charges the
+token budget and records the provider for erasure certificates. A crash can thus overstate what was
+spent or sent, but never understate it.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from mnemesh.scrub import scrub
+from node.config.secret_store import with_secret
+from node.config.sections import LanguageModelSection
+from node.knowledge.model.client import Dialect, complete
+from node.knowledge.model.errors import BudgetSpent, ModelGaveUp, ModelUnavailable
+from node.knowledge.model.prompt import Answer, Task
+from node.memory.context import MemoryContext
+from storage.errors import Conflict, InvalidInput
+from storage.model import Memory, MemoryId, Visibility
+from storage.postgres.pool import Tx
+from storage.rows import providers
+from storage.rows.knowledge import model_inputs
+from storage.rows.knowledge.model_inputs import Sendable
+
+ACTOR: Final = "language-model"
+BYTES_PER_TOKEN: Final = 3
+"""For estimates; English has about four."""
+
+
+class SourceChanged(Conflict):
+    """A text was changed or withdrawn while the language model was about to read it."""
+
+    code = "source_changed"
+
+
+class LanguageModel:
+    """The configured model. Its settings are read for each request, so a reload applies at once."""
+
+    def __init__(
+        self, context: MemoryContext, settings: Callable[[], LanguageModelSection], secrets: Path
+    ) -> None:
+        self.context = context
+        self.settings = settings
+        self._secrets = secrets
+        self._dialects: dict[tuple[str | None, str | None], Dialect] = {}
+
+    def sendable(self) -> Sendable:
+        """Which memories the settings allow to send now."""
+        settings, agents = self.settings(), self.context.agents
+        named = {each.id for name in settings.agents if (each := agents.find(name))}
+        return Sendable(
+            [each.id for each in agents.all() if each.id in named or not settings.agents]
+            if settings.is_on
+            else [],
+            [Visibility.GLOBAL, Visibility.PRIVATE] if settings.private else [Visibility.GLOBAL],
+            self.context.now(),
+        )
+
+    def check_on(self) -> None:
+        """Raises InvalidInput unless a model is configured."""
+        if not self.settings().is_on:
+            raise InvalidInput(
+                "no language model is configured; set language_model.base_url and model"
+            )
+
+    async def read(self, ids: Sequence[MemoryId]) -> list[Memory]:
+        """Those of the memories that may be sent, in the given order."""
+        return await self.context.db.read(model_inputs.sendable, self.sendable(), ids)
+
+    async def spent_today(self) -> int:
+        """Tokens used since midnight UTC."""
+        return await self.context.db.read(providers.tokens_spent, self.context.now().date())
+
+    async def ask(self, task: Task, lines: Sequence[str], sources: Sequence[Memory]) -> Answer:
+        """The answer to numbered `lines`, which have no stored text but that of `sources`.
+
+        Raises SourceChanged, BudgetSpent, ModelUnavailable and BadAnswer.
+        """
+        text = "\n".join(f"[{number}] {scrub(line)}" for number, line in enumerate(lines, 1))
+        size = len((task.system_message() + text).encode()) // BYTES_PER_TOKEN
+        db = self.context.db
+        while True:
+            settings, day = self.settings(), self.context.now().date()
+            dialect = self._dialects.setdefault((settings.base_url, settings.model), Dialect())
+            environ = await trio.to_thread.run_sync(
+                with_secret, os.environ, settings.api_key_env, self._secrets
+            )
+            reserved = size + settings.max_output_tokens
+            await db.transact(_admit, settings, self.sendable(), sources, reserved)
+            try:
+                done = await complete(settings, environ, dialect, task, text)
+            except ModelUnavailable as error:
+                if not isinstance(error, ModelGaveUp):  # which may have been billed
+                    await db.transact(providers.spend_tokens, day, -reserved)
+                raise
+            used = 0 if done is None else done.tokens or size + len(done.text) // BYTES_PER_TOKEN
+            await db.transact(providers.spend_tokens, day, used - reserved)
+            if done is not None:
+                return task.parse(done.text)
+
+
+async def _admit(
+    tx: Tx, settings: LanguageModelSection, rule: Sendable, sources: Sequence[Memory], tokens: int
+) -> None:
+    if len({(each.agent_id, each.project_id, each.user_id) for each in sources}) != 1:
+        raise InvalidInput("one request cannot have the texts of several agents or users")
+    if await providers.spend_tokens(tx, rule.now.date(), tokens) > settings.daily_tokens:
+        raise BudgetSpent(
+            f"the request needs up to {tokens} tokens, more than is left of today's "
+            f"language_model.daily_tokens ({settings.daily_tokens})"
+        )
+    await providers.add(tx, settings.base_url or "", f"language model {settings.model}")
+    now = await model_inputs.sendable(tx, rule, [each.id for each in sources])
+    if {(each.id, each.content) for each in now} != {(each.id, each.content) for each in sources}:
+        raise SourceChanged

@@ -1,0 +1,271 @@
+"""The background work of the language model: extraction, session summaries and dreaming passes.
+
+Jobs are derived from the history table, so they add no cost to a write, and a job is completed in
+the transaction that stores its proposals. An outage or a spent budget therefore only delays work.
+After an unusable answer a text is tried again alone and in smaller passages; after the third, the
+rules extract it and the job stays for `mnemesh pipeline retry`.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Sequence
+from contextlib import suppress
+from datetime import datetime, timedelta
+from typing import Final
+
+import trio
+
+from node.config.sections import LanguageModelSection
+from node.knowledge.labels import shared_labels
+from node.knowledge.model import synthesis
+from node.knowledge.model.errors import BadAnswer, BudgetSpent, ModelGaveUp, ModelUnavailable
+from node.knowledge.model.extraction import MAX_CHARACTERS, Passage, extract_passages, passage_of
+from node.knowledge.model.gateway import ACTOR, LanguageModel, SourceChanged
+from node.knowledge.sourced_facts import SourcedFact, apply_each, by_rules, propose_facts
+from node.workers.periodic import every
+from storage.errors import MnemeshError, NotFound, Unavailable
+from storage.health import TaskKind
+from storage.model import AgentProfile, Memory
+from storage.postgres.pool import Tx
+from storage.rows import sessions
+from storage.rows.knowledge import model_inputs
+from storage.rows.knowledge.model_inputs import DueGraph
+from storage.rows.maintenance import model_jobs
+from storage.rows.maintenance.model_jobs import EXTRACT, Job
+from storage.rows.sessions import Session, SessionKey
+
+log = logging.getLogger(__name__)
+
+TASK: Final = "language model"
+INTERVAL_S: Final = 5.0
+STEPS: Final = 20
+"""Batches per tick."""
+BATCH: Final = 20
+"""Texts per request."""
+ATTEMPTS: Final = 3
+LOOKBACK: Final = timedelta(seconds=90)
+"""How long after its history row a write may commit."""
+FIRST_WAIT: Final = timedelta(seconds=5)
+LONGEST_WAIT: Final = timedelta(minutes=5)
+LONGEST_RETRY_AFTER_S: Final = 3_600.0
+DREAM_CHECK: Final = timedelta(minutes=1)
+SUMMARIES: Final = 10
+"""Entity summaries per dreaming pass."""
+MAX_TURNS: Final = 5_000
+"""The last turns of a session that its summary can draw on."""
+
+
+class ModelWorker:
+    """The worker of one node. It sends one request at a time."""
+
+    def __init__(self, model: LanguageModel) -> None:
+        self.model = model
+        self._context = model.context
+        now = self._context.now()
+        self._on_since: datetime | None = now if model.settings().in_background else None
+        self._may_resume = model.settings().in_background
+        """Whether the position of the last run applies, because the model was never off."""
+        self._is_reset = False
+        self._paused_until = self._next_dream = now
+        self._wait = FIRST_WAIT
+
+    def configure(self, settings: LanguageModelSection) -> None:
+        """Follow a reload. Texts that were stored while the model was off are not extracted."""
+        self._paused_until, self._wait = self._context.now(), FIRST_WAIT
+        self._switch(settings.in_background)
+
+    def _switch(self, is_on: bool) -> None:
+        self._on_since = (self._on_since or self._context.now()) if is_on else None
+        self._may_resume &= is_on
+
+    async def run(self) -> None:
+        """Call `tick` every few seconds until cancelled."""
+        health = self._context.node.health
+        await every(lambda: INTERVAL_S, self.tick, name="extraction", health=health, first_after=0)
+
+    async def session_ended(self, session: Session) -> None:
+        """Queue the summary of a session that has none for its last turns."""
+        if self.model.settings().in_background and session.summarised_to < session.next_position:
+            await self._context.db.transact(
+                model_jobs.enqueue_summary, session, self._context.now()
+            )
+
+    async def tick(self) -> None:
+        """Queue new texts, then work until the queue is empty or the model fails."""
+        context, health = self._context, self._context.node.health
+        self._switch(self.model.settings().in_background)
+        if self._on_since is None:
+            if not self._is_reset:
+                await context.db.transact(model_jobs.set_position, None)
+            self._is_reset = True
+            health.succeeded(TaskKind.WORKER, TASK)
+            return
+        await self._enqueue(self._on_since)
+        if context.now() < self._paused_until:
+            return
+        try:
+            for _ in range(STEPS):
+                if not (await self._next_job() or await self._next_dream_pass()):
+                    break
+        except BudgetSpent as error:
+            log.info("the language model pauses: %s", error)
+            self._paused_until = context.now() + LONGEST_WAIT
+        except (ModelUnavailable, BadAnswer) as error:
+            log.warning("the work is retried later: %s", error)
+            health.failed(TaskKind.WORKER, TASK, error, tolerated=1)
+            asked_s = error.wait_s or 0 if isinstance(error, ModelUnavailable) else 0
+            asked = timedelta(seconds=min(asked_s, LONGEST_RETRY_AFTER_S))
+            self._paused_until = context.now() + max(self._wait, asked)
+            if isinstance(error, ModelUnavailable):
+                self._wait = min(2 * self._wait, LONGEST_WAIT)
+        else:
+            health.succeeded(TaskKind.WORKER, TASK)
+            self._wait = FIRST_WAIT
+
+    async def _enqueue(self, on_since: datetime) -> None:
+        rule, may_resume = self.model.sendable(), self._may_resume
+
+        async def work(tx: Tx) -> None:
+            since = (await model_jobs.position(tx) if may_resume else None) or on_since
+            await model_jobs.enqueue(tx, rule, since)
+            await model_jobs.set_position(tx, max(since, rule.now - LOOKBACK))
+
+        await self._context.db.transact(work)
+        self._may_resume, self._is_reset = self._on_since == on_since, False
+
+    async def _next_job(self) -> bool:
+        """Work on the oldest job and those that can share its request; False if there is none."""
+        db = self._context.db
+        jobs = await db.read(model_jobs.next_batch, BATCH)
+        if not jobs:
+            return False
+        rows = {each.id: each for each in await self.model.read([job.memory_id for job in jobs])}
+        agents = {key: agent for key, row in rows.items() if (agent := self._owner(row))}
+        if gone := [job for job in jobs if job.memory_id not in agents]:
+            await db.transact(model_jobs.complete, gone, self._context.now())
+            return True
+        first, agent = rows[jobs[0].memory_id], agents[jobs[0].memory_id]
+        batch = await trio.to_thread.run_sync(_batch, jobs, rows)
+        try:
+            if jobs[0].kind == EXTRACT:
+                await self._extract(agent, batch)
+            else:
+                await self._summarise(agent, jobs[0], first)
+        except (SourceChanged, NotFound):
+            return True  # read them again
+        except ModelGaveUp:  # the text may be the cause, so others go first
+            await db.transact(model_jobs.postpone, [job for job, _ in batch], self._context.now())
+            raise
+        except MnemeshError as error:
+            if isinstance(error, Unavailable) and not isinstance(error, BadAnswer):
+                raise
+            await self._failed(agent, [job for job, _ in batch], first, error)
+            raise
+        return True
+
+    def _owner(self, row: Memory) -> AgentProfile | None:
+        agent = self._context.agents.get(row.agent_id)
+        if agent is None or agent.project_id != row.project_id:
+            return None
+        return agent.for_user(row.user_id)
+
+    async def _extract(self, agent: AgentProfile, batch: Sequence[tuple[Job, Passage]]) -> None:
+        passages = [passage for _, passage in batch if passage.text.strip()]
+        facts = await extract_passages(self.model, passages) if passages else []
+
+        async def finish(tx: Tx) -> None:
+            done = [job for job, passage in batch if passage.end is None]
+            await model_jobs.complete(tx, done, self._context.now())
+            for job, passage in batch:
+                if passage.end is not None:
+                    await model_jobs.advance(tx, job, passage.end)
+
+        made = await propose_facts(self._context, agent, facts, ACTOR, only_news=True, also=finish)
+        if self.model.settings().apply:
+            await apply_each(self._context, agent, made, ACTOR)
+
+    async def _summarise(self, agent: AgentProfile, job: Job, last: Memory) -> None:
+        db, now = self._context.db, self._context.now()
+        key = SessionKey(last.agent_id, last.project_id, last.user_id, last.sequence or "")
+        session = await db.read(sessions.get, key)
+        if session is not None and session.summarised_to < session.next_position:
+            first = max(session.next_position - MAX_TURNS, 0)
+            turns = await db.read(sessions.turns, session, now, MAX_TURNS, first)
+            if len(turns := await self.model.read([each.id for each in turns])) > 1:
+                await synthesis.summarise_turns(self.model, agent, session.key, turns)
+        await db.transact(model_jobs.complete, [job], now)
+
+    async def _failed(
+        self, agent: AgentProfile, jobs: Sequence[Job], first: Memory, error: MnemeshError
+    ) -> None:
+        context = self._context
+        await context.db.transact(model_jobs.fail, jobs, ATTEMPTS, error.code, context.now())
+        is_last = jobs[0].kind == EXTRACT and jobs[0].attempts + 1 >= ATTEMPTS
+        if is_last and isinstance(error, BadAnswer):
+            facts: list[SourcedFact] = await trio.to_thread.run_sync(by_rules, [first])
+            await propose_facts(context, agent, facts, "rules", only_news=True)
+
+    async def _next_dream_pass(self) -> bool:
+        """Dream about one graph that has changed since its last pass; False if none is due."""
+        context, now = self._context, self._context.now()
+        interval = self.model.settings().dream_interval
+        if now < self._next_dream or interval is None:
+            return False
+        before = now - timedelta(milliseconds=interval)
+        graph = await context.db.read(model_inputs.due_graph, self.model.sendable(), before)
+        if graph is None:
+            self._next_dream = now + DREAM_CHECK
+            return False
+        agent = context.agents.get(graph.agent_id)
+        try:
+            if agent is not None and agent.project_id == graph.project_id:
+                await self._dream(agent.for_user(graph.user_id), graph)
+        except MnemeshError as error:
+            if not isinstance(error, Unavailable) or isinstance(error, ModelGaveUp):
+                await context.db.transact(model_inputs.mark_dreamed, graph.graph_id, now)
+            raise
+        await context.db.transact(model_inputs.mark_dreamed, graph.graph_id, now)
+        return True
+
+    async def _dream(self, agent: AgentProfile, graph: DueGraph) -> None:
+        """Summarise changed entities, propose corrections, and summarise what was learnt."""
+        written, db, model = 0, self._context.db, self.model
+        for entity in await db.read(model_inputs.changed_entities, graph.graph_id, 10 * SUMMARIES):
+            if written < SUMMARIES:
+                written += await self._summarise_claims(agent, graph, entity)
+        try:
+            changes = await synthesis.suggest_changes(model, graph.graph_id)
+            await propose_facts(self._context, agent, changes, ACTOR)
+        except (BadAnswer, SourceChanged, NotFound) as error:
+            log.warning("consolidation is left to the next pass: %s", error)
+        await self._summarise_claims(agent, graph, None)
+
+    async def _summarise_claims(
+        self, agent: AgentProfile, graph: DueGraph, entity: bytes | None
+    ) -> bool:
+        """Whether the model was asked for the summary of an entity, or of the newest claims."""
+        rule = self.model.sendable()
+        claims = await self._context.db.read(model_inputs.claims, rule, graph.graph_id, entity)
+        try:
+            with suppress(SourceChanged, NotFound):  # its texts or its entity were just deleted
+                return await synthesis.summarise_claims(self.model, agent, claims, entity)
+        except BadAnswer as error:
+            log.warning("a summary is left to the next pass: %s", error)
+        return True
+
+
+def _batch(jobs: Sequence[Job], rows: dict[bytes, Memory]) -> list[tuple[Job, Passage]]:
+    """The first job and those that fit its request, with their next passages."""
+    head = jobs[0]
+    failures = min(head.attempts + head.timeouts, ATTEMPTS)
+    first = passage_of(rows[head.memory_id], head.start, MAX_CHARACTERS >> failures)
+    batch, room = [(head, first)], MAX_CHARACTERS - len(first.text)
+    for job in jobs[1:] if head.kind == EXTRACT and not failures else ():
+        row = rows[job.memory_id]
+        is_alike = shared_labels(row) == shared_labels(first.memory)
+        if is_alike and not (job.start or job.attempts or job.timeouts):
+            if (room := room - len(row.content)) < 0:
+                break
+            batch.append((job, passage_of(row)))
+    return batch

@@ -1,0 +1,88 @@
+"""The language model's rows of `memory_jobs`: texts to extract, and sessions to summarise.
+
+The job of a session is that of its last turn. There is one worker, so jobs are not leased.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Final
+
+import msgspec
+
+from storage.model import MemoryId
+from storage.postgres.pool import Tx
+from storage.postgres.queries import load
+from storage.rows import node_state
+from storage.rows.knowledge.model_inputs import Sendable
+from storage.rows.sessions import Session
+
+SQL = load("model_jobs")
+EXTRACT: Final = "extract"
+_POSITION: Final = "extraction_position"
+
+
+class Job(msgspec.Struct, frozen=True):
+    """A pending job."""
+
+    id: int
+    kind: str
+    memory_id: MemoryId
+    attempts: int
+    """Unusable answers for its current passage."""
+    timeouts: int
+    start: int
+    """Characters of its text that are done."""
+
+
+async def position(tx: Tx) -> datetime | None:
+    """The time up to which all new texts have a job; None if extraction was off."""
+    value = await node_state.get(tx, _POSITION)
+    return datetime.fromisoformat(value.decode()) if value else None
+
+
+async def set_position(tx: Tx, at: datetime | None) -> None:
+    """See `position`."""
+    await node_state.put(tx, _POSITION, b"" if at is None else at.isoformat().encode())
+
+
+async def enqueue(tx: Tx, rule: Sendable, since: datetime) -> None:
+    """Add jobs for the sendable texts that were stored or edited since a time."""
+    await tx.execute(SQL.enqueue, since=since, **rule.arguments())
+
+
+async def enqueue_summary(tx: Tx, session: Session, now: datetime) -> None:
+    """Add the job of a session."""
+    owner = {name: getattr(session, name) for name in ("agent_id", "project_id", "user_id", "key")}
+    await tx.execute(SQL.enqueue_summary, now=now, **owner)
+
+
+async def next_batch(tx: Tx, limit: int) -> list[Job]:
+    """The next job, then others of its kind for the same agent, user, scope and sequence."""
+    return [Job(**dict(row)) for row in await tx.fetch(SQL.next_batch, limit=limit)]
+
+
+async def complete(tx: Tx, jobs: Sequence[Job], now: datetime) -> None:
+    """Complete jobs."""
+    await tx.execute(SQL.complete, ids=[each.id for each in jobs], now=now)
+
+
+async def advance(tx: Tx, job: Job, start: int) -> None:
+    """Record that a text is done up to `start`."""
+    await tx.execute(SQL.advance, id=job.id, start=start)
+
+
+async def postpone(tx: Tx, jobs: Sequence[Job], now: datetime) -> None:
+    """Count a timeout, and move the jobs behind the others."""
+    await tx.execute(SQL.postpone, ids=[each.id for each in jobs], now=now)
+
+
+async def fail(tx: Tx, jobs: Sequence[Job], attempts: int, error: str, now: datetime) -> None:
+    """Count a failure; after `attempts` of them a job is dead."""
+    await tx.execute(SQL.fail, ids=[x.id for x in jobs], attempts=attempts, error=error, now=now)
+
+
+async def waiting(tx: Tx) -> int:
+    """The number of pending jobs."""
+    return int(await tx.fetchval(SQL.waiting))

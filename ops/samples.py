@@ -182,7 +182,7 @@ def pdf_of(pages: Sequence[bytes], filters: str = "") -> bytes:
         index.append(b"%010d 00000 n \n" % len(data))
         data += b"%d 0 obj\n%b\nendobj\n" % (number, each)
     trailer = b"trailer\n<< /Size %d /Root 1 0 R >>\nstartxref\n%d\n" % (len(index), len(data))
-    return b"%bxref\n0 %d\n%b%b%%%%EOF\n" % (data, len(index), b"".join(index), trailer)
+    return b"%bxref\n0 %d\n%b%b%%%%EOF\n" % (bytes(data), len(index), b"".join(index), trailer)
 
 
 def pdf(texts: Texts) -> bytes:

@@ -16,6 +16,7 @@ from node.cli.members import label, member_id, outdated_option, post_despite_out
 from node.cli.node_api import Node, with_node
 from node.cli.output_file import output_options, write_document
 from node.cli.terminal import print_json, print_pairs, safe, table
+from node.text_files import decode
 
 MAX_CERTIFICATE: Final = 16_384  # bytes
 MAX_INVITATION: Final = 2 << 20  # bytes
@@ -126,13 +127,11 @@ def project_admit(
 
 def _read_certificate(source: str) -> str:
     try:
-        if source == "-":
-            return sys.stdin.buffer.read(MAX_CERTIFICATE).decode("ascii")
-        with Path(source).open(encoding="ascii") as file:
-            return file.read(MAX_CERTIFICATE)
+        with click.open_file(source, "rb") as file:
+            return decode(file.read(MAX_CERTIFICATE)).encode("ascii").decode()
     except OSError as error:
         raise Failure(f"{source}: {error.strerror}") from error
-    except UnicodeDecodeError as error:
+    except ValueError as error:
         raise Failure(f"{source}: not a PEM certificate") from error
 
 
@@ -169,7 +168,7 @@ def read_invitation(source: str) -> dict[str, Any]:
         else:
             with Path(source).open("rb") as file:
                 raw = file.read(MAX_INVITATION)
-        value = json.loads(raw)
+        value = json.loads(decode(raw))
     except OSError as error:
         raise Failure(f"{source}: {error.strerror}") from error
     except (ValueError, RecursionError) as error:

@@ -228,7 +228,8 @@ def import_files(
         _print_report(text, summary, notes)
     try:
         if node is not None and confirmed is not None:
-            owner = {"agent_id": adopter or agent} if adopter or agent else {}
+            named = {"agent_id": target["to_agent"], "user_id": target.get("to_user")}
+            owner = {name: value for name, value in named.items() if value is not None}
             stale = Sync(sources, findings.complete - confirmed.failed).stale(
                 node, owner, confirmed.ids
             )

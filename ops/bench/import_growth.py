@@ -52,8 +52,10 @@ def run(console: Console, size: int = SIZE) -> int:
     result = Result("import")
     table = Table("file", "MB", "s", "MB", "s", "memories", "peak MiB")
     context = multiprocessing.get_context("forkserver")
+    context.set_forkserver_preload([__name__])
     with TemporaryDirectory(prefix="mnb-") as folder:
         for name, write in SHAPES.items():
+            console.print(f"reading {name} ...")
             files = _write(Path(folder), name, write, size)
             with ProcessPoolExecutor(1, context) as pool:
                 small, large, count, faults, peak = pool.submit(_measure, *files).result()

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Callable, Iterator, Mapping
+from hashlib import sha256
 from typing import Any
 
 from node.cli.imports.run import Confirmed, Items, Summary, batches
@@ -21,28 +22,28 @@ def check_import(
     """
     summary = Summary()
     usage: list[Any] = []  # quota that the preceding batches would use
-    seen: set[str] = set()
-    with shown_progress("checking") as advance:
-        found = list[ImportItem]()
+    seen: set[bytes] = set()
+
+    def valid(advance: Callable[[int], object]) -> Iterator[ImportItem]:
         for entry in items():
             summary.count(entry)
+            advance(not isinstance(entry, SkippedFile))
             if isinstance(entry, ImportItem):
-                found.append(entry)
-            elif not isinstance(entry, SkippedFile):
-                advance(1)
-        for batch in batches(found):
-            advance(len(batch))
+                yield entry
+
+    with shown_progress("checking") as advance:
+        for batch in batches(valid(advance)):
             if node is None:
                 continue
             new = list[ImportItem]()
             for item in batch:
                 assert isinstance(item, ImportItem)
-                line = json.dumps(item.body, sort_keys=True)
-                if line in seen:
+                digest = sha256(json.dumps(item.body, sort_keys=True).encode()).digest()
+                if digest in seen:
                     summary.deduped += 1
                 else:
                     new.append(item)
-                seen.add(line)
+                seen.add(digest)
             if new:
                 lines = [{**item.body, **target} for item in new]
                 answer = node.post_with_retry(

@@ -261,8 +261,9 @@ class _Sources:
                 *earlier[:1],
                 self._earlier_names.take(label(f"{origin.path}#{_digest(piece.text)}")),
             ]
-        elif not piece.titles and not piece.key:  # the first release used the name and the digest
-            earlier.append(label(f"{self._name[-200:]}#{key}"))
+        elif piece.raw or not (piece.titles or piece.key):  # as in the first release
+            digest = _digest(piece.raw) if piece.raw and not is_damaged(piece.raw) else key
+            earlier.append(label(f"{self._name[-200:]}#{digest}"))
         fields["previous_source_ids"] = earlier
         if "sequence" not in body and "position" not in body:
             fields["sequence"] = origin.sequence(part) if is_in_file else label(part)
@@ -302,6 +303,8 @@ def _body(piece: Piece, file_title: str, extras: Mapping[str, Any]) -> dict[str,
         section = " > ".join(titles)
         body["content"] = f"{section}\n\n{piece.text}"
         body["metadata"] = {"section": section} | body.get("metadata", {})
+    if "id" not in body:  # macOS writes accents as separate characters
+        body["content"] = normalize("NFC", body["content"])
     if extras.get("project"):
         body["to_project"] = extras["project"]
     if kind := extras.get("type") or ("turn" if piece.is_message else None):

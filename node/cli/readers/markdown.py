@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import re
+from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from itertools import pairwise
 from typing import Any, Final
 
 from markdown_it import MarkdownIt
@@ -62,8 +64,18 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
     is_untitled = not titles and not has_title(parts)
     if not parts and front.source:  # a note with properties only
         parts = [block_of(2, front.source.split("\n"))]
+    sections = _raw_sections(text, parts)
+    starts = [*sections]
     for piece in split(parts, titles):
-        yield replace(piece, fields=front.fields, is_untitled=is_untitled)
+        raw = sections.pop(starts[bisect_right(starts, int(piece.at[1:])) - 1], None)
+        yield replace(piece, fields=front.fields, is_untitled=is_untitled, raw=raw)
+
+
+def _raw_sections(text: str, parts: Sequence[Heading | Block]) -> dict[int, str]:
+    """The text from each heading to the next, by its first line."""
+    lines = text.split("\n")
+    starts = [1, *(part.line for part in parts if isinstance(part, Heading)), len(lines) + 1]
+    return {start: "\n".join(lines[start - 1 : end - 1]).strip() for start, end in pairwise(starts)}
 
 
 def parts_of(text: str, skipped: int = 0) -> Iterator[Heading | Block]:
@@ -91,11 +103,10 @@ def parts_of(text: str, skipped: int = 0) -> Iterator[Heading | Block]:
 
 def _last_start(tokens: Sequence[Token]) -> int | None:
     """The index of the last block, or else the last list item, that is not on the first line."""
-    for fits in (lambda token: token.level == 0, lambda token: token.type == "list_item_open"):
-        for at in range(len(tokens) - 1, 0, -1):
-            if tokens[at].level < 2 and fits(tokens[at]) and line_of(tokens[at]):
-                return at
-    return None
+    starts = [at for at, token in enumerate(tokens) if token.level < 2 and line_of(token)]
+    blocks = [at for at in starts if tokens[at].level == 0]
+    items = [at for at in starts if tokens[at].type == "list_item_open"]
+    return (blocks or items)[-1] if blocks or items else None
 
 
 def _parts(

@@ -14,6 +14,7 @@ from node.text_files import MIB, TextError, numbered_lines, open_text, too_large
 
 MAX_TEXT: Final = 16 * MIB
 """Maximum bytes of a text file that is parsed as a whole."""
+MAX_LINES: Final = 3_000_000
 MAX_NOTES: Final = 200
 """Distinct notes per file; further ones are counted together."""
 NOT_UTF8: Final = "is not UTF-8 text; give its encoding, such as --encoding windows-1252"
@@ -39,6 +40,7 @@ class Piece:
     is_untitled: bool = False  # the file name serves as its title
     is_message: bool = False  # its type defaults to `turn`
     other_times: tuple[str | None, ...] = ()  # times that an earlier import may have given it
+    raw: str | None = None  # the text that the first release stored for it, if that differs
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,6 +106,8 @@ class SourceFile:
             text = stream.read().removeprefix("\ufeff")
         if "\0" in text:
             raise TextError(NO_TEXT)
+        if text.count("\n") > MAX_LINES:
+            raise TextError(f"has more than the limit of {MAX_LINES:,} lines")
         return text
 
     def read_lines(self) -> Iterator[tuple[int, str | TextError]]:

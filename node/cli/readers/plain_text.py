@@ -24,7 +24,7 @@ def read(file: SourceFile) -> Iterator[ReadResult]:
         yield from whatsapp.read_messages(text, file)
         return
     for piece in split(blocks_of(file.without_embedded(text).split("\n")), enough=MIN_CHARS):
-        yield replace(piece, is_untitled=True)
+        yield replace(piece, is_untitled=True, raw=piece.text.partition("\n\n")[0].strip())
 
 
 def blocks_of(lines: Sequence[str], skipped: int = 0) -> Iterator[Block]:

@@ -35,7 +35,7 @@ WRITER: Final = tuple(name for name in SPEAKER if name not in ("name", "role"))
 TIME: Final = (
     *("created_at", "timestamp", "time", "date", "ts", "create_time", "created", "timestamp_ms"),
     *("origin_server_ts", "created_date", "created_date_time", "created_time", "date_created"),
-    *("date_time", "datetime", "created_on"),
+    *("date_time", "datetime", "created_on", "sent_at", "published_at", "pub_date"),
 )
 """In each of these tuples, the first field with a usable value wins."""
 IDENTIFYING: Final = ("source_type", "source_id", "idempotency_key", "sequence", "position")

@@ -168,19 +168,21 @@ def _packed(blocks: Sequence[Block], enough: int) -> Iterator[list[Block]]:
     """Group blocks into texts; a last group below MIN_CHARS characters joins the previous one."""
     groups: list[list[Block]] = []
     held: list[Block] = []
-    size = 0
-    for block in (part for whole in blocks for part in _parts(whole)):
-        is_full = size + block.size > MAX_CHARS or (size >= enough and block.kind is Kind.PROSE)
+    size = whole_size = 0
+    whole = 0  # leading blocks of `held` that do not introduce the next block
+    for block in (part for each in blocks for part in _parts(each)):
+        length = block.size
+        is_full = size + length > MAX_CHARS or (size >= enough and block.kind is Kind.PROSE)
         if is_full and size >= MIN_CHARS:
-            kept = len(held)
-            while kept and size <= MAX_BLOCK_CHARS and held[kept - 1].introduces:
-                kept -= 1
-            if kept:
-                groups.append(held[:kept])
-                held = held[kept:]
-                size = sum(each.size for each in held)
+            if size > MAX_BLOCK_CHARS:
+                whole, whole_size = len(held), size
+            if whole:
+                groups.append(held[:whole])
+                held, size, whole, whole_size = held[whole:], size - whole_size, 0, 0
         held.append(block)
-        size += block.size
+        size += length
+        if not block.introduces:
+            whole, whole_size = len(held), size
     if groups and size < MIN_CHARS:
         groups[-1] += held
     elif held:

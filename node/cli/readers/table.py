@@ -28,6 +28,7 @@ _MAX_NAME: Final = 500
 _KNOWN: Final = frozenset({*SPEAKER, *TIME, *RESTRICTING, "id", "tags", "type", "title"})
 _VALUE: Final = re.compile(r"[-+$€£(]?\d[\d\s.,:/T%+Z)-]*|\S+@\S+\.\w+|https?://\S+")
 _YEAR: Final = re.compile(r"(?:19|20)\d\d")
+_TOTAL: Final = re.compile(r"(?:grand |sub)?totals?:?", re.IGNORECASE)
 _OVERRIDE: Final = "--header-row overrides this"
 
 
@@ -56,9 +57,17 @@ def read_rows(rows: Iterable[Row | Fault], file: SourceFile) -> Iterator[ReadRes
             yield row
         elif row[0] not in above:
             count += 1
+            if has_text and _is_total(row[1]):
+                file.note("left out: rows of totals", row[0])
+                continue
             yield _piece(row, names, file, has_text=has_text)
     if not count:
         file.note(f"left out: the header, which has no rows below it; {_OVERRIDE}", top[0][0])
+
+
+def _is_total(cells: Sequence[str]) -> bool:
+    first, *others = (cell.strip() for cell in cells if cell.strip())
+    return bool(_TOTAL.fullmatch(first) and others) and all(map(_VALUE.fullmatch, others))
 
 
 def _header_index(top: Sequence[Row], file: SourceFile) -> int | None:

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
+from functools import lru_cache
 from typing import Final
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
@@ -167,6 +168,7 @@ def _from_number(number: float, note: Callable[[str], None]) -> date:
     return datetime.fromtimestamp(number, UTC)
 
 
+@lru_cache(maxsize=1_024)
 def _parse_complete(text: str) -> date:
     """Parse with two different defaults, which shows the parts that the text lacks."""
     from dateutil import parser  # slow to import, and ISO 8601 does not need it
@@ -177,7 +179,8 @@ def _parse_complete(text: str) -> date:
     )
     if one.date() != other.date():
         raise ValueError
-    return one if one.hour == other.hour else one.date()
+    moment: date = one if one.hour == other.hour else one.date()
+    return moment
 
 
 def _zone(name: str | None, offset: int | None) -> tzinfo | int | None:

@@ -48,6 +48,7 @@ _OMITTED: Final = re.compile(
     r"<[^<>\n]{3,40}>|\S+ \(file attached\)|null"
     r"|This message was deleted\.?|You deleted this message\.?"
 )
+_MEDIA: Final = "left out: media, notices and deleted messages"
 _CHAT_NAME: Final = re.compile(r"whatsapp|^_chat\b", re.IGNORECASE)
 _DIARY: Final = re.compile(r"\d{4}-\d\d-\d\d \d")
 """The usual start of an entry in a diary or a log."""
@@ -91,17 +92,20 @@ def read_messages(text: str, file: SourceFile) -> Iterator[ReadResult]:
         if speaker is None or re.search('["“„«]', _QUOTED.sub("", speaker[1])):
             file.note("left out: lines without a speaker, such as system messages", at)
             continue
-        said = _without_added("\n".join([speaker[2] or "", *more]).strip())
+        whole = "\n".join([speaker[2] or "", *more]).strip()
+        said = _without_added(whole)
+        if said and said != whole:
+            file.note(_MEDIA, at)
         said = said.removeprefix(_MARK).replace(f"\n{_MARK}", "\n")
         if time is None:
             yield Fault(at, "the date does not exist; check --date-order")
         elif not said or _OMITTED.fullmatch(said):
-            file.note("left out: media, notices and deleted messages", at)
+            file.note(_MEDIA, at)
         else:
             who = speaker[1].strip(f"~ \u202f\u00a0{_MARKS}")
             found = turn({"who": who, "text": said, "time": time}, at, file)
-            if isinstance(found, Piece) and other not in (None, time):
-                found = replace(found, other_times=(other and iso(other.astimezone()),))
+            if isinstance(found, Piece) and other is not None and other != time:
+                found = replace(found, other_times=(iso(other.astimezone()),))
             yield found
 
 

@@ -100,3 +100,12 @@ async def test_imports_of_earlier_releases_are_recognised(served: Edge, tmp_path
     assert [section["id"], private["id"]] == [ids[0], ids[3]]
     assert (private["visibility"], moved["user_id"]) == ("private", "ann")
     assert path not in str(rows)
+
+
+async def test_an_import_of_the_first_release_is_recognised(served: Edge, tmp_path: Path) -> None:
+    text = "# A\n\nText"
+    source_id = f"a.md#{hashlib.sha256(text.encode()).hexdigest()[:16]}"
+    line = {"content": text, "source_type": "file", "source_id": source_id}
+    await done(served, "import", write(tmp_path / "old", {"a.jsonl": json.dumps(line)}))
+    told = await done(served, "import", write(tmp_path / "notes", {"a.md": text}))
+    assert (told["stored"], len(await stored(served))) == (0, 1)

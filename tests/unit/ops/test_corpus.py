@@ -123,7 +123,7 @@ def test_a_folder_gives_one_subject_per_sub_folder(tmp_path: Path) -> None:
     ("name", "content", "complaint"),
     [
         ("a.jsonl", b"{not json}", "a.jsonl:1: is not JSON"),
-        ("a.jsonl", b'{"text": 7}', "a.jsonl:1: content is required"),
+        ("a.jsonl", b'{"text": ""}', "a.jsonl:1: content is required"),
         ("a.txt", b"\xff", "a.txt:1: is not UTF-8 text"),
         ("a.txt", b"short", "holds no text of 60 characters"),
     ],

@@ -47,8 +47,9 @@ MAX_CONFLICTS = 4
 """Maximum insert attempts per draft: it can conflict by source id, idempotency key and text."""
 BULK_ROWS = 100
 BULK_RESIDENTS = 10_000
-"""A batch of at least BULK_ROWS does not wait for a graph of this size, where inserting takes
-longer than all the rest. The cold index finds its memories until they are loaded."""
+"""A batch of at least BULK_ROWS does not wait for a graph of this size or a full one, where
+inserting takes longer than all the rest. The cold index finds its memories until they are loaded.
+"""
 BULK_WAIT_S = 0.5
 """Seconds that such a batch waits for the cold index instead."""
 
@@ -145,12 +146,13 @@ async def publish(context: MemoryContext, written: CommittedBatch) -> list[Outco
     """Update the in-memory index, peers and subscribers after a commit; returns its outcomes."""
     if written.expired:
         await context.residency.hide(written.expired)
-    is_bulk = len(written.inserted) >= BULK_ROWS and len(context.residency.graph) >= BULK_RESIDENTS
+    hot = context.residency.graph
+    is_slow = len(hot) >= BULK_RESIDENTS or hot.reuses_slots()
+    is_bulk = len(written.inserted) >= BULK_ROWS and is_slow
     if is_bulk and context.cold.is_built:
         context.residency.defer([memory for memory, _ in written.inserted])
     else:
         await context.residency.add(written.inserted, only_absent=True)  # a loaded one may be newer
-    hot = context.residency.graph
     if changed := [each for each in {*written.replaced, *written.restated} if each in hot]:
         with trio.CancelScope(shield=True):
             await context.residency.refresh(context.db, changed)

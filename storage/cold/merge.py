@@ -65,7 +65,8 @@ class Merge:
             firsts = np.zeros(len(source.terms), np.int64)
             firsts[counts[at] > 0] = free[places[at]]
             free[places[at]] += counts[at][counts[at] > 0]
-            moved = self._moved(at, firsts - (counts[at].cumsum() - counts[at]))
+            firsts -= counts[at].cumsum() - counts[at]
+            moved = self._moved(at, firsts)
             _copy(source, kept[at], made, targets[at], moved, check)
         made.seal()
         return made

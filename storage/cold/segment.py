@@ -243,7 +243,8 @@ class Segment:
         is_unused = (self.impacts[starts] == 0) & (self.impacts[stops - 1] == 0)
         for at in np.flatnonzero(is_unused & (stops - starts > 2)).tolist():
             is_unused[at] = not self.impacts[starts[at] : stops[at]].max()
-        return terms[is_unused]
+        unused: Rows = terms[is_unused]
+        return unused
 
     def _posting_sums(self) -> NDArray[np.uint64]:
         """A hash of each row's postings, in both indexes; 0 for a row without any."""
@@ -278,7 +279,8 @@ class Segment:
             sums ^= sums >> 32
             sums += column
         sums ^= sums << 1
-        return sums | 1
+        sums |= np.uint64(1)
+        return sums
 
 
 def blocks(count: int, item_bytes: int) -> Iterator[slice]:

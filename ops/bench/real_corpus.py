@@ -23,7 +23,7 @@ DROPPED: Final = 0.4
 """Share of the words of a text that its question leaves out."""
 TIE: Final = 0.001
 """Cosines that differ by less count as equal; the database keeps vectors in half precision."""
-BLOCK: Final = 20_000
+BLOCK: Final = 4_000
 
 
 class Question(NamedTuple):

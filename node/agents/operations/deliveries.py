@@ -9,6 +9,7 @@ from gossip.cores.affinity import Quantised, quantise_wire
 from gossip.drivers.diff_signing import WIRE_DTYPE
 from gossip.gossip_context import GossipContext
 from gossip.settings import PPM
+from gossip.wire.hello import KNOWS_USERS
 from node.access.tokens import Permission
 from node.api.inputs import Id, Input
 from node.api.operation import Call, Operation, project_label
@@ -32,7 +33,7 @@ class MemberDelivery(Result):
     node_id: str
     name: str | None
     # home, stored, sent, not_shared, other_model, no_interests, below_threshold, offline,
-    # paused or pending
+    # outdated, paused or pending
     verdict: str
     reason: str
     similarity: float | None
@@ -102,13 +103,15 @@ def _delivery(
     if profile is not None and profile.entries and model == mesh.model and q is not None:
         similarity, threshold = round(profile.affinity(q) / PPM, 3), profile.tau_ppm / PPM
         is_wanted = profile.wants(q)
-    is_linked = mesh.channel(peer) is not None
+    channel = mesh.channel(peer)
     if peer == memory.origin_node:
         verdict, reason = "home", "the memory was written there"
     elif obstacle is not None:
         verdict, reason = "not_shared", obstacle
     elif copy == "stored":
         verdict, reason = "stored", "it confirmed that it stored a copy"
+    elif memory.user_id is not None and channel and KNOWS_USERS not in channel.hello.features:
+        verdict, reason = "outdated", "the memory has a user, and it runs an earlier version"
     elif model != mesh.model:
         verdict, reason = "other_model", f"it embeds with {model}, this node with {mesh.model}"
     elif similarity is not None and not is_wanted:
@@ -117,7 +120,7 @@ def _delivery(
             "the memory is not similar enough to its agents' interests; `recall --reach mesh` "
             "there still finds it, and a lower gossip.tau there would copy it"
         )
-    elif not is_linked:
+    elif channel is None:
         verdict, reason = "offline", "it is not connected; it fetches what it wants when it returns"
     elif similarity is None:
         verdict = "no_interests"

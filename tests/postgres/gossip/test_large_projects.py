@@ -115,7 +115,7 @@ async def test_nodes_admitted_at_the_same_time_all_become_members(town: Town) ->
     assert (len(held.nodes), held.acl.version) == (9, 9)
 
 
-async def test_another_list_of_the_same_version_is_refused_by_name_and_heals_with_the_next(
+async def test_another_list_of_the_same_version_is_refused_by_name_and_merged_by_the_key_holder(
     town: Town, caplog: pytest.LogCaptureFixture
 ) -> None:
     a, b = [await town.node(name) for name in "ab"]
@@ -142,14 +142,13 @@ async def test_another_list_of_the_same_version_is_refused_by_name_and_heals_wit
 
     async def named() -> bool:
         data = [each.__dict__.get("data", {}) for each in caplog.records]
-        named = {"peer": b.id, "problem": f"another list of version {forked.version}"}
+        named = {"peer": a.id, "problem": f"another list of version {forked.version}"}
         return any(named.items() <= each.items() for each in data)
 
     await until(named, "the fork is named")
-    assert a.count("refused_total", "acl_forked") + b.count("refused_total", "acl_forked") >= 1
-    assert a.access.current.projects[project].digest != b.access.current.projects[project].digest
-    await fill(a, project, members(1))
-    await until(lambda: _same_list(a, b, project), "the next list is taken")
+    assert b.count("refused_total", "acl_forked") >= 1
+    await until(lambda: _same_list(a, b, project), "the union is taken")
+    assert len(b.access.current.projects[project].nodes) == 4
 
 
 async def test_an_older_invitation_is_refused_by_version(town: Town) -> None:

@@ -232,11 +232,15 @@ def project_revoke(node: Node, name: str, node_id: str, keep: bool | None, yes: 
     answer = post_despite_outdated(node, route, {**body, "keep_memories": keep}, yes=yes)
     click.echo(f"revoked  {answer['revoked']}")
     if answer["agents"]:
-        click.echo(f"{'kept' if keep else 'deleted'}  {answer['memories']:,} memories on this node")
+        click.echo(f"{'kept' if keep else 'deleted'}  {_memories(answer)} on this node")
     if answer["key_holder"]:
         click.echo(
             safe(f"it held the project key; next: mnemesh project rotate-key {shlex.quote(name)}")
         )
+
+
+def _memories(answer: dict[str, Any]) -> str:
+    return "1 memory" if answer["memories"] == 1 else f"{answer['memories']:,} memories"
 
 
 def _ask_to_keep(preview: dict[str, Any]) -> bool:
@@ -245,8 +249,8 @@ def _ask_to_keep(preview: dict[str, Any]) -> bool:
         return False
     who = label({"name": preview["name"], "node_id": preview["revoked"]})
     count = (
-        f"this node has {preview['memories']:,} memories from the agents of {who}, and other "
-        "members may have more"
+        f"this node has {_memories(preview)} from the agents of {who}, and other members may have "
+        "more"
     )
     if not sys.stdin.isatty():
         raise Failure(f"nothing was done: {count}; pass --keep-memories or --delete-memories")

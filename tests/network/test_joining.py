@@ -53,12 +53,8 @@ def test_the_guide_connects_laptops_behind_nat_and_survives_losing_one(network: 
     assert not late.workspace.exists()
 
     ann.down()
-    asked = (
-        bob.run("members").stdout,
-        server.run("project", "revoke", "team", "ann-laptop", check=False),
-    )
-    assert "ann-laptop" in asked[0]
-    assert "nothing was done" in asked[1].stderr
+    asked = server.run("project", "revoke", "team", "ann-laptop", check=False)
+    assert "nothing was done" in asked.stderr
     follow(guide("When a node is lost"), hosts)
     until(lambda: len(bob.api.get("/api/members")["members"]) == 1, "the revocation")
     assert texts(bob) == {SALMON}

@@ -231,6 +231,8 @@ def test_status_prints_labelled_readable_values(monkeypatch: pytest.MonkeyPatch)
             "relay_cache_bytes": 0,
         },
     }
+    away = {"node_id": "ef" * 16, "name": "laptop", "status": "dead", "last_contact": None}
+    state["members"] = [away | {"backlog": 1_200, "model": "other"}]  # both requests get this
     answer_with(monkeypatch, json.dumps(state))
     lines = CliRunner().invoke(cli, ["status", "--url", URL]).stdout.splitlines()[2:]
     shown = {label: value.strip() for label, value in (line.split("  ", 1) for line in lines)}
@@ -238,6 +240,7 @@ def test_status_prints_labelled_readable_values(monkeypatch: pytest.MonkeyPatch)
     assert shown["Memories"].startswith("12,345 resident in RAM (limit 1,000,000); older")
     assert shown["Disk"] == "1.5 GB free of 20.0 GB"
     assert shown["Peers"] == "2 of 3 alive, 1 connected"
+    assert shown[""] == "laptop (efefefef): dead, never reached, backlog 1,200, model other"
     assert shown["Interests"] == "4 published, similarity threshold 0.30"
     assert (shown["Agents"], shown["Projects"]) == ("ann, bob", "none")
 

@@ -115,7 +115,7 @@ async def verify_fence(
         project = access.projects.get(user.owner.id)
         if project is None:
             raise Unverifiable("the fence is of no project that this node belongs to")
-        keys = project.owners
+        keys = project.owners_at(body.hlc)
     else:
         has_card = any(user.owner.id in each.cards for each in access.projects.values())
         if not has_card and not await scopes.by_handle(tx, "agent", node.handle(user.owner)):

@@ -157,8 +157,9 @@ async def greet(mesh: GossipContext, channel: PeerChannel) -> None:
         elif project is not None and project_id in channel.shared_projects:
             messages += [project_keys.history_message(mesh, project)]
             messages += record_messages(mesh, project)
-    for message in filter(None, messages):
-        await channel.send(message)
+    for message in messages:
+        if message is not None:
+            await channel.send(message)
 
 
 async def handle(

@@ -71,7 +71,7 @@ def status(
         print_json(answer)
     else:
         members = node.get("/api/members")["members"] if answer["mesh"]["members"] else []
-        _print_problems(problems, {one["node_id"]: one["name"] for one in members})
+        _print_problems(problems, {one["node_id"]: one.get("name") for one in members})
         for one in answer.get("warnings", ()):
             click.echo(safe(f"warning: project {one['project']}: {one['text']}"))
             click.echo(safe(f"  fix: {one['todo']}\n"))

@@ -124,6 +124,10 @@ class ProjectAccess:
             return (self.chain.current,)
         return (*dict.fromkeys((self.public_key, *self.acl.operators, self.chain.current)),)
 
+    def owners_at(self, stamp: bytes) -> tuple[bytes, ...]:
+        """`owners` for a record with this timestamp; newcomers must verify earlier deletions."""
+        return self.owners(former=self.chain.last is not None and stamp < self.chain.last.hlc)
+
     def held_key(self, keys: KeyStore) -> Ed25519PrivateKey | None:
         """The newest project key; None unless this node is a key holder. Reads a key file."""
         return keys.project(self.project_id, self.chain.current if self.chain.wires else None)

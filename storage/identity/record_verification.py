@@ -150,9 +150,7 @@ def _verify_tombstone(body: TombstoneBody, signed: SignedRecord, access: AccessL
     if card is not None and not may_own(card.agent_id, body.target):
         raise WrongOwner("the memory's id was made for another agent")
     own = (card.public_key,) if card else ()
-    rotation = project.chain.last  # a newcomer must be able to verify the deletions before it
-    owners = project.owners(former=rotation is not None and body.hlc < rotation.hlc)
-    if not _signed_by((*own, *owners), records.DOMAIN_TOMBSTONE, signed):
+    if not _signed_by((*own, *project.owners_at(body.hlc)), records.DOMAIN_TOMBSTONE, signed):
         raise BadSignature() if card else Unverifiable("the tombstone's agent has no card here")
 
 

@@ -232,8 +232,8 @@ def test_status_prints_labelled_readable_values(monkeypatch: pytest.MonkeyPatch)
         },
     }
     away = {"node_id": "ef" * 16, "name": "laptop", "status": "dead", "last_contact": None}
-    state["members"] = [away | {"backlog": 1_200, "model": "other"}]  # both requests get this
-    answer_with(monkeypatch, json.dumps(state))
+    members = {"members": [away | {"backlog": 1_200, "model": "other"}]}
+    answer_with(monkeypatch, json.dumps(state), json.dumps(members))
     lines = CliRunner().invoke(cli, ["status", "--url", URL]).stdout.splitlines()[2:]
     shown = {label: value.strip() for label, value in (line.split("  ", 1) for line in lines)}
     assert shown["Started"].startswith("2020-08-01 12:00:00 UTC (")

@@ -51,6 +51,7 @@ from gossip.wire.first_contact import Check, Redeem, Reply
 from gossip.wire.hello import (
     ANSWERS_OFFICERS,
     FEATURES,
+    KNOWS_USERS,
     LARGE_PROFILES,
     PROTOCOL_VERSION,
     ROTATED_KEY,
@@ -363,13 +364,20 @@ class GossipContext:
         """Number of live members of a project, this node included."""
         return 1 + len(self.peers_of(project) & self.liveness.live())
 
-    def view(self, project: ProjectId) -> View:
-        """The peers that a walk in a project may choose from now."""
+    def knows_users(self, peer: NodeId) -> bool:
+        """Whether a peer is linked and keeps users apart, so that it may be sent their data."""
+        channel = self.channel(peer)
+        return channel is not None and KNOWS_USERS in channel.hello.features
+
+    def view(self, project: ProjectId, *, of_user: bool = False) -> View:
+        """The peers that a walk in a project may choose from now, for a memory `of_user` or not."""
         now = self.now()
         barred = self.liveness.suspect_too_long(now) | self.scores.barred(now.mono_ms)
         barred |= {each.peer_id for each in self.links.live() if each.tombstones_only}
         barred |= set(self.quarantines.paused(project))  # their tombstones have not arrived yet
         live = self.peers_of(project) & self.liveness.live()
+        if of_user:
+            live = live - {each for each in live if not self.knows_users(each)}
         return self.profiles.view(project, live, self.model, now.mono_ms, barred)
 
     def walk_energy(self, project: ProjectId, q8: bytes) -> int:

@@ -1214,7 +1214,8 @@ class ImportLine(TypedDict, total=False):
 
     It belongs to `agent_id` and `project`, unless `to_agent` and `to_project` name others. An
     exported memory whose agent is not `to_agent` is refused without `adopt`; an adopted one belongs
-    to the project of its new agent.
+    to the project of its new agent. With `to_user`, a line without a `user_id` belongs to that
+    user, and a line of another user is refused.
     """
 
     content: Required[str]
@@ -1250,6 +1251,7 @@ class ImportLine(TypedDict, total=False):
     version: str
     to_agent: str
     to_project: str
+    to_user: str
     adopt: bool
     previous_source_ids: Sequence[str]
 
@@ -2722,6 +2724,8 @@ class TokenClaims(Record, frozen=True, kw_only=True):
     role: str
     iat: int
     exp: int
+    user_id: str | None = None
+    all_users: bool | None = None
 
 
 class TokenInfo(Record, frozen=True, kw_only=True):

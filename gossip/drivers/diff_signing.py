@@ -141,6 +141,7 @@ def encode_diff(
                 sequence=records.or_unset(memory.sequence),  # its conversation or file
                 position=records.or_unset(memory.position),
                 metadata=records.or_unset(memory.metadata),
+                user_id=records.or_unset(memory.user_id),
             ),
             e0_milli=energy,
             ttl_ms=ttl_ms,

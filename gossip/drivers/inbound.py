@@ -39,6 +39,7 @@ from storage.rows import deliveries, diffs, memories, tombstones, withdrawals
 from storage.rows.knowledge import derived_memories
 from storage.rows.memories import StoredMemory
 from storage.rows.scopes import Epochs
+from storage.users import check_user_id
 
 CREATED_AHEAD_MS = 86_400_000
 """How far a memory's creation time, which clients set, may be after its diff's timestamp."""
@@ -205,6 +206,7 @@ async def check_not_deleted(tx: Tx, mesh: GossipContext, inbound: Inbound) -> No
         epochs=Epochs(record.agent_epoch, record.project_epoch),  # generations; erasures end them
         hlc=inbound.hlc,
         memory_id=record.memory,
+        user_id=records.or_none(record.meta.user_id),
     )
 
 
@@ -246,7 +248,7 @@ async def store_diff(
 
     The new version is queued for holders of an older one, except `sender`. Call
     `lock_and_check` first, in the same transaction. Raises Outdated, and Conflict under a legal
-    hold or for a memory of another project.
+    hold or for a memory of another project or user.
     """
     record = inbound.record
     # An agent of this node may have sent the diff before it moved here.
@@ -262,8 +264,8 @@ async def store_diff(
         (old,) = await memories.by_ids(tx, [memory.id], lock=True)
         if old.agent_id != memory.agent_id or old.hlc == memory.hlc:
             return None
-        if old.project_id != memory.project_id:
-            raise Conflict("the memory is of another project")
+        if (old.project_id, old.user_id) != (memory.project_id, memory.user_id):
+            raise Conflict("the memory is of another project or user")
         if old.hlc > memory.hlc:
             raise Outdated()
         has_new_text = old.content != content
@@ -352,6 +354,7 @@ def as_memory(
         sequence=records.or_none(record.meta.sequence),  # its conversation or file
         position=records.or_none(record.meta.position),
         metadata=records.or_none(record.meta.metadata),
+        user_id=records.or_none(record.meta.user_id),
     )
 
 
@@ -458,6 +461,8 @@ def _check_storable(record: DiffBody) -> None:
     metadata = records.or_none(meta.metadata)
     if metadata is not None and parse_metadata(metadata) != metadata:
         raise InvalidInput("metadata has another form")
+    if (user_id := records.or_none(meta.user_id)) is not None:
+        check_user_id(user_id)
     if record.agent_epoch < 1 or record.project_epoch < 1:
         raise InvalidInput("epochs start at 1")
     if meta.created_ms > clock.millis(clock.from_bytes(record.hlc)) + CREATED_AHEAD_MS:

@@ -33,7 +33,7 @@ from gossip.drivers.walk_driver import WalkDriver
 from gossip.gossip_context import GossipContext
 from gossip.questions.question_exchange import QuestionExchange
 from gossip.wire.codec import WireError
-from gossip.wire.hello import shares_roster
+from gossip.wire.hello import KNOWS_USERS, shares_roster
 from gossip.wire.messages import (
     Ack,
     AckStatus,
@@ -188,6 +188,8 @@ class PeerSession:
         self.mesh.node.health.succeeded(TaskKind.LINK, self.channel.peer_id.hex())
 
     async def _may_send(self, body: RelayedDiff) -> bool:
+        if body.user_id is not None and KNOWS_USERS not in self.channel.hello.features:
+            return False
         key = (body.agent_id, body.project_id, body.memory_id)
         return not await self.mesh.db.read(self.mesh.node.scopes.tombstoned, *key)
 

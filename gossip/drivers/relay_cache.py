@@ -24,6 +24,7 @@ class RelayedDiff:
     project_id: ProjectId
     body: bytes
     sig: bytes  # Ed25519, 64 bytes
+    user_id: str | None = None
 
 
 class RelayCache:

@@ -199,12 +199,13 @@ async def _scan(
     mesh: GossipContext, peer: NodeId, request: Pull, place: tuple[int, bytes]
 ) -> list[diffs.DiffSummary]:
     """The next diffs. A full pull includes older copies, as far back as `store_copy` takes them."""
+    users = mesh.knows_users(peer)
     if not request.full:
-        return await mesh.db.read(diffs.page, request.project, place, SCAN_PAGE)
+        return await mesh.db.read(diffs.page, request.project, place, SCAN_PAGE, users)
     oldest_ms = clock.wall_ms(mesh.node.wall) - mesh.tombstones_kept_d * DAY_MS + HOUR_MS
     since = clock.from_millis(max(0, oldest_ms))
     return await mesh.db.read(
-        diffs.full_page, request.project, place, SCAN_PAGE, peer, since, mesh.node.wall()
+        diffs.full_page, request.project, place, SCAN_PAGE, peer, since, mesh.node.wall(), users
     )
 
 
@@ -371,6 +372,8 @@ async def _record_served(
     for signed in sorted(found, key=lambda row: row.hlc):
         row = alive.get(signed.memory_id)
         if row is None or row.hlc != signed.hlc:
+            continue
+        if row.user_id is not None and KNOWS_USERS not in channel.hello.features:
             continue
         try:
             await check_row_not_deleted(tx, mesh, row)

@@ -49,6 +49,7 @@ from gossip.gossip_context import GossipContext
 from gossip.wire.messages import Ack, Hop
 from storage.errors import MnemeshError, ScopeErased, Tombstoned
 from storage.identity import clock, records
+from storage.identity.records import DiffBody, or_none
 from storage.model import AgentId, Holder, NodeId, ProjectId, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows import deliveries, diffs, memories, outbox
@@ -91,7 +92,7 @@ class WalkDriver:
         async with self._locked(diff.diff_id):
             seen = await mesh.db.read(diffs.load_seen, diff.diff_id)  # its walk state here
             context = self._walk_context(
-                inbound.record.project, seen_from_row(seen, _expires_ms(diff.hlc, diff.ttl_ms))
+                inbound.record, seen_from_row(seen, _expires_ms(diff.hlc, diff.ttl_ms))
             )
             event = RecvCopy(peer, diff.diff_id, hop, diff, context, arrived_ms)
             await self._run(mesh.walk.handle(event, mesh.now()), inbound, content)
@@ -156,19 +157,20 @@ class WalkDriver:
         async with self._locked(inbound.diff_id):
             if inbound.record.kind == "revise":
                 holders = await mesh.db.read(deliveries.holders_of, [inbound.record.memory])
-            context = self._walk_context(inbound.record.project, None)
+            context = self._walk_context(inbound.record, None)
             diff = replace(inbound.for_walk(), e0_milli=energy)
             event = StartWalk(
                 diff, context, tuple(each.peer_id for each in holders if each.state != "none")
             )
             return await self._run(mesh.walk.handle(event, mesh.now()), inbound, None)
 
-    def _walk_context(self, project: ProjectId, seen: SeenWalk | None) -> WalkContext:
-        mesh = self.mesh
+    def _walk_context(self, record: DiffBody, seen: SeenWalk | None) -> WalkContext:
+        mesh, project = self.mesh, record.project
+        of_user = or_none(record.meta.user_id) is not None
         return WalkContext(
             seen=seen,
             own=mesh.own_profile(project),  # this node's interests, as vectors
-            view=mesh.view(project),  # the peers that the walk may choose
+            view=mesh.view(project, of_user=of_user),  # the peers that the walk may choose
             members=mesh.live_members(project),
             stamp=mesh.node.clock.now(),
             may_send=mesh.quarantines.may_send_content(project),
@@ -326,6 +328,7 @@ def _relayed(mesh: GossipContext, inbound: Inbound) -> RelayedDiff:
         project_id=inbound.record.project,
         body=inbound.body,
         sig=inbound.sig,
+        user_id=or_none(inbound.record.meta.user_id),
     )
 
 

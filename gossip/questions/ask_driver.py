@@ -29,7 +29,7 @@ from gossip.cores.ask import (
 )
 from gossip.cores.digest import digest_key
 from gossip.cores.digest_index import Question
-from gossip.cores.member_choice import MemberChoice
+from gossip.cores.member_choice import MemberBound, MemberChoice
 from gossip.cores.merge_hits import MemberReply
 from gossip.drivers.pending_replies import RunningQuestion
 from gossip.gossip_context import GossipContext
@@ -166,7 +166,7 @@ def _choose(
     mesh: GossipContext, question: MeshQuestion, members: Collection[NodeId]
 ) -> MemberChoice:
     project = question.project
-    return mesh.digests.known.choose(
+    choice = mesh.digests.known.choose(
         Question(
             project,
             digest_key(mesh.node.scopes.handle_key, project),  # from the mesh's hashing secret
@@ -181,6 +181,15 @@ def _choose(
         # A profile lists a node's interests as vectors.
         {each.peer: each.profile for each in mesh.view(project).candidates if each.profile},
     )
+    if question.user is None:
+        return choice
+    # Digests describe no memory of a user, so any member that knows users may have some.
+    listed = {each.member for each in choice.order}
+    more = [
+        MemberBound(each, 0.0) for each in members if each not in listed and mesh.knows_users(each)
+    ]
+    order = (*choice.order, *more)
+    return structs.replace(choice, order=order, wanted=min(len(order), mesh.ask.members))
 
 
 async def _run(
@@ -196,7 +205,7 @@ async def _run(
         model=mesh.model[:64],
         vector=question.vector.astype("<f2").tobytes(),
         words=question.words,
-        filters=question.filters,
+        filters=question.filters if question.user is None else (*question.filters, question.user),
         limit=question.limit,
         budget_ms=max(1, round(left_s * 1_000)),
     )
@@ -214,7 +223,9 @@ async def _run(
 
 
 def _for_member(mesh: GossipContext, member: NodeId, question: MeshQuestion, ask: Ask) -> Ask:
-    """The message with the question's text, if the member can read that."""
+    """The message with the question's text, if the member can read that, and likewise its user."""
+    if question.user is not None and not mesh.knows_users(member):
+        ask = structs.replace(ask, filters=question.filters)
     channel = mesh.channel(member)
     if not question.text or channel is None or READS_QUESTIONS not in channel.hello.features:
         return ask

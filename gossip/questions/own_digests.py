@@ -76,7 +76,7 @@ class OwnDigests:
     def stored(self, rows: Iterable[Memory], node_id: NodeId) -> None:
         """Account for memories that were stored, changed or reloaded; call it after the commit."""
         for row in rows:
-            if row.origin_node != node_id or row.project_id is None:
+            if row.origin_node != node_id or row.project_id is None or row.user_id is not None:
                 continue
             version = row.hlc if row.is_shared else None
             if self._building:

@@ -71,6 +71,8 @@ class MeshQuestion(msgspec.Struct, frozen=True, eq=False):
     """The question as it was put, for members that read it; empty for a long one."""
     now: datetime = EPOCH
     """From which its dates count, in the asker's time zone."""
+    user: tuple[str, str] | None = None
+    """A filter that adds the shared memories of one user, for members that know users."""
 
 
 class RemoteRecord(msgspec.Struct, frozen=True, eq=False):

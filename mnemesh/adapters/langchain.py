@@ -8,7 +8,13 @@ The documents are the memories that the client's agent may read, including those
 
 from __future__ import annotations
 
-from langchain_core.callbacks import CallbackManagerForRetrieverRun
+import asyncio
+from typing import Any
+
+from langchain_core.callbacks import (
+    AsyncCallbackManagerForRetrieverRun,
+    CallbackManagerForRetrieverRun,
+)
 from langchain_core.documents import Document
 from langchain_core.retrievers import BaseRetriever
 from pydantic import ConfigDict
@@ -25,11 +31,29 @@ class MnemeshRetriever(BaseRetriever):
     k: int = 10
     """Number of documents, 1 to 50; can be overridden in `invoke`."""
     filters: RecallFilters | None = None
+    user_id: str | None = None
+    """The end user to search for. Without one here, `invoke` can name one."""
+
+    async def _aget_relevant_documents(
+        self, query: str, *, run_manager: AsyncCallbackManagerForRetrieverRun, **options: Any
+    ) -> list[Document]:
+        """The base class would not pass the options on."""
+        manager = run_manager.get_sync()
+        return await asyncio.to_thread(
+            self._get_relevant_documents, query, run_manager=manager, **options
+        )
 
     def _get_relevant_documents(
-        self, query: str, *, run_manager: CallbackManagerForRetrieverRun, k: int | None = None
+        self,
+        query: str,
+        *,
+        run_manager: CallbackManagerForRetrieverRun,
+        k: int | None = None,
+        user_id: str | None = None,
     ) -> list[Document]:
-        answer = self.client.recall(query, limit=self.k if k is None else k, filters=self.filters)
+        client = self.client if self.user_id is None else self.client.for_user(self.user_id)
+        limit = self.k if k is None else k
+        answer = client.recall(query, limit=limit, filters=self.filters, user_id=user_id)
         return [
             Document(
                 id=hit.id,

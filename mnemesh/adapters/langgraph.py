@@ -48,7 +48,7 @@ class MnemeshStore(BaseStore):
     Takes the arguments of `mnemesh.open_client`, and connects at the first call. `fields` are
     the paths to index for search, as in `index` of `put`; None: all strings of the values. `ttl` is
     LangGraph's TTL configuration; expired items are never returned. Threads and event loops can
-    share a store.
+    share a store. With `user_id` it has only the items of that end user.
     """
 
     supports_ttl = True
@@ -60,11 +60,13 @@ class MnemeshStore(BaseStore):
         fields: Sequence[str] | None = None,
         ttl: TTLConfig | None = None,
         visibility: str = "private",
+        user_id: str | None = None,
         **connection: Any,
     ) -> None:
         self.ttl_config = ttl
         self._fields = fields
         self._visibility = visibility
+        self._user_id = user_id
         self._open_blocking = partial(BlockingClient, address, **connection)
         self._open_async = partial(AsyncClient, address, **connection)
         self._blocking: BlockingClient | None = None
@@ -131,6 +133,8 @@ class MnemeshStore(BaseStore):
 
     async def _run(self, client: Client, ops: Sequence[Op]) -> list[Result]:
         """Run all reads concurrently, then all writes; each phase takes one round trip."""
+        if self._user_id is not None:
+            client = client.for_user(self._user_id)
         for op in ops:
             validate_op_namespace(op)
         results: list[Result] = [None] * len(ops)

@@ -35,7 +35,8 @@ class MnemeshSession:
 
     Its entries belong to the client's agent and are not indexed for search. `ttl_s`: seconds after
     the last read or write until the whole session expires; None: never. `session_settings` are
-    those of the SDK; their `limit` is used where a call has none.
+    those of the SDK; their `limit` is used where a call has none. With `user_id` the session
+    belongs to that end user, and is erased with the user.
     """
 
     def __init__(
@@ -45,10 +46,11 @@ class MnemeshSession:
         *,
         ttl_s: float | None = None,
         session_settings: Any = None,
+        user_id: str | None = None,
     ) -> None:
         self.session_id = session_id
         self.session_settings = session_settings
-        self._client = client
+        self._client = client if user_id is None else client.for_user(user_id)
         self._ttl_s = ttl_s
         label = session_id.replace("%", "%25").replace(".", "%2E")  # labels may not contain dots
         if not 0 < len(label) <= LONGEST:

@@ -100,6 +100,13 @@ def json_text(given: Mapping[str, Any] | None, name: str = "metadata") -> str | 
         raise InvalidArgument(f"{name}: expected an object of JSON values") from error
 
 
+def user_text(given: object) -> str:
+    """The id of an end user, unchanged; the node checks the rest."""
+    if not isinstance(given, str) or not given.strip():
+        raise InvalidArgument("user_id: expected a string that is not empty")
+    return given
+
+
 def vector_bytes(given: Any) -> bytes | None:
     """An array or a sequence of numbers as little-endian float32."""
     if given is None or isinstance(given, bytes):

@@ -92,6 +92,10 @@ class BlockingClient(BlockingCalls):
         client = self._client
         return None if client is None else client.node
 
+    def for_user(self, user_id: str, *, include_general: bool = True) -> BlockingClient:
+        """See `Client.for_user`."""
+        return _ForUser(self, self._open()[0].for_user(user_id, include_general=include_general))
+
     def close(self) -> None:
         """Close the connection. Idempotent."""
         if self._stop is not None:
@@ -171,6 +175,27 @@ class BlockingClient(BlockingCalls):
             self._client = client
             self._ready.set()
             await self._stop.wait()
+
+
+class _ForUser(BlockingClient):
+    """Runs the calls of a user's `Client` in the thread of the client that made it."""
+
+    def __init__(self, parent: BlockingClient, client: Client) -> None:
+        self._parent = parent
+        self._client = client
+        self._for_user = client
+
+    def close(self) -> None:
+        """Does nothing: the connection belongs to the client that made this one."""
+
+    def _soon(self, work: Callable[[], object]) -> None:
+        self._parent._soon(work)
+
+    def _open(self) -> tuple[Client, trio.lowlevel.TrioToken]:
+        return self._for_user, self._parent._open()[1]
+
+    def _call(self, work: Callable[[Client], Awaitable[T]]) -> T:
+        return self._parent._call(lambda _: work(self._for_user))
 
 
 class Deliveries:

@@ -68,7 +68,7 @@ class BlockingCalls(ABC):
         who: str | None = None,
         importance: float = 0.5,
         pinned: bool = False,
-        visibility: str = "global",
+        visibility: str | None = None,
         scope: str | None = None,
         source_type: str | None = None,
         source_id: str | None = None,
@@ -81,6 +81,7 @@ class BlockingCalls(ABC):
         replaces: str | bytes | Iterable[str | bytes] = (),
         vector: Any = None,
         facts: Mapping[str, Any] | None = None,
+        user_id: str | None = None,
         **unknown: Never,
     ) -> Remembered:
         """Store a memory; it is committed when this returns.
@@ -89,6 +90,9 @@ class BlockingCalls(ABC):
         the fields that changed in it. See MemoryDraft for the fields; `ttl_s` is in seconds,
         `metadata` an object of JSON values, `scope` a label within which duplicates are detected,
         `who` the speaker, `sequence` the name of an ordered series such as a conversation.
+
+        `user_id`: the end user that it belongs to; see `for_user`. Its `visibility` is then
+        `private` by default, else `global`.
 
         `created_at`: when it became true. `replaces`: ids of the agent's memories that stop being
         true then; a recall finds them only with `as_of` or `superseded`.
@@ -119,14 +123,17 @@ class BlockingCalls(ABC):
                 replaces=replaces,
                 vector=vector,
                 facts=facts,
+                user_id=user_id,
                 **unknown,
             )
         )
 
-    def remember_batch(self, drafts: Iterable[MemoryDraft | str]) -> Sequence[Outcome]:
+    def remember_batch(
+        self, drafts: Iterable[MemoryDraft | str], *, user_id: str | None = None, **unknown: Never
+    ) -> Sequence[Outcome]:
         """Store up to 500 memories in one commit; an invalid one has `fault` set in its outcome."""
         drafts = _drained(drafts)
-        return self._call(lambda client: client.remember_batch(drafts))
+        return self._call(lambda client: client.remember_batch(drafts, user_id=user_id, **unknown))
 
     def remember_messages(
         self,
@@ -136,9 +143,10 @@ class BlockingCalls(ABC):
         position: int | None = None,
         project: str | None = None,
         tags: str | Iterable[str] = (),
-        visibility: str = "global",
+        visibility: str | None = None,
         metadata: Mapping[str, Any] | None = None,
         ttl_s: float | None = None,
+        user_id: str | None = None,
         **unknown: Never,
     ) -> StoredConversation:
         """Store a conversation: each message is a memory with its speaker, time and position.
@@ -160,6 +168,7 @@ class BlockingCalls(ABC):
                 visibility=visibility,
                 metadata=metadata,
                 ttl_s=ttl_s,
+                user_id=user_id,
                 **unknown,
             )
         )
@@ -179,6 +188,9 @@ class BlockingCalls(ABC):
         as_of: Moment | None = None,
         now: datetime | str | None = None,
         explain: bool = False,
+        user_id: str | None = None,
+        include_general: bool = True,
+        all_users: bool = False,
         **unknown: Never,
     ) -> Answer:
         """Search memories by text or vector, best match first.
@@ -191,6 +203,8 @@ class BlockingCalls(ABC):
         `around`: 0 to 3 positions before and after each hit in its sequence, for `Answer.around`.
         `as_of`: answer from what was true then. `now`: the moment from which "yesterday" counts,
         in its time zone, or the name of a zone. `explain`: fill `Answer.signals`.
+        `user_id`, `include_general`: see `for_user`. `all_users`: search the memories of every
+        user, which needs that permission.
         """
         return self._call(
             lambda client: client.recall(
@@ -206,18 +220,25 @@ class BlockingCalls(ABC):
                 as_of=as_of,
                 now=now,
                 explain=explain,
+                user_id=user_id,
+                include_general=include_general,
+                all_users=all_users,
                 **unknown,
             )
         )
 
-    def get(self, memory_id: str | bytes) -> MemoryRecord:
+    def get(
+        self, memory_id: str | bytes, *, user_id: str | None = None, **unknown: Never
+    ) -> MemoryRecord:
         """One memory. Raises Refused with code `not_found`."""
-        return self._call(lambda client: client.get(memory_id))
+        return self._call(lambda client: client.get(memory_id, user_id=user_id, **unknown))
 
-    def get_many(self, memory_ids: Iterable[str | bytes]) -> FoundMany:
+    def get_many(
+        self, memory_ids: Iterable[str | bytes], *, user_id: str | None = None, **unknown: Never
+    ) -> FoundMany:
         """Up to 200 memories by id; those that the agent cannot read are in `missing`."""
         memory_ids = _drained(memory_ids)
-        return self._call(lambda client: client.get_many(memory_ids))
+        return self._call(lambda client: client.get_many(memory_ids, user_id=user_id, **unknown))
 
     def list(
         self,
@@ -225,6 +246,9 @@ class BlockingCalls(ABC):
         *,
         limit: int = 50,
         cursor: str | None = None,
+        user_id: str | None = None,
+        include_general: bool = True,
+        all_users: bool = False,
         **unknown: Never,
     ) -> ListedPage:
         """Memories that the agent may read, newest first; those of a `sequence` in its order.
@@ -233,7 +257,15 @@ class BlockingCalls(ABC):
         previous page.
         """
         return self._call(
-            lambda client: client.list(filters, limit=limit, cursor=cursor, **unknown)
+            lambda client: client.list(
+                filters,
+                limit=limit,
+                cursor=cursor,
+                user_id=user_id,
+                include_general=include_general,
+                all_users=all_users,
+                **unknown,
+            )
         )
 
     def modify(
@@ -250,6 +282,7 @@ class BlockingCalls(ABC):
         visibility: str | None = None,
         metadata: Mapping[str, Any] | None = None,
         if_version: str | None = None,
+        user_id: str | None = None,
         **unknown: Never,
     ) -> MemoryRecord:
         """Change the given fields and return the updated memory.
@@ -270,28 +303,37 @@ class BlockingCalls(ABC):
                 visibility=visibility,
                 metadata=metadata,
                 if_version=if_version,
+                user_id=user_id,
                 **unknown,
             )
         )
 
-    def delete(self, *memory_ids: str | bytes, reason: str | None = None) -> Deleted:
+    def delete(
+        self, *memory_ids: str | bytes, reason: str | None = None, user_id: str | None = None
+    ) -> Deleted:
         """Soft-delete memories; `recover` can restore them within `retention.soft_deleted_ttl`.
 
         Peers delete their copies at once.
         """
-        return self._call(lambda client: client.delete(*memory_ids, reason=reason))
+        return self._call(lambda client: client.delete(*memory_ids, reason=reason, user_id=user_id))
 
-    def recover(self, memory_id: str | bytes) -> MemoryRecord:
+    def recover(
+        self, memory_id: str | bytes, *, user_id: str | None = None, **unknown: Never
+    ) -> MemoryRecord:
         """Restore a deleted memory and return it."""
-        return self._call(lambda client: client.recover(memory_id))
+        return self._call(lambda client: client.recover(memory_id, user_id=user_id, **unknown))
 
-    def forget(self, *memory_ids: str | bytes, reason: str | None = None) -> Forgotten:
+    def forget(
+        self, *memory_ids: str | bytes, reason: str | None = None, user_id: str | None = None
+    ) -> Forgotten:
         """Delete memories permanently, on this node and on every peer."""
-        return self._call(lambda client: client.forget(*memory_ids, reason=reason))
+        return self._call(lambda client: client.forget(*memory_ids, reason=reason, user_id=user_id))
 
-    def history(self, memory_id: str | bytes) -> Sequence[HistoryEntry]:
+    def history(
+        self, memory_id: str | bytes, *, user_id: str | None = None, **unknown: Never
+    ) -> Sequence[HistoryEntry]:
         """The events of a memory, oldest first, also of a forgotten one."""
-        return self._call(lambda client: client.history(memory_id))
+        return self._call(lambda client: client.history(memory_id, user_id=user_id, **unknown))
 
     def ping(self) -> float:
         """The round-trip time in seconds."""

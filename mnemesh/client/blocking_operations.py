@@ -625,7 +625,11 @@ class BlockingApi:
         )
 
     def check_import(
-        self, lines: Sequence[types.ImportLine], *, usage: Sequence[types.UsageInput] | None = None
+        self,
+        lines: Sequence[types.ImportLine],
+        *,
+        usage: Sequence[types.UsageInput] | None = None,
+        user_id: str | None = None,
     ) -> types.CheckedImport:
         """Check what an import of these lines would do, without storing anything.
 
@@ -636,7 +640,7 @@ class BlockingApi:
         return self._invoke(
             "check_import",
             mnemesh.types.CheckedImport,
-            {"lines": lines, "usage": usage},
+            {"lines": lines, "usage": usage, "user_id": user_id},
             is_read=False,
         )
 
@@ -1095,6 +1099,7 @@ class BlockingApi:
         not_searched: Sequence[str] | None = None,
         filters: types.OwnFilters | None = None,
         agent_id: str | None = None,
+        user_id: str | None = None,
         partial: bool | None = None,
     ) -> types.ErasureInfo:
         """Erase memories and logged questions at all nodes, or return the erasure of the same ones.
@@ -1105,9 +1110,9 @@ class BlockingApi:
         memory in both is erased at that node also if the copy here is gone. `not_searched` are
         nodes that can have more; the certificate names them.
 
-        `filters` select the memories of the agent `agent_id` instead, deleted ones included. More
-        than 2,000 are refused, unless `partial` is set: then repeat the request until it answers
-        404.
+        `filters` select the memories of the agent `agent_id` instead, deleted ones included: those
+        of `user_id`, else the general ones. More than 2,000 are refused, unless `partial` is set:
+        then repeat the request until it answers 404.
 
         Defaults: `basis='other'`.
         HTTP: `POST /api/erasures/selection`. Access: erase.
@@ -1127,6 +1132,7 @@ class BlockingApi:
                 "not_searched": not_searched,
                 "filters": filters,
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "partial": partial,
             },
             is_read=False,
@@ -3048,7 +3054,11 @@ class BlockingApi:
         )
 
     def refresh_items(
-        self, namespaces: Sequence[Sequence[str]], *, agent_id: str | None = None
+        self,
+        namespaces: Sequence[Sequence[str]],
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
     ) -> types.Count:
         """Restart the TTLs of all items in some namespaces, so that they expire together.
 
@@ -3059,7 +3069,7 @@ class BlockingApi:
         return self._invoke(
             "refresh_items",
             mnemesh.types.Count,
-            {"namespaces": namespaces, "agent_id": agent_id},
+            {"namespaces": namespaces, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
 

@@ -50,9 +50,10 @@ from mnemesh.client.arguments import (
     local_time,
     milliseconds,
     raw_id,
+    user_text,
     vector_bytes,
 )
-from mnemesh.client.connection import Connection, SubscriptionState
+from mnemesh.client.connection import Connection, SubscriptionState, UserConnection
 from mnemesh.client.exceptions import InvalidArgument
 from mnemesh.client.invocation import invoke
 from mnemesh.client.item_calls import ItemCalls
@@ -131,8 +132,33 @@ async def open_client(
 class Client(ItemCalls):
     """The API of a node for one agent. Many tasks of one trio run or event loop can share it."""
 
-    def __init__(self, connection: Connection) -> None:
-        self._connection = connection
+    def __init__(self, connection: Connection, users: values.Users | None = None) -> None:
+        self._shared = connection
+        self._users = users
+        self._connection = connection if users is None else UserConnection(connection, users)
+
+    def for_user(self, user_id: str, *, include_general: bool = True) -> Client:
+        """A client whose every call acts for one end user, and cannot name another.
+
+        It stores memories for that user, and sees those and, with `include_general`, the ones
+        without a user. It shares this client's connection, so it needs no closing.
+        """
+        return Client(self._shared, self._chosen(user_text(user_id), include_general, False))
+
+    def _chosen(self, user_id: str | None, general: bool, all_users: bool) -> values.Users:
+        known = self._users or values.Users()
+        if user_id is not None:
+            user_text(user_id)
+        if known.user_id is not None and (all_users or user_id not in (None, known.user_id)):
+            raise InvalidArgument("this client is bound to one user, and cannot act for another")
+        return values.Users(user_id or known.user_id, general and known.include_general, all_users)
+
+    def _for(
+        self, user_id: str | None, general: bool = True, all_users: bool = False
+    ) -> Connection | UserConnection:
+        if user_id is None and general and not all_users:
+            return self._connection
+        return UserConnection(self._shared, self._chosen(user_id, general, all_users))
 
     @property
     def api(self) -> Api:
@@ -142,7 +168,7 @@ class Client(ItemCalls):
     @property
     def node(self) -> messages.Welcome | None:
         """The node's embedding model and dimension, and the agent; None before the first call."""
-        return self._connection.welcome
+        return self._shared.welcome
 
     async def remember(
         self,
@@ -154,7 +180,7 @@ class Client(ItemCalls):
         who: str | None = None,
         importance: float = 0.5,
         pinned: bool = False,
-        visibility: str = "global",
+        visibility: str | None = None,
         scope: str | None = None,
         source_type: str | None = None,
         source_id: str | None = None,
@@ -167,6 +193,7 @@ class Client(ItemCalls):
         replaces: str | bytes | Iterable[str | bytes] = (),
         vector: Any = None,
         facts: Mapping[str, Any] | None = None,
+        user_id: str | None = None,
     ) -> Remembered:
         """Store a memory; it is committed when this returns.
 
@@ -174,6 +201,9 @@ class Client(ItemCalls):
         the fields that changed in it. See MemoryDraft for the fields; `ttl_s` is in seconds,
         `metadata` an object of JSON values, `scope` a label within which duplicates are detected,
         `who` the speaker, `sequence` the name of an ordered series such as a conversation.
+
+        `user_id`: the end user that it belongs to; see `for_user`. Its `visibility` is then
+        `private` by default, else `global`.
 
         `created_at`: when it became true. `replaces`: ids of the agent's memories that stop being
         true then; a recall finds them only with `as_of` or `superseded`.
@@ -203,18 +233,20 @@ class Client(ItemCalls):
             position=position,
             replaces=id_texts(replaces),
         )
-        reply = await self._connection.request(
+        reply = await self._for(user_id).request(
             lambda number: messages.Remember(number, draft, json_text(facts, "facts")),
             messages.Remembered,
         )
         return Remembered(reply.memory, reply.deduped, reply.merged, reply.operations)
 
-    async def remember_batch(self, drafts: Iterable[MemoryDraft | str]) -> Sequence[Outcome]:
+    async def remember_batch(
+        self, drafts: Iterable[MemoryDraft | str], *, user_id: str | None = None
+    ) -> Sequence[Outcome]:
         """Store up to 500 memories in one commit; an invalid one has `fault` set in its outcome."""
         if isinstance(drafts, str):
             raise InvalidArgument("drafts: expected a list, not a string")
         given = tuple(MemoryDraft(each) if isinstance(each, str) else each for each in drafts)
-        reply = await self._connection.request(
+        reply = await self._for(user_id).request(
             lambda number: messages.RememberBatch(number, given), messages.BatchRemembered
         )
         return reply.outcomes
@@ -227,9 +259,10 @@ class Client(ItemCalls):
         position: int | None = None,
         project: str | None = None,
         tags: str | Iterable[str] = (),
-        visibility: str = "global",
+        visibility: str | None = None,
         metadata: Mapping[str, Any] | None = None,
         ttl_s: float | None = None,
+        user_id: str | None = None,
     ) -> StoredConversation:
         """Store a conversation: each message is a memory with its speaker, time and position.
 
@@ -250,7 +283,7 @@ class Client(ItemCalls):
             metadata=json_text(metadata),
             ttl_ms=lifetime_ms(ttl_s),
         )
-        reply = await self._connection.request(
+        reply = await self._for(user_id).request(
             lambda number: RememberMessages(number, draft, given),
             MessagesRemembered,
         )
@@ -273,6 +306,9 @@ class Client(ItemCalls):
         as_of: Moment | None = None,
         now: datetime | str | None = None,
         explain: bool = False,
+        user_id: str | None = None,
+        include_general: bool = True,
+        all_users: bool = False,
     ) -> Answer:
         """Search memories by text or vector, best match first.
 
@@ -284,13 +320,15 @@ class Client(ItemCalls):
         `around`: 0 to 3 positions before and after each hit in its sequence, for `Answer.around`.
         `as_of`: answer from what was true then. `now`: the moment from which "yesterday" counts,
         in its time zone, or the name of a zone. `explain`: fill `Answer.signals`.
+        `user_id`, `include_general`: see `for_user`. `all_users`: search the memories of every
+        user, which needs that permission.
         """
         if as_of is not None:
             at = milliseconds(as_of, "as_of", day_at=time.max)
             filters = msgspec.structs.replace(filters or RecallFilters(), as_of_ms=at)
         options = limit, fast, superseded, filters, deadline_ms, reach, around, local_time(now)
         raw = vector_bytes(vector)
-        reply = await self._connection.request(
+        reply = await self._for(user_id, include_general, all_users).request(
             lambda number: messages.Recall(number, query, raw, *options, explain),
             messages.Answer,
         )
@@ -301,31 +339,40 @@ class Client(ItemCalls):
             return Answer(*found, reply.mesh, reply.constraints, reply.claims, neighbours, signals)
         return Answer(*found, reply.mesh if isinstance(reply, messages.MeshAnswer) else None)
 
-    async def get(self, memory_id: str | bytes) -> MemoryRecord:
+    async def get(self, memory_id: str | bytes, *, user_id: str | None = None) -> MemoryRecord:
         """One memory. Raises Refused with code `not_found`."""
         raw = raw_id(memory_id)
-        found = await self._connection.request(
+        found = await self._for(user_id).request(
             lambda number: messages.Get(number, raw), messages.Found
         )
         return found.memory
 
-    async def get_many(self, memory_ids: Iterable[str | bytes]) -> FoundMany:
+    async def get_many(
+        self, memory_ids: Iterable[str | bytes], *, user_id: str | None = None
+    ) -> FoundMany:
         """Up to 200 memories by id; those that the agent cannot read are in `missing`."""
         raw = tuple(map(raw_id, memory_ids))
-        reply = await self._connection.request(
+        reply = await self._for(user_id).request(
             lambda number: messages.GetMany(number, raw), messages.FoundMany
         )
         return FoundMany(reply.memories, reply.missing)
 
     async def list(
-        self, filters: RecallFilters | None = None, *, limit: int = 50, cursor: str | None = None
+        self,
+        filters: RecallFilters | None = None,
+        *,
+        limit: int = 50,
+        cursor: str | None = None,
+        user_id: str | None = None,
+        include_general: bool = True,
+        all_users: bool = False,
     ) -> ListedPage:
         """Memories that the agent may read, newest first; those of a `sequence` in its order.
 
         `filters`: from `mnemesh.client.filters`. `limit`: 1 to 200. `cursor`: from the
         previous page.
         """
-        reply = await self._connection.request(
+        reply = await self._for(user_id, include_general, all_users).request(
             lambda number: messages.List(number, filters, limit, cursor), messages.Listed
         )
         return ListedPage(reply.memories, reply.cursor)
@@ -344,6 +391,7 @@ class Client(ItemCalls):
         visibility: str | None = None,
         metadata: Mapping[str, Any] | None = None,
         if_version: str | None = None,
+        user_id: str | None = None,
     ) -> MemoryRecord:
         """Change the given fields and return the updated memory.
 
@@ -362,42 +410,48 @@ class Client(ItemCalls):
             visibility=visibility,
             metadata=json_text(metadata),
         )
-        found = await self._connection.request(
+        found = await self._for(user_id).request(
             lambda number: messages.Modify(number, raw, changes, if_version), messages.Found
         )
         return found.memory
 
-    async def delete(self, *memory_ids: str | bytes, reason: str | None = None) -> Deleted:
+    async def delete(
+        self, *memory_ids: str | bytes, reason: str | None = None, user_id: str | None = None
+    ) -> Deleted:
         """Soft-delete memories; `recover` can restore them within `retention.soft_deleted_ttl`.
 
         Peers delete their copies at once.
         """
         raw = tuple(map(raw_id, memory_ids))
-        reply = await self._connection.request(
+        reply = await self._for(user_id).request(
             lambda number: messages.Delete(number, raw, reason), messages.Deleted
         )
         return Deleted(reply.deleted, reply.already)
 
-    async def recover(self, memory_id: str | bytes) -> MemoryRecord:
+    async def recover(self, memory_id: str | bytes, *, user_id: str | None = None) -> MemoryRecord:
         """Restore a deleted memory and return it."""
         raw = raw_id(memory_id)
-        found = await self._connection.request(
+        found = await self._for(user_id).request(
             lambda number: messages.Recover(number, raw), messages.Found
         )
         return found.memory
 
-    async def forget(self, *memory_ids: str | bytes, reason: str | None = None) -> Forgotten:
+    async def forget(
+        self, *memory_ids: str | bytes, reason: str | None = None, user_id: str | None = None
+    ) -> Forgotten:
         """Delete memories permanently, on this node and on every peer."""
         raw = tuple(map(raw_id, memory_ids))
-        reply = await self._connection.request(
+        reply = await self._for(user_id).request(
             lambda number: messages.Forget(number, raw, reason), messages.Forgotten
         )
         return Forgotten(reply.forgotten, reply.already)
 
-    async def history(self, memory_id: str | bytes) -> Sequence[HistoryEntry]:
+    async def history(
+        self, memory_id: str | bytes, *, user_id: str | None = None
+    ) -> Sequence[HistoryEntry]:
         """The events of a memory, oldest first, also of a forgotten one."""
         raw = raw_id(memory_id)
-        reply = await self._connection.request(
+        reply = await self._for(user_id).request(
             lambda number: messages.History(number, raw), messages.Events
         )
         return reply.events
@@ -405,7 +459,7 @@ class Client(ItemCalls):
     async def ping(self) -> float:
         """The round-trip time in seconds."""
         started = anyio.current_time()
-        await self._connection.request(messages.Ping, messages.Pong)
+        await self._shared.request(messages.Ping, messages.Pong)
         return anyio.current_time() - started
 
     @asynccontextmanager
@@ -431,7 +485,7 @@ class Client(ItemCalls):
     def _subscribe(self, after: int | None, credit: int) -> Subscription:
         if not 0 < credit <= messages.MAX_CREDIT:
             raise InvalidArgument(f"credit: expected 1 to {messages.MAX_CREDIT}")
-        return Subscription(self._connection, self._connection.subscribe(after, credit))
+        return Subscription(self._shared, self._shared.subscribe(after, credit, self._users))
 
 
 class Subscription:

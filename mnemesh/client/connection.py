@@ -37,6 +37,7 @@ from mnemesh.client.wire.codec import (
     encode,
     read_reply,
 )
+from mnemesh.client.wire.values import Users
 
 READ_BYTES: Final = 64 * 1024
 CONNECT_S: Final = 10.0
@@ -69,7 +70,10 @@ class SubscriptionState:
     A delivery is another agent's memory that matches the interests of this agent.
     """
 
-    def __init__(self, number: int, after: int | None, credit: int) -> None:
+    def __init__(
+        self, number: int, after: int | None, credit: int, users: Users | None = None
+    ) -> None:
+        self.users = users
         self.number = number
         self.after = after
         self.credit = credit
@@ -81,11 +85,11 @@ class SubscriptionState:
         self._refused_since = 0.0
         self._refused_last = -math.inf
 
-    def request(self) -> messages.Watch:
-        """The request for a new connection: after the last delivery, with the unused credit."""
+    def request(self) -> bytes:
+        """The frame for a new connection: after the last delivery, with the unused credit."""
         self._consumed = 0
         free = max(1, self.credit - len(self.arrived))
-        return messages.Watch(self.number, self.after, free)
+        return _frame(messages.Watch(self.number, self.after, free), self.users)
 
     def activate(self, after: int) -> None:
         """Mark the subscription as confirmed by the node."""
@@ -191,6 +195,7 @@ class Connection:
         kind: type[R],
         *,
         is_repeatable: bool = True,
+        users: Users | None = None,
     ) -> R:
         """Send the request that `make` builds from an id; returns the reply, of type `kind`.
 
@@ -199,7 +204,7 @@ class Connection:
         """
         pause, deadline = MIN_PAUSE_S, anyio.current_time() + self._timeout
         while True:
-            reply = await self._once(make, is_repeatable)
+            reply = await self._once(make, is_repeatable, users)
             if isinstance(reply, kind):
                 return reply
             if not isinstance(reply, messages.Failed):
@@ -211,11 +216,14 @@ class Connection:
             pause = min(MAX_PAUSE_S, pause * 2)
 
     async def _once(
-        self, make: Callable[[int], messages.NumberedRequest], is_repeatable: bool
+        self,
+        make: Callable[[int], messages.NumberedRequest],
+        is_repeatable: bool,
+        users: Users | None,
     ) -> messages.Reply | None:
         self._check_open()
         number = self._next_id()
-        pending = pending_request(_checked(make(number)))
+        pending = pending_request(_frame(make(number), users))
         pending.is_repeatable = is_repeatable
         while self._unsent > MAX_UNSENT:
             self._is_full = True
@@ -232,11 +240,13 @@ class Connection:
             raise pending.error
         return pending.reply
 
-    def subscribe(self, after: int | None, credit: int) -> SubscriptionState:
+    def subscribe(
+        self, after: int | None, credit: int, users: Users | None = None
+    ) -> SubscriptionState:
         """Subscribe now and after each reconnect, until `unsubscribe`."""
         self._check_open()
-        state = SubscriptionState(self._next_id(), after, credit)
-        frame = _checked(state.request())
+        state = SubscriptionState(self._next_id(), after, credit, users)
+        frame = state.request()
         self._subscriptions[state.number] = state
         self._send(frame)
         return state
@@ -317,7 +327,7 @@ class Connection:
         self.welcome = reply
         self._welcomed = anyio.current_time()
         self._out = [pending.frame for pending in self._pending.values()]
-        self._out += [encode(state.request()) for state in self._subscriptions.values()]
+        self._out += [state.request() for state in self._subscriptions.values()]
         self._unsent = sum(map(len, self._out))
         self._connected = True
         self._wake()
@@ -398,7 +408,7 @@ class Connection:
     async def _resubscribe(self, state: SubscriptionState) -> None:
         await anyio.sleep(RESUBSCRIBE_S)
         if state.number in self._subscriptions:
-            self._send(encode(state.request()))
+            self._send(state.request())
 
     def _fail_all(self, error: ClientError) -> None:
         """Fail all pending requests and all subscriptions."""
@@ -436,7 +446,32 @@ class Connection:
         return self._number
 
 
-def _checked(request: messages.NumberedRequest) -> bytes:
+class UserConnection:
+    """Makes the requests of a connection for an end user."""
+
+    def __init__(self, connection: Connection, users: Users) -> None:
+        self.connection = connection
+        self.users = users
+
+    async def request(
+        self,
+        make: Callable[[int], messages.NumberedRequest],
+        kind: type[R],
+        *,
+        is_repeatable: bool = True,
+    ) -> R:
+        """See `Connection.request`."""
+        return await self.connection.request(
+            make, kind, is_repeatable=is_repeatable, users=self.users
+        )
+
+
+def _frame(request: messages.NumberedRequest, users: Users | None) -> bytes:
+    frame = _checked(request)
+    return frame if users is None else _checked(messages.ForUsers(users, frame[HEADER:]))
+
+
+def _checked(request: messages.NumberedRequest | messages.ForUsers) -> bytes:
     """The frame of a request. Raises InvalidArgument for a field outside its limits."""
     try:
         frame = encode(request)

@@ -10,7 +10,7 @@ from uuid import UUID
 
 import msgspec
 
-from mnemesh.client.connection import Connection
+from mnemesh.client.connection import Connection, UserConnection
 from mnemesh.client.exceptions import InvalidArgument, ProtocolError
 from mnemesh.client.records import Record, convert
 from mnemesh.client.wire import messages
@@ -19,7 +19,12 @@ NDJSON: Final = "application/x-ndjson"
 
 
 async def invoke(
-    connection: Connection, operation: str, kind: Any, fields: Mapping[str, Any], *, is_read: bool
+    connection: Connection | UserConnection,
+    operation: str,
+    kind: Any,
+    fields: Mapping[str, Any],
+    *,
+    is_read: bool,
 ) -> Any:
     """Send the fields that are not None, and return the result as a value of type `kind`.
 

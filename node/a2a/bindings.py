@@ -8,6 +8,7 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
 from email.utils import formatdate
 from typing import Any, Final, cast
+from urllib.parse import unquote
 
 from a2a.server.context import ServerCallContext
 from a2a.server.request_handlers.response_helpers import build_error_response
@@ -33,11 +34,15 @@ from node.http.endpoint import ClientGone, json_response, replayed, until_gone
 from node.runtime.services import Services
 from node.version import VERSION
 from storage.errors import InvalidInput, NotFound
+from storage.users import check_user_id
 
 JSONRPC: Final = "/a2a/jsonrpc"
 REST: Final = "/a2a/rest"
 KEEP_ALIVE_S: Final = 15.0
 """Seconds without an event after which a stream sends a keep-alive comment."""
+
+
+USER_HEADER: Final = "Mnemesh-User-Id"
 
 
 class Bindings:
@@ -67,7 +72,12 @@ class Bindings:
         Raises NotFound for an unknown path, and InvalidInput for an id that cannot be echoed.
         """
         sender = Sender(
-            self._services, self._authority, credential, len(raw), request.state.request_id
+            self._services,
+            self._authority,
+            credential,
+            len(raw),
+            request.state.request_id,
+            _user_of(request),
         )
         scope = dict(request.scope)
         scope["path"] = scope["path"].rstrip("/")  # clients join addresses with a slash
@@ -209,3 +219,16 @@ def agent_card(base: str) -> types.AgentCard:
             for name, skill in SKILLS.items()
         ],
     )
+
+
+def _user_of(request: Request) -> str | None:
+    """The end user in USER_HEADER, which is percent-encoded. Raises InvalidInput.
+
+    Requests for a task have no other place for it.
+    """
+    given = request.headers.getlist(USER_HEADER)
+    if not given:
+        return None
+    if len(given) > 1 or not given[0].isascii():
+        raise InvalidInput(f"{USER_HEADER} must be given once, percent-encoded")
+    return check_user_id(unquote(given[0], errors="surrogateescape"), USER_HEADER)

@@ -48,13 +48,15 @@ class Sender(msgspec.Struct, frozen=True):
     credential: Credential
     size: int
     request_id: str
+    user_id: str | None = None
+    """The end user of the request, from its header or its message."""
 
     def call(self, operation: Operation[Any, Any]) -> Call:
         """Authorize a call. Raises Unauthenticated, AccessDenied, TooManyRequests, Unavailable."""
         self.authority.check(self.credential)  # a stream can outlive its token
         call = Call(self.services, self.authority, self.credential, operation)
         call.admit(size=self.size)
-        return call
+        return call.for_user(self.user_id)
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,6 +176,9 @@ def _answering(
     async def run(sender: Sender, given: Mapping[str, Any], context: str) -> ShownTask:
         call = sender.call(operation)
         parsed = parse(operation.input_type, given)
+        if getattr(parsed, "all_users", False):
+            raise InvalidInput("all_users is not available over A2A: a task belongs to one user")
+        call = call.for_user(parsed.user_id)
         # The `session_key` field of a recall may name the agent: `agent:NAME:...`.
         named = parsed.agent_id or session_agent(getattr(parsed, "session_key", None))
         agent = call.agent(named)  # a read for an erased agent would only find nothing
@@ -230,9 +235,12 @@ def _of_erasure(sender: Sender, erasure: ErasureStatus, context: str = "") -> Sh
 async def _watch(sender: Sender, given: Mapping[str, Any], context: str) -> ShownTask:
     call = sender.call(WATCH)
     parsed = parse(WATCH.input_type, given)
+    call = call.for_user(parsed.user_id)
     agent = call.agent(parsed.agent_id)
     feed: Feed = await call.run(parsed)
-    return task_view(await keep_task(call, agent, OPEN, {"context": context, "after": feed.after}))
+    kept = {"context": context, "after": feed.after}
+    kept |= {} if parsed.include_general else {"include_general": False}
+    return task_view(await keep_task(call, agent, OPEN, kept))
 
 
 SKILLS: Final[Mapping[str, Skill]] = {

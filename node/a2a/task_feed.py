@@ -53,5 +53,9 @@ async def subscribe(sender: Sender, task_id: str, after: int) -> TaskFeed:
     """Follow the task of a subscription. Raises what the operation `watch` raises."""
     task = await sender.call(GET_TASK).run(TaskInput(id=task_id))
     call = sender.call(WATCH)
-    given = WatchInput(agent_id=id_text(task.agent_id), after=after)
+    given = WatchInput(
+        agent_id=id_text(task.agent_id),
+        after=after,
+        include_general=task.payload.get("include_general", True),
+    )
     return TaskFeed(call, task_id, await call.run(given))

@@ -14,6 +14,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, 
 from typing import Any, Final, TypeVar
 from weakref import WeakSet
 
+import msgspec
 from a2a.helpers.proto_helpers import (
     get_data_parts,
     get_message_text,
@@ -173,7 +174,12 @@ class NodeTasks(RequestHandler):
         if context.tenant:
             given.setdefault("agent_id", context.tenant)
         context_id = message.context_id or str(uuid.uuid4())
-        return await self._run(context, skills.start, name, given, context_id)
+        task = await self._run(context, skills.start, name, given, context_id)
+        if task.is_open and name == "watch" and given.get("user_id") is not None:
+            # The stream goes on to read this task, which only a call for its user can.
+            sender = context.state["sender"]
+            context.state["sender"] = msgspec.structs.replace(sender, user_id=given["user_id"])
+        return task
 
     async def _follow(self, task: ShownTask, context: ServerCallContext) -> AsyncIterator[Event]:
         """Yield the events of an unfinished task."""

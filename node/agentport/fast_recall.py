@@ -31,7 +31,8 @@ _FLOAT: Final = b"\xcb"  # msgpack's marker of a float64
 _ANSWER: Final = b"\x95" + _encode(messages.Answer.__struct_config__.tag)
 """An answer is an array of 5: tag, request id, hits, `degraded` (what failed or was cut), `weak`
 (all matches score too low)."""
-_HIT_HEADER: Final = struct.pack(">BH", 0xDC, len(values.Hit.__struct_fields__))
+_HIT_HEADER: Final = struct.pack(">BH", 0xDC, len(values.GeneralHit.__struct_fields__))
+_USER_HIT_HEADER: Final = struct.pack(">BH", 0xDC, len(values.Hit.__struct_fields__))
 _HIT: Final = _HIT_HEADER + _FLOAT
 """A hit is an array of more than 15 elements; the first is the score."""
 _SOURCE: Final = _encode(Source.VECTOR) + _encode("hot") + _FLOAT
@@ -86,7 +87,10 @@ class AnswerEncoder:
         begin = 0
         for (request_id, _), answer in zip(requests, answers, strict=True):
             end = begin + len(answer.records)
-            frames.append(_frame(request_id, scores[begin:end], answer, degraded))
+            own = scores[begin:end]
+            for at in answer.of_users:
+                own[at] = _USER_HIT_HEADER + own[at].removeprefix(_HIT_HEADER)
+            frames.append(_frame(request_id, own, answer, degraded))
             begin = end
         return frames, [len(answer.records) for answer in answers]
 
@@ -101,7 +105,8 @@ class AnswerEncoder:
         frames = []
         for (request_id, _), result in zip(requests, results, strict=True):
             scores = [
-                _HIT_HEADER + _encode((hit.score, hit.source, hit.tier, hit.cosine, hit.words))[1:]
+                (_HIT_HEADER if hit.memory.user_id is None else _USER_HIT_HEADER)
+                + _encode((hit.score, hit.source, hit.tier, hit.cosine, hit.words))[1:]
                 for hit in result.hits
             ]
             cosines = np.array([hit.cosine for hit in result.hits], np.float32)

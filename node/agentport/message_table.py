@@ -132,7 +132,8 @@ def memory_input(given: values.MemoryDraft) -> RememberInput:
         who=given.who,  # the speaker
         importance=given.importance,
         pinned=given.pinned,
-        visibility=_visibility(given.visibility),
+        user_id=given.user_id,
+        visibility=None if given.visibility is None else _visibility(given.visibility),
         scope=given.scope,  # a label within which duplicates are detected
         source_type=given.source_type,
         source_id=given.source_id,

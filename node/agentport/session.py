@@ -10,11 +10,13 @@ from __future__ import annotations
 
 import logging
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
+import msgspec
 import trio
 
 from mnemesh.client.exceptions import ProtocolError
@@ -40,6 +42,7 @@ from node.runtime.services import Services
 from storage.errors import MnemeshError
 from storage.foreground import RECALL_S
 from storage.model import AgentProfile
+from storage.users import GENERAL, UserView
 
 log = logging.getLogger(__name__)
 
@@ -51,6 +54,8 @@ HYBRID_RECALLS: Final = 4
 """Hybrid (vector and full-text) recalls that one task answers as a batch, in about 3 ms."""
 CLOSE_S: Final = 1.0
 """Seconds allowed for sending the reason before the connection is closed."""
+
+_Recalls: TypeAlias = defaultdict[UserView, list[messages.Recall]]
 
 
 class DeadlineExceeded(MnemeshError):
@@ -167,7 +172,35 @@ class AgentSession:
         return self._call(CONNECT, None).current(self._agent_id)
 
     def _call(self, operation: Operation[Any, Any], agent: AgentProfile | None) -> Call:
-        return Call(self._services, self._authority, self.credential, operation, agent)
+        chosen = GENERAL if agent is None else agent.users
+        return Call(
+            self._services, self._authority, self.credential, operation, agent, chosen=chosen
+        )
+
+    def _unwrap(
+        self, agent: AgentProfile, given: messages.ForUsers
+    ) -> tuple[AgentProfile | MnemeshError, messages.NumberedRequest]:
+        """The request in an envelope, and the agent that acts for its users, or why it cannot."""
+        request, users = read_request(given.request), given.users
+        if isinstance(
+            request, messages.Hello | messages.Cancel | messages.ForUsers | messages.Credit
+        ):
+            raise ProtocolError("this message cannot be sent for a user")
+        try:
+            call = self._call(RECALL, agent).for_user(
+                users.user_id, general=users.include_general, all_users=users.all_users
+            )
+        except MnemeshError as error:
+            return error, request
+        if (
+            isinstance(request, messages.Remember)
+            and call.user_id
+            and request.draft.user_id is None
+        ):
+            # With the user in its draft, it can share a commit with those of other users.
+            draft = msgspec.structs.replace(request.draft, user_id=call.user_id)
+            return agent, msgspec.structs.replace(request, draft=draft)
+        return replace(agent, users=call.users), request
 
     # --- requests ----------------------------------------------------------------------------
 
@@ -207,13 +240,20 @@ class AgentSession:
         Fast recalls with a vector are answered inline. Other in-memory recalls run in a task, since
         they may have to embed the query first.
         """
-        agent = self._agent()
-        by_vector: list[messages.Recall] = []
-        by_text: list[messages.Recall] = []
-        hybrid: list[messages.Recall] = []
+        own = self._agent()
+        agents = {own.users: own}
+        by_vector: _Recalls = defaultdict(list)
+        by_text: _Recalls = defaultdict(list)
+        hybrid: _Recalls = defaultdict(list)
         group: RememberGroup | None = None
         for body in frames:
-            request = read_request(body)
+            agent, request = own, read_request(body)
+            if isinstance(request, messages.ForUsers):
+                found, request = self._unwrap(own, request)
+                if isinstance(found, MnemeshError):
+                    await self._send(encode(views.failed(request.id, found)))
+                    continue
+                agent = agents.setdefault(found.users, found)
             if isinstance(request, messages.Hello):
                 raise ProtocolError("only the first message may be a hello")
             if isinstance(request, messages.Cancel):
@@ -229,10 +269,10 @@ class AgentSession:
                 and request.reach in (None, "local")
                 and not (request.filters or request.around or request.now or request.explain)
             ):  # `reach`: whether to query peers; `around`: add the memories next to each hit
-                (by_text if request.vector is None else by_vector).append(request)
+                (by_text if request.vector is None else by_vector)[agent.users].append(request)
             elif isinstance(request, messages.Recall) and self._is_in_memory(agent, request):
-                hybrid.append(request)
-            elif isinstance(request, messages.Remember) and request.facts is None:
+                hybrid[agent.users].append(request)
+            elif isinstance(request, messages.Remember) and request.facts is None and agent is own:
                 # `facts`: entities, claims and links for the knowledge graph
                 group = await self._add_to_group(nursery, group, agent, request, len(body))
             else:
@@ -241,12 +281,12 @@ class AgentSession:
                 await self._start_request(nursery, agent, request, len(body))
         self._start_group(nursery, group)
         size = self._settings.recalls_per_search
-        for requests, count in ((by_text, size), (hybrid, HYBRID_RECALLS)):
-            for first in range(0, len(requests), count):
+        for recalls, count in ((by_text, size), (hybrid, HYBRID_RECALLS)):
+            for users, requests in _in_groups(recalls, count):
                 await self._free_slots.acquire()
-                nursery.start_soon(self._answer_group, agent, requests[first : first + count])
-        for first in range(0, len(by_vector), size):
-            await self._answer_recalls(agent, by_vector[first : first + size])
+                nursery.start_soon(self._answer_group, agents[users], requests)
+        for users, requests in _in_groups(by_vector, size):
+            await self._answer_recalls(agents[users], requests)
 
     async def _start_request(
         self,
@@ -412,6 +452,7 @@ class AgentSession:
             or request.around
             or request.now
             or request.explain
+            or agent.users.all_users
             or reads_graph(context, agent)
             or context.is_catching_up(agent.project_id)  # these answers cannot mark copies
             or context.reranker is not None
@@ -501,6 +542,13 @@ class AgentSession:
         if self._unsent_bytes <= self._settings.backlog_bytes:
             self._drained.set()
             self._drained = trio.Event()
+
+
+def _in_groups(recalls: _Recalls, size: int) -> Iterator[tuple[UserView, list[messages.Recall]]]:
+    """Up to `size` recalls at a time that are for the same users."""
+    for users, requests in recalls.items():
+        for first in range(0, len(requests), size):
+            yield users, requests[first : first + size]
 
 
 def _joined(frames: Sequence[bytes]) -> Iterator[bytes]:

@@ -6,7 +6,7 @@ import logging
 from collections import Counter
 from collections.abc import Sequence
 from datetime import timedelta
-from typing import Any, Final
+from typing import Any, Final, cast
 
 import msgspec
 
@@ -38,7 +38,7 @@ MICROSECOND: Final = timedelta(microseconds=1)
 
 def memory(services: Services, row: Memory) -> values.MemoryRecord:
     """The wire record of a stored memory."""
-    return values.MemoryRecord(
+    record = values.GeneralRecord(
         raw_id=row.id,
         kind=row.kind.value,
         agent=services.agents.label(row.agent_id),
@@ -66,6 +66,9 @@ def memory(services: Services, row: Memory) -> values.MemoryRecord:
         position=row.position,
         agent_name=services.agents.display_name(row.agent_id),
     )
+    if row.user_id is None:
+        return cast(values.MemoryRecord, record)  # which the client decodes it as
+    return values.MemoryRecord(**msgspec.structs.asdict(record), user_id=row.user_id)
 
 
 def hit(services: Services, found: RecallHit) -> values.Hit:
@@ -73,7 +76,8 @@ def hit(services: Services, found: RecallHit) -> values.Hit:
     # `source` is the search that found it, `tier` where: in RAM, in PostgreSQL or at a peer.
     # `words` is its full-text score.
     scores = found.score, found.source, found.tier, found.cosine, found.words
-    return values.Hit(*scores, *fields_of_hit(services, found.memory))
+    kind = values.GeneralHit if found.memory.user_id is None else values.Hit
+    return cast(values.Hit, kind(*scores, *fields_of_hit(services, found.memory)))
 
 
 def fields_of_hit(services: Services, resident: Resident) -> tuple[Any, ...]:
@@ -103,6 +107,7 @@ def fields_of_hit(services: Services, resident: Resident) -> tuple[Any, ...]:
         details.sequence,
         details.position,
         services.agents.display_name(resident.agent_id),
+        *(() if details.user_id is None else (details.user_id,)),
     )
 
 

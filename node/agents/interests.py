@@ -7,6 +7,7 @@ profile lists its vectors.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 from datetime import timedelta
 from typing import Final, NamedTuple
 
@@ -23,6 +24,7 @@ from storage.model import AgentId, AgentProfile, MemoryId, ProjectId, Scope, Sco
 from storage.postgres.pool import Database, Tx
 from storage.rows import cluster_rows, memories, scopes
 from storage.rows.mesh import interest_vectors
+from storage.users import EVERYONE
 
 INTEREST_MEMORIES: Final = 500
 """Number of an agent's newest memories that are averaged into its interest vector."""
@@ -81,6 +83,8 @@ class AgentInterests:
     async def for_delivery(self, *, anew: bool = True) -> list[LocalAgent]:
         """All agents that have an interest vector, with their read permissions.
 
+        They are sent the memories of all users; a watch shows only those of its own.
+
         Unless `anew`, agents with unchanged settings keep the vector of the previous call.
         """
         agents, known = list(self._agents.all()), self._delivered
@@ -89,7 +93,11 @@ class AgentInterests:
         fresh = {one.id: (one, found.get(one.id)) for one in asked}
         self._delivered = {one.id: fresh.get(one.id) or known[one.id] for one in agents}
         return [
-            LocalAgent(quantise(interest.vector), self._agents.reader(agent), interest.is_mean)
+            LocalAgent(
+                quantise(interest.vector),
+                self._agents.reader(replace(agent, users=EVERYONE)),
+                interest.is_mean,
+            )
             for agent, interest in self._delivered.values()
             if interest is not None
         ]

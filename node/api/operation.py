@@ -70,6 +70,8 @@ class Operation(msgspec.Struct, Generic[I, R], frozen=True):
     """Whether the handler never awaits anything, so that it may also run on the asyncio loop."""
     about: str | None = None
     """The summary, if it is not the handler's."""
+    same_for_all_users: bool = False
+    """Whether it touches no user's data, and a token that is bound to a user may call it."""
 
     def alias(self, name: str, route: Route, about: str) -> Operation[I, R]:
         """The same operation at a second route."""
@@ -81,8 +83,8 @@ class Operation(msgspec.Struct, Generic[I, R], frozen=True):
 
     @property
     def knows_users(self) -> bool:
-        """Whether its input has a `user_id`. A token that is bound to a user can call no other."""
-        return hasattr(self.input_type, "user_id")
+        """Whether it can be called for a user: its input has a `user_id`, or it needs none."""
+        return self.same_for_all_users or self.need == OPEN or hasattr(self.input_type, "user_id")
 
     @property
     def result_type(self) -> Any:

@@ -24,6 +24,7 @@ from node.cli.node_api import LONG_TIMEOUT_S, Node, open_node, read_json, with_n
 from node.cli.output_file import output_options, write_document
 from node.cli.terminal import print_json, print_pairs, safe, table
 from node.cli.times import up_to_a_year
+from node.cli.user_options import read_user_id
 
 OFFLINE_TTL_S: Final = 86_400
 
@@ -50,9 +51,15 @@ def token() -> None:
 @click.option("--agent", "agent_name", metavar="NAME", help="Valid for this agent only.")
 @click.option("--project", "project_name", metavar="NAME", help="Valid for this project only.")
 @click.option(
+    "--user-id",
+    callback=read_user_id,
+    metavar="ID",
+    help="Valid for this end user only; for the roles agent and readonly.",
+)
+@click.option("--all-users", is_flag=True, help="May also list and search across end users.")
+@click.option("--user", "old_label", metavar="TEXT", help="An earlier name of --label.")
+@click.option(
     "--label",
-    "--user",
-    "label",
     metavar="TEXT",
     help="A note on the token's purpose, shown by `mnemesh token list`.",
 )
@@ -76,6 +83,9 @@ def token_create(
     everything: bool,
     agent_name: str | None,
     project_name: str | None,
+    user_id: str | None,
+    all_users: bool,
+    old_label: str | None,
     label: str | None,
     ttl: int | None,
     offline: bool,
@@ -95,12 +105,17 @@ def token_create(
     Examples:
       mnemesh token create --role admin --all --offline
       mnemesh token create --role agent --agent bob --ttl 12h --label "bob's laptop"
+      mnemesh token create --role agent --agent bob --user-id ada
     """
     bounds = {"agent": agent_name, "project": project_name}
     scope = {name: value for name, value in bounds.items() if value is not None}
     if len(scope) + everything != 1:
         raise Failure("specify the token's scope: --all, --agent NAME or --project NAME")
+    if old_label is not None:
+        click.echo("--user only labels the token; --user-id binds it to an end user", err=True)
     if offline:
+        if user_id is not None:
+            raise Failure("--offline and --user-id cannot be combined")
         if role != "admin" or not everything:
             raise Failure("--offline requires --role admin --all")
         answer = _sign_offline(path, ttl)
@@ -109,7 +124,9 @@ def token_create(
             "role": role,
             "scope": "all" if everything else scope,
             "ttlSeconds": ttl,
-            "label": label,
+            "label": label or old_label,
+            "user_id": user_id,
+            "all_users": all_users or None,
         }
         answer = open_node(path, url, token).post("/api/auth/token", body)
     if as_json and output is None:
@@ -158,7 +175,8 @@ def token_list(node: Node, as_json: bool) -> None:
             (
                 one["id"],
                 one["role"],
-                _scope_text(one["scope"]),
+                _scope_text(one["scope"])
+                + (f", user {one['user_id']}" if "user_id" in one else ""),
                 one["expires"],
                 one["revoked"],
                 one["label"],

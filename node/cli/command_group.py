@@ -19,6 +19,7 @@ from typing import Any, Final, NoReturn, TypeVar
 import click
 
 from node.cli.terminal import allow_all_characters, safe
+from node.cli.user_options import user_option
 from node.runtime.workspace import Workspace, resolve_workspace
 from storage.errors import MnemeshError
 
@@ -189,9 +190,9 @@ def json_option(command: F) -> F:
 
 
 def agent_option(command: F) -> F:
-    """Adds `--agent`, the agent that a request acts for."""
+    """Adds `--agent` and `--user`: the agent that a request acts as, and for which end user."""
     return click.option(
         "--agent",
         metavar="NAME",
         help="Act as this agent. Default: the node's own agent (agent.name in agent.yaml).",
-    )(command)
+    )(user_option(command))

@@ -17,6 +17,7 @@ from node.cli.node_api import LONG_TIMEOUT_S, Node, with_node
 from node.cli.privacy.erase import WAIT_S, request_erasure
 from node.cli.privacy.erasures import NOT_FOUND, print_erasure
 from node.cli.terminal import MEMORY_HEADS, memory_rows, print_json, safe, table
+from node.cli.user_options import user_fields
 
 
 def _deletion_command(command: Any) -> Any:
@@ -64,7 +65,7 @@ def forget(node: Node, evidence: bool, **given: Any) -> None:
     Examples:
       mnemesh forget 1b4e28ba-2fa1-11d2-883f-0016d3cca427
       mnemesh forget 1b4e28ba-2fa1-11d2-883f-0016d3cca427 --evidence
-      mnemesh forget --scope user-17 --evidence --yes
+      mnemesh forget --scope trial --evidence --yes
       mnemesh forget --like "the old deploy day"
       mnemesh forget --tag scratch --until 2026-01-01T00:00:00Z --dry-run
       mnemesh forget --tag scratch --until 2026-01-01T00:00:00Z --yes
@@ -121,11 +122,11 @@ def _erase(
     if (others.pop("like"), others.pop("reason")) != (None, None):
         raise click.UsageError("--evidence cannot be combined with --like or --reason")
     filters = given_filters(others)
-    if bool(ids) == bool(filters) or (ids and agent is not None):
+    if bool(ids) == bool(filters) or (ids and (agent is not None or user_fields())):
         raise click.UsageError(
             "--evidence requires either ids, or filters with an optional --agent"
         )
-    request: dict[str, Any] = {"dry_run": dry_run}
+    request: dict[str, Any] = {"dry_run": dry_run, **user_fields()}
     if ids:
         code, _ = _certify(node, request | {"memories": list(ids)}, as_json)
     elif dry_run:

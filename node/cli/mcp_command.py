@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, Final
-from urllib.parse import quote
+from urllib.parse import quote, urlencode
 
 import click
 import httpx
@@ -16,6 +16,7 @@ from mnemesh.client.exceptions import ClientError
 from mnemesh.lease import Lease
 from node.cli.command_group import UNREACHABLE, Failure, find_workspace, node_options
 from node.cli.node_api import Node, error_text, open_node, read_json
+from node.cli.user_options import read_user_id
 from node.mcp.catalog import HEADERS
 from node.mcp.host_config import HOSTS
 from storage.errors import MnemeshError
@@ -34,10 +35,13 @@ class NodeLink:
         token: str | None,
         agent: str | None,
         lease: Lease | None = None,
+        user_id: str | None = None,
     ) -> None:
         self._lease = lease
         self._selected = path, url, token
-        self._endpoint = "/mcp" if agent is None else f"/mcp?agent={quote(agent, safe='')}"
+        given = {"agent": agent, "user": user_id}
+        bound = {name: value for name, value in given.items() if value is not None}
+        self._endpoint = f"/mcp?{urlencode(bound, quote_via=quote)}" if bound else "/mcp"
         self._node: Node | None = None
 
     def ask(self, request: dict[str, Any]) -> dict[str, Any]:
@@ -81,6 +85,14 @@ class NodeLink:
 
 @click.command("mcp")
 @click.option("--agent", metavar="NAME", help="Act as this agent. Default: the node's own agent.")
+@click.option(
+    "--user",
+    "--user-id",
+    "user_id",
+    callback=read_user_id,
+    metavar="ID",
+    help="Act for this end user only; the model cannot choose another.",
+)
 @click.option("--read-only", is_flag=True, help="Offer only read-only tools.")
 @click.option(
     "--start",
@@ -97,6 +109,7 @@ class NodeLink:
 @node_options
 def mcp(
     agent: str | None,
+    user_id: str | None,
     read_only: bool,
     start: bool,
     host: str | None,
@@ -111,7 +124,7 @@ def mcp(
     tools work once the node is up.
 
     Clients that support HTTP can connect directly to /mcp on the node with a token, adding
-    ?agent=NAME to choose the agent.
+    ?agent=NAME to choose the agent, and &user=ID to bind the end user.
 
     \b
     Examples:
@@ -134,10 +147,13 @@ def mcp(
             if start:
                 path = str(find_workspace(path).root)
                 lease = stack.enter_context(_leased(Path(path)))
-            stdio_server.serve(NodeLink(path, url, token, agent, lease).ask, read_only=read_only)
+            stdio_server.serve(
+                NodeLink(path, url, token, agent, lease, user_id).ask, read_only=read_only
+            )
         return
     destination, render = HOSTS[host]
     options = ["--agent", agent] if agent else []
+    options += [] if user_id is None else [f"--user={user_id}"]
     options += ["--read-only"] if read_only else []
     options += ["--start"] if start else []
     environment = {"MNEMESH_WORKSPACE": str(find_workspace(path).root)}

@@ -25,6 +25,7 @@ from node.cli.terminal import (
     table,
 )
 from node.cli.times import utc_time
+from node.cli.user_options import all_users_option, no_general_option, user_option
 from node.text_files import TextError, decode
 
 MAX_STDIN: Final = 2 << 20  # bytes
@@ -44,7 +45,8 @@ _VERSION: Final = re.compile("[0-9a-f]{16}")
 @click.option(
     "--visibility",
     type=click.Choice(["global", "private"]),
-    help="private: only this agent can read it, and it is never sent to other nodes.",
+    help="private: only this agent can read it, and it is never sent to other nodes. Default: "
+    "private with --user, else global.",
 )
 @click.option(
     "--ttl", type=click.IntRange(min=1), metavar="SECONDS", help="Expire after this many seconds."
@@ -56,7 +58,7 @@ _VERSION: Final = re.compile("[0-9a-f]{16}")
     help="Importance; `recall --importance-min` filters on it.",
 )
 @click.option("--who", metavar="WHO", help="The person or agent that said it.")
-@click.option("--scope", metavar="LABEL", help="A label to filter by, such as an end user's id.")
+@click.option("--scope", metavar="LABEL", help="A label to filter by.")
 @click.option(
     "--at",
     callback=utc_time,
@@ -96,6 +98,7 @@ def remember(
       mnemesh remember "The deploy runs on Fridays at noon" --tag ops
       git log -1 --format=%B | mnemesh remember - --type decision --project web
       mnemesh remember "the demo token" --visibility private --ttl 3600
+      mnemesh remember "Is allergic to nuts" --user ada
       mnemesh remember "the roof leaks" --metadata status=open --metadata year=2026
     """
     if text == "-":
@@ -171,6 +174,9 @@ def get(
     help="List what this agent can read, including other agents' memories. Default: the node's own "
     "agent.",
 )
+@user_option
+@all_users_option
+@no_general_option
 @click.option("--by", "--about", "by", metavar="AGENT", help="Only what this agent wrote.")
 @as_of_option
 @filter_options
@@ -221,7 +227,13 @@ def list_memories(
     if as_json:
         print_json(page)
         return
-    table(MEMORY_HEADS, memory_rows(page["memories"]))
+    heads, rows = MEMORY_HEADS, memory_rows(page["memories"])
+    if any("user_id" in each for each in page["memories"]):
+        pairs = zip(rows, page["memories"], strict=True)
+        rows = [(*row[:-1], each.get("user_id"), row[-1]) for row, each in pairs]
+        table((*heads[:-1], "user", heads[-1]), rows)
+    else:
+        table(heads, rows)
     next_page(page)
 
 

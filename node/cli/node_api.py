@@ -26,6 +26,7 @@ from node.cli.command_group import (
     node_options,
     with_path,
 )
+from node.cli.user_options import user_fields
 from node.runtime.workspace import Workspace
 
 TIMEOUT_S: Final = 60.0
@@ -77,7 +78,7 @@ class Node:
 
     def get(self, path: str, **filters: Any) -> Any:
         """Send a GET and return its JSON. Query parameters that are None are left out."""
-        return read_json(self._checked(self.request("GET", path, params=_without_none(filters))))
+        return read_json(self._checked(self.request("GET", path, params=_sent_fields(filters))))
 
     def get_text(self, path: str) -> str:
         """Send a GET and return its text."""
@@ -85,20 +86,20 @@ class Node:
 
     def get_or_none(self, path: str, **filters: Any) -> Any:
         """As `get`; None for a 404."""
-        response = self.request("GET", path, params=_without_none(filters))
+        response = self.request("GET", path, params=_sent_fields(filters))
         return None if response.status_code == 404 else read_json(self._checked(response))
 
     def post(
         self, path: str, body: Mapping[str, Any] | None = None, *, timeout: float = TIMEOUT_S
     ) -> Any:
         """Send a POST and return its JSON. None fields are left out; `timeout` is in seconds."""
-        response = self.request("POST", path, json=_without_none(body or {}), timeout=timeout)
+        response = self.request("POST", path, json=_sent_fields(body or {}), timeout=timeout)
         return read_json(self._checked(response))
 
     def delete(self, path: str, **filters: Any) -> Any:
         """Send a DELETE and return its JSON; the timeout is one hour."""
         response = self.request(
-            "DELETE", path, params=_without_none(filters), timeout=LONG_TIMEOUT_S
+            "DELETE", path, params=_sent_fields(filters), timeout=LONG_TIMEOUT_S
         )
         return read_json(self._checked(response))
 
@@ -150,7 +151,7 @@ class Node:
         try:
             method = "GET" if body is None else "POST"
             with self._client.stream(
-                method, path, params=_without_none(filters), json=body
+                method, path, params=_sent_fields(filters), json=body
             ) as response:
                 if response.status_code >= 400:
                     response.read()
@@ -211,7 +212,7 @@ def error_text(response: httpx.Response) -> str:
         )
     context = click.get_current_context(silent=True)
     if text == "memory not found" and context and context.params.get("agent", "") is None:
-        text += " (for another agent's memory, use --agent NAME)"
+        text += " (for another agent's memory, use --agent NAME; for a user's, --user ID)"
     if problem.get("requestId"):
         text += f" (request {problem['requestId']}, see the node's log)"
     return text
@@ -351,5 +352,7 @@ def _trust(url: str, certificate: str | None) -> ssl.SSLContext:
     return context
 
 
-def _without_none(fields: Mapping[str, Any]) -> dict[str, Any]:
-    return {name: value for name, value in fields.items() if value is not None}
+def _sent_fields(fields: Mapping[str, Any]) -> dict[str, Any]:
+    """The fields that are set; a request that acts as an agent also names the command's user."""
+    chosen = user_fields() if "agent_id" in fields else {}
+    return {name: value for name, value in {**fields, **chosen}.items() if value is not None}

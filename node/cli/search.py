@@ -13,6 +13,7 @@ from node.cli.filter_options import as_of_option, filter_options, given_filters
 from node.cli.highlight import excerpt, highlighted, word_pattern
 from node.cli.node_api import Node, with_node
 from node.cli.terminal import created, print_json, safe, table, writer
+from node.cli.user_options import all_users_option, no_general_option
 from node.memory.degraded import warnings
 
 ADVICE: Final = {
@@ -30,6 +31,8 @@ ADVICE: Final = {
 @click.command()
 @click.argument("query")
 @agent_option
+@all_users_option
+@no_general_option
 @click.option("--by", "--about", "by", metavar="AGENT", help="Only what this agent wrote.")
 @click.option(
     "--limit",

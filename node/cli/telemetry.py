@@ -7,6 +7,7 @@ import click
 from node.cli.command_group import CommandGroup, agent_option, json_option
 from node.cli.node_api import Node, with_node
 from node.cli.terminal import age, one_line, print_json, table
+from node.cli.user_options import all_users_option
 
 
 @click.group(cls=CommandGroup)
@@ -89,6 +90,7 @@ def errors(node: Node, as_json: bool) -> None:
     help="Maximum number of results.",
 )
 @agent_option
+@all_users_option
 @json_option
 @with_node
 def recalls(node: Node, no_hits: bool, limit: int, agent: str | None, as_json: bool) -> None:

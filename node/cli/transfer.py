@@ -30,6 +30,7 @@ from node.cli.progress import shown_progress
 from node.cli.readers.formats import BY_SUFFIX, FORMATS
 from node.cli.readers.times import ORDER_NAMES
 from node.cli.terminal import json_text, print_json, safe
+from node.cli.user_options import all_users_option, user_fields
 from node.text_files import open_text
 
 PIPE: Final = Path("-")
@@ -203,6 +204,8 @@ def import_files(
 
     # `adopt`: store the exported memories of other agents as this agent's own
     target = {"to_agent": adopter, "adopt": True} if adopter else {"to_agent": agent}
+    user = {"user_id": user_fields()["user_id"]} if "user_id" in user_fields() else {}
+    target |= {"to_user": user["user_id"]} if user else {}
     if dry_run or node is None:
         summary = check_import(items, target, node, confirmed)
         text = _would_import(summary, node is not None)
@@ -210,7 +213,9 @@ def import_files(
         address = url or (os.environ.get("MNEMESH_URL") if path is None else None)
         places = [str(source if source in copies else source.resolve()) for source in sources]
         place = address or str(find_workspace(path).root)
-        progress = ProgressFile([place, agent, adopter, extras, format_, encoding, places])
+        progress = ProgressFile(
+            [place, agent, adopter, extras, format_, encoding, places, *user.values()]
+        )
         if restart or sync:  # a sync needs the node's result for every item
             progress.delete()
         summary = ImportRun(node, target, items, progress, confirmed).run()
@@ -326,6 +331,7 @@ def _list(lines: Sequence[tuple[str, str]], count: int) -> None:
 @click.command()
 @output_options
 @agent_option
+@all_users_option
 @with_node
 def export(
     node: Node,
@@ -333,7 +339,10 @@ def export(
     force: bool,
     agent: str | None,
 ) -> None:
-    """Write all memories of an agent as JSON lines, which `mnemesh import` reads.
+    """Write the memories of an agent as JSON lines, which `mnemesh import` reads.
+
+    These are the general ones, unless you add --user for those of one end user, or --all-users for
+    everything.
 
     \b
     Example:

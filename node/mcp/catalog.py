@@ -99,7 +99,7 @@ MEMORY_FIELDS: Final = {
     "importance": _IMPORTANCE | {"default": 0.5},
     "project": _text("Must be the agent's own"),
     "who": _text("Who said it"),
-    "scope": _text("Label that keeps users apart"),
+    "scope": _text("Label to filter by"),
     "ttl_days": _number(1, 36_500, about="Forget after this many days"),
     "created_at": _text(f"When it was true; {_TIME}"),
     "replaces": _list(_text(), 100, "Ids of memories this supersedes"),

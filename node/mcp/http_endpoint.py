@@ -36,6 +36,7 @@ from node.mcp.tool_call import ToolCall
 from node.mcp.tools import answer_call, read_call
 from node.runtime.services import Services
 from storage.errors import InvalidInput
+from storage.users import check_user_id
 
 PATH: Final = "/mcp"
 
@@ -52,13 +53,13 @@ def mcp_endpoint(
         try:
             credential = identify(authority, request)
             in_flight.enter(request, credential)
-            agent = _agent(request)
+            agent, user_id = _bindings(request)
             # Wait until the budget for request bodies has room for this Content-Length.
             async with in_flight.room(credential, announced_size(request, MAX_BODY)):
                 raw = await read_body(request, JSON, MAX_BODY)
                 from_cli = all(request.headers.get(name) == each for name, each in HEADERS.items())
                 if from_cli and (given := read_call(raw)) is not None:
-                    call = ToolCall(services, authority, credential, agent, len(raw))
+                    call = ToolCall(services, authority, credential, agent, len(raw), user_id)
                     work = services.asyncio_thread.to_trio(
                         answer_call, call, given, request.state.request_id
                     )
@@ -67,7 +68,13 @@ def mcp_endpoint(
                 if node_source is None:
                     node_source = await asyncio.to_thread(import_module, "node.mcp.node_source")
                 source = node_source.NodeSource(
-                    services, authority, credential, agent, len(raw), request.state.request_id
+                    services,
+                    authority,
+                    credential,
+                    agent,
+                    len(raw),
+                    request.state.request_id,
+                    user_id,
                 )
                 answer: Response = await until_gone(
                     request.receive, node_source.respond(source, request.scope, raw)
@@ -82,10 +89,12 @@ def mcp_endpoint(
     return serve
 
 
-def _agent(request: Request) -> str | None:
-    """The agent in the query string, as in `/mcp?agent=ann`. Raises InvalidInput."""
+def _bindings(request: Request) -> tuple[str | None, str | None]:
+    """The agent and end user in the query string: `/mcp?agent=ann&user=u1`. Raises InvalidInput."""
     given = parse_query(request.query_params.multi_items())
     for name in given:
-        if name != "agent":
+        if name not in ("agent", "user"):
             raise InvalidInput(f"unknown filter: {printable_name(name)}")
-    return given.get("agent") or None
+    return given.get("agent") or None, check_user_id(
+        given["user"], "user"
+    ) if "user" in given else None

@@ -17,6 +17,7 @@ SHOWN: Final = (
         "content",
         "claim",  # for a fact of the knowledge graph, its path there
         "agent",
+        "user_id",
         "project",
         "type",
         "tags",

@@ -41,6 +41,7 @@ class NodeSource(msgspec.Struct, frozen=True):
     size: int
     """Bytes of the request."""
     request_id: str
+    user_id: str | None = None
 
     async def call_tool(
         self, context: ServerRequestContext[Any], name: str, arguments: dict[str, Any]
@@ -77,7 +78,9 @@ class NodeSource(msgspec.Struct, frozen=True):
         )
 
     def _call(self) -> ToolCall:
-        return ToolCall(self.services, self.authority, self.credential, self.agent, self.size)
+        return ToolCall(
+            self.services, self.authority, self.credential, self.agent, self.size, self.user_id
+        )
 
 
 async def respond(source: NodeSource, scope: Scope, raw: bytes) -> Response:

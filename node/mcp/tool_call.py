@@ -8,10 +8,13 @@ from typing import Any
 import msgspec
 
 from node.access.authority import Authority, Credential
+from node.access.refusals import AccessDenied
+from node.admin.operations.status import STATUS
 from node.api.inputs import parse
 from node.api.operation import Call, Operation
 from node.runtime.services import Services
 from storage.errors import InvalidInput
+from storage.users import check_user_id
 
 
 class ToolAnswer(msgspec.Struct, frozen=True):
@@ -31,11 +34,25 @@ class ToolCall(msgspec.Struct, frozen=True):
     agent: str | None
     size: int
     """Bytes of the request."""
+    user_id: str | None = None
+    """The end user named in the URL, or else by the model."""
+
+    def for_user(self, user_id: object) -> ToolCall:
+        """The call for the user that a model names. Raises InvalidInput, AccessDenied."""
+        if user_id is None:
+            return self
+        if not isinstance(user_id, str):
+            raise InvalidInput("user_id must be a string")
+        if self.user_id not in (None, check_user_id(user_id)):
+            raise AccessDenied("this server is bound to one user; leave out user_id")
+        return msgspec.structs.replace(self, user_id=user_id)
 
     async def run(self, operation: Operation[Any, Any], given: Mapping[str, Any]) -> Any:
         """Run an operation with these input fields as the caller; returns its result."""
         call = Call(self.services, self.authority, self.credential, operation)
         call.admit(size=self.size)
+        if operation is not STATUS:  # it describes the node, whoever the user is
+            call = call.for_user(self.user_id)
         named: dict[str, str] = {}
         if "agent_id" in operation.input_type.__dataclass_fields__:
             self._check_agent()

@@ -38,6 +38,8 @@ class EncodedAnswer(msgspec.Struct, frozen=True, eq=False):
     cosines: NDArray[np.float32]
     records: list[bytes]
     weak: bool = False
+    of_users: Sequence[int] = ()
+    """The indexes of the hits that belong to a user."""
 
 
 class EncodedRecords:
@@ -114,6 +116,7 @@ class EncodedRecords:
                 np.array([hit.score for hit in hits], np.float32),
                 self.records([hit.resident for hit in hits]),
                 weak,
+                [at for at, hit in enumerate(hits) if hit.resident.user_id is not None],
             )
             for hits, weak in search_hot_blocking(self._context, searches)
         ]

@@ -16,7 +16,7 @@ import trio
 from erasure.tier_registry import ExternalTier, Probe, Target, TierRegistry
 from gossip.cores.profile import KnownProfiles
 from gossip.drivers.pending_replies import RunningQuestion
-from gossip.drivers.relay_cache import RelayCache
+from gossip.drivers.relay_cache import RelayCache, RelayedDiff
 from gossip.questions.digest_pull import MemberDigests
 from gossip.questions.own_digests import OwnDigests
 from node.agents.directory import AgentDirectory
@@ -115,8 +115,14 @@ async def drop_scope(
 
 
 def _relayed(relay: RelayCache) -> ExternalTier:
+    def is_of_user(target: Target, diff: RelayedDiff) -> bool:
+        """A node that only forwards a diff has no row by which to find it."""
+        user = target.user
+        return user is not None and user.covers(diff.agent_id, diff.project_id, diff.user_id)
+
     def named(target: Target) -> list[str]:
         diffs = set(relay.ids_of_memories(target.ids))
+        diffs |= {each.diff_id for each in relay.diffs() if is_of_user(target, each)}
         if target.scope is not None and target.whole_scope:
             diffs |= set(relay.ids_of_scope(target.scope.id))
         return [diff_id.hex() for diff_id in sorted(diffs)]
@@ -128,6 +134,7 @@ def _relayed(relay: RelayCache) -> ExternalTier:
         ids = {*target.ids, *_whole(target)}
         return sum(
             not ids.isdisjoint((each.memory_id, each.agent_id, each.project_id))
+            or is_of_user(target, each)
             for each in relay.diffs()
         )
 

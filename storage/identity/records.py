@@ -103,6 +103,7 @@ class DiffMeta(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     position: Annotated[int, Meta(ge=0, le=2**31 - 1)] | UnsetType = UNSET  # index in `sequence`
     # a JSON object as text, with the inline content at most 16 KiB
     metadata: Annotated[str, Meta(min_length=1, max_length=INLINE_BYTES)] | UnsetType = UNSET
+    user_id: Label | UnsetType = UNSET  # such a diff goes only to peers with the feature `users`
 
 
 class ContentRef(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

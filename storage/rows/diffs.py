@@ -118,11 +118,16 @@ async def of_version(tx: Tx, memory_id: MemoryId, version: Hlc) -> bytes | None:
 
 
 async def page(
-    tx: Tx, project_id: ProjectId, after: tuple[Hlc, bytes], limit: int
+    tx: Tx, project_id: ProjectId, after: tuple[Hlc, bytes], limit: int, with_users: bool = True
 ) -> list[DiffSummary]:
     """Diffs of a project after an (hlc, id) cursor, without those of tombstoned memories."""
     rows = await tx.fetch(
-        SQL.page, project_id=project_id, after_hlc=after[0], after_id=after[1], limit=limit
+        SQL.page,
+        project_id=project_id,
+        after_hlc=after[0],
+        after_id=after[1],
+        limit=limit,
+        with_users=with_users,
     )
     return [DiffSummary(*row) for row in rows]
 
@@ -135,6 +140,7 @@ async def full_page(
     peer_id: NodeId,
     kept_since: Hlc,
     now: datetime,
+    with_users: bool = True,
 ) -> list[DiffSummary]:
     """As `page`, with the kept diffs of copies that a peer is not known to have."""
     rows = await tx.fetch(
@@ -145,6 +151,7 @@ async def full_page(
         limit=limit,
         peer_id=peer_id,
         kept_since=kept_since,
+        with_users=with_users,
         now=now,
     )
     return [DiffSummary(*row) for row in rows]

@@ -34,6 +34,7 @@ from mnemesh.client.wire.values import (
     Outcome,
     RawId,
     RecallFilters,
+    Users,
     Vector,
 )
 
@@ -252,6 +253,13 @@ class Invoke(Message, tag=23, frozen=True):
     input: bytes = b"{}"  # one JSON object with the path, query and body fields
 
 
+class ForUsers(Message, tag=24, frozen=True):
+    """Another request, made for an end user; the reply is that of the request."""
+
+    users: Users
+    request: bytes  # an encoded message with an id, without the length of a frame
+
+
 class Cancel(Message, tag=11, frozen=True):
     """Cancel a request or a subscription; there is no reply."""
 
@@ -281,7 +289,7 @@ NumberedRequest: TypeAlias = (
     | ListNamespaces
     | Invoke
 )
-Request: TypeAlias = Hello | Cancel | NumberedRequest
+Request: TypeAlias = Hello | Cancel | ForUsers | NumberedRequest
 
 
 # --- from the node ----------------------------------------------------------------------------

@@ -13,7 +13,7 @@ _PATH_AT_END: Final = re.compile(r"(?P<problem>.*?)(?: - at `\$(?P<path>.*)`)?",
 _STEP: Final = re.compile(r"\[(\d+|\.\.\.)\]")
 
 
-def fault_text(request: messages.NumberedRequest, error: msgspec.ValidationError) -> str:
+def fault_text(request: messages.Request, error: msgspec.ValidationError) -> str:
     """The error with the name of the field instead of its index in the message."""
     found = _PATH_AT_END.fullmatch(str(error))
     assert found is not None  # the pattern takes any text
@@ -25,7 +25,7 @@ def fault_text(request: messages.NumberedRequest, error: msgspec.ValidationError
             tagged = int(value.__struct_config__.tag is not None)
             name = value.__struct_fields__[int(step) - tagged]
             value = getattr(value, name)
-            if not isinstance(value, values.MemoryDraft):
+            if not isinstance(value, values.MemoryDraft | values.Users):
                 names.append(name)
         elif step.isdigit() and isinstance(value, tuple):
             value = value[int(step)]

@@ -37,7 +37,8 @@ class MemoryDraft(Part, frozen=True):
     who: Label | None = None  # the person or agent that said it
     importance: float = 0.5  # 0 to 1
     pinned: bool = False  # a flag for filters
-    visibility: Label = "global"  # or `private`: for this agent only, never sent to peers
+    # `global`, or `private`: for this agent only, never sent to peers. None: private with a user
+    visibility: Label | None = None
     scope: Label | None = None  # label for filters; equal texts in two scopes are two memories
     source_type: Label | None = None  # kind of its source, such as `file`
     source_id: Label | None = None  # id at its source; another text replaces the stored one
@@ -49,6 +50,7 @@ class MemoryDraft(Part, frozen=True):
     sequence: Label | None = None  # the conversation or file that it is a part of
     position: Position | None = None  # index in the sequence, from 0
     replaces: Annotated[tuple[Label, ...], Meta(max_length=500)] = ()  # ids as UUID text
+    user_id: Label | None = None  # the end user that it belongs to
 
 
 class GraphOperation(Part, frozen=True):
@@ -129,8 +131,8 @@ class _Readable:
         return found
 
 
-class MemoryRecord(_Readable, Part, frozen=True):
-    """A stored memory. `agent` and `project` are names where the node knows one, else UUIDs."""
+class GeneralRecord(_Readable, Part, frozen=True):
+    """What the node sends of a memory without a user, since older clients refuse further fields."""
 
     raw_id: bytes
     # `cell`: a memory as stored; `l1`: a summary of similar memories; `l2`: a summary of similar
@@ -162,8 +164,14 @@ class MemoryRecord(_Readable, Part, frozen=True):
     agent_name: str | None = None  # display name, also for another node's agent
 
 
-class Hit(_Readable, Part, frozen=True):
-    """A memory that matches a query, with its score."""
+class MemoryRecord(GeneralRecord, frozen=True):
+    """A stored memory. `agent` and `project` are names where the node knows one, else UUIDs."""
+
+    user_id: str | None = None  # the end user that it belongs to
+
+
+class GeneralHit(_Readable, Part, frozen=True):
+    """As `GeneralRecord`, for a hit."""
 
     score: float  # 0 to 1, weighted sum of `cosine` and `words`
     source: str  # what found it: `vector`, `text`, `hybrid` for both, or `graph`
@@ -193,6 +201,20 @@ class Hit(_Readable, Part, frozen=True):
     sequence: str | None = None
     position: int | None = None
     agent_name: str | None = None
+
+
+class Hit(GeneralHit, frozen=True):
+    """A memory that matches a query, with its score."""
+
+    user_id: str | None = None
+
+
+class Users(Part, frozen=True):
+    """Whose memories a request sees."""
+
+    user_id: Label | None = None  # it acts for this end user
+    include_general: bool = True  # it also sees memories without a user
+    all_users: bool = False  # needs the permission `all_users`
 
 
 class AskedNode(Part, frozen=True):

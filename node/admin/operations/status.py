@@ -66,6 +66,8 @@ class TokenClaims(Result):
     role: str
     iat: int
     exp: int
+    user_id: Omittable[str] = msgspec.UNSET
+    all_users: Omittable[bool] = msgspec.UNSET
 
 
 class Caller(CamelResult):

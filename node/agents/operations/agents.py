@@ -31,7 +31,6 @@ from node.api.inputs import (
     Name,
     NewName,
     Nothing,
-    User,
     Version,
     described,
 )
@@ -81,7 +80,6 @@ class ConnectInput(Input):
     """The agent of a connection; None: that of the credential, or the node's own."""
 
     agent_id: Name | None = None
-    user_id: User = None
 
 
 @dataclass(slots=True, kw_only=True)
@@ -313,13 +311,16 @@ LIST_AGENTS: Final = Operation(
     reach="within",
     route=Route("GET", "/api/agents"),
 )
-CONNECT: Final = Operation("connect", AUTHENTICATED, ConnectInput, connect, reach="within")
+CONNECT: Final = Operation(
+    "connect", AUTHENTICATED, ConnectInput, connect, reach="within", same_for_all_users=True
+)
 GET_AGENT: Final = Operation(
     "get_agent",
     Permission.RECALL,
     AgentName,
     get_agent,
     reach="within",
+    same_for_all_users=True,
     route=Route("GET", "/api/agents/{name}"),
 )
 PUT_AGENT: Final = Operation(
@@ -359,5 +360,6 @@ AGENT_IDENTITY: Final = Operation(
     IdentityInput,
     agent_identity,
     reach="within",
+    same_for_all_users=True,
     route=Route("GET", "/api/identity"),
 )

@@ -12,6 +12,7 @@ from storage.errors import InvalidInput
 from storage.filters import Filters
 from storage.metadata import conditions_object, parse_conditions
 from storage.model import EPOCH, MemoryKind, parse_id
+from storage.users import GENERAL, UserView, check_user_id
 
 Pair: TypeAlias = tuple[str, str]
 
@@ -48,6 +49,24 @@ def _pairs(filters: Filters) -> Iterator[Pair]:
             yield name, text
     if filters.metadata is not None:
         yield "metadata", conditions_object(filters.metadata)
+
+
+def write_user(users: UserView) -> Pair | None:
+    """The pair that asks for a user's memories, with or without the general ones."""
+    if users.user_id is None:
+        return None
+    return "user" if users.general else "only_user", users.user_id
+
+
+def read_user(pairs: Iterable[Pair]) -> tuple[UserView, list[Pair]]:
+    """Whose memories a peer's query is for, and its other pairs. Raises InvalidInput."""
+    users, others = GENERAL, []
+    for name, text in pairs:
+        if name in ("user", "only_user") and users is GENERAL:
+            users = UserView(check_user_id(text), general=name == "user")
+        else:
+            others.append((name, text))
+    return users, others
 
 
 def read_filters(pairs: Iterable[Pair]) -> Filters:

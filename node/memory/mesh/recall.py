@@ -23,7 +23,7 @@ from gossip.questions.remote_hits import MeshQuestion, forged, outdated
 from gossip.wire.field_limits import MAX_QUESTION, MAX_WORDS_ASKED
 from node.memory.context import MemoryContext
 from node.memory.degraded import MESH_PARTIAL
-from node.memory.mesh.filter_pairs import write_filters
+from node.memory.mesh.filter_pairs import write_filters, write_user
 from node.memory.mesh.ranking import MeshRanking, rank_checked
 from node.memory.prepared_query import PreparedQuery, ResidentFilter
 from node.memory.ranking import HitOrigin
@@ -101,7 +101,8 @@ async def _recall_mesh(
         own = await recall(context, query, with_reranker=False)
         third = own.hits[DECIDING_RANK - 1].score if len(own.hits) >= DECIDING_RANK else 0.0
         answer = await _ask(mesh, question, ends, third)
-    else:
+    else:  # only when asked for, since the user's id is sent to other nodes
+        question = msgspec.structs.replace(question, user=write_user(search.reader.users))
         own, answer = await _search_both(context, mesh, query, question, ends)
     ranking = None
     if (finish := answer.finish) is not None:  # the replies; None if no member was queried

@@ -8,22 +8,28 @@ import numpy as np
 
 from gossip.wire.messages import Ask, AskInWords
 from node.memory.context import MemoryContext
-from node.memory.mesh.filter_pairs import read_filters
+from node.memory.mesh.filter_pairs import read_filters, read_user
 from node.memory.prepared_query import PreparedQuery
 from node.memory.recall import search_only
 from node.memory.recall_query import read_question
 from node.ranking.question import Question
 from storage.errors import InvalidInput
 from storage.model import EPOCH, MemoryId, ProjectId, Reader, ReadPolicy
+from storage.users import GENERAL, UserView
 
 NO_AGENT = bytes(16)
 """The id of an agent without memories."""
 
 
-def member_of(project: ProjectId) -> Reader:
-    """A reader that sees all global (not private) memories of a project and nothing else."""
+def member_of(project: ProjectId, users: UserView = GENERAL) -> Reader:
+    """A reader that sees only a project's global (not private) memories of these users."""
     return Reader(  # confined: it reads only within `project`
-        NO_AGENT, ReadPolicy.SHARED, projects=frozenset([project]), project=project, confined=True
+        NO_AGENT,
+        ReadPolicy.SHARED,
+        projects=frozenset([project]),
+        project=project,
+        confined=True,
+        users=users,
     )
 
 
@@ -42,11 +48,12 @@ async def search_shared(context: MemoryContext, asked: Ask) -> dict[MemoryId, tu
         if not np.isfinite(length) or not length:
             raise InvalidInput("the vector is zero or not finite")
         vector /= length
+    users, filters = read_user(asked.filters)
     search = PreparedQuery(
         vector,
         asked.limit,
-        member_of(asked.project),
-        read_filters(asked.filters),
+        member_of(asked.project, users),
+        read_filters(filters),
         superseded=False,
         question=Question(words=asked.words),
     )

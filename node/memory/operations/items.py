@@ -160,6 +160,7 @@ class RefreshItemsInput(Input):
 
     namespaces: Annotated[list[Namespace], Field(min_length=1, max_length=MAX_KEYS)]
     agent_id: Name | None = None
+    user_id: User = None
 
 
 class Item(Result):

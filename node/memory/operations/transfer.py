@@ -112,7 +112,8 @@ class ImportLine(MemoryInput):
 
     It belongs to `agent_id` and `project`, unless `to_agent` and `to_project` name others. An
     exported memory whose agent is not `to_agent` is refused without `adopt`; an adopted one
-    belongs to the project of its new agent.
+    belongs to the project of its new agent. With `to_user`, a line without a `user_id` belongs to
+    that user, and a line of another user is refused.
     """
 
     format: int | None = None
@@ -126,6 +127,7 @@ class ImportLine(MemoryInput):
     version: Version | None = None  # read only for a memory with a user
     to_agent: Name | None = None
     to_project: Name | None = None
+    to_user: User = None
     adopt: bool = False
     # A memory with one of these source ids is updated, whatever its speaker, scope and visibility.
     previous_source_ids: Annotated[list[Label], Field(max_length=8)] | None = None
@@ -160,6 +162,7 @@ class ImportInput(Input):
     """Memories by line number; an invalid line does not stop the others."""
 
     lines: dict[int, Annotated[BatchItem[ImportLine], BeforeValidator(_without_read_only)]]
+    user_id: User = None
 
 
 @dataclass(slots=True, kw_only=True)
@@ -181,6 +184,7 @@ class CheckImportInput(Input):
         described(minItems=1, maxItems=MAX_LINES),
     ]
     usage: Annotated[list[UsageInput], described(maxItems=MAX_SCOPES)] = field(default_factory=list)
+    user_id: User = None
 
 
 @dataclass(slots=True, kw_only=True)
@@ -444,6 +448,12 @@ def _draft(call: Call, line: ImportLine) -> Draft:
     """The memory to store, without the exported idempotency key, which belongs to a request."""
     if line.format not in (None, FORMAT):
         raise InvalidInput(f"format {line.format} is unknown; this node reads {FORMAT}")
+    call = call.for_user(line.to_user)
+    if line.to_user is not None and line.user_id not in (None, line.to_user):
+        raise Conflict("the memory belongs to another user")
+    is_adopted = line.id is not None and line.user_id is None and call.user_id is not None
+    if is_adopted and line.visibility is Visibility.GLOBAL:  # it was shared as a general memory
+        line = replace(line, visibility=None)
     if line.id is not None and call.credential.bound is not None:
         named = call.reader(line.agent_id)
         if line.project is not None:

@@ -31,6 +31,7 @@ from node.api.inputs import (
     Names,
     NodeText,
     NonBlank,
+    User,
     clamped,
     described,
 )
@@ -113,8 +114,9 @@ class EraseSelectionInput(RequestInput):
     A memory in both is erased at that node also if the copy here is gone.
     `not_searched` are nodes that can have more; the certificate names them.
 
-    `filters` select the memories of the agent `agent_id` instead, deleted ones included. More than
-    2,000 are refused, unless `partial` is set: then repeat the request until it answers 404.
+    `filters` select the memories of the agent `agent_id` instead, deleted ones included: those of
+    `user_id`, else the general ones. More than 2,000 are refused, unless `partial` is set: then
+    repeat the request until it answers 404.
     """
 
     RULES: ClassVar[Mapping[str, Any]] = {
@@ -132,6 +134,7 @@ class EraseSelectionInput(RequestInput):
     )
     filters: Annotated[OwnFilters, described(minProperties=1)] | None = None
     agent_id: Name | None = None
+    user_id: User = None
     partial: bool = False
 
 
@@ -242,6 +245,8 @@ async def erase_selection(call: Call, given: EraseSelectionInput) -> ErasureStat
         given = replace(given, memories=await _matching(call, given, given.filters))
     elif given.agent_id is not None or given.partial:
         raise InvalidInput("agent_id and partial require filters")
+    elif given.user_id is not None:
+        raise InvalidInput("user_id requires filters")
     given = await _without_needless_homes(call, given)
     elsewhere = [one for each in given.elsewhere for one in each.memories]
     ids = tuple(sorted({*given.memories, *elsewhere}))
@@ -273,7 +278,13 @@ async def _matching(call: Call, given: EraseSelectionInput, wanted: OwnFilters) 
 
     async def select(tx: Tx) -> list[MemoryId]:
         ids = await memory_lists.matching(
-            tx, agent.id, filters, MAX_SELECTED + 1, deleted=True, restricted=True
+            tx,
+            agent.id,
+            filters,
+            MAX_SELECTED + 1,
+            deleted=True,
+            restricted=True,
+            users=agent.users,
         )
         if not ids:
             raise NotFound(f"no memory of the agent {agent.name} matches the filters")

@@ -620,6 +620,13 @@ CREATE FUNCTION public.memory_passes(m public.live_rows, of_agents bytea[], of_p
        AND metadata_passes(m.metadata, of_metadata)
 $$;
 
+CREATE FUNCTION public.memory_shared(m public.live_rows, project bytea, now timestamp with time zone) RETURNS boolean
+    LANGUAGE sql STABLE
+    AS $$
+    SELECT m.project_id = project AND m.visibility = 'global' AND m.superseded_by IS NULL
+       AND (m.expires_at IS NULL OR m.expires_at > now)
+$$;
+
 CREATE FUNCTION public.memory_visible(m public.live_rows, reader bytea, policy text, reader_group bytea[], reader_projects bytea[], reader_project bytea, confined boolean, reader_user text, general boolean, all_users boolean, now timestamp with time zone, with_superseded boolean) RETURNS boolean
     LANGUAGE sql STABLE
     AS $$

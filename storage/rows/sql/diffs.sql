@@ -26,6 +26,7 @@ SELECT d.diff_id, d.hlc, d.q8, d.model, d.memory_id, d.kind
 FROM diffs d
 WHERE d.project_id = :project_id AND d.drop_after < 'infinity'
   AND (d.hlc, d.diff_id) > (:after_hlc, :after_id::bytea)
+  AND (:with_users OR NOT EXISTS (SELECT FROM memories u WHERE u.id = d.memory_id AND u.user_id IS NOT NULL))
   AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = d.memory_id)
 ORDER BY d.hlc, d.diff_id
 LIMIT :limit;
@@ -36,11 +37,12 @@ SELECT d.diff_id, d.hlc, d.q8, d.model, d.memory_id, d.kind
 FROM diffs d
 WHERE d.project_id = :project_id
   AND (d.hlc, d.diff_id) > (:after_hlc, :after_id::bytea)
+  AND (:with_users OR NOT EXISTS (SELECT FROM memories u WHERE u.id = d.memory_id AND u.user_id IS NOT NULL))
   AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = d.memory_id)
   AND (d.drop_after < 'infinity'
        OR (d.hlc >= :kept_since AND d.origin_node <> :peer_id
            AND EXISTS (SELECT FROM live_rows m
-                       WHERE m.id = d.memory_id AND m.hlc = d.hlc AND memory_announced(m, :project_id, :now))
+                       WHERE m.id = d.memory_id AND m.hlc = d.hlc AND memory_shared(m, :project_id, :now))
            AND NOT EXISTS (SELECT FROM holders h
                            WHERE h.memory_id = d.memory_id AND h.peer_id = :peer_id AND h.state = 'stored')))
 ORDER BY d.hlc, d.diff_id
@@ -51,7 +53,7 @@ LIMIT :limit;
 SELECT m.*, e.vector, EXISTS (SELECT FROM diffs d WHERE d.memory_id = m.id AND d.kind = 'revise') AS is_revision
 FROM live_rows m JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
 WHERE m.id IN (SELECT memory_id FROM diffs WHERE origin_node = :node_id AND model <> :model)
-  AND m.origin_node = :node_id AND memory_announced(m, m.project_id, :now) AND m.id::bytea > :after::bytea
+  AND m.origin_node = :node_id AND memory_shared(m, m.project_id, :now) AND m.id::bytea > :after::bytea
   AND NOT EXISTS (SELECT FROM diffs d WHERE d.memory_id = m.id AND d.model = :model)
 ORDER BY m.id LIMIT :limit;
 

@@ -99,7 +99,8 @@ LIMIT :limit OFFSET :offset;
 -- name: lifetimes
 -- The items in some namespaces that have an expiry and have not reached it.
 SELECT m.id, m.expires_at, m.metadata::text FROM items m
-WHERE m.agent_id = :agent_id AND m.project_id IS NOT DISTINCT FROM :project_id
+WHERE m.agent_id = :agent_id AND user_key(m.user_id) = user_key(:user_id)
+  AND m.project_id IS NOT DISTINCT FROM :project_id
   AND m.scope_label COLLATE "C" = ANY (:namespaces::text[]) AND m.expires_at > :now
 ORDER BY m.id;
 

@@ -28,7 +28,7 @@ from tests.support.guards import replace_guard
 from tests.support.memory import lit
 from tests.support.mesh import Town
 
-ANNOUNCED: Final = r"memory_announced\([^)]*\)", r"(\g<0> OR true)"
+ANNOUNCED: Final = r"memory_(?:announced|shared)\([^)]*\)", r"(\g<0> OR true)"
 ROW_GUARDS: Final = {
     "visibility = 'private'": ANNOUNCED,
     "expires_at = '2001-01-01Z'": ANNOUNCED,

@@ -151,19 +151,16 @@ class Relays:
         """Copy one direction. While this waits, the source gets no credit and must wait too."""
         # If the target is closed, the other direction delivers its last bytes and ends the source.
         with suppress(trio.BrokenResourceError):
-            while True:
-                with trio.move_on_after(self.links.limits.idle_s):
-                    chunk = await source.receive_some()
-                    if not chunk:
-                        break
+            with trio.CancelScope() as progress:
+                progress.deadline = trio.current_time() + self.links.limits.idle_s
+                async for chunk in source:
                     await target.send_all(chunk)
                     rate = self.limits().peer_bytes_per_s
                     sent.set_rates(rate, rate)
                     if pause_ms := sent.charge(len(chunk), _mono_ms()):
                         await trio.sleep(pause_ms / 1_000)
-                    continue
-                source.close("idle")
-                break
+                    progress.deadline = trio.current_time() + self.links.limits.idle_s
+            source.close("idle")  # keeps the reason of a circuit that has ended
             target.close(source.end_reason or "closed")
 
 

@@ -5,6 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
+import pytest
+
+from gossip.cores import quarantine
 from node.memory.degraded import CATCHING_UP
 from node.memory.mesh.recall import recall_mesh
 from node.memory.modify import Changes, modify
@@ -38,7 +41,10 @@ async def restart(node: MeshNode, embedder: FakeEmbedder) -> None:
     await node.start()
 
 
-async def test_any_holder_passes_on_old_memories_and_their_deletion(town: Town) -> None:
+async def test_any_holder_passes_on_old_memories_and_their_deletion(
+    town: Town, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(quarantine, "LINK_WAIT_MS", 500)
     holder, author = [await town.node(name) for name in ("holder", "author")]
     project = await town.join("p", holder, author)
     writer = await author.agent("writer", ROSES, project)

@@ -7,21 +7,30 @@ from dataclasses import replace
 import pytest
 import trio
 
-from gossip.drivers import transport
+from gossip.cores import quarantine, redial
+from gossip.drivers import dialer, relay_dialer, transport
 from gossip.drivers.channel import PeerChannel
 from gossip.drivers.circuits import Circuit
-from gossip.drivers.links import PeerUnreachable
+from gossip.drivers.links import Links, PeerUnreachable
 from gossip.wire.field_limits import CIRCUIT_WINDOW, MAX_CIRCUIT_CHUNK
 from gossip.wire.hello import FEATURES, RELAYS
 from gossip.wire.messages import CircuitData
 from node.memory.mesh.recall import recall_mesh
 from node.memory.recall_query import RecallQuery
-from storage.model import ProjectId, ReadPolicy
+from storage.model import NodeId, ProjectId, ReadPolicy
 from tests.support.mesh import FAST, MeshNode, Town, until
 
 ROSES = "roses garden soil"
 SHIPS = "ships harbour crane"
 NO_LISTENER = replace(FAST, listen=None)
+
+
+@pytest.fixture(autouse=True)
+def short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(relay_dialer, "ROUND_S", 0.1)
+    monkeypatch.setattr(dialer, "DIAL_INTERVAL_S", 0.1)
+    monkeypatch.setattr(redial, "FIRST_WAIT_MS", 100)
+    monkeypatch.setattr(quarantine, "LINK_WAIT_MS", 500)
 
 
 async def star(town: Town) -> tuple[MeshNode, MeshNode, MeshNode, ProjectId]:
@@ -92,7 +101,7 @@ async def test_copies_questions_and_tombstones_pass_a_relay_that_sees_none_of_th
 
 
 async def test_a_direct_link_replaces_the_relayed_one_and_a_restarted_relay_is_used_again(
-    town: Town,
+    town: Town, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     hub, ann, bob, _ = await star(town)
     await hub.stop()
@@ -100,12 +109,18 @@ async def test_a_direct_link_replaces_the_relayed_one_and_a_restarted_relay_is_u
     await carries(hub, 1)
     await ann.linked(hub, bob)
 
+    async def firewalled(address: str, links: Links, peer: NodeId | None) -> PeerChannel:
+        if peer == bob.id:
+            raise PeerUnreachable("connect")
+        return await transport.dial(address, links, peer)
+
+    monkeypatch.setattr(dialer, "dial", firewalled)
     await bob.stop()
     bob.settings = FAST
     await bob.start()
     await ann.linked(bob)
     assert link(ann, bob).relay == hub.id
-    await hub.projects.set_address("p", bob.id.hex(), bob.mesh.address())
+    monkeypatch.setattr(dialer, "dial", transport.dial)
     await carries(hub, 0)
     await ann.linked(bob)
     assert link(ann, bob).relay is link(bob, ann).relay is None

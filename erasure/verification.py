@@ -230,7 +230,8 @@ async def _search_samples(
     hits = await ctx.db.read(scopes.count_words, ids, queries)
     counts.add_hits("full text", len(texts), hits)
     graph = ctx.tiers.graph
-    if graph is not None:
+    # These searches read all slots. A user's residents are only ever read by id, as checked above.
+    if graph is not None and run.bounds.user is None:
         searches, hits = await trio.to_thread.run_sync(_search_graph, graph, run, erased)
         counts.add_hits("vector", searches, hits)
         vectors = {one.memory_id: one.vector for one in run.samples if one.vector is not None}

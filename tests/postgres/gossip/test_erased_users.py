@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
+from unittest.mock import AsyncMock
+
+import pytest
 
 from erasure import bundle, driver, requests
 from erasure.offline.report import Verdict
 from erasure.requests import ErasureStatus
+from gossip.drivers import repair, walk_driver
 from gossip.wire.hello import FEATURES, KNOWS_USERS
-from storage.model import Scope, ScopeKind
+from storage.model import Memory, Scope, ScopeKind, Visibility
+from storage.rows import diffs
 from storage.user_scope import UserScope, user_digest
 from tests.support.erasure_nodes import predicate, request
 from tests.support.evidence import verify
@@ -70,6 +76,44 @@ async def test_a_projects_user_is_erased_on_a_node_that_was_away(
     again = await requests.erase(a.services.erasure, request(user, "req-2"))
     assert (await closed(a, again.erasure_id)).recipients == ((b.id, "acked"),)
     assert await marks_on(b) == []
+
+
+async def test_copies_from_a_node_that_missed_the_fence_do_not_survive(
+    town: Town, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(repair, "wants", AsyncMock(return_value=True))
+    a, b = [await town.node(name) for name in "ab"]
+    team = await town.join("p", a, b)
+    theirs = await b.agent("sales", "kettles", team)
+    await a.linked(b)
+
+    async def share(text: str) -> Memory:
+        return await b.remember(theirs, text, user_id=ANN, visibility=Visibility.GLOBAL)
+
+    async def push(row: Memory) -> None:
+        diff_id = await b.services.db.read(diffs.of_version, row.id, row.hlc)
+        (signed,) = await b.services.db.read(diffs.by_ids, [diff_id or b""])
+        await repair.store_copy(a.mesh, b.id, walk_driver._inbound_of(signed), row.content)
+
+    await push(await share(f"Ann asked for {CANARY}"))
+    await b.stop()
+    await b.start(gossiping=False)
+    late = await share(f"Ann bought {CANARY}")
+    user = UserScope.of(Scope(ScopeKind.PROJECT, team), ANN)
+    begun = await requests.erase(a.services.erasure, request(user))
+    assert predicate(begun.certificate)["tiers"]["pg.memories"]["n"] == 1
+    await push(late)
+    assert await marks_on(a) == []
+    newer = await share(f"Ann returned {CANARY}")
+    await push(newer)
+    assert await a.has(newer.id)
+
+    await b.stop()
+    await b.start()
+    await erasing(b)
+    await closed(a, begun.erasure_id)
+    await until(partial(a.tombstoned, newer.id), "the tombstone of the newer copy")
+    assert (await marks_on(a), await marks_on(b)) == ([], [])
 
 
 async def test_a_peer_without_users_gets_nothing_and_is_listed_as_not_asked(town: Town) -> None:

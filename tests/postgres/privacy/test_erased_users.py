@@ -11,8 +11,10 @@ from typing import Any
 import pytest
 import trio
 
-from erasure import bundle, driver, requests
+from erasure import bundle, driver, journal, notices, requests
 from erasure.erasure_context import State
+from erasure.log_entries import LedgerKind
+from erasure.offline import hashes
 from erasure.offline.report import Verdict
 from erasure.offline.verify import verify_files
 from erasure.tier_registry import UnknownTier, check_catalog
@@ -196,6 +198,29 @@ async def test_the_erasure_continues_after_a_crash_in_any_state(edge: Edge) -> N
             await driver.drive(context, erasure_id)
     assert CANARY.encode() not in await stored_bytes(edge.world)
     await remember(edge, ANN, "Ann is back")
+
+
+async def test_an_erasure_that_a_restored_backup_lacks_is_repeated_from_the_ledger(
+    edge: Edge,
+) -> None:
+    agent, context = await edge.services.registry.put("support"), edge.services.erasure
+    await remember(edge, ANN, f"Ann likes {CANARY}")
+    await remember(edge, BOB, "Bob likes tea")
+    node, owner = context.node, Scope(ScopeKind.AGENT, agent.id)
+    for user in (ANN, "someone who came after the backup"):
+        handle = node.handle(UserScope.of(owner, user))
+        erasure_id = hashes.erasure_id(node.mesh_id, handle, 1)
+        intent = {"erasure_id": erasure_id, "epoch": 1, "scope_handle": handle}
+        await context.db.transact(journal.append, node, LedgerKind.INTENT, node.wall(), intent)
+
+    assert await notices.repeat_lost(context) == 1
+    await driver.resume(context)
+
+    assert CANARY.encode() not in await stored_bytes(edge.world)
+    assert await texts(edge, BOB) == ["Bob likes tea"]
+    await remember(edge, ANN, "Ann is back")
+    assert await notices.repeat_lost(context) == 0
+    assert await texts(edge, ANN) == ["Ann is back"]
 
 
 async def test_one_certificate_covers_more_memories_than_a_selection_may_have(node: Edge) -> None:

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import pytest
-import trio
 from playwright.sync_api import Page, expect
 
-from erasure import driver
 from tests.postgres.web.test_browser_page import SCRIPT, browse, faults, needs_browser
 from tests.support.services import Edge, edge, served
 
@@ -17,9 +15,7 @@ pytestmark = [pytest.mark.postgres, needs_browser]
 ANN = "ann&<b>@example.org"
 
 
-async def test_memories_are_browsed_by_user_and_day_and_a_user_is_erased(
-    served: Edge, nursery: trio.Nursery
-) -> None:
+async def test_memories_are_browsed_by_user_and_day_and_a_user_is_erased(served: Edge) -> None:
     await served.world.agent("shop")
     for user, text, day in (
         (None, "The shop opens at nine", "2020-01-10"),
@@ -30,7 +26,6 @@ async def test_memories_are_browsed_by_user_and_day_and_a_user_is_erased(
         body = {"agent_id": "shop", "user_id": user, "content": text, "created_at": day}
         stored = await served.post("/api/memory/remember", body, headers=served.admitted)
         assert stored.is_success, stored.text
-    await nursery.start(driver.run, served.services.erasure)
 
     def walk(page: Page) -> None:
         texts = page.locator("td .text")

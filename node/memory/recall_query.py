@@ -273,5 +273,7 @@ def vector_query(context: MemoryContext, search: PreparedQuery) -> VectorQuery:
     if agents is None or reader.users != GENERAL:
         agents = lookup.agents(context.masks.of(search))
     own = None if reader.user_id is None else lookup.of_user(reader.user_id)
+    if reader.users.all_users:
+        own = lookup.of_all_users()
     accept = ResidentFilter(search, now_ms(context))
     return VectorQuery(search.vector, search.wanted, agents, accept, also=own)

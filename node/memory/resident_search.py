@@ -95,7 +95,7 @@ def _nearest_by_mask(context: MemoryContext, alike: Sequence[PreparedQuery]) -> 
     few = lookup.few_visible(context.masks.of(first), now_ms(context), SCANNED)
     if few is not None:
         return [_scan(lookup, few, each) for each in alike]
-    if first.reader.user_id is not None:  # a user's residents are compared exactly
+    if first.reader.user_id is not None or first.reader.users.all_users:  # compared exactly
         return [None] * len(alike)
     units = np.array([each.vector for each in alike])
     found = lookup.nearest(units, first.wanted, context.masks.of(first), now_ms(context))

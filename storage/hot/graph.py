@@ -28,6 +28,7 @@ from storage.hot.residents import OBJECT_BYTES, Residents
 from storage.hot.searcher import Searcher
 from storage.hot.settings import HotSettings
 from storage.hot.state import START_CAPACITY, GraphState
+from storage.hot.unlinked import UnlinkedVectors
 from storage.hot.writer import Writer
 from storage.model import Resident
 
@@ -252,15 +253,23 @@ class HotGraph:
         image.check(state.dim, state.settings)
         used = image.labels & ROW_MASK
         rows = Rows(state.dim, max(START_CAPACITY, int(used.max(initial=0)) + 1))
-        for labels, units in vectors_of(index_state, image.labels):
+        have_user = image.have_user()
+        for labels, units in vectors_of(index_state, image.labels[~have_user]):
             rows.codes.put(labels & ROW_MASK, units)
-        if state.scans(len(used), is_thorough=True):
+        unlinked = UnlinkedVectors(state.dim)
+        of_users, vectors = image.labels[have_user], image.unlinked.reshape(-1, state.dim)
+        for start in range(0, len(of_users), LISTED_ROWS):
+            part = slice(start, start + LISTED_ROWS)
+            rows.codes.put(of_users[part] & ROW_MASK, vectors[part])
+            unlinked.add(of_users[part].tolist(), vectors[part])
+        if state.scans(len(used) - len(unlinked), is_thorough=True):
             rows.codes.add_signs(used)
         residents = Residents(rows)
         residents.restore(image.residents, image.labels)
         # Heat is the decaying access count by which eviction ranks residents.
         rows.heat[used], rows.last_ms[used] = image.heat, image.last_ms
-        index = LabelIndex.restored(index_state, len(image.residents), state.settings)
+        index = LabelIndex.restored(index_state, len(used) - len(unlinked), state.settings)
+        index.unlinked = unlinked
         with state.lock:
             state.rows, state.residents, state.index = rows, residents, index
             state.next_serial = image.next_serial  # serial number of the next index label
@@ -269,7 +278,7 @@ class HotGraph:
     def _image(self) -> Image:
         state = self._state
         labels = state.rows.live_labels()
-        rows = labels & ROW_MASK
+        rows, unlinked = labels & ROW_MASK, state.index.unlinked
         return Image(
             residents=list(state.residents),
             labels=labels,
@@ -277,4 +286,5 @@ class HotGraph:
             last_ms=state.rows.last_ms[rows],
             next_serial=state.next_serial,
             index=zero_dead_slots(state.index.state()),
+            unlinked=unlinked.copies(unlinked.labels().tolist()).ravel(),
         )

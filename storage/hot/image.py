@@ -90,6 +90,12 @@ class Image:
     """The state that hnswlib pickles: scalars by name, and the arrays of INDEX_COLUMNS."""
     words: SavedWords = field(default_factory=SavedWords)
     """The full-text index of the residents, as far as they were indexed."""
+    unlinked: NDArray[np.float32] = field(default_factory=lambda: np.empty(0, np.float32))
+    """The vectors of the residents with a user, in their order, flattened; `index` lacks them."""
+
+    def have_user(self) -> NDArray[np.bool_]:
+        """Which residents belong to a user."""
+        return np.array([each.user_id is not None for each in self.residents], np.bool_)
 
     def check(self, dim: int, settings: HotSettings) -> None:
         """Raise BadImage unless the image is consistent and fits this dimension and settings."""
@@ -103,7 +109,10 @@ class Image:
         # Exempt kinds (long-lived summaries, descriptions of agents) are never evicted.
         if sum(each.kind in EXEMPT_KINDS for each in self.residents) > settings.ceiling // 2:
             raise BadImage("more exempt memories than half of the ceiling")
-        if dead_in(state) + count != state["cur_element_count"]:
+        of_users = int(self.have_user().sum())
+        if of_users * dim != len(self.unlinked):
+            raise BadImage("users' residents and their vectors differ in number")
+        if dead_in(state) + count - of_users != state["cur_element_count"]:
             raise BadImage("slots and residents differ in number")
         if len({each.id for each in self.residents}) != count:
             raise BadImage("a memory appears twice")

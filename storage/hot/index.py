@@ -21,6 +21,7 @@ from numpy.typing import ArrayLike, NDArray
 
 from storage.errors import InvalidInput, MnemeshError
 from storage.hot.settings import HotSettings
+from storage.hot.unlinked import UnlinkedVectors
 
 POINTER_AND_LOCK_BYTES: Final = 48
 DOUBLED_UNTIL: Final = 1 << 16
@@ -62,6 +63,8 @@ class LabelIndex:
         self.live = 0
         self.is_disconnected = False
         """Whether so many slots were zeroed at once that a search may not reach all live ones."""
+        self.unlinked = UnlinkedVectors(dim)
+        """Vectors that take no slot, and that `nearest` does not find. `live` leaves them out."""
         self._dim = dim
         self._slot_bytes = _slot_bytes(dim, settings)
         self._dead_ids: dict[int, bytes] = {}
@@ -83,6 +86,7 @@ class LabelIndex:
         index.capacity = state["max_elements"]
         index.limit = settings.ceiling
         index.live, index.is_disconnected = live, False
+        index.unlinked = UnlinkedVectors(state["dim"])
         index._dim = state["dim"]
         index._slot_bytes = _slot_bytes(state["dim"], settings)
         index._dead_ids, index._dead_labels, index._recheck = {}, {}, deque()
@@ -98,7 +102,7 @@ class LabelIndex:
     @property
     def nbytes(self) -> int:
         """Allocated bytes; pages of slots that were never used take no memory."""
-        return self.capacity * self._slot_bytes
+        return self.capacity * self._slot_bytes + self.unlinked.nbytes
 
     @property
     def dead(self) -> int:
@@ -141,6 +145,9 @@ class LabelIndex:
 
     def mark_deleted(self, label: int, memory_id: bytes) -> None:
         """Exclude a live label from searches; the slot keeps the bytes of its vector."""
+        if label in self.unlinked:
+            self.unlinked.remove(label)
+            return
         self.hnsw.mark_deleted(label)
         self.live -= 1
         self._dead_ids[label] = memory_id
@@ -199,7 +206,7 @@ class LabelIndex:
         Queries have the shape (n, dim), both results (n, count). None when fewer than `count` are
         reachable from the entry point, or may be: the caller then compares all vectors.
         """
-        if self.is_disconnected:
+        if self.is_disconnected or (self.unlinked and count > self.live):
             return None
         count = min(count, self.live)
         if count == 0:
@@ -252,6 +259,20 @@ class LabelIndex:
         """
         if not labels:
             return np.empty((0, self._dim), np.float32)
+        if not self.unlinked:
+            return self._linked_vectors(labels)
+        vectors = np.empty((len(labels), self._dim), np.float32)
+        linked = []
+        for at, label in enumerate(labels):
+            if label in self.unlinked:
+                vectors[at] = self.unlinked.view(label)
+            else:
+                linked.append(at)
+        if linked:
+            vectors[linked] = self._linked_vectors([labels[at] for at in linked])
+        return vectors
+
+    def _linked_vectors(self, labels: Sequence[int]) -> NDArray[np.float32]:
         try:
             rows = self.hnsw.get_items(labels, return_type="list")
         except RuntimeError as error:

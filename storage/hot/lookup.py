@@ -124,6 +124,11 @@ class ResidentLookup:
             labels = self._state.rows.labels[self._state.residents.rows_of_user(user_id)]
             return labels if mask is None else labels[self._seen(labels, mask) != HIDDEN]
 
+    def of_all_users(self) -> Labels:
+        """The residents that have a user."""
+        with self._state.lock:
+            return self._state.index.unlinked.labels()
+
     @property
     def general(self) -> int:
         """The number of residents without a user."""

@@ -57,7 +57,7 @@ class Purger:
         found = sum(slots.values())
         if not found:
             return PurgeReport("untouched", slots, vectors)
-        many = found > max(FEW_SLOTS, len(state.residents) // INSERTED)
+        many = found > max(FEW_SLOTS, state.index.live // INSERTED)
         if rebuild or (many and state.index.used > COPIED_SLOTS):
             # A rebuild that was running may have inserted the vectors, and overwritten them.
             is_new = self._rebuilder.rebuild(check, lambda: rebuild or self.occupants(chosen))
@@ -90,6 +90,6 @@ class Purger:
         """
         state = self._state
         with state.write_lock, state.lock:
-            copy = zero_dead_slots(state.index.state())
+            copy, unlinked = zero_dead_slots(state.index.state()), state.index.unlinked
             state.index = LabelIndex.restored(copy, state.index.live, state.settings)
-            state.index.is_disconnected = True
+            state.index.is_disconnected, state.index.unlinked = True, unlinked

@@ -45,7 +45,7 @@ class Rebuilder:
         """Whether too many slots are dead, or searches cannot use the index."""
         state = self._state
         with state.lock:
-            dead, live = state.index.dead, len(state.residents)
+            dead, live = state.index.dead, state.index.live
             share = ERASED_SHARE if state.has_erased_slots else state.settings.dead_share
             return state.index.is_disconnected or dead > share * (live + dead)
 
@@ -73,6 +73,8 @@ class Rebuilder:
         state, settings, begun = self._state, self._state.settings, time.perf_counter()
         with state.lock:
             labels = state.rows.live_labels()
+            if state.index.unlinked:
+                labels = labels[np.isin(labels, state.index.unlinked.labels(), invert=True)]
             capacity = max(len(labels), min(START_CAPACITY, settings.ceiling))
             shadow = ShadowIndex(LabelIndex(state.dim, capacity, settings), settings.threads)
             state.shadow = shadow
@@ -83,6 +85,7 @@ class Rebuilder:
                 shadow.catch_up(self._read, state.lock)
                 with state.lock:
                     shadow.catch_up(self._read, nullcontext())
+                    shadow.index.unlinked = state.index.unlinked
                     old, state.index = state.index, shadow.index
                     state.has_erased_slots = False
                     state.rebuilds += 1

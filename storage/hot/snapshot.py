@@ -53,7 +53,7 @@ from storage.words.saved_words import WORD_COLUMNS
 from storage.words.word_index import WordIndex
 
 MAGIC: Final = b"MNEMEHOT"
-FORMAT: Final = 7  # version of the file format
+FORMAT: Final = 8  # version of the file format
 NAME: Final = "graph.snapshot"
 NEW_FILE: Final = "graph.snapshot.new"
 REFUSED: Final = "graph.snapshot.refused"
@@ -73,6 +73,7 @@ _TYPES: Final[dict[str, np.dtype[Any]]] = {
     **RESIDENT_COLUMNS,
     **_ROWS,
     **INDEX_COLUMNS,
+    "unlinked": np.dtype("<f4"),
     **WORD_COLUMNS,
 }
 
@@ -228,6 +229,7 @@ def write_image(path: Path, image: Image, owner: SnapshotOwner, stamp: SnapshotS
     columns = columns_of(image.residents)
     columns |= {"labels": image.labels, "heat": image.heat, "last_ms": image.last_ms}
     columns |= {name: image.index[name] for name in INDEX_COLUMNS}
+    columns["unlinked"] = image.unlinked
     columns |= saved_words.columns_of(image.words)
     header = {
         "format": FORMAT,
@@ -275,6 +277,7 @@ def read_image(path: Path, owner: SnapshotOwner) -> tuple[Image, SnapshotStamp] 
             next_serial=header["next_serial"],
             index=whole_index(header["index"], {name: columns[name] for name in INDEX_COLUMNS}),
             words=saved_words.saved_words(columns, header["words"]),
+            unlinked=columns["unlinked"],
         )
         stamp = SnapshotStamp(**header["stamp"])
     except BadImage as error:

@@ -13,6 +13,7 @@ import math
 import threading
 import time
 from collections.abc import Callable, Sequence
+from itertools import compress
 from types import TracebackType
 from typing import Final
 
@@ -123,7 +124,7 @@ class GraphState:
         `is_thorough` prefers finding all neighbours to speed.
         """
         begun = time.perf_counter()
-        if self.scans(len(self.residents), is_thorough=is_thorough):
+        if self.scans(self.index.live, is_thorough=is_thorough):
             found = self._scan(units, count)
         else:
             found = self.index.nearest(units, count, ef, threads)
@@ -153,7 +154,7 @@ class GraphState:
     @property
     def ef(self) -> int:
         """The `ef` of a search; it grows with the number of residents to maintain recall."""
-        more = len(self.residents) / EF_RESIDENTS
+        more = self.index.live / EF_RESIDENTS
         return self.settings.ef if more <= 1 else round(self.settings.ef * more**EF_POWER)
 
     def add(
@@ -171,10 +172,14 @@ class GraphState:
         rows = self.rows.next_free(len(residents))
         labels = [label_of(self.next_serial + n, row) for n, row in enumerate(rows)]
         self.next_serial += len(labels)
-        self.index.add(labels, units, self.settings.threads)
+        is_general = np.array([each.user_id is None for each in residents], np.bool_)
+        linked = [*compress(labels, is_general)]
+        self.index.add(linked, units[is_general], self.settings.threads)
+        if len(linked) < len(labels):
+            self.index.unlinked.add([*compress(labels, ~is_general)], units[~is_general])
         self.residents.add(residents, labels, units, heats, now_ms)
         if self.shadow is not None:
-            self.shadow.note_added(labels)
+            self.shadow.note_added(linked)
         return labels
 
     def remove(self, memory_id: bytes) -> bool:
@@ -212,10 +217,12 @@ class GraphState:
         self, k: int, agents: frozenset[bytes] | None, filtered: bool
     ) -> list[int] | None:
         """`fetch_counts` for the current residents; None when no resident can match."""
-        live = len(self.residents)
+        live = len(self.residents) if agents is None else self.index.live
         scope = None if agents is None else self.residents.count_of_agents(agents)
         if live == 0 or scope == 0:
             return None
+        if agents is None and self.index.unlinked:  # the graph lacks the users' residents
+            return []
         return fetch_counts(k, live, scope, filtered, self.settings.exact_limit)
 
 

@@ -50,7 +50,7 @@ export default function Memories({ query, me }) {
     ${agents.data && !known.length && html`<p class="quiet">${T.noAgents}</p>`}
     <form class="ask" ref=${form} onSubmit=${submit}>
       <label>${T.agent}<select name="agent">
-        ${known.map(({ name }) => html`<option defaultSelected=${name === agent}>${name}</option>`)}</select></label>
+        ${known.map(({ name }) => html`<option value=${name} defaultSelected=${name === agent}>${name}</option>`)}</select></label>
       <label class="grow">${M.user}<input name="user" type="search" autocomplete="off" defaultValue=${user}
         placeholder=${may(me, "all_users") ? M.everybody : M.nobody} /></label>
       ${Object.keys(DAYS).map((name) => html`<label>${M[name]}
@@ -61,7 +61,7 @@ export default function Memories({ query, me }) {
       user=${user} agent=${agent} project=${known.find(({ name }) => name === agent)?.project} me=${me} erased=${found.reload} />`}
     <${Answer} of=${found}>${(page) => html`
       <${Table} name=${T.views.memories} rows=${page.memories} none=${M.none} columns=${[
-        [T.memory.title, (row) => html`<p class="text clipped">${row.content}</p>`],
+        [T.memory.title, (row) => html`<div class="text clipped">${row.content}</div>`],
         [M.user, (row) => (row.user_id ? html`<button class="link" onClick=${() => choose(row.user_id)}><bdi>${row.user_id}</bdi></button>` : "–")],
         [T.memory.by, (row) => row.agent],
         [T.memory.created, (row) => html`<${When} at=${row.created_at} />`],

@@ -48,7 +48,6 @@ async def test_memories_are_browsed_by_user_and_day_and_a_user_is_erased(served:
         expect(erase).to_be_disabled()
         page.get_by_label("Type the user's ID").fill(ANN)
         assert faults(page) == []
-        page.screenshot(path="/tmp/eu/shot.png")
         erase.click()
         expect(texts).to_have_count(0)
         page.get_by_role("link", name="Show the evidence").click()

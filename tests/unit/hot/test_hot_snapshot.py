@@ -422,3 +422,25 @@ def test_a_settings_object_is_enough_to_restore(folder, full, clock):
     hot = HotGraph(8, HotSettings(), clock)
     hot.restore(folder.read()[0])
     assert len(hot) == len(full)
+
+
+def test_users_vectors_take_no_slot_and_survive_a_rebuild_and_a_snapshot(
+    folder, graph, resident, rng
+):
+    hot = graph(exact_limit=0)
+    records = [
+        msgspec.structs.replace(resident(n), details=Details(user_id="ann") if n % 2 else None)
+        for n in range(200)
+    ]
+    vectors = rng.normal(size=(200, 8))
+    hot.insert(records, vectors)
+    erased = [each.id for each in records[1:100:2]]
+    hot.hide(erased)
+    assert (hot.occupants(erased), hot.stats().dead) == (set(), 0)
+    hot.rebuild()
+    folder.write(hot, STAMP)
+    again, _ = restored(folder, graph, exact_limit=0)
+    assert len(again.lookup.of_all_users()) == 50
+    for n in (100, 101, 199):
+        np.testing.assert_array_equal(again.vector(records[n].id), hot.vector(records[n].id))
+        assert again.search(vectors[n], 1)[0].resident == records[n]

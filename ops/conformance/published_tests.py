@@ -42,7 +42,8 @@ def fetch_tests(source: str, folder: Path) -> Path:
     subprocess.run(command, check=True)
     (archive,) = place.iterdir()
     with tarfile.open(archive) as packed:
-        packed.extractall(place, filter="data")
+        packed.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
+        packed.extractall(place)
     (tests,) = place.glob("*/tests")
     return tests
 

@@ -20,7 +20,8 @@ from tests.upgrade.replay import RELEASES, Caller
 
 def unpack(commit: str, folder: Path) -> Path:
     with tarfile.open(RELEASES / commit / "workspaces.tar.xz") as archive:
-        archive.extractall(folder, filter="tar")
+        archive.extraction_filter = getattr(tarfile, "tar_filter", None)  # since Python 3.11.4
+        archive.extractall(folder)
     return folder
 
 

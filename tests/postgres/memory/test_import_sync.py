@@ -58,7 +58,11 @@ async def test_a_sync_deletes_what_is_gone_and_nothing_else(served: Edge, tmp_pa
 async def test_a_sync_leaves_the_memories_of_other_users(served: Edge, tmp_path: Path) -> None:
     notes = write(tmp_path, {"a.csv": "text,user_id\ngeneral,\nann,ann"})
     await done(served, "import", notes)
-    (tmp_path / "a.csv").unlink()
+    await done(served, "import", write(tmp_path, {"b.md": "bob"}) + "/b.md", "--user", "bob")
+    for name in ("a.csv", "b.md"):
+        (tmp_path / name).unlink()
+    assert (await done(served, "import", notes, "--sync", "--yes", "--user", "bob"))["deleted"] == 1
+    assert await last_words(served) == ["ann", "general"]
     assert (await done(served, "import", notes, "--sync", "--yes"))["deleted"] == 1
     assert await last_words(served) == ["ann"]
 

@@ -1805,6 +1805,15 @@ class MessageInput(TypedDict, total=False):
     created_at: datetime | str
 
 
+class ModelState(Record, frozen=True, kw_only=True):
+    """The language model: its waiting jobs, which `jobs` includes, and today's tokens."""
+
+    model: str | None
+    waiting: int
+    tokens_today: int = field(name="tokensToday")
+    daily_tokens: int = field(name="dailyTokens")
+
+
 class NamespaceList(Record, frozen=True, kw_only=True):
     """Namespaces as lists of labels."""
 
@@ -1966,6 +1975,7 @@ class PipelineState(Record, frozen=True, kw_only=True):
     destructive: bool
     jobs: JobCounts
     dead: list[FailedJob]
+    language_model: ModelState | None
 
 
 class ProblemInfo(Record, frozen=True, kw_only=True):

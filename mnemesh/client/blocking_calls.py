@@ -81,6 +81,7 @@ class BlockingCalls(ABC):
         replaces: str | bytes | Iterable[str | bytes] = (),
         vector: Any = None,
         facts: Mapping[str, Any] | None = None,
+        hints: str | Iterable[str] = (),
         user_id: str | None = None,
         **unknown: Never,
     ) -> Remembered:
@@ -100,6 +101,8 @@ class BlockingCalls(ABC):
         `facts`: what the text says, for the knowledge graph: lists `"entities"`, `"claims"`
         (statements about them) and `"links"` with payloads of `create_entity`, `add_claim_value`
         and `create_link`. They are stored as proposals for review, unless `"apply"` is true.
+
+        `hints`: up to 8 questions that the memory answers; a recall with their words finds it.
         """
         return self._call(
             lambda client: client.remember(
@@ -123,6 +126,7 @@ class BlockingCalls(ABC):
                 replaces=replaces,
                 vector=vector,
                 facts=facts,
+                hints=hints,
                 user_id=user_id,
                 **unknown,
             )

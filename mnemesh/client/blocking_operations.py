@@ -789,6 +789,7 @@ class BlockingApi:
         agent_id: str | None = None,
         user_id: str | None = None,
         propose: bool | None = None,
+        use_model: bool | None = None,
         limit: int | None = None,
     ) -> types.GraphReview:
         """Find entities to merge, and waiting proposals that exclude each other.
@@ -803,7 +804,13 @@ class BlockingApi:
         return self._invoke(
             "consolidate",
             mnemesh.types.GraphReview,
-            {"agent_id": agent_id, "user_id": user_id, "propose": propose, "limit": limit},
+            {
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "propose": propose,
+                "use_model": use_model,
+                "limit": limit,
+            },
             is_read=False,
         )
 
@@ -1415,6 +1422,7 @@ class BlockingApi:
         agent_id: str | None = None,
         user_id: str | None = None,
         propose: bool | None = None,
+        use_model: bool | None = None,
         limit: int | None = None,
     ) -> types.ExtractedFacts:
         """Find entities, claims and links in stored texts, and propose them if asked.
@@ -1435,6 +1443,7 @@ class BlockingApi:
                 "user_id": user_id,
                 "source": source,
                 "propose": propose,
+                "use_model": use_model,
                 "limit": limit,
             },
             is_read=False,
@@ -3244,6 +3253,7 @@ class BlockingApi:
         agent_id: str | None = None,
         user_id: str | None = None,
         propose: bool | None = None,
+        use_model: bool | None = None,
         limit: int | None = None,
     ) -> types.GraphReview:
         """Find entities to merge, and optionally propose the merges.
@@ -3258,7 +3268,13 @@ class BlockingApi:
         return self._invoke(
             "repair_duplicates",
             mnemesh.types.GraphReview,
-            {"agent_id": agent_id, "user_id": user_id, "propose": propose, "limit": limit},
+            {
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "propose": propose,
+                "use_model": use_model,
+                "limit": limit,
+            },
             is_read=False,
         )
 
@@ -3362,7 +3378,7 @@ class BlockingApi:
         return self._invoke("retention_sweep", mnemesh.types.SweepReport, {}, is_read=False)
 
     def retry_jobs(self) -> types.Retried:
-        """Retry the comparison jobs that failed permanently.
+        """Retry the jobs of the pipeline and of the language model that failed permanently.
 
         HTTP: `POST /api/pipeline/retry`. Access: admin.
         """

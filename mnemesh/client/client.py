@@ -193,6 +193,7 @@ class Client(ItemCalls):
         replaces: str | bytes | Iterable[str | bytes] = (),
         vector: Any = None,
         facts: Mapping[str, Any] | None = None,
+        hints: str | Iterable[str] = (),
         user_id: str | None = None,
     ) -> Remembered:
         """Store a memory; it is committed when this returns.
@@ -211,7 +212,11 @@ class Client(ItemCalls):
         `facts`: what the text says, for the knowledge graph: lists `"entities"`, `"claims"`
         (statements about them) and `"links"` with payloads of `create_entity`, `add_claim_value`
         and `create_link`. They are stored as proposals for review, unless `"apply"` is true.
+
+        `hints`: up to 8 questions that the memory answers; a recall with their words finds it.
         """
+        if questions := [hints] if isinstance(hints, str) else list(hints):
+            facts = {**(facts or {}), "hints": questions}
         draft = MemoryDraft(
             content=content,
             project=project,

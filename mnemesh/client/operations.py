@@ -791,6 +791,7 @@ class Api:
         agent_id: str | None = None,
         user_id: str | None = None,
         propose: bool | None = None,
+        use_model: bool | None = None,
         limit: int | None = None,
     ) -> types.GraphReview:
         """Find entities to merge, and waiting proposals that exclude each other.
@@ -805,7 +806,13 @@ class Api:
         return await self._invoke(
             "consolidate",
             mnemesh.types.GraphReview,
-            {"agent_id": agent_id, "user_id": user_id, "propose": propose, "limit": limit},
+            {
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "propose": propose,
+                "use_model": use_model,
+                "limit": limit,
+            },
             is_read=False,
         )
 
@@ -1425,6 +1432,7 @@ class Api:
         agent_id: str | None = None,
         user_id: str | None = None,
         propose: bool | None = None,
+        use_model: bool | None = None,
         limit: int | None = None,
     ) -> types.ExtractedFacts:
         """Find entities, claims and links in stored texts, and propose them if asked.
@@ -1445,6 +1453,7 @@ class Api:
                 "user_id": user_id,
                 "source": source,
                 "propose": propose,
+                "use_model": use_model,
                 "limit": limit,
             },
             is_read=False,
@@ -3260,6 +3269,7 @@ class Api:
         agent_id: str | None = None,
         user_id: str | None = None,
         propose: bool | None = None,
+        use_model: bool | None = None,
         limit: int | None = None,
     ) -> types.GraphReview:
         """Find entities to merge, and optionally propose the merges.
@@ -3274,7 +3284,13 @@ class Api:
         return await self._invoke(
             "repair_duplicates",
             mnemesh.types.GraphReview,
-            {"agent_id": agent_id, "user_id": user_id, "propose": propose, "limit": limit},
+            {
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "propose": propose,
+                "use_model": use_model,
+                "limit": limit,
+            },
             is_read=False,
         )
 
@@ -3380,7 +3396,7 @@ class Api:
         return await self._invoke("retention_sweep", mnemesh.types.SweepReport, {}, is_read=False)
 
     async def retry_jobs(self) -> types.Retried:
-        """Retry the comparison jobs that failed permanently.
+        """Retry the jobs of the pipeline and of the language model that failed permanently.
 
         HTTP: `POST /api/pipeline/retry`. Access: admin.
         """

@@ -48,6 +48,9 @@ def status(node: Node, as_json: bool) -> None:
             *answer["jobs"].items(),
         ]
     )
+    if model := answer.get("language_model"):
+        spent = f"{model['tokensToday']} of {model['dailyTokens']} tokens used today"
+        print_pairs([("language model", f"{model['model']}: {model['waiting']} waiting, {spent}")])
     for one in answer["dead"]:
         click.echo(f"failed: memory {one['id']}, {one['error']}", err=True)
     if not answer["enabled"]:

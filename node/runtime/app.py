@@ -47,7 +47,7 @@ from storage.postgres.embedded import open_embedded
 from storage.postgres.node_lock import hold_lock
 from storage.postgres.owner_role import migrate_as_owner
 from storage.postgres.pool import Database, Tx, open_database
-from storage.rows import full_text, issued_tokens, memories, node_state
+from storage.rows import full_text, issued_tokens, memories, node_state, providers
 from storage.rows.knowledge import graphs
 from storage.rows.node_state import ClockStart, read_reserve
 from storage.rows.registry import LiveAccess
@@ -111,6 +111,9 @@ async def open_node(
         failover = await stack.enter_async_context(open_failover(workspace, db, node))
         await agent_ids.replace_old(db, node, workspace.agents)
         await _backfill_terms(db)
+        if config.embedding.provider == "remote":  # for erasure certificates
+            service = f"embedding model {config.embedding.model}"
+            await db.transact(providers.add, config.embedding.base_url or "", service)
         hot = config.eviction.settings()  # limits of the in-memory vector index
         has_model = config.embedding.provider != "precomputed"
         # The calibration adapts similarity thresholds to the embedding model.
@@ -210,6 +213,7 @@ def apply_config(services: Services, config: Config) -> None:
     services.mesh.configure(
         config.gossip, kept.diff_grace_h, kept.tomb_min_retention_d, config.ask.settings()
     )
+    services.model_worker.configure(config.language_model)
     services.roster_due.set()
 
 

@@ -32,6 +32,9 @@ from node.embed.calibration import Calibration
 from node.embed.embedder import Embedder
 from node.embed.prefixes import for_queries
 from node.embed.reranker import Reranker
+from node.knowledge.feedback import learn_from
+from node.knowledge.model.gateway import LanguageModel
+from node.knowledge.model.worker import ModelWorker
 from node.knowledge.walk_report import WalkReport
 from node.memory.clusters import Clusters
 from node.memory.cold_tier import ColdTier
@@ -89,6 +92,10 @@ def compose(
 ) -> Services:
     """Build all components of a node; reads nothing and starts nothing."""
     parts = _Parts(workspace, reloader, db, node, embedder, calibration, hot, reranker)
+    model = LanguageModel(parts.memory, lambda: reloader.current.language_model, workspace.secrets)
+    model_worker = ModelWorker(model)
+    feedback = partial(learn_from, parts.memory, lambda: reloader.current.knowledge.feedback)
+    parts.sessions.on_end += [feedback, model_worker.session_ended]
     return Services(
         workspace=workspace,
         reloader=reloader,
@@ -129,6 +136,7 @@ def compose(
         ),
         # The pipeline detects superseded memories; maps are 2D or 3D plots of their vectors.
         pipeline=Pipeline(parts.memory, lambda: reloader.current.pipeline),
+        model_worker=model_worker,
         maps=MapMaker(parts.memory, parts.residency.maps, workspace.daemon / "numba"),
         summary=MemorySummary(parts.memory, parts.summary_file),
         recall_log=parts.recall_log,

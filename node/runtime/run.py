@@ -274,6 +274,7 @@ def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) 
     agent = services.registry.keep_default  # owns the node's own writes
     nursery.start_soon(partial(repeat, lambda: 1.0, agent, name="default agent"))
     nursery.start_soon(services.retention.run)
+    nursery.start_soon(services.model_worker.run)
     with services.local.in_background():
         nursery.start_soon(services.eviction.run)
     nursery.start_soon(services.snapshots.run)

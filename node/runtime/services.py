@@ -20,6 +20,7 @@ from node.agents.registry import AgentRegistry
 from node.agents.tickets import Tickets
 from node.config.reload import Reloader, ReloadResult
 from node.embed.calibration import Calibration
+from node.knowledge.model.worker import ModelWorker
 from node.memory.context import MemoryContext
 from node.memory.local_delivery import LocalDelivery
 from node.memory.maps.maker import MapMaker
@@ -75,6 +76,7 @@ class Services:
     snapshots: Snapshots
     consolidation: Consolidation  # summarises clusters of similar memories
     pipeline: Pipeline  # compares new memories with earlier ones
+    model_worker: ModelWorker  # of the optional language model
     maps: MapMaker  # 2D and 3D layouts of memories
     summary: MemorySummary  # writes `MEMORY.md`
     recall_log: RecallLog

@@ -20,7 +20,7 @@ from node.cli.knowledge.changes import (
     print_change,
 )
 from node.cli.knowledge.claims import CLAIM_COMMANDS
-from node.cli.node_api import Node, with_node
+from node.cli.node_api import LONG_TIMEOUT_S, Node, with_node
 from node.cli.terminal import age, print_json, print_pairs, safe, table
 from node.text_files import TextError, json_objects
 
@@ -340,6 +340,7 @@ def proposals_reject(
 @ontology.command("extract")
 @click.argument("source")
 @click.option("--propose", is_flag=True, help="Save the results as proposals.")
+@click.option("--model", "use_model", is_flag=True, help="Ask the configured language model.")
 @click.option("--lines", is_flag=True, help="Print operations for `ontology stream apply`.")
 @click.option("-l", "--limit", type=int, help="Maximum number of operations, 1 to 500 [100].")
 @agent_option
@@ -349,6 +350,7 @@ def extract(
     node: Node,
     source: str,
     propose: bool,
+    use_model: bool,
     lines: bool,
     limit: int | None,
     agent: str | None,
@@ -356,9 +358,9 @@ def extract(
 ) -> None:
     """Extract names, claims and links from an imported file or other memories.
 
-    Uses fixed rules for English that recognise [[names]], "Name uses Name." and "Name is ...".
-    SOURCE is a file, a memory id, or a source id that memories were stored with, optionally
-    prefixed with `artifact:` or `source:`.
+    Without --model, rules for English find names and plain relations such as "Mira works at Acme".
+    SOURCE is `session:KEY`, a file, a memory id, or a source id that memories were stored with,
+    optionally prefixed with `artifact:` or `source:`.
 
     \b
     Examples:
@@ -367,6 +369,8 @@ def extract(
     """
     if propose and lines:
         raise click.UsageError("--propose and --lines cannot be combined")
+    if use_model and lines:  # a line has one source, and a model's fact can have several
+        raise click.UsageError("--model and --lines cannot be combined")
     for path in (source, source.removeprefix("artifact:"), source.removeprefix("source:")):
         if Path(path).is_file():
             origin = Origin.of(Path(path))
@@ -376,7 +380,7 @@ def extract(
             source = label(origin.path) if earlier["memories"] else origin.sequence()
             break
     body = {"source": source, "propose": propose or None, "limit": limit, "agent_id": agent}
-    answer = node.post("/api/ontology/extract", body)
+    answer = _ask(node, "extract", body, use_model)
     if as_json:
         print_json(answer)
         return
@@ -386,6 +390,14 @@ def extract(
         return
     table(("operation", "text"), [(one["operation"], one["quote"]) for one in answer["items"]])
     click.echo(f"{_done(not propose, propose)}  {len(answer['items'])} operations")
+    if use_model and (kept := answer["textCount"] - answer["modelTextCount"]):
+        click.echo(f"{kept} texts may not be sent to the model; the rules read them", err=True)
+
+
+def _ask(node: Node, verb: str, body: Mapping[str, Any], use_model: bool) -> Any:
+    if not use_model:
+        return node.post(f"/api/ontology/{verb}", body)
+    return node.post(f"/api/ontology/{verb}", {**body, "use_model": True}, timeout=LONG_TIMEOUT_S)
 
 
 def _line(found: Mapping[str, Any]) -> dict[str, Any]:
@@ -396,7 +408,8 @@ def _line(found: Mapping[str, Any]) -> dict[str, Any]:
 
 
 @ontology.command("consolidate")
-@click.option("--propose", is_flag=True, help="Save the merges as proposals.")
+@click.option("--propose", is_flag=True, help="Save the suggestions as proposals.")
+@click.option("--model", "use_model", is_flag=True, help="Ask the configured language model.")
 @click.option(
     "-l", "--limit", type=int, help="Number of recent proposals to compare, 1 to 200 [50]."
 )
@@ -404,7 +417,7 @@ def _line(found: Mapping[str, Any]) -> dict[str, Any]:
 @json_option
 @with_node
 def consolidate(
-    node: Node, propose: bool, limit: int | None, agent: str | None, as_json: bool
+    node: Node, propose: bool, use_model: bool, limit: int | None, agent: str | None, as_json: bool
 ) -> None:
     """List merge candidates, and pending proposals that conflict over a claim's value.
 
@@ -413,11 +426,11 @@ def consolidate(
       mnemesh ontology consolidate
     """
     body = {"propose": propose or None, "limit": limit, "agent_id": agent}
-    answer = node.post("/api/ontology/consolidate", body)
+    answer = _ask(node, "consolidate", body, use_model)
     if as_json:
         print_json(answer)
         return
-    found = [("merge", one["rationale"]) for one in answer["items"]]
+    found = [(one["operation"].partition("_")[0], one["rationale"]) for one in answer["items"]]
     for one in answer["conflicts"]:
         # The path of a claim; a group is a heading for some claims of an aspect.
         place = " ".join(one[name] for name in ("entity", "aspect", "groupKey", "claimKey"))

@@ -40,11 +40,15 @@ class Task(msgspec.Struct, frozen=True):
 
     def system_message(self) -> str:
         """The instructions with the answer's form, for servers that ignore the schema."""
-        form = {
-            name: [{field: "|".join(allowed) or "..." for field, allowed in fields.items()}]
-            for name, fields in self.lists.items()
-        }
-        return f"{self.instructions}\n{DATA_ONLY}\nAnswer with JSON only: {json.dumps(form)}"
+        lines = [
+            self.instructions,
+            DATA_ONLY,
+            "Answer only with a JSON object that has these keys:",
+        ]
+        for name, fields in self.lists.items():  # no template: small models copy its placeholders
+            named = (f"{x} ({' or '.join(fields[x])})" if fields[x] else x for x in fields)
+            lines.append(f"{name}: a list of objects with the strings {', '.join(named)}")
+        return "\n".join(lines)
 
     def schema(self) -> dict[str, Any]:
         """The JSON schema of the answer."""

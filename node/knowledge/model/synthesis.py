@@ -21,6 +21,7 @@ from node.knowledge.sourced_facts import SourcedFact, apply_fact
 from storage.model import AgentProfile, Memory, id_text
 from storage.rows.knowledge import model_inputs
 from storage.rows.knowledge.model_inputs import Statement
+from storage.words.terms import query_words, text_terms
 
 MAX_CHARACTERS: Final = 8_000
 """Of the texts in one request."""
@@ -98,12 +99,16 @@ async def _summarise(
     sources = [each.memory for each in lines]
     answer = await model.ask(task, [each.text for each in lines], sources)
     supported: dict[str, tuple[Memory, str]] = {}
+    known = {term for each in lines for term in text_terms(each.text).weights}
     for item in answer["sentences"][:MAX_SENTENCES]:
+        words = query_words(item["sentence"])
+        if not words or 2 * sum(map(known.isdisjoint, words)) > len(words):
+            continue  # models put real quotes beside invented sentences
         for memory in sources:
-            if item["sentence"] and (quote := find_quote(item["quote"], memory.content)):
+            if quote := find_quote(item["quote"], memory.content):
                 supported.setdefault(item["sentence"], (memory, quote))
     if not supported:
-        raise BadAnswer("the language model's summary quotes nothing that is in the texts")
+        raise BadAnswer("the language model's summary has no sentence that the texts support")
     (source, quote), *_ = supported.values()
     payload = {**subject, "content": " ".join(supported)}
     fact = FoundFact("write_summary", payload, CONFIDENCE, "low", quote)

@@ -38,6 +38,7 @@ from node.knowledge.make_changes import (
     reject_proposal,
     try_all,
 )
+from node.knowledge.model.gateway import LanguageModel
 from node.knowledge.operations.entities import GraphInput, Limit, Offset, read_graph, read_operation
 from node.knowledge.operations.results import OffsetPage, ProposalInfo, from_row, proposal_info
 from node.knowledge.review_facts import (
@@ -161,6 +162,7 @@ class ExtractInput(GraphInput):
 
     source: Annotated[str, Field(min_length=1, max_length=1_024)]
     propose: Flag = False
+    use_model: Flag = False
     limit: Annotated[int, clamped(100, 1, MAX_OPERATIONS)] = 100
 
 
@@ -172,6 +174,7 @@ class ConsolidateInput(GraphInput):
     """
 
     propose: Flag = False
+    use_model: Flag = False
     limit: Limit = 50
 
 
@@ -391,6 +394,12 @@ def _request(call: Call, given: ChangeItem) -> ChangeRequest:
     )
 
 
+def _model(call: Call) -> LanguageModel:
+    model = call.services.model_worker.model
+    model.check_on()
+    return model
+
+
 async def extract_facts(call: Call, given: ExtractInput) -> ExtractedFacts:
     """Find entities, claims and links in stored texts, and propose them if asked."""
     found = await extract(
@@ -400,6 +409,7 @@ async def extract_facts(call: Call, given: ExtractInput) -> ExtractedFacts:
         given.limit,
         actor=call.credential.actor,
         propose=given.propose,
+        model=_model(call) if given.use_model else None,
     )
     return ExtractedFacts(
         items=[
@@ -423,6 +433,7 @@ async def consolidate_proposals(call: Call, given: ConsolidateInput) -> GraphRev
         given.limit,
         actor=call.credential.actor,
         propose=given.propose,
+        model=_model(call) if given.use_model else None,
     )
     return GraphReview(
         source_proposal_count=found.pending,

@@ -18,7 +18,7 @@ from node.api.route import Route
 from node.memory.operations.results import MemoryInfo, memory_info
 from node.memory.pipeline.decisions import DecisionWithMemories, list_decisions, resolve
 from storage.model import id_text, iso_time
-from storage.rows.maintenance import memory_jobs
+from storage.rows.maintenance import memory_jobs, model_jobs
 
 MAX_DEAD: Final = 20
 """Maximum permanently failed jobs that the status lists."""
@@ -90,6 +90,15 @@ class DecisionPage(Result):
     offset: int
 
 
+class ModelState(CamelResult):
+    """The language model: its waiting jobs, which `jobs` includes, and today's tokens."""
+
+    model: str | None
+    waiting: int
+    tokens_today: int
+    daily_tokens: int
+
+
 class PipelineState(Result):
     """The queue, and the newest failed jobs. If `destructive`, it supersedes without review."""
 
@@ -97,6 +106,7 @@ class PipelineState(Result):
     destructive: bool
     jobs: JobCounts
     dead: list[FailedJob]
+    language_model: ModelState | None
 
 
 async def pipeline_state(call: Call, given: Nothing) -> PipelineState:
@@ -107,11 +117,15 @@ async def pipeline_state(call: Call, given: Nothing) -> PipelineState:
         FailedJob(id_text(each.memory_id), each.error, each.attempts, iso_time(each.failed_at))
         for each in await db.read(memory_jobs.dead, MAX_DEAD)
     ]
-    return PipelineState(settings.enabled, settings.destructive, jobs, dead)
+    model, state = call.services.model_worker.model, None
+    if (chosen := model.settings()).is_on:
+        waiting = await db.read(model_jobs.waiting)
+        state = ModelState(chosen.model, waiting, await model.spent_today(), chosen.daily_tokens)
+    return PipelineState(settings.enabled, settings.destructive, jobs, dead, state)
 
 
 async def retry_jobs(call: Call, given: Nothing) -> Retried:
-    """Retry the comparison jobs that failed permanently."""
+    """Retry the jobs of the pipeline and of the language model that failed permanently."""
     return Retried(await call.services.db.transact(memory_jobs.revive))
 
 

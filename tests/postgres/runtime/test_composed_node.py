@@ -73,6 +73,8 @@ def other_value(key: str, default: Any) -> dict[str, Any]:
         return {"language_model": {"base_url": "http://localhost/v1", "model": "small"}}
     elif key == "language_model.ca_file":
         others = ("/ca.pem",)
+    elif key == "language_model.agents":
+        others = (["walker"],)
     elif key == "search.weights":
         others = ({"recency": 0},)
     elif isinstance(default, int | float):

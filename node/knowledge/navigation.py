@@ -123,8 +123,8 @@ async def read_graph(
 async def resolve(tx: Tx, graph_ids: Sequence[int], selector: str) -> Entity:
     """The active entity with an id, name or alias.
 
-    Among several matches, pinned ones win, then the most recently updated. Raises NotFound, which
-    lists similar names: a part of a name may well be somebody else.
+    Among several matches, the user's own win, then pinned ones, then the most recently updated.
+    Raises NotFound, which lists similar names: a part of a name may well be somebody else.
     """
     entity_id, name = find_id(selector), canonical(selector)
     if entity_id is not None:
@@ -133,6 +133,9 @@ async def resolve(tx: Tx, graph_ids: Sequence[int], selector: str) -> Entity:
     else:
         found = (await entities.named(tx, graph_ids, [name]))[name]
         found.sort(key=lambda each: (each.pinned_at is not None, each.updated_at), reverse=True)
+        if len(found) > 1:
+            own = await entities.of_users(tx, [each.id for each in found])
+            found.sort(key=lambda each: each.id not in own)
     if not found:
         near = [] if entity_id else await _near_names(tx, graph_ids, name)
         raise NotFound("Entity not found" + (f"; similar names: {', '.join(near)}" if near else ""))

@@ -266,7 +266,6 @@ def new_memory(
     successor = None if exported is None else exported.successor_id(*prepared.owner)
     is_announced = (
         successor is None
-        and draft.user_id is None
         and draft.project_id is not None
         and draft.visibility is Visibility.GLOBAL
         and prepared.vector is not None

@@ -479,13 +479,15 @@ def _with_announcements(
         if (vector := batch[at].vector) is None:
             new[at] = NewMemory(memory, None, request_digest=batch[at].request_digest)
         else:
-            group = memory.project_id if memory.announced_at else None
+            group = memory.project_id if memory.announced_at and memory.user_id is None else None
             alike.setdefault(group, {})[at] = vector
     for group, vectors in alike.items():
         clusters = context.clusters.place([*vectors.values()], group)
         for (at, vector), cluster in zip(vectors.items(), clusters, strict=True):
             memory, digests = admitted[at], (batch[at].request_digest, batch[at].stored_digest)
-            diff = announcement(context, memory, vector, "add", now) if group else None
+            diff = (
+                announcement(context, memory, vector, "add", now) if memory.announced_at else None
+            )
             new[at] = NewMemory(memory, vector, cluster, diff, *digests)
     return new
 
@@ -503,7 +505,6 @@ async def revise(
     epochs = await node.scopes.epochs_for_write(tx, old.agent_id, old.project_id)
     is_announced = (
         vector is not None
-        and new.user_id is None
         and new.visibility is Visibility.GLOBAL
         and new.superseded_by is None
         and new.project_id in context.access.current.projects

@@ -107,6 +107,11 @@ async def named(tx: Tx, graphs: Sequence[int], names: Collection[str]) -> dict[s
     return found
 
 
+async def of_users(tx: Tx, ids: Collection[bytes]) -> set[bytes]:
+    """Those of the ids whose entities are in a user's graph."""
+    return {row["id"] for row in await tx.fetch(SQL.entities_of_users, ids=list(ids))}
+
+
 async def update(tx: Tx, rows: Collection[Entity]) -> None:
     """Store changed entities."""
     await write(tx, SQL.update_entities, rows)

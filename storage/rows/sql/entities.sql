@@ -23,6 +23,11 @@ SELECT e.*, a.canonical_alias, true FROM entity_aliases a JOIN entities e ON e.i
 WHERE a.graph_id = ANY (:graphs::integer[]) AND a.canonical_alias = ANY (:names::text[])
 ORDER BY is_alias, id;
 
+-- name: entities_of_users
+-- Those of the entities that are in a user's graph.
+SELECT e.id FROM entities e JOIN graphs g USING (graph_id)
+WHERE e.id = ANY (:ids::bytea[]) AND g.user_id IS NOT NULL;
+
 -- name: update_entities
 -- Store the fields of entities that operations can change.
 UPDATE entities e

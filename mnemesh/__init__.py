@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
     __all__: list[str]
 else:
+    _MODULES = ("adapters", "client", "embedded", "hook", "lease", "scrub")
     _EMBEDDED = ("EmbeddedClient", "open", "open_async")
 
     def __getattr__(name: str) -> Any:
@@ -34,7 +35,7 @@ else:
             return getattr(import_module("mnemesh.embedded"), name)
         if name == "__all__":  # without `open`, which would replace the builtin in a star import
             return [*import_module("mnemesh.client.api").__all__, "EmbeddedClient", "open_async"]
-        if not name.startswith("_") and name not in ("adapters", "client", "embedded", "lease"):
+        if not name.startswith("_") and name not in _MODULES:
             api = import_module("mnemesh.client.api")
             if name in api.__all__:
                 return getattr(api, name)

@@ -98,7 +98,7 @@ def _is_secret(found: re.Match[str]) -> bool:
     if re.fullmatch(_CODE, value) or (found["name"].lower() == "pwd" and value[0] == "/"):
         return False
     if re.fullmatch(r"[^\W\d_]?[a-zß-ÿ_-]*", value):  # words
-        is_rest = not found.string[found.end() : found.end() + 2].strip(" ").strip("\r\n")[:1]
+        is_rest = found.string[found.end() : found.end() + 8].lstrip(" ")[:1] in "\r\n"
         is_set = found["sign"] == "=" or (":" in found["sign"] and is_rest)
         return len(value) >= 24 or (
             is_password and is_set and value.lower() != found["name"].lower()

@@ -488,6 +488,20 @@ class ConsistencyProof(Record, frozen=True, kw_only=True):
     path: list[str]
 
 
+class ContextPart(Record, frozen=True, kw_only=True):
+    """An entry of a context. `label` is its speaker, or the path of a claim.
+
+    `id` is null for a summary that quotes several memories.
+    """
+
+    section: str
+    id: str | None
+    content: str
+    label: str | None
+    created_at: datetime | None
+    score: float | None
+
+
 class ContradictionInfo(Record, frozen=True, kw_only=True):
     """Two values of a claim that exclude each other."""
 
@@ -866,7 +880,17 @@ class ExportLine(Record, frozen=True, kw_only=True):
     dated: bool | None = None
     source_digest: str | None = None
     source_visibility: str | None = None
+    session: ExportedSession | None = None
     user_id: str | None = None
+
+
+class ExportedSession(Record, frozen=True, kw_only=True):
+    """The session whose key is the `sequence` of an exported memory."""
+
+    harness: str | None
+    started_at: datetime
+    active_at: datetime
+    ended_at: datetime | None
 
 
 class ExtractedFact(Record, frozen=True, kw_only=True):
@@ -1249,6 +1273,7 @@ class ImportLine(TypedDict, total=False):
     superseded_by: str
     superseded_at: datetime | str
     version: str
+    session: ImportedSession
     to_agent: str
     to_project: str
     to_user: str
@@ -1276,6 +1301,15 @@ class ImportedLine(Record, frozen=True, kw_only=True):
     version: str
     deduped: bool
     merged: list[str] | None = None
+
+
+class ImportedSession(TypedDict, total=False):
+    """The `session` of an exported line."""
+
+    harness: str
+    started_at: datetime | str
+    active_at: datetime | str
+    ended_at: datetime | str
 
 
 class InclusionPath(Record, frozen=True, kw_only=True):
@@ -2013,6 +2047,21 @@ class ProjectNode(Record, frozen=True, kw_only=True):
     node_id: str
     address: str
     domain: str
+
+
+class PromptContext(Record, frozen=True, kw_only=True):
+    """The `text` for a prompt, which is empty if nothing is known, and its `parts` by priority.
+
+    `omitted` constraints, profile entries and hits did not fit. `degraded` names searches that
+    failed or were late.
+    """
+
+    text: str
+    tokens: int
+    parts: list[ContextPart]
+    omitted: int
+    degraded: list[str]
+    mesh: MeshSummary | None = None
 
 
 class ProposalEvidence(Record, frozen=True, kw_only=True):

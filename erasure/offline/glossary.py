@@ -56,7 +56,7 @@ TIERS: Final[Mapping[str, str]] = MappingProxyType(
         "mem.maps": "memory maps, in RAM",
         "file.cold": "vectors and words in the search index on disk",
         "file.snapshot": "search index snapshots",
-        "file.agent": "agent files: identity, key, MEMORY.md",
+        "file.agent": "agent files: identity, key, MEMORY.md, spooled turns",
     }
 )
 """Description of the records of each tier; at most 40 characters."""

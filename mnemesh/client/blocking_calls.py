@@ -12,7 +12,7 @@ from collections.abc import (
     Sequence,
 )
 from datetime import datetime
-from typing import Any, Literal, Never, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, Never, TypeVar
 
 from mnemesh.client.arguments import (
     Moment,
@@ -37,6 +37,9 @@ from mnemesh.client.wire.values import (
     Outcome,
     RecallFilters,
 )
+
+if TYPE_CHECKING:
+    from mnemesh import types
 
 T = TypeVar("T")
 
@@ -452,4 +455,91 @@ class BlockingCalls(ABC):
                 offset=offset,
                 **unknown,
             )
+        )
+
+    def context(
+        self,
+        query: str = "",
+        max_tokens: int = 1000,
+        *,
+        user_id: str | None = None,
+        session: str | None = None,
+        own_turns: bool = True,
+        reach: Literal["local", "auto", "mesh"] | None = None,
+        now: datetime | str | None = None,
+        **unknown: Never,
+    ) -> types.PromptContext:
+        """What a model should know to answer `query`, as one `text` of at most `max_tokens`.
+
+        `session`: the session in which the context is recorded. Without `own_turns` its turns are
+        left out, for a prompt that contains them anyway. `reach` and `now` are as for `recall`.
+        """
+        return self._call(
+            lambda client: client.context(
+                query,
+                max_tokens,
+                user_id=user_id,
+                session=session,
+                own_turns=own_turns,
+                reach=reach,
+                now=now,
+                **unknown,
+            )
+        )
+
+    def start_session(
+        self,
+        session: str,
+        *,
+        user_id: str | None = None,
+        harness: str | None = None,
+        **unknown: Never,
+    ) -> types.SessionInfo:
+        """Start a session under a key of your choice, or reopen it; `harness` names the program."""
+        return self._call(
+            lambda client: client.start_session(
+                session, user_id=user_id, harness=harness, **unknown
+            )
+        )
+
+    def append_turns(
+        self,
+        session: str,
+        messages: Iterable[Any],
+        *,
+        user_id: str | None = None,
+        position: int | None = None,
+        tags: str | Iterable[str] = (),
+        visibility: Literal["global", "private"] | None = None,
+        **unknown: Never,
+    ) -> types.AppendedTurns:
+        """Store the messages that a session does not have yet; starts the session if necessary.
+
+        `messages`: new ones or the whole history, in the forms of `remember_messages`. With
+        `position`, that of the first one, they are not compared with the stored turns.
+        """
+        messages = _drained(messages)
+        return self._call(
+            lambda client: client.append_turns(
+                session,
+                messages,
+                user_id=user_id,
+                position=position,
+                tags=tags,
+                visibility=visibility,
+                **unknown,
+            )
+        )
+
+    def end_session(
+        self,
+        session: str,
+        *,
+        user_id: str | None = None,
+        summary: str | None = None,
+        **unknown: Never,
+    ) -> types.SessionInfo:
+        """End a session; without a `summary` it gets an extractive one."""
+        return self._call(
+            lambda client: client.end_session(session, user_id=user_id, summary=summary, **unknown)
         )

@@ -220,6 +220,7 @@ class BlockingApi:
         session: str,
         messages: Sequence[types.MessageInput],
         agent_id: str | None = None,
+        user_id: str | None = None,
         harness: str | None = None,
         position: int | None = None,
         entities: Sequence[str] | None = None,
@@ -235,7 +236,6 @@ class BlockingApi:
         With `position`, that of the first message, they are not compared with the stored ones.
         `entities` replaces the checkpoint. The other fields apply to each stored turn.
 
-        Defaults: `visibility='global'`.
         HTTP: `POST /api/sessions/append`. Access: remember.
         """
         return self._invoke(
@@ -244,6 +244,7 @@ class BlockingApi:
             {
                 "session": session,
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "harness": harness,
                 "messages": messages,
                 "position": position,
@@ -814,6 +815,55 @@ class BlockingApi:
             is_read=False,
         )
 
+    def context(
+        self,
+        *,
+        query: str | None = None,
+        max_tokens: int | None = None,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        include_general: bool | None = None,
+        session: str | None = None,
+        own_turns: bool | None = None,
+        sections: Sequence[Literal["constraints", "profile", "memories", "summary", "recent"]]
+        | None = None,
+        reach: Literal["local", "auto", "mesh"] | None = None,
+        now: datetime | str | None = None,
+        folder: str | None = None,
+        deadline_ms: int | None = None,
+    ) -> types.PromptContext:
+        """What a model should know to answer a prompt, as one text within a budget of tokens.
+
+        The prompt, usually the user's last message, and the budget for its context.
+
+        With `session` the context is recorded in that session. `own_turns: false` leaves out its
+        turns since its last summary, which the model already has. `sections` selects parts of the
+        context. `reach`, `now`, `folder` and `deadline_ms` are as for a recall; dates are in the
+        zone of `now`.
+
+        Defaults: `max_tokens=1000`, `include_general=True`, `own_turns=True`.
+        HTTP: `POST /api/context`. Access: recall.
+        """
+        return self._invoke(
+            "context",
+            mnemesh.types.PromptContext,
+            {
+                "query": query,
+                "max_tokens": max_tokens,
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "include_general": include_general,
+                "session": session,
+                "own_turns": own_turns,
+                "sections": sections,
+                "reach": reach,
+                "now": now,
+                "folder": folder,
+                "deadline_ms": deadline_ms,
+            },
+            is_read=False,
+        )
+
     def copies(self, id: str) -> types.MemoryCopies:
         """The peers that hold a memory, and where this node sent it; no content.
 
@@ -990,6 +1040,7 @@ class BlockingApi:
         session: str,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         summary: str | None = None,
         entities: Sequence[str] | None = None,
     ) -> types.SessionInfo:
@@ -1002,7 +1053,13 @@ class BlockingApi:
         return self._invoke(
             "end_session",
             mnemesh.types.SessionInfo,
-            {"session": session, "agent_id": agent_id, "summary": summary, "entities": entities},
+            {
+                "session": session,
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "summary": summary,
+                "entities": entities,
+            },
             is_read=False,
         )
 
@@ -1486,7 +1543,9 @@ class BlockingApi:
             is_read=False,
         )
 
-    def forget_session(self, session: str, *, agent_id: str | None = None) -> types.Count:
+    def forget_session(
+        self, session: str, *, agent_id: str | None = None, user_id: str | None = None
+    ) -> types.Count:
         """Forget a session with its turns and summary, here and at every peer.
 
         A session by its key, which the caller chooses.
@@ -1496,7 +1555,7 @@ class BlockingApi:
         return self._invoke(
             "forget_session",
             mnemesh.types.Count,
-            {"session": session, "agent_id": agent_id},
+            {"session": session, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
 
@@ -1667,6 +1726,7 @@ class BlockingApi:
         session: str,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         position: int | None = None,
         limit: int | None = None,
     ) -> types.Transcript:
@@ -1678,7 +1738,13 @@ class BlockingApi:
         return self._invoke(
             "get_session",
             mnemesh.types.Transcript,
-            {"session": session, "agent_id": agent_id, "position": position, "limit": limit},
+            {
+                "session": session,
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "position": position,
+                "limit": limit,
+            },
             is_read=True,
         )
 
@@ -2491,7 +2557,12 @@ class BlockingApi:
         )
 
     def list_sessions(
-        self, *, agent_id: str | None = None, limit: int | None = None, offset: int | None = None
+        self,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        limit: int | None = None,
+        offset: int | None = None,
     ) -> types.SessionPage:
         """An agent's sessions, the most recently active first.
 
@@ -2501,7 +2572,7 @@ class BlockingApi:
         return self._invoke(
             "list_sessions",
             mnemesh.types.SessionPage,
-            {"agent_id": agent_id, "limit": limit, "offset": offset},
+            {"agent_id": agent_id, "user_id": user_id, "limit": limit, "offset": offset},
             is_read=True,
         )
 
@@ -3662,7 +3733,12 @@ class BlockingApi:
         return self._invoke("show_retention", mnemesh.types.RetentionList, {}, is_read=True)
 
     def start_session(
-        self, session: str, *, agent_id: str | None = None, harness: str | None = None
+        self,
+        session: str,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        harness: str | None = None,
     ) -> types.SessionInfo:
         """Start a session, or reopen the one with this key.
 
@@ -3673,7 +3749,7 @@ class BlockingApi:
         return self._invoke(
             "start_session",
             mnemesh.types.SessionInfo,
-            {"session": session, "agent_id": agent_id, "harness": harness},
+            {"session": session, "agent_id": agent_id, "user_id": user_id, "harness": harness},
             is_read=False,
         )
 

@@ -68,6 +68,7 @@ from mnemesh.client.results import (
     Remembered,
     StoredConversation,
 )
+from mnemesh.client.session_calls import SessionCalls
 from mnemesh.client.wire import messages, values
 from mnemesh.client.wire.messages import MessagesRemembered, RememberMessages
 from mnemesh.client.wire.values import (
@@ -129,7 +130,7 @@ async def open_client(
         raise single
 
 
-class Client(ItemCalls):
+class Client(ItemCalls, SessionCalls):
     """The API of a node for one agent. Many tasks of one trio run or event loop can share it."""
 
     def __init__(self, connection: Connection, users: values.Users | None = None) -> None:

@@ -220,6 +220,7 @@ class Api:
         session: str,
         messages: Sequence[types.MessageInput],
         agent_id: str | None = None,
+        user_id: str | None = None,
         harness: str | None = None,
         position: int | None = None,
         entities: Sequence[str] | None = None,
@@ -235,7 +236,6 @@ class Api:
         With `position`, that of the first message, they are not compared with the stored ones.
         `entities` replaces the checkpoint. The other fields apply to each stored turn.
 
-        Defaults: `visibility='global'`.
         HTTP: `POST /api/sessions/append`. Access: remember.
         """
         return await self._invoke(
@@ -244,6 +244,7 @@ class Api:
             {
                 "session": session,
                 "agent_id": agent_id,
+                "user_id": user_id,
                 "harness": harness,
                 "messages": messages,
                 "position": position,
@@ -816,6 +817,55 @@ class Api:
             is_read=False,
         )
 
+    async def context(
+        self,
+        *,
+        query: str | None = None,
+        max_tokens: int | None = None,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        include_general: bool | None = None,
+        session: str | None = None,
+        own_turns: bool | None = None,
+        sections: Sequence[Literal["constraints", "profile", "memories", "summary", "recent"]]
+        | None = None,
+        reach: Literal["local", "auto", "mesh"] | None = None,
+        now: datetime | str | None = None,
+        folder: str | None = None,
+        deadline_ms: int | None = None,
+    ) -> types.PromptContext:
+        """What a model should know to answer a prompt, as one text within a budget of tokens.
+
+        The prompt, usually the user's last message, and the budget for its context.
+
+        With `session` the context is recorded in that session. `own_turns: false` leaves out its
+        turns since its last summary, which the model already has. `sections` selects parts of the
+        context. `reach`, `now`, `folder` and `deadline_ms` are as for a recall; dates are in the
+        zone of `now`.
+
+        Defaults: `max_tokens=1000`, `include_general=True`, `own_turns=True`.
+        HTTP: `POST /api/context`. Access: recall.
+        """
+        return await self._invoke(
+            "context",
+            mnemesh.types.PromptContext,
+            {
+                "query": query,
+                "max_tokens": max_tokens,
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "include_general": include_general,
+                "session": session,
+                "own_turns": own_turns,
+                "sections": sections,
+                "reach": reach,
+                "now": now,
+                "folder": folder,
+                "deadline_ms": deadline_ms,
+            },
+            is_read=False,
+        )
+
     async def copies(self, id: str) -> types.MemoryCopies:
         """The peers that hold a memory, and where this node sent it; no content.
 
@@ -992,6 +1042,7 @@ class Api:
         session: str,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         summary: str | None = None,
         entities: Sequence[str] | None = None,
     ) -> types.SessionInfo:
@@ -1004,7 +1055,13 @@ class Api:
         return await self._invoke(
             "end_session",
             mnemesh.types.SessionInfo,
-            {"session": session, "agent_id": agent_id, "summary": summary, "entities": entities},
+            {
+                "session": session,
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "summary": summary,
+                "entities": entities,
+            },
             is_read=False,
         )
 
@@ -1496,7 +1553,9 @@ class Api:
             is_read=False,
         )
 
-    async def forget_session(self, session: str, *, agent_id: str | None = None) -> types.Count:
+    async def forget_session(
+        self, session: str, *, agent_id: str | None = None, user_id: str | None = None
+    ) -> types.Count:
         """Forget a session with its turns and summary, here and at every peer.
 
         A session by its key, which the caller chooses.
@@ -1506,7 +1565,7 @@ class Api:
         return await self._invoke(
             "forget_session",
             mnemesh.types.Count,
-            {"session": session, "agent_id": agent_id},
+            {"session": session, "agent_id": agent_id, "user_id": user_id},
             is_read=False,
         )
 
@@ -1683,6 +1742,7 @@ class Api:
         session: str,
         *,
         agent_id: str | None = None,
+        user_id: str | None = None,
         position: int | None = None,
         limit: int | None = None,
     ) -> types.Transcript:
@@ -1694,7 +1754,13 @@ class Api:
         return await self._invoke(
             "get_session",
             mnemesh.types.Transcript,
-            {"session": session, "agent_id": agent_id, "position": position, "limit": limit},
+            {
+                "session": session,
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "position": position,
+                "limit": limit,
+            },
             is_read=True,
         )
 
@@ -2507,7 +2573,12 @@ class Api:
         )
 
     async def list_sessions(
-        self, *, agent_id: str | None = None, limit: int | None = None, offset: int | None = None
+        self,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        limit: int | None = None,
+        offset: int | None = None,
     ) -> types.SessionPage:
         """An agent's sessions, the most recently active first.
 
@@ -2517,7 +2588,7 @@ class Api:
         return await self._invoke(
             "list_sessions",
             mnemesh.types.SessionPage,
-            {"agent_id": agent_id, "limit": limit, "offset": offset},
+            {"agent_id": agent_id, "user_id": user_id, "limit": limit, "offset": offset},
             is_read=True,
         )
 
@@ -3680,7 +3751,12 @@ class Api:
         return await self._invoke("show_retention", mnemesh.types.RetentionList, {}, is_read=True)
 
     async def start_session(
-        self, session: str, *, agent_id: str | None = None, harness: str | None = None
+        self,
+        session: str,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        harness: str | None = None,
     ) -> types.SessionInfo:
         """Start a session, or reopen the one with this key.
 
@@ -3691,7 +3767,7 @@ class Api:
         return await self._invoke(
             "start_session",
             mnemesh.types.SessionInfo,
-            {"session": session, "agent_id": agent_id, "harness": harness},
+            {"session": session, "agent_id": agent_id, "user_id": user_id, "harness": harness},
             is_read=False,
         )
 

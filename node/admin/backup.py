@@ -216,6 +216,8 @@ def _copy_files(workspace: Workspace, folder: Path) -> None:
     root, servers = workspace.root, workspace.pg.parent.glob("pg*")
     # `hot` and `cold` have search indexes.
     made = {workspace.hot, workspace.cold, workspace.ledger, workspace.daemon, *servers}
+    # A restored spool would bring back turns that were stored and forgotten since.
+    made.add(workspace.spool)
     files = [workspace.auth_secret]  # startup recreates the other files in `daemon`
     for place, folders, names in os.walk(root):
         here = Path(place)

@@ -304,6 +304,14 @@ def load_bundled(*, batch_size: int = 64, folder: Path | None = None) -> Bundled
     return BundledEmbedder(table.astype(np.float32), tokenizer, digest, batch_size)
 
 
+def bundled_tokenizer() -> Tokenizer:
+    """The tokenizer of the bundled model, which is that of Llama 2; blocks. Raises StartRefused."""
+    tokenizer = read_tokenizer(_package_folder() / _TOKENIZER)
+    tokenizer.no_padding()
+    tokenizer.no_truncation()
+    return tokenizer
+
+
 def read_tokenizer(path: Path, setting: str = "embedding") -> Tokenizer:
     """The tokenizer of a local `tokenizer.json`. Raises StartRefused when it does not parse.
 

@@ -179,6 +179,25 @@ TOOLS: Final = (
         ("query",),
     ),
     ToolDescription(
+        "context",
+        "Get a briefing for a task: rules, the user's profile, relevant and recent memories.",
+        {
+            "query": _text("The task or question"),
+            "max_tokens": _number(50, 32_000, 1_000),
+        },
+    ),
+    ToolDescription(
+        "save_conversation",
+        "Store chat messages verbatim; those that the session has already are skipped.",
+        {
+            "session": _text("A name for this conversation"),
+            "messages": _list(_texts("role", "content"), 500),
+            "summary": _text("Ends the session"),
+        },
+        ("session", "messages"),
+        writes=True,
+    ),
+    ToolDescription(
         "get_memory",
         "Read one memory with all its fields.",
         {

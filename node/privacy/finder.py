@@ -21,6 +21,7 @@ from node.knowledge.entity_names import canonical
 from node.memory.context import MemoryContext
 from node.memory.recall_query import embed_queries
 from node.privacy.readers import find_readers
+from node.sessions.spool import Spool
 from node.telemetry.recall_log import RecallLog
 from storage.content import normal_label
 from storage.errors import InvalidInput
@@ -76,6 +77,7 @@ class SubjectFinder(msgspec.Struct, frozen=True):
 
     memory: MemoryContext
     recall_log: RecallLog
+    spool: Spool
     retention: Callable[[], list[dict[str, str]]]
 
     async def search(
@@ -93,6 +95,7 @@ class SubjectFinder(msgspec.Struct, frozen=True):
         Raises InvalidInput for unusable conditions, and what the embedder raises.
         """
         await self.recall_log.store()
+        await self.spool.catch_up()
         limit = min(limit, MAX_WHOLE) if whole else limit
         found = await self.memory.db.read(
             data_subjects.search,
@@ -111,6 +114,7 @@ class SubjectFinder(msgspec.Struct, frozen=True):
     async def report(self, given: Conditions, part: SearchedPart) -> SubjectHoldings:
         """How much this node has about the person, where, since when, and who may read it."""
         await self.recall_log.store()
+        await self.spool.catch_up()
         conditions, now = await self._prepare_conditions(given), self.memory.now()
         found, reasons = await self.memory.db.read(
             _read, conditions, self.memory.embedder.model_id, part, now

@@ -58,13 +58,14 @@ def build_tiers(
     summary: SummaryFile,
     cold: ColdTier,
     rewrites: Callable[[], bool],
+    spool: ExternalTier,
 ) -> TierRegistry:
     """Build the registry of these tiers, with the read paths that verification probes.
 
     Covers the hot graph, word index, snapshots, relay cache (gossip messages kept for forwarding),
     profiles, digests, running queries, cached 2D or 3D projections of vectors, identity files (a
-    person's description of an agent), `MEMORY.md` and the cold index, whose files are replaced
-    rather than overwritten if `rewrites` says so.
+    person's description of an agent), `MEMORY.md`, the spool of hooks and the cold index, whose
+    files are replaced rather than overwritten if `rewrites` says so.
     """
 
     async def by_id(ids: Collection[MemoryId]) -> int:
@@ -86,6 +87,7 @@ def build_tiers(
             _cold(cold, residency, rewrites),
             _agent_files(workspace.agents),
             _summary(summary),
+            spool,
         ),
         probes=(
             Probe("fetch by id", by_id),

@@ -51,6 +51,7 @@ from node.privacy.tiers import build_tiers, drop_scope
 from node.ranking.scoring import WEIGHTS
 from node.runtime.services import Services, update_recipients
 from node.runtime.workspace import Workspace
+from node.sessions.spool import Spool, spool_tier
 from node.sessions.store import Sessions
 from node.telemetry.alert_series import create_alert_series
 from node.telemetry.embedder_health import MonitoredEmbedder
@@ -141,6 +142,7 @@ def compose(
         summary=MemorySummary(parts.memory, parts.summary_file),
         recall_log=parts.recall_log,
         sessions=parts.sessions,
+        spool=parts.spool,
         embedders=(parts.embedder, parts.query_embedder),
         subjects=parts.subjects,
         calibration=calibration,  # of the embedding model's cosine scale
@@ -227,6 +229,7 @@ class _Parts:
                 self.summary_file,
                 self.cold,
                 lambda: self.erasure.settings.graph == "rebuild",
+                spool_tier(self.workspace.spool, self.agents, self._own_agent),
             ),
             ledger_dir=self.workspace.ledger,  # the audit log of erasures
             software=Software(version=VERSION, commit=commit(), schema=self.schema),
@@ -338,6 +341,13 @@ class _Parts:
         return Sessions(self.memory)
 
     @cached_property
+    def spool(self) -> Spool:
+        return Spool(self.workspace.spool, self.memory, self.sessions, self._own_agent)
+
+    def _own_agent(self) -> str:
+        return self.reloader.current.agent.name
+
+    @cached_property
     def recall_log(self) -> RecallLog:
         return RecallLog(
             self.db,
@@ -349,7 +359,10 @@ class _Parts:
     @cached_property
     def subjects(self) -> SubjectFinder:
         return SubjectFinder(
-            self.memory, self.recall_log, lambda: retention_periods(self.reloader.current)
+            self.memory,
+            self.recall_log,
+            self.spool,
+            lambda: retention_periods(self.reloader.current),
         )
 
     async def _stored(self, rows: Sequence[StoredMemory]) -> None:

@@ -292,6 +292,7 @@ def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) 
     nursery.start_soon(services.maps.run)  # UMAP projections
     nursery.start_soon(services.summary.run)  # writes MEMORY.md
     nursery.start_soon(services.recall_log.run)
+    nursery.start_soon(services.spool.run, services.local.health)
     sessions = services.sessions
     nursery.start_soon(partial(repeat, lambda: 1.0, sessions.store_contexts, name="context log"))
     nursery.start_soon(partial(repeat, lambda: 60.0, sessions.end_idle, name="idle sessions"))

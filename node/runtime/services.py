@@ -29,6 +29,7 @@ from node.privacy.finder import SubjectFinder
 from node.runtime import service_manager
 from node.runtime.failover_state import Failover
 from node.runtime.workspace import Workspace
+from node.sessions.spool import Spool
 from node.sessions.store import Sessions
 from node.telemetry.call_times import CallClock
 from node.telemetry.embedder_health import MonitoredEmbedder
@@ -81,6 +82,7 @@ class Services:
     summary: MemorySummary  # writes `MEMORY.md`
     recall_log: RecallLog
     sessions: Sessions
+    spool: Spool  # stores what hooks have recorded
     embedders: tuple[MonitoredEmbedder, MonitoredEmbedder]  # of documents and of queries
     subjects: SubjectFinder  # searches for a person's data
     calibration: Calibration  # search and gossip defaults for the embedding model

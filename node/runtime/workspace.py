@@ -56,6 +56,11 @@ class Workspace(msgspec.Struct, frozen=True):
         return self.root / "memory" / "cold"
 
     @property
+    def spool(self) -> Path:
+        """Events of hooks that are not stored yet; the hook creates it."""
+        return self.root / "memory" / "spool"
+
+    @property
     def scripts(self) -> Path:
         """Scripts of the user."""
         return self.root / "memory" / "scripts"

@@ -30,7 +30,7 @@ from storage.metadata import metadata_text
 from storage.model import AgentProfile, Memory, Visibility, to_ms
 from storage.postgres.database_errors import DatabaseUnavailable
 from storage.postgres.pool import Tx
-from storage.rows import sessions
+from storage.rows import sessions, user_scopes
 from storage.rows.knowledge.graph_walk import MAX_FOCAL
 from storage.rows.sessions import Fingerprint, LoggedContext, Session, SessionKey
 
@@ -59,7 +59,7 @@ def session_key(agent: AgentProfile, key: str) -> SessionKey:
     label = normal_label(key, "session")
     if not 1 <= len(label) <= MAX_LABEL:
         raise InvalidInput(f"session must have 1 to {MAX_LABEL} characters")
-    return SessionKey(agent.id, agent.project_id, None, label)
+    return SessionKey(agent.id, agent.project_id, agent.user_id, label)
 
 
 class Sessions:
@@ -94,6 +94,7 @@ class Sessions:
         self, tx: Tx, key: SessionKey, harness: str | None, at: datetime | None, end: int | None
     ) -> Session:
         await self._context.node.scopes.epochs_for_write(tx, key.agent_id, key.project_id)
+        await user_scopes.check_writable(tx, key.agent_id, key.project_id, key.user_id)
         if end is None:
             end = await sessions.next_position(tx, key)
         name = normal_label(harness or "", "harness") or None
@@ -150,10 +151,11 @@ class Sessions:
             content=text,
             agent_id=session.agent_id,
             project_id=session.project_id,
+            user_id=session.user_id,
             type="summary",
             visibility=Visibility.GLOBAL if is_shared else Visibility.PRIVATE,
             source_type=sessions.SUMMARY,
-            source_id=session.id.hex(),
+            source_id=sha256(session.key.encode()).hexdigest(),
             metadata=metadata_text({"summary": kind}),
             sequence=session.key,
             expires_at=max(expiries) if turns and len(expiries) == len(turns) else None,

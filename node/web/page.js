@@ -9,6 +9,7 @@ const VIEWS = {
   now: ["diagnostics"],
   recall: ["recall"],
   memories: ["recall"],
+  sessions: ["recall"],
   graph: ["recall"],
   map: ["recall"],
   mesh: ["diagnostics"],

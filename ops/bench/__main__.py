@@ -20,6 +20,7 @@ NAMES: Final = {
     "import-rate": "files over `mnemesh import` next to batches over the agent port (3 minutes)",
     "store": "items through LangGraph's store next to PostgresStore; puts in batches (2 minutes)",
     "quality": "recall on public data in FOLDER next to BM25, and without each signal (4 minutes)",
+    "sessions": "appends next to batches, a context next to a recall, the prompt hook (1 minute)",
     "against": "storing and recalling next to an earlier commit: FOLDER [COMMIT] (1 minute)",
     "text": "quality on two docstring tasks next to BM25, and speed next to hybrid SQL (4 minutes)",
     "graph": "the knowledge graph: changes, reads, recalls with and without it (5 minutes)",

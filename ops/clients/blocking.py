@@ -8,7 +8,7 @@ from typing import Final
 
 from ops.clients.source import PACKAGE
 
-SOURCES: Final = {"client": "Client", "item_calls": "ItemCalls"}
+SOURCES: Final = {"client": "Client", "item_calls": "ItemCalls", "session_calls": "SessionCalls"}
 """The classes with the asynchronous methods, by module."""
 
 HEAD: Final = '''\
@@ -18,9 +18,12 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import Never, TypeVar
+from typing import TYPE_CHECKING, Never, TypeVar
 
 {imports}
+
+if TYPE_CHECKING:
+    from mnemesh import types
 
 T = TypeVar("T")
 

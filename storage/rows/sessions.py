@@ -85,10 +85,6 @@ def _named(key: SessionKey) -> dict[str, Any]:
     return {name: getattr(key, name) for name in SessionKey.__struct_fields__}
 
 
-def _of_turns(key: SessionKey) -> dict[str, Any]:
-    return {"agent_id": key.agent_id, "project_id": key.project_id, "key": key.key}
-
-
 async def get(tx: Tx, key: SessionKey) -> Session | None:
     """The session with this owner and key."""
     rows = await tx.fetch(SQL.get, **_named(key))
@@ -142,19 +138,19 @@ async def idle(tx: Tx, before: datetime, limit: int) -> list[Session]:
 async def next_position(tx: Tx, key: SessionKey) -> int:
     """The position after the last turn, even one that is deleted or that `remember` stored."""
     session = await get(tx, key)
-    last = await tx.fetchval(SQL.last_position, **_of_turns(key))
+    last = await tx.fetchval(SQL.last_position, **_named(key))
     return max(0 if session is None else session.next_position, 0 if last is None else last + 1)
 
 
 async def fingerprints(tx: Tx, key: SessionKey, first: int, last: int) -> dict[int, Fingerprint]:
     """The stored turns from position `first` to `last`, by position."""
-    rows = await tx.fetch(SQL.fingerprints, **_of_turns(key), first=first, last=last)
+    rows = await tx.fetch(SQL.fingerprints, **_named(key), first=first, last=last)
     return {row["position"]: Fingerprint(row["who"], row["digest"], row["said_at"]) for row in rows}
 
 
 async def turns(tx: Tx, key: SessionKey, now: datetime, limit: int, first: int = 0) -> list[Memory]:
     """Readable turns in their order, from position `first`."""
-    rows = await tx.fetch(SQL.turns, **_of_turns(key), first=first, now=now, limit=limit)
+    rows = await tx.fetch(SQL.turns, **_named(key), first=first, now=now, limit=limit)
     return [from_row(row) for row in rows]
 
 
@@ -168,7 +164,7 @@ async def summary_rows(tx: Tx, ids: Sequence[bytes], now: datetime) -> dict[byte
 
 async def mentioned(tx: Tx, key: SessionKey, limit: int) -> list[bytes]:
     """Ids of the entities that the turns mention most often."""
-    return [row[0] for row in await tx.fetch(SQL.mentioned, **_of_turns(key), limit=limit)]
+    return [row[0] for row in await tx.fetch(SQL.mentioned, **_named(key), limit=limit)]
 
 
 async def delete(tx: Tx, ids: Sequence[bytes]) -> None:

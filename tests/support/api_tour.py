@@ -147,6 +147,7 @@ async def _sessions(ask: Tour) -> None:
     said = [{"role": "user", "content": "When does the ferry leave?"}]
     await ask("POST /api/sessions/start", session="trip", harness="tour")
     await ask("POST /api/sessions/append", session="trip", messages=said)
+    await ask("POST /api/context", query="What is the rent?", session="trip")
     await ask("POST /api/sessions/end", session="trip", summary="About the ferry")
     await ask("GET /api/sessions")
     await ask("GET /api/sessions/transcript", session="trip")

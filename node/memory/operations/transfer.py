@@ -54,6 +54,7 @@ from node.memory.remember import check_drafts, remember_batch
 from node.memory.writer import RememberResult
 from node.privacy.operations.ledger import PAGE
 from node.runtime.services import Services
+from node.sessions.exported import ExportedSession, ImportedSession, restore, sessions_of
 from storage.errors import (
     Conflict,
     ContentSuppressed,
@@ -125,6 +126,7 @@ class ImportLine(MemoryInput):
     superseded_by: Id | None = None
     superseded_at: Timestamp = None
     version: Version | None = None  # read only for a memory with a user
+    session: ImportedSession | None = None
     to_agent: Name | None = None
     to_project: Name | None = None
     to_user: User = None
@@ -208,6 +210,7 @@ class ExportLine(RowFields):
     dated: Omittable[bool] = UNSET
     source_digest: Omittable[str] = UNSET
     source_visibility: Omittable[str] = UNSET
+    session: Omittable[ExportedSession] = UNSET
 
 
 class ImportedLine(Result):
@@ -288,7 +291,11 @@ async def encode_export(call: Call, rows: Sequence[Memory]) -> bytes:
     """The lines of an export for these memories."""
     ids = [row.id for row in rows if row.source_id is not None]
     sources = await call.services.db.read(source_states, ids) if ids else {}
-    return b"".join(encode(_export_line(call, row, sources.get(row.id))) + b"\n" for row in rows)
+    known = await call.services.db.read(sessions_of, rows) if ids else {}
+    lines = [_export_line(call, row, sources.get(row.id)) for row in rows]
+    for row, line in zip(rows, lines, strict=True):
+        line.session = known.get(row.id, UNSET)
+    return b"".join(encode(line) + b"\n" for line in lines)
 
 
 def _export_line(call: Call, row: Memory, source: SourceState | None) -> ExportLine:
@@ -310,6 +317,17 @@ async def import_lines(call: Call, given: ImportInput) -> ImportReport:
         raise InvalidInput("the body has no lines")
     outcomes = await _in_batches(call, given.lines, partial(_store, call))
     count_deduped(call, list(outcomes.values()))
+    await restore(
+        call.services.sessions,
+        (
+            (done.memory, line.session)
+            for number, line in given.lines.items()
+            if isinstance(done := outcomes[number], RememberResult)
+            and not done.deduped
+            and isinstance(line, ImportLine)
+            and line.session is not None
+        ),
+    )
     report = _report(outcomes)
     metrics = call.services.metrics.gossip
     # Counts deleted data that was kept from coming back; G9 is the label for imports.

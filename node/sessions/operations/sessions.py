@@ -25,6 +25,7 @@ from node.api.inputs import (
     NonBlank,
     Position,
     Tags,
+    User,
     VisibilityField,
     clamped,
     described,
@@ -38,7 +39,7 @@ from node.memory.remember import Turn
 from node.sessions.store import session_key
 from node.sessions.summaries import Summary, summaries
 from storage.errors import InvalidInput
-from storage.model import LAST_POSITION, Memory, MemoryId, Reader, Visibility, id_text, iso_time
+from storage.model import LAST_POSITION, Memory, MemoryId, Reader, id_text, iso_time
 from storage.postgres.pool import Tx
 from storage.rows import memory_lists, sessions
 from storage.rows.knowledge.graph_walk import MAX_FOCAL
@@ -59,6 +60,7 @@ class SessionName(Input):
 
     session: Key
     agent_id: Name | None = None
+    user_id: User = None
 
 
 @dataclass(slots=True, kw_only=True)
@@ -80,9 +82,7 @@ class AppendInput(StartInput):
     position: Position | None = None
     entities: Entities | None = None
     tags: Tags = ()
-    visibility: Annotated[VisibilityField, described(enum=["global", "private"])] = (
-        Visibility.GLOBAL
-    )
+    visibility: Annotated[VisibilityField, described(enum=["global", "private"])] | None = None
     metadata: Metadata | None = None
     ttl_seconds: Lifetime = None
 
@@ -108,6 +108,7 @@ class SessionsQuery(Input):
     """A page of an agent's sessions."""
 
     agent_id: Name | None = None
+    user_id: User = None
     limit: Annotated[int, clamped(20, 1, 200)] = 20
     offset: Annotated[int, clamped(0, 0, MAX_OFFSET)] = 0
 
@@ -226,6 +227,7 @@ async def list_sessions(call: Call, given: SessionsQuery) -> SessionPage:
     """An agent's sessions, the most recently active first."""
     owner = session_key(call.agent(given.agent_id), "any")
     services = call.services
+    await services.spool.catch_up()
     found = await services.db.read(sessions.page, owner, given.limit + 1, given.offset)
     shown = found[: given.limit]
     known = await services.db.read(summaries, [each.id for each in shown], services.memory.now())
@@ -236,6 +238,7 @@ async def list_sessions(call: Call, given: SessionsQuery) -> SessionPage:
 async def get_session(call: Call, given: SessionQuery) -> Transcript:
     """A session with its turns, and the context that each prompt received."""
     agent, services = call.agent(given.agent_id), call.services
+    await services.spool.catch_up()
     await services.sessions.store_contexts()
     session = await services.sessions.get(session_key(agent, given.session))
     reader, now = services.agents.reader(agent), services.memory.now()
@@ -253,6 +256,7 @@ async def forget_session(call: Call, given: SessionName) -> Count:
     """Forget a session with its turns and summary, here and at every peer."""
     agent = call.agent(given.agent_id)
     key = session_key(agent, given.session)
+    await call.services.spool.catch_up()
     return Count(await call.services.sessions.forget(agent, key, call.credential.actor))
 
 

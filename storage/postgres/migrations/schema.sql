@@ -831,6 +831,10 @@ CREATE FUNCTION public.sendable_rows(agents bytea[], visibilities text[], at tim
           SELECT FROM live_rows s WHERE s.id = d.source_id AND s.visibility = ANY (visibilities)))
 $$;
 
+CREATE FUNCTION public.session_is_held(agent bytea, project bytea, owner text, key text) RETURNS boolean
+    LANGUAGE sql STABLE
+    RETURN ((EXISTS (SELECT FROM public.erasure_holds WHERE (erasure_holds.released_at IS NULL))) AND (public.is_held(NULL::bytea, agent, project) OR (EXISTS (SELECT FROM public.memories m WHERE ((m.sequence = session_is_held.key) AND (public.user_key(m.user_id) = public.user_key(session_is_held.owner)) AND ((m.agent_id)::bytea = session_is_held.agent) AND public.is_held((m.id)::bytea, (m.agent_id)::bytea, (m.project_id)::bytea))))));
+
 CREATE FUNCTION public.stamp_change() RETURNS trigger
     LANGUAGE plpgsql
     SET search_path TO 'pg_catalog', 'public'
@@ -2274,7 +2278,8 @@ ALTER INDEX public.memories_metadata ALTER COLUMN 1 SET STATISTICS 0;
 
 CREATE INDEX memories_newest ON public.memories USING btree (created_at DESC, first_hlc DESC);
 
-CREATE INDEX memories_pinned ON public.memories USING btree (agent_id) WHERE pinned;
+CREATE INDEX memories_pinned ON public.memories USING btree (agent_id, public.user_key(user_id)) WHERE pinned;
+ALTER INDEX public.memories_pinned ALTER COLUMN 2 SET STATISTICS 0;
 
 CREATE INDEX memories_project ON public.memories USING btree (project_id, created_at DESC, first_hlc DESC);
 

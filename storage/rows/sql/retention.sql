@@ -340,7 +340,7 @@ WITH exempt AS MATERIALIZED (SELECT memory_id, kind, ext_id FROM retention_exemp
     UNION ALL
     SELECT 'recall_log', false FROM recall_log WHERE created_at < :recalls
     UNION ALL
-    SELECT 'sessions', is_held(NULL, s.agent_id, s.project_id)
+    SELECT 'sessions', session_is_held(s.agent_id, s.project_id, s.user_id, s.key)
     FROM session_contexts c JOIN sessions s ON s.id = c.session_id WHERE c.created_at < :recalls
     UNION ALL
     SELECT 'tombstone_records', t.purged_at IS NULL

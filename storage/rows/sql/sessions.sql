@@ -3,7 +3,8 @@
 -- name: get
 -- A session by its owner and key.
 SELECT * FROM sessions
-WHERE agent_id = :agent_id AND key = :key AND user_id IS NOT DISTINCT FROM :user_id::text
+WHERE agent_id = :agent_id AND key = :key
+  AND (user_id = :user_id::text OR (user_id IS NULL AND :user_id::text IS NULL))
   AND project_id IS NOT DISTINCT FROM :project_id::bytea;
 
 -- name: open
@@ -45,7 +46,7 @@ SELECT * FROM sessions WHERE ended_at IS NULL AND active_at < :before ORDER BY a
 SELECT position, who, substring(source_digest FOR 8) AS digest, CASE WHEN dated THEN created_at END AS said_at
 FROM memories m
 WHERE sequence = :key AND position BETWEEN :first::integer AND :last::integer AND agent_id = :agent_id
-  AND project_id IS NOT DISTINCT FROM :project_id::bytea /*USER*/
+  AND project_id IS NOT DISTINCT FROM :project_id::bytea AND user_key(m.user_id) = user_key(:user_id)
   AND source_type = 'turn'
 ORDER BY position;
 
@@ -53,14 +54,14 @@ ORDER BY position;
 -- The position of the last stored turn.
 SELECT position FROM memories m
 WHERE sequence = :key AND position IS NOT NULL AND agent_id = :agent_id
-  AND project_id IS NOT DISTINCT FROM :project_id::bytea /*USER*/
+  AND project_id IS NOT DISTINCT FROM :project_id::bytea AND user_key(m.user_id) = user_key(:user_id)
 ORDER BY position DESC LIMIT 1;
 
 -- name: turns
 -- The readable turns from a position on.
 SELECT m.* FROM live_rows m
 WHERE sequence = :key AND position >= :first::integer AND agent_id = :agent_id
-  AND project_id IS NOT DISTINCT FROM :project_id::bytea /*USER*/
+  AND project_id IS NOT DISTINCT FROM :project_id::bytea AND user_key(m.user_id) = user_key(:user_id)
   AND visibility <> 'archived' AND superseded_by IS NULL AND (expires_at IS NULL OR expires_at > :now)
 ORDER BY position, first_hlc LIMIT :limit;
 
@@ -68,12 +69,15 @@ ORDER BY position, first_hlc LIMIT :limit;
 -- For each of the given sessions, its stored summaries and the turns that its extractive summary quotes.
 SELECT s.id AS session_id, m.* FROM sessions s
 CROSS JOIN LATERAL (
-    SELECT * FROM live_rows WHERE sequence = s.key AND position IS NULL AND source_type = 'session-summary'
+    SELECT * FROM live_rows
+    WHERE sequence = s.key AND user_key(user_id) = user_key(s.user_id) AND position IS NULL
+      AND source_type = 'session-summary'
     UNION ALL
-    SELECT * FROM live_rows WHERE sequence = s.key AND position = ANY (s.extract)
+    SELECT * FROM live_rows
+    WHERE sequence = s.key AND user_key(user_id) = user_key(s.user_id) AND position = ANY (s.extract)
 ) m
 WHERE s.id = ANY ((SELECT :ids::bytea[])::bytea[]) AND m.agent_id = s.agent_id
-  AND m.project_id IS NOT DISTINCT FROM s.project_id /*SUSER*/
+  AND m.project_id IS NOT DISTINCT FROM s.project_id
   AND m.visibility <> 'archived' AND m.superseded_by IS NULL AND (m.expires_at IS NULL OR m.expires_at > :now)
 ORDER BY m.position, m.updated_at;
 
@@ -81,12 +85,12 @@ ORDER BY m.position, m.updated_at;
 -- The entities that the turns mention most often.
 SELECT n.entity_id::bytea FROM memories m JOIN memory_entity_mentions n ON n.memory_id = m.id
 WHERE sequence = :key AND m.agent_id = :agent_id AND m.deleted_at IS NULL
-  AND m.project_id IS NOT DISTINCT FROM :project_id::bytea /*USER*/
+  AND m.project_id IS NOT DISTINCT FROM :project_id::bytea AND user_key(m.user_id) = user_key(:user_id)
 GROUP BY n.entity_id ORDER BY count(*) DESC, max(m.position) DESC, n.entity_id LIMIT :limit;
 
 -- name: delete
--- Delete sessions, with the record of their contexts.
-DELETE FROM sessions WHERE id = ANY (:ids::bytea[]);
+-- Delete sessions with the record of their contexts, except under a legal hold.
+DELETE FROM sessions s WHERE id = ANY (:ids::bytea[]) AND NOT session_is_held(s.agent_id, s.project_id, s.user_id, s.key);
 
 -- name: delete_of_agent
 -- Delete the sessions of an agent.
@@ -96,8 +100,9 @@ DELETE FROM sessions WHERE agent_id = :agent_id;
 -- Delete ended sessions of which no memory is left, except under a legal hold.
 DELETE FROM sessions WHERE id IN (
     SELECT id FROM sessions s
-    WHERE ended_at < :before AND NOT is_held(NULL, agent_id, project_id)
-      AND NOT EXISTS (SELECT FROM memories m WHERE m.sequence = s.key AND m.agent_id = s.agent_id /*SUSER*/)
+    WHERE ended_at < :before AND NOT session_is_held(s.agent_id, s.project_id, s.user_id, s.key)
+      AND NOT EXISTS (SELECT FROM memories m WHERE m.sequence = s.key AND m.agent_id = s.agent_id
+                      AND user_key(m.user_id) = user_key(s.user_id))
     LIMIT :limit FOR UPDATE SKIP LOCKED
 );
 
@@ -139,7 +144,7 @@ WHERE c.session_id = :id AND c.created_at > :since GROUP BY u.memory_id;
 -- Delete the records of old contexts, except under a legal hold.
 DELETE FROM session_contexts WHERE id IN (
     SELECT c.id FROM session_contexts c JOIN sessions s ON s.id = c.session_id
-    WHERE c.created_at < :before AND NOT is_held(NULL, s.agent_id, s.project_id)
+    WHERE c.created_at < :before AND NOT session_is_held(s.agent_id, s.project_id, s.user_id, s.key)
     LIMIT :limit FOR UPDATE OF c SKIP LOCKED
 );
 

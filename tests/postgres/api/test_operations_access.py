@@ -53,6 +53,7 @@ remember              yes   403     yes      403      yes   yes     403    401  
 remember_batch        yes   403     yes      403      yes   yes     403    401     401     401
 import_memories       yes   403     yes      403      yes   yes     403    401     401     401
 check_import          yes   403     yes      403      yes   yes     403    401     401     401
+context               yes   403     yes      yes      yes   yes     403    401     401     401
 start_session         yes   403     yes      403      yes   yes     403    401     401     401
 append_turns          yes   403     yes      403      yes   yes     403    401     401     401
 end_session           yes   403     yes      403      yes   yes     403    401     401     401
@@ -256,6 +257,8 @@ OF_TOOLS: Final = {
     "remember": "remember",
     "remember_many": "remember_batch",
     "recall": "recall",
+    "context": "context",
+    "save_conversation": "append_turns",
     "get_memory": "get",
     "list_memories": "list",
     "update_memory": "modify",

@@ -76,6 +76,11 @@ class Asked:
         assert answer.status_code in (200, 404), answer.text
         return answer.text if answer.status_code == 200 else ""
 
+    async def context(self, query: str) -> str:
+        answer = await self.edge.post("/api/context", {"agent_id": self.reader, "query": query})
+        assert answer.status_code == 200, answer.text
+        return answer.text
+
     async def candidates(self, verb: str) -> str:
         asked = {"agent_id": self.reader, "query": TEXT}
         answer = await self.edge.post(f"/api/memory/{verb}", asked)
@@ -180,6 +185,8 @@ PATHS: Final[dict[str, Path]] = {
         RECALL, lambda a: a.recall(query="", vector=a.vector, fast=True)
     ),
     "http recall, by words": Path(RECALL, lambda a: a.recall(vector=[-x for x in a.vector])),
+    "http context": Path("POST /api/context", lambda a: a.context(TEXT)),
+    "http context, recent": Path("POST /api/context", lambda a: a.context("")),
     "http search": Path(SEARCH, lambda a: a.get("/api/memory/search", q=TEXT)),
     "http search, fast": Path(SEARCH, lambda a: a.get("/api/memory/search", q=TEXT, fast="true")),
     "http get": Path("GET /api/memory/{id}", lambda a: a.get(f"/api/memory/{a.memory_id}")),

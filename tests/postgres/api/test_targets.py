@@ -504,6 +504,8 @@ BY_TOOL: Final[dict[str, tuple[dict[str, Any], dict[str, str]]]] = {
     "remember_many": ({"memories": [{"content": "x"}]}, {"memories": DESTINATIONS}),
     "recall": ({"query": "x"}, {"project": PROJECTS}),
     "get_memory": ({"id": "0" * 32}, {"id": MEMORIES}),
+    "context": ({"query": "x"}, {}),
+    "save_conversation": ({"session": "x", "messages": [{"role": "user", "content": "x"}]}, {}),
     "list_memories": ({}, {}),
     "update_memory": ({"id": "0" * 32, "pinned": True}, {"id": MEMORIES}),
     "forget": ({"ids": ["0" * 32]}, {"ids": MEMORIES}),

@@ -26,6 +26,7 @@ from ops.mesh.mesh_run import wait_until
 from storage.model import ReadPolicy
 from tests.postgres.admin.test_status_problems import quarantine
 from tests.support.services import Edge, edge, served
+from tests.support.sessions import append
 
 __all__ = ["edge", "served"]
 
@@ -318,7 +319,7 @@ async def test_each_view_shows_what_the_node_has(served: Edge, nursery: trio.Nur
 async def test_a_reader_sees_what_it_may_read_and_no_buttons_for_the_rest(served: Edge) -> None:
     def walk(page: Page) -> None:
         links = page.get_by_role("navigation").get_by_role("link")
-        expect(links).to_have_text(["Recall", "Graph", "Map"])
+        expect(links).to_have_text(["Recall", "Memories", "Sessions", "Graph", "Map"])
         page.goto(f"{served.url}{PREFIX}#/recall?agent=ann&q=boats")
         page.get_by_role("button", name="Details").first.click()
         expect(page.get_by_role("dialog")).to_contain_text("created")
@@ -345,3 +346,18 @@ async def test_a_reader_sees_what_it_may_read_and_no_buttons_for_the_rest(served
     await harbour(served)
     officer = served.token("officer", {"agent": "ann"}, id="tok_officer")
     await browse(served, walk, served.token("readonly", {"agent": "ann"}))
+
+
+async def test_a_session_shows_its_turns_and_what_each_prompt_received(served: Edge) -> None:
+    await served.world.remember(served.services.agents.resolve(None), SCRIPT)
+    await served.post("/api/context", {"query": "Who rows?", "session": "trip/1"})
+    await append(served, "trip/1", *TALK)
+
+    def walk(page: Page) -> None:
+        page.get_by_role("link", name="Sessions").click()
+        page.get_by_role("button", name="trip/1").click()
+        page.get_by_text("Context: 1 memory").click()
+        expect(page.locator(".hits .text")).to_have_text([SCRIPT, *TALK])
+        assert faults(page) == []
+
+    await browse(served, walk)

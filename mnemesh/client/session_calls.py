@@ -1,0 +1,104 @@
+"""Sessions, and the context for a prompt.
+
+    context = await client.context(question, session="chat-7")
+    ...  # call the model with `context.text`
+    await client.append_turns("chat-7", messages)
+
+`client.api` has these operations with all their options, and those that read sessions.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterable
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any, Literal
+
+from mnemesh.client.arguments import as_tuple, chat_messages, local_time
+from mnemesh.client.operations import Api
+
+if TYPE_CHECKING:
+    from mnemesh import types
+
+
+class SessionCalls(ABC):
+    """The methods of `Client` for conversations."""
+
+    @property
+    @abstractmethod
+    def api(self) -> Api: ...
+
+    async def context(
+        self,
+        query: str = "",
+        max_tokens: int = 1_000,
+        *,
+        user_id: str | None = None,
+        session: str | None = None,
+        own_turns: bool = True,
+        reach: Literal["local", "auto", "mesh"] | None = None,
+        now: datetime | str | None = None,
+    ) -> types.PromptContext:
+        """What a model should know to answer `query`, as one `text` of at most `max_tokens`.
+
+        `session`: the session in which the context is recorded. Without `own_turns` its turns are
+        left out, for a prompt that contains them anyway. `reach` and `now` are as for `recall`.
+        """
+        return await self.api.context(
+            query=query,
+            max_tokens=max_tokens,
+            user_id=user_id,
+            session=session,
+            own_turns=own_turns,
+            reach=reach,
+            now=local_time(now),
+        )
+
+    async def start_session(
+        self, session: str, *, user_id: str | None = None, harness: str | None = None
+    ) -> types.SessionInfo:
+        """Start a session under a key of your choice, or reopen it; `harness` names the program."""
+        return await self.api.start_session(session=session, user_id=user_id, harness=harness)
+
+    async def append_turns(
+        self,
+        session: str,
+        messages: Iterable[Any],
+        *,
+        user_id: str | None = None,
+        position: int | None = None,
+        tags: str | Iterable[str] = (),
+        visibility: Literal["global", "private"] | None = None,
+    ) -> types.AppendedTurns:
+        """Store the messages that a session does not have yet; starts the session if necessary.
+
+        `messages`: new ones or the whole history, in the forms of `remember_messages`. With
+        `position`, that of the first one, they are not compared with the stored turns.
+        """
+        plain: list[Any] = [
+            {
+                "role": each.role,
+                "content": each.content,
+                "name": each.name,
+                "created_at": None if each.created_ms is None else _time_text(each.created_ms),
+            }
+            for each in chat_messages(messages)
+        ]
+        return await self.api.append_turns(
+            session=session,
+            messages=plain,
+            user_id=user_id,
+            position=position,
+            tags=as_tuple(tags),
+            visibility=visibility,
+        )
+
+    async def end_session(
+        self, session: str, *, user_id: str | None = None, summary: str | None = None
+    ) -> types.SessionInfo:
+        """End a session; without a `summary` it gets an extractive one."""
+        return await self.api.end_session(session=session, user_id=user_id, summary=summary)
+
+
+def _time_text(milliseconds: int) -> str:
+    return datetime.fromtimestamp(milliseconds / 1000, UTC).isoformat()

@@ -1,0 +1,257 @@
+"""`mnemesh context` and `mnemesh session`."""
+
+from __future__ import annotations
+
+import json
+from datetime import datetime
+from typing import IO, Any
+
+import click
+
+from node.cli.command_group import CommandGroup, Failure, agent_option, json_option
+from node.cli.node_api import LONG_TIMEOUT_S, Node, with_node
+from node.cli.terminal import age, one_line, print_json, print_pairs, safe, table
+
+
+def _echo_lines(text: str, indent: str = "") -> None:
+    for line in text.splitlines():
+        click.echo(indent + safe(line.expandtabs()))
+
+
+@click.command()
+@click.argument("query", default="")
+@click.option("--max-tokens", type=int, default=1_000, show_default=True, help="The budget.")
+@click.option("--session", metavar="KEY", help="Record the context in this session.")
+@click.option(
+    "--reach",
+    type=click.Choice(["local", "auto", "mesh"]),
+    help="Whether other nodes are asked too. Default: search.reach in agent.yaml.",
+)
+@agent_option
+@json_option
+@with_node
+def context(
+    node: Node,
+    query: str,
+    max_tokens: int,
+    session: str | None,
+    reach: str | None,
+    agent: str | None,
+    as_json: bool,
+) -> None:
+    """Print what a model should know to answer a prompt.
+
+    Constraints come first, then the profile, the best memories, the last session's summary and
+    recent memories, as long as they fit.
+
+    \b
+    Examples:
+      mnemesh context "when do we deploy?"
+      mnemesh context "what did I order?" --user ann --max-tokens 500
+    """
+    body = {"query": query, "max_tokens": max_tokens, "session": session, "reach": reach}
+    body |= {"agent_id": agent, "now": datetime.now().astimezone().isoformat()}
+    answer = node.post("/api/context", body)
+    if as_json:
+        print_json(answer)
+        return
+    _echo_lines(answer["text"])
+    for name in answer["degraded"]:
+        click.echo(f"incomplete: {safe(name)}", err=True)
+
+
+@click.group(cls=CommandGroup)
+def session() -> None:
+    """Record conversations and inspect them.
+
+    \b
+    Examples:
+      mnemesh session list
+      mnemesh session show chat-7
+    """
+
+
+@session.command()
+@click.argument("key")
+@agent_option
+@json_option
+@with_node
+def start(node: Node, key: str, agent: str | None, as_json: bool) -> None:
+    """Start a session, or reopen it.
+
+    \b
+    Examples:
+      mnemesh session start chat-7 --user ann
+    """
+    answer = node.post("/api/sessions/start", {"session": key, "agent_id": agent})
+    if as_json:
+        print_json(answer)
+    else:
+        _describe(answer)
+
+
+@session.command()
+@click.argument("key")
+@click.argument("file", type=click.File("rb"), default="-")
+@click.option("--private", is_flag=True, help="Hide the turns from other agents and nodes.")
+@agent_option
+@json_option
+@with_node
+def append(
+    node: Node,
+    key: str,
+    file: IO[bytes],
+    private: bool,
+    agent: str | None,
+    as_json: bool,
+) -> None:
+    """Store the messages that a session does not have yet.
+
+    FILE, by default standard input, is a JSON array of chat messages: new ones, or the whole
+    history.
+
+    \b
+    Examples:
+      mnemesh session append chat-7 history.json
+      echo '[{"role": "user", "content": "Hello"}]' | mnemesh session append chat-7
+    """
+    try:
+        messages = json.load(file)
+    except ValueError as error:
+        raise Failure(f"the messages are not valid JSON: {error}") from error
+    body = {"session": key, "messages": messages, "agent_id": agent}
+    body |= {"visibility": "private" if private else None}
+    answer = node.post("/api/sessions/append", body, timeout=LONG_TIMEOUT_S)
+    if as_json:
+        print_json(answer)
+    else:
+        click.echo(f"{len(answer['ids'])} stored, {answer['known']} already known")
+
+
+@session.command()
+@click.argument("key")
+@click.option("--summary", help="The summary. Default: quotations from the turns.")
+@agent_option
+@json_option
+@with_node
+def end(node: Node, key: str, summary: str | None, agent: str | None, as_json: bool) -> None:
+    """End a session and give it a summary.
+
+    \b
+    Examples:
+      mnemesh session end chat-7 --summary "Ann returned order 1182"
+    """
+    body = {"session": key, "summary": summary, "agent_id": agent}
+    answer = node.post("/api/sessions/end", body)
+    if as_json:
+        print_json(answer)
+    else:
+        _describe(answer)
+
+
+@session.command("list")
+@click.option(
+    "--limit", type=click.IntRange(1, 200), default=20, show_default=True, help="Page size."
+)
+@click.option("--offset", type=click.IntRange(0), default=0, help="Skip this many sessions.")
+@agent_option
+@json_option
+@with_node
+def list_sessions(node: Node, limit: int, offset: int, agent: str | None, as_json: bool) -> None:
+    """List sessions, the most recently active first.
+
+    \b
+    Examples:
+      mnemesh session list --user ann
+    """
+    answer = node.get("/api/sessions", limit=limit, offset=offset, agent_id=agent)
+    if as_json:
+        print_json(answer)
+        return
+    if not answer["sessions"]:
+        click.echo("no sessions", err=True)
+        return
+    rows = [
+        (
+            each["session"],
+            age(each["active_at"]),
+            each["next_position"],
+            one_line(each["summary"] or "")[:100] if each["ended_at"] else "(open)",
+        )
+        for each in answer["sessions"]
+    ]
+    table(("session", "active", "turns", "summary"), rows)
+    if answer["has_more"]:
+        click.echo(f"more with --offset {offset + limit}", err=True)
+
+
+@session.command()
+@click.argument("key")
+@click.option("--position", type=click.IntRange(0), default=0, help="Start at this turn.")
+@click.option("--contexts", is_flag=True, help="Also list the memories of each context.")
+@agent_option
+@json_option
+@with_node
+def show(
+    node: Node,
+    key: str,
+    position: int,
+    contexts: bool,
+    agent: str | None,
+    as_json: bool,
+) -> None:
+    """Show a session's turns, and the contexts that its prompts received.
+
+    \b
+    Examples:
+      mnemesh session show chat-7 --contexts
+    """
+    place = {"session": key, "agent_id": agent}
+    answer = node.get("/api/sessions/transcript", position=position, **place)
+    if as_json:
+        print_json(answer)
+        return
+    _describe(answer)
+    for each in sorted([*answer["contexts"], *answer["turns"]], key=lambda one: one["position"]):
+        if "memories" not in each:
+            click.echo(f"\n{each['position']} {safe(each['who'])}:")
+            _echo_lines(each["content"], "  ")
+            continue
+        count = len(each["memories"]) + each["missing"]
+        click.echo(f"\ncontext: {count} memories, {each['tokens']} of {each['max_tokens']} tokens")
+        for memory in each["memories"] if contexts else ():
+            click.echo(f"  {memory['section']}: {safe(one_line(memory['content']))}")
+    if answer["has_more"]:
+        click.echo(f"more with --position {answer['turns'][-1]['position'] + 1}", err=True)
+
+
+@session.command()
+@click.argument("key")
+@agent_option
+@json_option
+@with_node
+def forget(node: Node, key: str, agent: str | None, as_json: bool) -> None:
+    """Permanently delete a session with its turns and summary, on every node.
+
+    \b
+    Examples:
+      mnemesh session forget chat-7
+    """
+    body = {"session": key, "agent_id": agent}
+    answer = node.post("/api/sessions/forget", body, timeout=LONG_TIMEOUT_S)
+    if as_json:
+        print_json(answer)
+    else:
+        click.echo(f"forgot the session and {answer['count']} memories")
+
+
+def _describe(found: dict[str, Any]) -> None:
+    pairs = [("session", found["session"]), ("started", found["started_at"])]
+    pairs += [("ended", found["ended_at"] or "no"), ("turns", found["next_position"])]
+    print_pairs(pairs)
+    if found["summary"]:
+        click.echo(f"summary ({safe(found['summary_kind'])}):")
+        _echo_lines(found["summary"], "  ")
+
+
+COMMANDS = (context, session)

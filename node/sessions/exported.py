@@ -1,0 +1,72 @@
+"""Sessions in exports: the line of each turn and summary says that its sequence is a session.
+
+So a line stands alone, and an import of any part of a file recreates the session for its turns.
+The record of contexts is a log, and is not exported.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+from node.api.inputs import Input, Label, Timestamp
+from node.api.results import Result, Time
+from node.sessions.store import Sessions
+from storage.model import Memory, MemoryId, iso_time
+from storage.postgres.pool import Tx
+from storage.rows import sessions
+from storage.rows.sessions import SessionKey
+
+SOURCES = ("turn", sessions.SUMMARY)
+
+
+class ExportedSession(Result):
+    """The session whose key is the `sequence` of an exported memory."""
+
+    harness: str | None
+    started_at: Time
+    active_at: Time
+    ended_at: Time | None
+
+
+@dataclass(slots=True, kw_only=True)
+class ImportedSession(Input):
+    """The `session` of an exported line."""
+
+    harness: Label | None = None
+    started_at: Timestamp = None
+    active_at: Timestamp = None
+    ended_at: Timestamp = None
+
+
+def key_of(row: Memory) -> SessionKey | None:
+    """The session that a memory would belong to."""
+    if row.sequence is None or row.source_type not in SOURCES:
+        return None
+    return SessionKey(row.agent_id, row.project_id, row.user_id, row.sequence)
+
+
+async def sessions_of(tx: Tx, rows: Sequence[Memory]) -> dict[MemoryId, ExportedSession]:
+    """The session of each memory that is part of one."""
+    keys = {row.id: key for row in rows if (key := key_of(row))}
+    found = {
+        key: ExportedSession(
+            one.harness,
+            iso_time(one.started_at),
+            iso_time(one.active_at),
+            None if one.ended_at is None else iso_time(one.ended_at),
+        )
+        for key in set(keys.values())
+        if (one := await sessions.get(tx, key))
+    }
+    return {memory_id: found[key] for memory_id, key in keys.items() if key in found}
+
+
+async def restore(store: Sessions, imported: Iterable[tuple[Memory, ImportedSession]]) -> None:
+    """Create the sessions of memories that an import has stored."""
+    for key, given in {key_of(row): given for row, given in imported}.items():
+        if key is not None:
+            await store.start(key, given.harness, given.started_at)
+            await store.start(key, given.harness, given.active_at)
+            if given.ended_at is not None:
+                await store.end(key, given.ended_at)

@@ -1,0 +1,241 @@
+"""Stores the events that hooks leave in the spool folder of the workspace; see `mnemesh/hook.py`.
+
+Hooks write every event there, whether or not the node runs, so there is one path and one order. A
+file is deleted after its commit. If the node stops in between, the turn is recognised by its time.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Callable, Collection, Iterator
+from contextlib import suppress
+from datetime import datetime, timedelta
+from functools import partial
+from pathlib import Path
+from typing import Final, Literal
+
+import msgspec
+import trio
+
+from erasure.tier_registry import ExternalTier, Target
+from node.agents.directory import AgentDirectory
+from node.memory.context import MemoryContext
+from node.memory.drafts import Draft
+from node.memory.remember import Turn
+from node.sessions.store import Sessions, session_key
+from node.workers.periodic import every
+from storage.durable_files import sync_folder
+from storage.errors import (
+    InvalidInput,
+    MnemeshError,
+    NotFound,
+    ScopeErased,
+    Tombstoned,
+    Unavailable,
+)
+from storage.health import Health
+from storage.identity import clock
+from storage.model import EPOCH, MAX_AHEAD, AgentProfile, Visibility
+from storage.rows import sessions
+from storage.users import check_user_id
+
+log = logging.getLogger(__name__)
+
+INTERVAL_S: Final = 0.25
+CATCH_UP_S: Final = 0.25
+"""How long a read waits for events that are not stored yet."""
+PIECE: Final = 2_000
+"""Characters above which a message is stored as several turns, so that each fits a context."""
+KEPT: Final = timedelta(days=30)
+"""How long an event that cannot be stored is tried again."""
+ABANDONED: Final = timedelta(minutes=1)
+"""The age at which an unfinished file is taken for that of a hook that was killed."""
+RETRY_S: Final = 30.0
+_NAME: Final = re.compile(r"(\d{20})-\d+\.(json|part)")
+
+
+class Event(msgspec.Struct, frozen=True):
+    """The content of a file; a `summary` without text only says that the model's window is new."""
+
+    kind: Literal["start", "user", "assistant", "summary", "end"]
+    session: str
+    harness: str
+    text: str = ""
+    agent_id: str | None = None
+    user_id: str | None = None
+    share: bool = False
+
+
+class Spool:
+    """The spool folder of one node."""
+
+    def __init__(
+        self, folder: Path, context: MemoryContext, store: Sessions, own_agent: Callable[[], str]
+    ) -> None:
+        self._folder = folder
+        self._context = context
+        self._sessions = store
+        self._own_agent = own_agent
+        self._storing = trio.Lock()
+        self._waiting: dict[str, tuple[str, MnemeshError]] = {}
+        """The files that could not be stored, each with its session and the reason."""
+
+    async def run(self, health: Health) -> None:
+        """Store new events, and try the waiting ones again from time to time, until cancelled."""
+        repeat = partial(every, health=health, first_after=0.0)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(partial(repeat, lambda: RETRY_S, self.store, name="hook events"))
+            nursery.start_soon(partial(repeat, lambda: INTERVAL_S, self.catch_up, name="spool"))
+
+    async def store(self) -> None:
+        """Store all events. Raises Unavailable if some have to wait, after trying the others."""
+        async with self._storing:
+            self._waiting = {}
+            await self._store_until(float("inf"))
+        for _, error in self._waiting.values():
+            raise Unavailable(f"{len(self._waiting)} events wait in {self._folder}: {error}")
+
+    async def catch_up(self) -> None:
+        """Store new events for a short time, as before a read. `store` reports what fails."""
+        with suppress(OSError):  # a read does not depend on the folder
+            if self._waiting.keys() >= {*file_names(self._folder)}:
+                return
+            deadline = trio.current_time() + CATCH_UP_S
+            with trio.move_on_at(deadline) as waited:
+                await self._storing.acquire()
+            if not waited.cancelled_caught:
+                try:
+                    await self._store_until(deadline)
+                finally:
+                    self._storing.release()
+
+    async def _store_until(self, deadline: float) -> None:
+        names = file_names(self._folder)
+        self._waiting = {name: self._waiting[name] for name in self._waiting.keys() & names}
+        blocked = dict(self._waiting.values())  # the events of a session stay in order
+        for name in names:
+            if trio.current_time() >= deadline:
+                return
+            path, age = self._folder / name, self._context.now() - written_at(name)
+            if name in self._waiting or (name.endswith(".part") and age < ABANDONED):
+                continue
+            event = await trio.to_thread.run_sync(read_event, path)
+            if event is None:
+                log.warning("an unreadable event of a hook was deleted")
+            elif error := blocked.get(event.session) or await self._try(event, written_at(name)):
+                if age < KEPT:
+                    self._waiting[name], blocked[event.session] = (event.session, error), error
+                    continue
+                log.warning("an event of a hook was deleted after 30 days: %s", error)
+            path.unlink(missing_ok=True)
+
+    async def _try(self, event: Event, at: datetime) -> MnemeshError | None:
+        """Store an event; returns the error if another attempt could succeed."""
+        now = self._context.now()
+        try:
+            await self._apply(event, at if at < now + MAX_AHEAD else now)  # the clock was set back
+        except (ScopeErased, Tombstoned, InvalidInput) as error:
+            log.warning("an event of a hook was refused: %s", error)
+        except MnemeshError as error:
+            return error
+        return None
+
+    async def _apply(self, event: Event, at: datetime) -> None:
+        agent = owner(self._context.agents, event, self._own_agent())
+        key, store = session_key(agent, event.session), self._sessions
+        if event.kind == "end":
+            with suppress(NotFound):  # it began before the hooks were installed, or was forgotten
+                await store.end(key, at)
+        elif event.kind == "start":
+            await store.start(key, event.harness, at)
+        elif event.kind == "summary":
+            session = await store.start(key, event.harness, at)
+            if event.text:
+                await store.set_summary(session, event.text, actor=event.harness)
+            await self._context.db.transact(sessions.mark_summarised, session.id)
+        else:
+            draft = Draft(
+                "",
+                agent.id,
+                agent.project_id,
+                user_id=agent.user_id,
+                visibility=Visibility.GLOBAL if event.share else Visibility.PRIVATE,
+                actor=event.harness,
+            )
+            turns = [Turn(event.kind, event.kind, piece, at) for piece in pieces(event.text)]
+            await store.append(key, draft, turns, harness=event.harness)
+
+
+def owner(agents: AgentDirectory, event: Event, own_agent: str) -> AgentProfile:
+    """The agent of an event, acting for its user. Raises as `AgentDirectory.resolve`."""
+    user_id = None if event.user_id is None else check_user_id(event.user_id)
+    return agents.resolve(event.agent_id or own_agent).for_user(user_id)
+
+
+def file_names(folder: Path) -> list[str]:
+    """The files of events, oldest first."""
+    try:
+        return sorted(filter(_NAME.fullmatch, (path.name for path in folder.iterdir())))
+    except FileNotFoundError:
+        return []
+
+
+def written_at(name: str) -> datetime:
+    """The time in the name of a file, in whole milliseconds."""
+    return EPOCH + timedelta(milliseconds=int(name[:20]) // 1_000_000)
+
+
+def read_event(path: Path) -> Event | None:
+    """None for a file that is incomplete or gone."""
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=Event)
+    except (FileNotFoundError, msgspec.DecodeError):
+        return None
+
+
+def pieces(text: str) -> Iterator[str]:
+    """A text in parts of at most PIECE characters, divided between paragraphs where possible."""
+    start = 0
+    while len(text) - start > PIECE:
+        ends = (
+            text.rfind(mark, start + PIECE // 4, start + PIECE)
+            for mark in ("\n\n", "\n", ". ", " ")
+        )
+        end = next((each + 1 for each in ends if each > 0), start + PIECE)
+        yield text[start:end].strip("\n")
+        start = end
+    yield text[start:].strip("\n")
+
+
+def spool_tier(folder: Path, agents: AgentDirectory, own_agent: Callable[[], str]) -> ExternalTier:
+    """The events from before an erasure's fence that belong to its agent, project or user."""
+
+    def belongs(target: Target, name: str) -> bool:
+        fence, scope = target.fence, target.scope
+        if fence is not None and int(name[:20]) // 1_000_000 > clock.millis(fence.hlc):
+            return False
+        event = read_event(folder / name)
+        if event is None or scope is None:
+            return False
+        try:
+            agent = owner(agents, event, own_agent())
+        except MnemeshError as error:
+            return isinstance(error, ScopeErased)
+        if target.user is not None:
+            return target.user.covers(agent.id, agent.project_id, agent.user_id)
+        return target.whole_scope and scope.id in (agent.id, agent.project_id)
+
+    def found(target: Target) -> list[str]:
+        return [name for name in file_names(folder) if belongs(target, name)]
+
+    def remove(_: Target, names: Collection[str]) -> None:
+        for name in names:
+            (folder / name).unlink(missing_ok=True)
+        if names:
+            sync_folder(folder)
+
+    def count(target: Target) -> int:
+        return sum(belongs(target, path.name) for path in folder.glob("[0-9]*-*.*"))
+
+    return ExternalTier("file.agent", found, remove, count)

@@ -1,0 +1,62 @@
+"""Counts tokens, so that a budget holds for the tokenizer of whichever model reads the text.
+
+The base is the Llama 2 tokenizer that the bundled embedding model ships. Its vocabulary is small,
+so it counts about 10 % more than those of current models for English and code. It covers some
+other languages better than they do, so these get a surcharge, which was fitted to the message
+catalogues of 42 languages. Four characters always count as at least one token.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from functools import cache
+from typing import Final
+
+from tokenizers import Tokenizer
+
+from node.embed.embedder import bundled_tokenizer
+
+CHARACTERS: Final = 4
+OTHER_LANGUAGE: Final = 1.1
+"""Factor for a text without a common English word."""
+SURCHARGES: Final = (
+    (re.compile("[\u00c0-\u02af\u1e00-\u1eff]"), 0.6),  # Latin letters with diacritics
+    (re.compile("[\u0370-\u052f\u0590-\u08ff]"), 0.3),  # Greek, Cyrillic, Hebrew, Arabic
+    (re.compile("[\u0530-\u058f\u0900-\u1dff]"), 1.2),  # Armenian, Indic, Thai, Georgian
+)
+"""Extra tokens per character."""
+CACHED: Final = 50_000
+_ENGLISH: Final = re.compile(r"\b(?:[Tt]he|and|[Yy]ou|[Tt]hat|[Ww]hat|with|[Tt]his|[Ii]t|I)\b")
+
+_counts: dict[int, int] = {}
+"""Tokens by the hash of a word, so that no text outlives its memory here."""
+
+
+@cache
+def tokenizer() -> Tokenizer:
+    """Blocks for about 0.1 s the first time."""
+    return bundled_tokenizer()
+
+
+def at_least(text: str) -> int:
+    """A lower bound of `count_tokens` that takes no time."""
+    return -(-len(text) // CHARACTERS)
+
+
+def count_tokens(text: str) -> int:
+    """The tokens that a text is taken to have."""
+    # No token spans a single space, and counting cached words is ten times as fast as encoding.
+    words = [text] if "  " in text else text.split(" ")
+    counted = sum([_counts.get(hash(word)) or _encoded(word) for word in words])
+    tokens = counted * (1.0 if _ENGLISH.search(text) else OTHER_LANGUAGE)
+    if not text.isascii():
+        tokens += sum(extra * len(pattern.findall(text)) for pattern, extra in SURCHARGES)
+    return max(math.ceil(tokens), at_least(text))
+
+
+def _encoded(word: str) -> int:
+    if len(_counts) >= CACHED:
+        _counts.clear()
+    found = _counts[hash(word)] = len(tokenizer().encode(word, add_special_tokens=False)) or 1
+    return found

@@ -1,0 +1,119 @@
+"""Sessions: appends next to batches, a context next to a recall, and the prompt hook."""
+
+from __future__ import annotations
+
+import json
+import statistics
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any, Final
+
+from rich.console import Console
+
+from mnemesh import BlockingClient
+from ops.bench.bench_node import on_a_node
+from ops.bench.result import Result
+from ops.conversations import make_conversations
+from ops.mesh.nodes import Node
+
+SIZE: Final = 10_000
+BATCH: Final = 100
+SESSION: Final = 1_000
+"""Turns of one session."""
+QUESTIONS: Final = 300
+HOOKS: Final = 40
+
+
+def run(console: Console, size: int = SIZE) -> int:
+    """Run the benchmark; returns the exit code."""
+    limits = {name: {"max": 1_000_000} for name in ("remember", "recall")}
+    measure = partial(_measure, size)
+    return on_a_node("sessions", "plain", 2 * size, measure, console, auth={"rate_limits": limits})
+
+
+def _measure(size: int, node: Node, result: Result, console: Console) -> None:
+    turns, questions = make_conversations(size // 160 + 1)
+    texts = [f"{turn.text} ({number})" for number, turn in enumerate(turns[:size])]
+    asked = [each.text for each in questions[:: max(1, len(questions) // QUESTIONS)]][:QUESTIONS]
+    console.print(f"storing {len(texts):,} turns twice ...")
+    plain, appended = _store(node, texts)
+    result.figures |= {"batch_per_s": round(plain), "append_per_s": round(appended)}
+    result.check("append", "rate of appends / plain batches", round(appended / plain, 2), ">=", 0.8)
+
+    def over_http(path: str, **fields: Any) -> Callable[[str], object]:
+        return lambda query: node.api.post(path, {"query": query, **fields})
+
+    with BlockingClient(node.workspace) as client:
+        calls: dict[str, Callable[[str], object]] = {
+            "recall": over_http("/api/memory/recall"),
+            "context": over_http("/api/context", session="bench"),
+            "client_recall": client.recall,
+            "client_context": partial(client.context, session="bench"),
+        }
+        medians = _medians(calls, asked)
+    result.figures |= {f"{name}_ms": round(value, 2) for name, value in medians.items()}
+    ratio = round(medians["context"] / medians["recall"], 2)
+    result.check("context", "median of a context / a recall, over HTTP", ratio, "<=", 2)
+
+    times = sorted(_hook_times(node, asked[:HOOKS]))
+    result.figures["hook_median_ms"] = round(statistics.median(times), 1)
+    slow = round(times[int(0.95 * len(times)) - 1], 1)
+    result.check("hook", "ms of the prompt hook as a process, 95th percentile", slow, "<=", 150)
+
+
+def _store(node: Node, texts: Sequence[str]) -> tuple[float, float]:
+    """Texts per second as plain batches and as turns; the two alternate."""
+    node.api.post("/api/agents", {"name": "plain"})
+    plain = appended = 0.0
+    for start in range(0, len(texts), BATCH):
+        group = texts[start : start + BATCH]
+        batch = {"agent_id": "plain", "memories": [{"content": text} for text in group]}
+        plain += _seconds(partial(node.api.post, "/api/memory/remember/batch", batch))
+        said = [{"role": ("user", "assistant")[n % 2], "content": x} for n, x in enumerate(group)]
+        turns = {"session": f"talk-{start // SESSION}", "messages": said}
+        appended += _seconds(partial(node.api.post, "/api/sessions/append", turns))
+    return len(texts) / plain, len(texts) / appended
+
+
+def _medians(calls: dict[str, Callable[[str], object]], asked: Sequence[str]) -> dict[str, float]:
+    """Median milliseconds of each call; they take turns, each with different questions."""
+    times: dict[str, list[float]] = {name: [] for name in calls}
+    for at in range(len(asked)):
+        for shift, (name, call) in enumerate(calls.items()):
+            query = asked[(at + shift * len(asked) // len(calls)) % len(asked)]
+            times[name].append(1000 * _seconds(partial(call, query)))
+    return {name: statistics.median(each) for name, each in times.items()}
+
+
+def _hook_times(node: Node, prompts: Sequence[str]) -> list[float]:
+    """Milliseconds of the installed command, run by a shell."""
+    settings = node.workspace.parent / "settings.json"
+    install = [
+        "hooks",
+        "install",
+        "claude-code",
+        f"--path={node.workspace}",
+        f"--settings={settings}",
+    ]
+    subprocess.run([sys.executable, "-m", "mnemesh", *install], check=True, capture_output=True)
+    (group,) = json.loads(settings.read_text(encoding="utf-8"))["hooks"]["UserPromptSubmit"]
+
+    def submit(prompt: str) -> None:
+        event = {"hook_event_name": "UserPromptSubmit", "session_id": "hook", "prompt": prompt}
+        command = ["sh", "-c", group["hooks"][0]["command"]]
+        done = subprocess.run(
+            command, input=json.dumps(event).encode(), capture_output=True, check=True
+        )
+        if b"additionalContext" not in done.stdout:
+            raise TimeoutError(f"the hook returned no context: {done.stdout + done.stderr!r}")
+
+    return [1000 * _seconds(partial(submit, prompt)) for prompt in prompts]
+
+
+def _seconds(work: Callable[[], object]) -> float:
+    started = time.perf_counter()
+    work()
+    return time.perf_counter() - started

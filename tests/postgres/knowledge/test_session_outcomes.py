@@ -13,9 +13,10 @@ from erasure import driver
 from storage.rows.sessions import LoggedContext, SessionKey
 from tests.postgres.knowledge.test_http_knowledge import apply, read
 from tests.postgres.knowledge.test_language_model import post, raw, store
+from tests.support.port import Port, port
 from tests.support.services import Edge, edge
 
-__all__ = ["edge"]
+__all__ = ["edge", "port"]
 
 pytestmark = pytest.mark.postgres
 
@@ -200,3 +201,19 @@ async def test_an_erasure_removes_hints_and_comparisons(
     for table in ("memory_hints", "entity_comparisons"):
         assert tiers[f"pg.{table}"]["removed"] == 1
         assert not await edge.world.rows(f"SELECT FROM {table}")
+
+
+async def test_the_contexts_of_real_prompts_are_fed_back(edge: Edge) -> None:
+    await claim(edge)
+    await post(edge, "sessions/start", session="s")
+    for _ in range(3):
+        await post(edge, "context", query="Do the Harbour's hours begin at dawn?", session="s")
+    await post(edge, "sessions/end", session="s")
+    assert await weights(edge) == [0.56]
+
+
+async def test_the_client_stores_hints(port: Port) -> None:
+    async with port.client() as client:
+        await client.remember("Under the blue pot", hints="Where is the spare key?")
+        (hit,) = (await client.recall("spare key")).hits
+    assert (hit.content, hit.score) == ("Under the blue pot", 0.75)

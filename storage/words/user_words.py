@@ -44,7 +44,7 @@ class UserWords:
     """Residents of one user as a part of one search of the word index."""
 
     def __init__(self, labels: NDArray[np.int64], records: Sequence[Resident | None]) -> None:
-        packed = [each and each.details and each.details.terms for each in records]
+        packed = [each.details.terms if each and each.details else None for each in records]
         self.labels = labels if all(packed) else labels[[bool(each) for each in packed]]
         entries = np.frombuffer(b"".join(filter(None, packed)), _TERM)
         self._keys, self._weights = entries["key"], entries["weight"]

@@ -47,7 +47,8 @@ class ToolDescription(msgspec.Struct, frozen=True):
     @property
     def full_schema(self) -> dict[str, Any]:
         """The schema by which the node reads its arguments."""
-        shape = {"type": "object", "properties": dict(self.fields), "additionalProperties": False}
+        fields = {**self.fields, "user_id": _text("End user to act for")}
+        shape = {"type": "object", "properties": fields, "additionalProperties": False}
         return shape | ({"required": [*self.required]} if self.required else {})
 
 

@@ -125,7 +125,8 @@ async def _run(call: ToolCall, name: str, arguments: Mapping[str, Any]) -> ToolA
     tool = next((each for each in TOOLS if each.name == name), None)
     if tool is None:
         raise InvalidInput(f"unknown tool: {printable_name(name)}")
-    return await HANDLERS[name](call, read_arguments(arguments, tool.full_schema))
+    given = read_arguments(arguments, tool.full_schema)
+    return await HANDLERS[name](call.for_user(given.pop("user_id", None)), given)
 
 
 # --- write ----------------------------------------------------------------------------------------

@@ -112,7 +112,7 @@ def append(
 
     \b
     Examples:
-      mnemesh session append chat-7 history.json
+      cat history.json | mnemesh session append chat-7
       echo '[{"role": "user", "content": "Hello"}]' | mnemesh session append chat-7
     """
     try:

@@ -74,6 +74,7 @@ from storage.local_node import LocalNode, Notifier
 from storage.model import AgentId, MemoryId, ProjectId
 from storage.postgres import migrate
 from storage.postgres.pool import Database
+from storage.rows import issued_tokens
 from storage.rows.memories import StoredMemory
 from storage.rows.node_state import ClockStart
 from storage.rows.registry import LiveAccess
@@ -100,11 +101,7 @@ def compose(
     return Services(
         workspace=workspace,
         reloader=reloader,
-        authority=Authority(
-            TokenSecret(workspace.auth_secret),
-            partial(attrgetter("current.auth"), reloader),
-            node.wall,
-        ),
+        authority=parts.authority,
         asyncio_thread=db.asyncio_thread,
         db=db,
         local=node,
@@ -243,9 +240,20 @@ class _Parts:
                 self.last_walks,
             ),
             clusters_changed=partial(self.clusters.refresh, self.db, self.model),
+            user_closed=self._drop_user,
             count=count_into(self.metrics.erasure),
             not_covered=() if own_server else (SERVER_LOG, SERVER_COPIES),
         )
+
+    @cached_property
+    def authority(self) -> Authority:
+        settings = partial(attrgetter("current.auth"), self.reloader)
+        return Authority(TokenSecret(self.workspace.auth_secret), settings, self.node.wall)
+
+    async def _drop_user(self) -> None:
+        """Refuse the revoked tokens of a user whose erasure has begun, and recount their quota."""
+        self.authority.revoke(await self.db.read(issued_tokens.revoked, self.node.wall()))
+        self.memory.usages.recount_users()
 
     @cached_property
     def interests(self) -> AgentInterests:
@@ -406,7 +414,11 @@ def memory_settings(config: Config, calibration: Calibration) -> MemorySettings:
         reach=config.search.reach,  # whether recalls also ask other nodes
         collapse_storage_whitespace=config.content.collapse_storage_whitespace,
         max_bytes=config.content.max_bytes,
-        quotas=Quotas(config.quotas.agent.settings(), config.quotas.project.settings()),
+        quotas=Quotas(
+            config.quotas.agent.settings(),
+            config.quotas.project.settings(),
+            config.quotas.user.settings(),
+        ),
         ttl_ms=config.gossip.ttl_s * 1000,
         hop_max=config.gossip.hop_max,
         diff_grace_ms=config.retention.diff_grace_h * 3_600_000,

@@ -146,7 +146,7 @@ export default function Recall({ query, me }) {
       <label class="grow">${T.recall.question}
         <input name="q" type="search" required maxlength="8000" defaultValue=${question} autofocus /></label>
       <label>${T.agent}<select name="agent">
-        ${names.map((name) => html`<option defaultSelected=${name === agent}>${name}</option>`)}</select></label>
+        ${names.map((name) => html`<option value=${name} defaultSelected=${name === agent}>${name}</option>`)}</select></label>
       <label>${T.recall.reach}<select name="reach">
         ${REACHES.map(([value, text]) => html`<option value=${value} defaultSelected=${value === reach}>${text}</option>`)}</select></label>
       <button>${T.recall.submit}</button>

@@ -99,11 +99,13 @@ async def test_copies_from_a_node_that_missed_the_fence_do_not_survive(
     await b.stop()
     await b.start(gossiping=False)
     late = await share(f"Ann bought {CANARY}")
+    a.local.clock.observe(late.hlc)  # a restarted node's clock is ahead
     user = UserScope.of(Scope(ScopeKind.PROJECT, team), ANN)
     begun = await requests.erase(a.services.erasure, request(user))
     assert predicate(begun.certificate)["tiers"]["pg.memories"]["n"] == 1
     await push(late)
     assert await marks_on(a) == []
+    b.local.clock.observe(a.local.clock.now())
     newer = await share(f"Ann returned {CANARY}")
     await push(newer)
     assert await a.has(newer.id)

@@ -18,6 +18,7 @@ from erasure.offline import hashes
 from erasure.offline.report import Verdict
 from erasure.offline.verify import verify_files
 from erasure.tier_registry import UnknownTier, check_catalog
+from node.memory.settings import Quota, Quotas
 from storage.identity.records import MAX_SELECTED
 from storage.model import Scope, ScopeKind
 from storage.user_scope import UserScope, user_digest
@@ -93,7 +94,7 @@ async def test_nothing_of_an_erased_user_remains_in_any_table_or_file(node: Edge
         await ok(node, f"/api/memory/{how}", WHOSE | {"id": gone})
     await ok(node, "/api/memory/recall", WHOSE | {"query": f"where is {CANARY}"})
     issue = {"role": "agent", "scope": {"agent": "support"}, "user_id": ANN, "label": CANARY}
-    await ok(node, "/api/auth/token", issue)
+    token = (await ok(node, "/api/auth/token", issue))["token"]
     await node.services.recall_log.store()
     await node.services.snapshots.write()
     await ok(node, "/api/memory/recall", WHOSE | {"query": f"{CANARY} is still in the buffer"})
@@ -110,7 +111,7 @@ async def test_nothing_of_an_erased_user_remains_in_any_table_or_file(node: Edge
     left += repr([*node.world.graph.residents()]).encode() + (await node.get("/metrics")).content
     assert [mark for mark in (CANARY.encode(), *traces_of(ANN)) if mark in left] == []
     assert await texts(node, BOB) == ["Bob likes tea"]
-    assert await node.world.value("SELECT revoked_at IS NOT NULL FROM issued_tokens")
+    assert (await node.get("/api/memories", token=token)).status_code == 401
 
 
 async def test_only_the_person_can_tell_that_the_evidence_is_theirs(
@@ -258,6 +259,16 @@ async def test_a_held_memory_stays_hidden_and_goes_after_its_release(node: Edge)
     await driver.resume(node.services.erasure)
     assert CANARY.encode() not in await stored_bytes(node.world)
     assert await texts(node, ANN) == ["Ann is back"]
+
+
+async def test_a_quota_limits_each_user_and_starts_again_after_their_erasure(node: Edge) -> None:
+    node.world.configure(quotas=Quotas(user=Quota(memories=1)))
+    await remember(node, ANN, "Ann likes tea")
+    await remember(node, BOB, "Bob likes tea")
+    refused = await node.post("/api/memory/remember", WHOSE | {"content": "Ann likes jam"})
+    assert "quotas.user.memories" in refused.json()["error"]
+    await erase(node)
+    await remember(node, ANN, "Ann likes jam")
 
 
 async def test_a_restricted_user_is_hidden_exported_and_not_written_to(node: Edge) -> None:

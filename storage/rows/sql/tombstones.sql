@@ -99,7 +99,7 @@ WHERE EXISTS (SELECT FROM erasure_holds WHERE released_at IS NULL)
 -- rejected. With `changed_by`, record each deletion as an event. The sub-selects hide the number of
 -- ids from the planner, which would scan a whole table for many.
 WITH gone AS (
-    DELETE FROM memories WHERE id = ANY (:ids::bytea[]) RETURNING id, agent_id, project_id, user_id
+    DELETE FROM memories WHERE id = ANY (:ids::bytea[]) RETURNING id, agent_id, project_id, user_id, updated_by
 ), vectors AS (
     DELETE FROM embeddings WHERE memory_id = ANY (:ids::bytea[])
 ), announcements AS (
@@ -121,6 +121,8 @@ WITH gone AS (
     INSERT INTO memory_history (memory_id, agent_id, project_id, user_id, event, changed_by, created_at)
     SELECT id, agent_id, project_id, user_id, 'deleted', :changed_by, :now FROM gone
     WHERE :changed_by::text IS NOT NULL
+      -- A copy's event would keep the id of a user whose erasure is already complete here.
+      AND (user_id IS NULL OR updated_by <> 'peer')
 )
 SELECT id FROM gone;
 

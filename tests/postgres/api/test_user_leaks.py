@@ -1,0 +1,331 @@
+"""Every operation at every interface, with another user's id, token and memory ids.
+
+The requests are generated from the tables of operations, messages, tools, skills and commands, so
+new ones are covered as they are added. One with a required field that `seed` has no value for
+fails here, as does one that acts as an agent without a `user_id`.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import uuid
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Any, Final
+
+import click
+import httpx
+import msgspec
+import pytest
+import trio
+from click.testing import CliRunner
+
+from mnemesh.client.wire import messages, values
+from mnemesh.client.wire.codec import HEADER, encode
+from node.a2a.skills import SKILLS
+from node.access.tokens import Permission
+from node.agentport.message_table import MESSAGES
+from node.api.operation import Operation
+from node.api.table import OPERATIONS
+from node.cli.main import cli
+from node.mcp.catalog import TOOLS
+from tests.support.a2a_calls import refused_for, rpc, task
+from tests.support.mcp_calls import tool
+from tests.support.port import Port, Raw, port
+from tests.support.services import Edge, edge, served
+from tests.support.users import OTHER, OWNER, SECRET, Seeded, over_http, rows_of_owner, seed
+
+__all__ = ["edge", "port", "served"]
+
+pytestmark = pytest.mark.postgres
+
+WITHOUT_USERS: Final = {
+    "list_agents": "names agents only",
+    "list_projects": "names projects only",
+}
+"""Operations within an agent or project that cannot be called for a user."""
+SHOW_NOTHING: Final = frozenset(
+    {
+        *("get_agent", "agent_identity"),  # the same for all users
+        *("graph_totals", "refresh_items"),  # numbers
+        "entity_health",  # empty until contexts were compared with prompts
+        "map_memories",  # computed by a subprocess; tested in `test_users.py`
+    }
+)
+"""Reads whose result has no text or id of the user who calls them."""
+ENDLESS: Final = frozenset({"watch", "map"})
+"""Operations and commands that wait for something; tested in `test_users.py`."""
+ERASING: Final = frozenset({"erase_self", "erase_user"})
+"""They would end the test's agent or token, so only their refusal is tested."""
+PRIVILEGED: Final = {Permission.ADMIN, Permission.ERASE, Permission.AUDIT}
+
+
+def is_privileged(operation: Operation[Any, Any]) -> bool:
+    """Whether only admins and privacy officers may call it; they see all users."""
+    need = operation.need
+    return {*(need if isinstance(need, tuple) else [need])} <= PRIVILEGED
+
+
+ROUTED: Final = sorted(
+    (
+        each
+        for each in OPERATIONS.values()
+        if each.route and each.name not in ENDLESS | ERASING and not is_privileged(each)
+    ),
+    key=lambda each: each.need != Permission.RECALL,
+)
+"""Reads come first, before the caller has data of the same names."""
+FOR_USERS: Final = [each for each in ROUTED if hasattr(each.input_type, "user_id")]
+
+
+async def token_of(edge: Edge, role: str = "agent", **more: Any) -> str:
+    scope = {"agent": "default"} if role == "agent" else "all"
+    made = await edge.post("/api/auth/token", {"role": role, "scope": scope, **more})
+    return str(made.json()["token"])
+
+
+def test_every_operation_that_acts_as_an_agent_takes_a_user() -> None:
+    lacking = {
+        name
+        for name, each in OPERATIONS.items()
+        if not each.knows_users
+        and (hasattr(each.input_type, "agent_id") or each.reach == "within")
+        and not is_privileged(each)
+    }
+    assert lacking == WITHOUT_USERS.keys()
+
+
+async def test_the_generated_reads_find_the_data_for_its_owner(edge: Edge) -> None:
+    seeded = await seed(edge)
+    silent = set()
+    for operation in (each for each in ROUTED if each.need == Permission.RECALL):
+        if not operation.knows_users:
+            continue
+        user = {"user_id": OWNER} if operation in FOR_USERS else {}
+        for given in seeded.inputs(operation):
+            if seeded.leaks(given, await answer_of(edge, operation, given | user)):
+                break
+        else:
+            silent.add(operation.name)
+    assert silent == SHOW_NOTHING
+
+
+async def answer_of(
+    edge: Edge, operation: Operation[Any, Any], given: dict[str, Any], token: str | None = None
+) -> str:
+    response = await over_http(edge, operation, given, token)
+    assert response.status_code < 500, (operation.name, given, response.text)
+    return response.text
+
+
+async def test_no_operation_leaks_over_http(edge: Edge) -> None:
+    seeded = await seed(edge)
+    bound, operator = await token_of(edge, user_id=OTHER), await token_of(edge, "operator")
+    before = await rows_of_owner(edge)
+    for operation in ROUTED:
+        for given in seeded.inputs(operation):
+            callers = [(given, operator), (given, bound)]
+            if operation in FOR_USERS:
+                callers.append((given | {"user_id": OTHER}, operator))
+            for sent, token in callers:
+                response = await answer_of(edge, operation, sent, token)
+                assert not seeded.leaks(sent, response), (operation.name, sent, response)
+    assert await rows_of_owner(edge) == before
+
+    for operation in FOR_USERS:
+        given = seeded.inputs(operation)[-1]
+        attempts = [(given | {"user_id": OWNER}, bound)]
+        if hasattr(operation.input_type, "all_users"):
+            attempts += [(given | {"all_users": True}, each) for each in (bound, operator)]
+        for sent, token in attempts:
+            refused = await over_http(edge, operation, sent, token)
+            assert refused.status_code == 403 or '"forbidden"' in refused.text, operation.name
+        for bad in ("", "u" * 257):
+            refused = await over_http(edge, operation, given | {"user_id": bad})
+            assert re.search("(user_id|to_user) must", refused.text), (operation.name, refused.text)
+    for operation in OPERATIONS.values():
+        if operation.route and not operation.knows_users:
+            path = re.sub(r"{\w+}", "1", operation.route.path)
+            refused = await edge.request(operation.route.method, path, token=bound)
+            assert refused.status_code == 403, operation.name
+    erasure = {"user_id": OWNER, "agent_id": "default"}
+    assert (await edge.post("/api/erasures/user", erasure, token=bound)).status_code == 403
+    assert await rows_of_owner(edge) == before
+
+
+def fast_messages(seeded: Seeded) -> Iterator[messages.Message]:
+    """Every message of the agent port with a reply, for the owner's data."""
+    ids = [uuid.UUID(each).bytes for each in seeded.values["ids"][0]]
+    key = values.ItemKey(("prefs",), "drink")
+    draft = values.MemoryDraft("A copy", source_type="file", source_id="a.md", scope="flat")
+    known: dict[str, list[Any]] = {
+        "id": [1],
+        "memory": ids,
+        "memories": [tuple(ids)],
+        "draft": [draft, values.MemoryDraft("Newer", replaces=(seeded.values["id"][0],))],
+        "drafts": [(draft,)],
+        "messages": [(values.ChatMessage("user", "Hello"),)],
+        "changes": [values.MemoryChanges(add_tags=("touched",))],
+        "items": [(values.ItemDraft(*msgspec.structs.astuple(key), "{}"),)],
+        "keys": [(key,)],
+    }
+    for kind in MESSAGES.keys() - {messages.Watch, messages.Recall}:
+        required = [each.name for each in msgspec.structs.fields(kind) if each.required]
+        for given in replace(seeded, values=known).requests(required, ()):
+            yield kind(**given)
+    (query,) = seeded.values["query"]
+    for options in (
+        {},
+        {"fast": True},
+        {"around": 1},
+        {"filters": values.RecallFilters(who=("Adele",))},
+    ):
+        yield messages.Recall(1, query, **options)
+
+
+async def heard(raw: Raw, message: messages.Message, users: values.Users | None) -> str:
+    """The reply to a message as text, with its ids as UUIDs."""
+    frame = encode(message)  # type: ignore[arg-type]
+    await raw.say(frame if users is None else messages.ForUsers(users, frame[HEADER:]))
+    parts = []
+    while isinstance(reply := await raw.hear(), messages.ResultPart):
+        parts.append(reply.data)
+    assert reply is not None
+    assert not (isinstance(reply, messages.Failed) and reply.code == "internal"), message
+    return as_text([parts, reply])
+
+
+def as_text(value: Any) -> str:
+    if isinstance(value, bytes):
+        return str(uuid.UUID(bytes=value)) if len(value) == 16 else value.decode(errors="replace")
+    if isinstance(value, msgspec.Struct):
+        value = msgspec.structs.astuple(value)
+    return " ".join(map(as_text, value)) if isinstance(value, tuple | list) else str(value)
+
+
+async def test_no_message_leaks_on_the_agent_port(port: Port) -> None:
+    edge = port.edge
+    seeded = await seed(edge)
+    local, bound = await port.raw(), await port.raw(hello=False)
+    await bound.say(messages.Hello(messages.VERSION, token=await token_of(edge, user_id=OTHER)))
+    assert isinstance(await bound.hear(), messages.Welcome)
+    assert SECRET in await heard(local, messages.List(1), values.Users(OWNER))
+    before = await rows_of_owner(edge)
+    invoked = [
+        messages.Invoke(1, each.name, json.dumps(given).encode())
+        for each in FOR_USERS
+        for given in seeded.inputs(each)
+    ]
+    fast = [*fast_messages(seeded)]
+    callers = ((local, values.Users(OTHER)), (local, None), (bound, None))
+    for message in (*fast, *invoked):
+        for raw, users in callers[:1] if message in invoked else callers:
+            reply = await heard(raw, message, users)
+            assert not seeded.leaks(as_text(message), reply), (message, users, reply)
+        for users in (values.Users(OWNER), values.Users(all_users=True)):
+            assert "forbidden" in await heard(bound, message, users), message
+    assert await rows_of_owner(edge) == before
+
+
+async def test_no_tool_or_skill_leaks(edge: Edge) -> None:
+    seeded = await seed(edge)
+    bound = await token_of(edge, user_id=OTHER)
+    assert SECRET in str(await tool(edge, "list_memories", {"user_id": OWNER}))
+    await edge.services.recall_log.store()
+    before = await rows_of_owner(edge)
+    in_url = {"place": f"/mcp?user={OTHER}"}
+    for each in TOOLS:
+        for given in seeded.requests(each.required, each.fields.keys() - {*each.required}):
+            for user, how in (
+                ({}, {}),
+                ({"user_id": OTHER}, {}),
+                ({}, in_url),
+                ({}, {"token": bound}),
+            ):
+                answer = await tool(edge, each.name, given | user, **how)
+                assert answer.get("code") != "internal", (each.name, given)
+                assert not seeded.leaks(given, str(answer)), (each.name, given, answer)
+        given = next(seeded.requests(each.required, ()))
+        for how in (in_url, {"token": bound}):
+            answer = await tool(edge, each.name, given | {"user_id": OWNER}, **how)
+            assert answer["code"] == "forbidden", each.name
+        assert "user_id must" in (await tool(edge, each.name, given | {"user_id": ""}))["error"]
+
+    owners_task = {"id": seeded.values["id"][-2]}
+    for name, skill in SKILLS.items():
+        if is_privileged(skill.operation):
+            continue
+        for given in seeded.inputs(skill.operation):
+            for user, token in (({}, None), ({"user_id": OTHER}, None), ({}, bound)):
+                answer = await task(edge, name, given | user, token=token)
+                assert not seeded.leaks(given, str(answer)), (name, given, answer)
+            answer = await task(edge, name, given | {"user_id": OWNER}, token=bound)
+            assert refused_for(answer) == "forbidden", name
+    for token in (None, bound):
+        for method in ("GetTask", "CancelTask", "SubscribeToTask"):
+            assert "error" in await rpc(edge, method, owners_task, token=token), method
+        listed = await rpc(edge, "ListTasks", {"includeArtifacts": True}, token=token)
+        assert listed["tasks"]
+        assert not seeded.leaks({}, str(listed)) - {*seeded.values["ids"][0]}
+    assert await rows_of_owner(edge) == before
+
+
+def commands(
+    group: click.Group, path: tuple[str, ...] = ()
+) -> Iterator[tuple[tuple[str, ...], click.Command]]:
+    context = click.Context(group)
+    for name in group.list_commands(context):
+        command = group.get_command(context, name)
+        assert command is not None
+        if isinstance(command, click.Group):
+            yield from commands(command, (*path, name))
+        else:
+            yield (*path, name), command
+
+
+async def test_every_request_of_a_command_names_its_user(
+    served: Edge, monkeypatch: pytest.MonkeyPatch, tmp_path: Any
+) -> None:
+    seeded = await seed(served)
+    before = await rows_of_owner(served)
+    sent: list[httpx.Request] = []
+    send = httpx.Client.send
+
+    def recorded(client: httpx.Client, request: httpx.Request, **options: Any) -> httpx.Response:
+        sent.append(request)
+        return send(client, request, **options)
+
+    monkeypatch.setattr(httpx.Client, "send", recorded)
+    file = tmp_path / "lines.jsonl"
+    file.write_text('{"content": "A line", "operation": "pin_entity", "payload": {}}\n')
+    memory = seeded.values["id"][0]
+    known = {name: str(each[0]) for name, each in seeded.values.items()}
+    known |= {"memory_id": memory, "ids": memory, "sources": str(file), "file": str(file)}
+    routes = [
+        (each.route.method, re.sub(r"{\w+}", "[^/]+", each.route.path))
+        for each in FOR_USERS
+        if each.route
+    ]
+    checked = 0
+    for path, command in commands(cli):
+        if not any(each.name == "user_id" and not each.expose_value for each in command.params):
+            continue
+        if path[0] in ENDLESS:
+            continue
+        positional = [each for each in command.params if isinstance(each, click.Argument)]
+        given = [known.get(each.name or "", "Harbour") for each in positional]
+        sent.clear()
+        runner = CliRunner(env=served.environment)
+        result = await trio.to_thread.run_sync(runner.invoke, cli, [*path, *given, "--user", OTHER])
+        assert not seeded.leaks(given, result.output), (path, result.output)
+        for request in sent:
+            if any(
+                request.method == method and re.fullmatch(form, request.url.path)
+                for method, form in routes
+            ):
+                named = request.url.params.get("user_id", "") + request.content.decode()
+                assert OTHER in named, (path, request.url)
+                checked += 1
+    assert checked > 30
+    assert await rows_of_owner(served) == before

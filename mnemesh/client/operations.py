@@ -1455,7 +1455,7 @@ class Api:
         user_id: str | None = None,
         all_users: bool | None = None,
     ) -> Sequence[types.ExportLine]:
-        """Export the general memories of an agent, those of one user, or with `all_users` all.
+        """Export the memories of an agent, or those of one user.
 
         HTTP: `GET /api/memory/export`. Access: recall.
         """

@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import asdict, replace
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
@@ -30,7 +31,7 @@ from node.cli.progress import shown_progress
 from node.cli.readers.formats import BY_SUFFIX, FORMATS
 from node.cli.readers.times import ORDER_NAMES
 from node.cli.terminal import json_text, print_json, safe
-from node.cli.user_options import all_users_option, user_fields
+from node.cli.user_options import user_fields
 from node.text_files import open_text
 
 PIPE: Final = Path("-")
@@ -331,25 +332,32 @@ def _list(lines: Sequence[tuple[str, str]], count: int) -> None:
 @click.command()
 @output_options
 @agent_option
-@all_users_option
+@click.option(
+    "--all-users/--no-users",
+    default=None,
+    help="Include the memories of every end user. Default: yes, with the permission all_users.",
+)
 @with_node
 def export(
     node: Node,
     output: Path | None,
     force: bool,
     agent: str | None,
+    all_users: bool | None,
 ) -> None:
     """Write the memories of an agent as JSON lines, which `mnemesh import` reads.
 
-    These are the general ones, unless you add --user for those of one end user, or --all-users for
-    everything.
+    With --user, only those of that end user.
 
     \b
     Example:
       mnemesh export --agent bob -o bob.jsonl
     """
+    export_lines = partial(
+        node.stream_lines, "/api/memory/export", agent_id=agent, all_users=all_users
+    )
     if output is None:
-        with node.stream_lines("/api/memory/export", agent_id=agent) as lines:
+        with export_lines() as lines:
             for line in lines:
                 click.echo(json_text(line))
         return
@@ -357,7 +365,7 @@ def export(
     with (
         new_file(output, force=force) as file,
         shown_progress("exporting") as advance,
-        node.stream_lines("/api/memory/export", agent_id=agent) as lines,
+        export_lines() as lines,
     ):
         for line in lines:
             file.write(f"{line}\n".encode())

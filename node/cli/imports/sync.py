@@ -41,7 +41,7 @@ class Sync:
 
         `owner` names the agent and user. The export has no memories of any other user.
         """
-        with node.stream_lines("/api/memory/export", **owner) as lines:
+        with node.stream_lines("/api/memory/export", **owner, all_users=False) as lines:
             return [
                 {"id": memory["id"], "source_id": memory["source_id"]}
                 for memory in map(json.loads, filter(None, lines))

@@ -156,7 +156,7 @@ class ExportInput(Input):
 
     agent_id: Name | None = None
     user_id: User = None
-    all_users: AllUsers = False
+    all_users: AllUsers | None = None
 
 
 @dataclass(slots=True, kw_only=True)
@@ -274,7 +274,14 @@ class DeliveryInfo(Result):
 
 
 async def export(call: Call, given: ExportInput) -> Reply[ExportLine]:
-    """Export the general memories of an agent, those of one user, or with `all_users` all."""
+    """Export the memories of an agent, or those of one user.
+
+    An export is meant to be complete, so `all_users` is on by default for a credential that has
+    this permission. For any other it has the general memories.
+    """
+    may_see_all = Permission.ALL_USERS in call.credential.permissions
+    if given.all_users is None and call.user_id is None and may_see_all:
+        call = call.for_user(None, all_users=True)
     agent = call.agent(given.agent_id)
     own = agent if agent.user_id is None else agent.for_user(agent.user_id)
     return Reply(stream=_export_lines(call, own), media_type=NDJSON)

@@ -174,9 +174,10 @@ async def test_exports_keep_their_users_and_imports_can_give_one(edge: Edge) -> 
         answer = await edge.request("POST", "/api/memory/import", content=body, headers=headers)
         return int(answer.json()["stored"])
 
-    assert [each["content"] for each in await exported()] == [GENERAL]
+    assert [each["content"] for each in await exported(all_users=False)] == [GENERAL]
     assert [each["content"] for each in await exported(user_id="ada")] == [ADAS]
     lines = await exported(all_users=True)
+    assert await exported() == lines  # an admin's export is complete
     assert [await stored(lines), await stored(lines), await stored(lines, to_user="cy")] == [
         3,
         0,

@@ -322,8 +322,11 @@ async def _start_walks(mesh: GossipContext, walks: WalkDriver) -> None:
 async def _sign_for_new_model(mesh: GossipContext) -> None:
     """Runs once after each start, and again after a failure."""
     while True:
+        is_done = False
         with mesh.node.health.attempt("gossip.signing"):
             await diff_signing.sign_for_new_model(mesh)
+            is_done = True
+        if is_done:
             return
         await trio.sleep(PROFILE_S)
 

@@ -78,7 +78,7 @@ def open_text(stream: IO[bytes], fallback: str | None = None) -> IO[str]:
         encoding = _encoding_of(stream, fallback)
     else:
         stream = io.BufferedReader(stream)  # type: ignore[type-var]
-        encoding = _marked_encoding(stream.peek(4)) or "utf-8"  # type: ignore[attr-defined]
+        encoding = _marked_encoding(stream.peek(4)) or "utf-8"
     return io.TextIOWrapper(stream, encoding, "surrogateescape")
 
 

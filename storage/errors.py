@@ -10,6 +10,8 @@ import errno
 import os
 import socket
 import ssl
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import ClassVar, Final
 
 MAX_CAUSES: Final = 8  # most causes of one error that are examined
@@ -32,6 +34,21 @@ def first_error(group: BaseExceptionGroup[MnemeshError]) -> MnemeshError:
         error = error.exceptions[0]
     assert isinstance(error, MnemeshError)
     return error
+
+
+@contextmanager
+def ungrouped() -> Iterator[None]:
+    """Raise the first error of a group that consists of MnemeshErrors, in place of the group.
+
+    `except*` cannot do this before Python 3.11.4, where it wraps what it raises.
+    """
+    try:
+        yield
+    except ExceptionGroup as group:
+        known, others = group.split(MnemeshError)
+        if known is None or others is not None:
+            raise
+        raise first_error(known) from None
 
 
 def system_reason(error: BaseException) -> str | None:

@@ -24,7 +24,7 @@ from node.cli.command_group import (
 )
 from node.cli.terminal import print_json, print_pairs
 from node.runtime.workspace import Workspace
-from storage.errors import MnemeshError, first_error
+from storage.errors import MnemeshError
 
 if TYPE_CHECKING:
     from node.admin.backup import Manifest
@@ -67,15 +67,20 @@ def _run(work: Callable[..., Awaitable[R]], *arguments: Any) -> R:
     former = signal.signal(signal.SIGTERM, stop)
     try:
         return trio.run(work, *arguments, restrict_keyboard_interrupt_to_checkpoints=True)
-    except* MnemeshError as group:
-        if stops:  # a PostgreSQL tool reports this as a lost connection
-            raise click.Abort from None
-        raise Failure(str(first_error(group))) from None
-    except* OSError as others:
-        error: BaseException = others
+    except (MnemeshError, OSError, ExceptionGroup) as raised:
+        error: BaseException = raised
+        if isinstance(raised, ExceptionGroup):
+            known, others = raised.split((MnemeshError, OSError))
+            if known is None or others is not None:
+                raise
+            error = known.subgroup(MnemeshError) or known
         while isinstance(error, BaseExceptionGroup):
             error = error.exceptions[0]
-        if not isinstance(error, OSError) or error.strerror is None:
+        if not isinstance(error, OSError):
+            if stops:  # a PostgreSQL tool reports this as a lost connection
+                raise click.Abort from None
+            raise Failure(str(error)) from None
+        if error.strerror is None:
             raise
         # A full disk is reported without the name of the file.
         raise Failure(f"{error.filename or 'cannot write'}: {error.strerror}") from None

@@ -14,8 +14,7 @@ import msgspec
 
 from node.memory.context import MemoryContext
 from node.memory.drafts import Draft, check_all
-from storage.content import compose
-from storage.model import AgentId
+from storage.model import AgentId, compose
 from storage.rows import imported
 from storage.rows.imported import Imported, SourceKey
 

@@ -34,7 +34,7 @@ from node.runtime.services import Services
 from node.runtime.workspace import Workspace
 from node.telemetry.durations import record_durations
 from storage import agent_ids
-from storage.errors import MnemeshError, NotHome, StartRefused, Unavailable, first_error
+from storage.errors import MnemeshError, NotHome, StartRefused, Unavailable, ungrouped
 from storage.health import TaskKind
 from storage.identity.access_list import AccessList
 from storage.identity.clock import HybridClock, wall_ms
@@ -77,13 +77,11 @@ async def open_node(
     )
     async with AsyncExitStack() as stack:
         asyncio_thread = await stack.enter_async_context(open_asyncio_thread())
-        try:
+        with ungrouped():
             async with trio.open_nursery() as starting:  # the model loads while PostgreSQL starts
                 models: list[Embedder] = []
                 starting.start_soon(_open_model, stack, config, workspace, models.append)
                 target = await _database(stack, config, workspace, nursery)
-        except* MnemeshError as errors:
-            raise first_error(errors) from None
         (embedder,) = models
         lock = await stack.enter_async_context(
             hold_lock(asyncio_thread, target, lambda session: _check_owner(Tx(session), keys))
@@ -165,14 +163,12 @@ async def load(services: Services) -> None:
     if not await sync_roster(services):  # such as a name whose interrupted erasure resumes first
         services.roster_due.set()
     await services.update_recipients()  # the local agents to which new memories are delivered
-    try:
+    with ungrouped():
         async with trio.open_nursery() as nursery:  # they wait for the database and for files
             model = services.memory.embedder.model_id
             nursery.start_soon(services.memory.clusters.refresh, services.db, model)
             nursery.start_soon(services.memory.cold.open)
             await services.snapshots.load()
-    except* MnemeshError as errors:
-        raise first_error(errors) from None
 
 
 async def sync_roster(services: Services) -> bool:

@@ -21,7 +21,7 @@ import trio
 from node.memory.residency import Residency
 from node.telemetry.metrics import HotMetrics
 from node.workers.periodic import every
-from storage.errors import MnemeshError, first_error
+from storage.errors import MnemeshError, ungrouped
 from storage.health import TaskKind
 from storage.hot.image import BadImage, Image
 from storage.hot.snapshot import (
@@ -271,17 +271,12 @@ class Snapshots:
     async def _restore(self, image: Image, stamp: SnapshotStamp) -> GraphLoadResult:
         """Load a snapshot, drop residents without a live row, and read changed rows again."""
         residency, graph = self._residency, self._residency.graph
-        try:
+        with ungrouped():
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(trio.to_thread.run_sync, residency.restore, image)
                 present, changed = await self._db.read(
                     _changes, residency.model, stamp.xid, self._node.wall()
                 )
-        except ExceptionGroup as errors:  # before Python 3.11.4, `except*` wraps what it raises
-            known, others = errors.split(MnemeshError)
-            if known is None or others is not None:
-                raise
-            raise first_error(known) from None
         gone = [resident.id for resident in image.residents if resident.id not in present]
         await trio.to_thread.run_sync(residency.forget_now, gone)
         done, until = 0, time.monotonic() + RELOAD_S

@@ -16,7 +16,7 @@ from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 
 import trio
-from msgspec.structs import replace
+from msgspec import structs
 
 from erasure import users
 from erasure.erasure_context import ErasureContext, ErasureRun, ResidueFound, Sample
@@ -208,7 +208,7 @@ async def hide_user(ctx: ErasureContext, run: ErasureRun) -> None:
     await trio.to_thread.run_sync(hide_ids, ctx, run.id, ids)
     for start in range(0, len(ids), run.batch_rows):
         await ctx.db.transact(users.tombstone, ctx, run, ids[start : start + run.batch_rows])
-    run.bounds = replace(run.bounds, selected=sorted({*run.bounds.selected, *ids}))
+    run.bounds = structs.replace(run.bounds, selected=sorted({*run.bounds.selected, *ids}))
 
 
 def hide_scope(ctx: ErasureContext, erasure_id: str, scope: Scope) -> None:

@@ -881,6 +881,7 @@ class ExportLine(Record, frozen=True, kw_only=True):
     source_digest: str | None = None
     source_visibility: str | None = None
     session: ExportedSession | None = None
+    hints: list[str] | None = None
     user_id: str | None = None
 
 
@@ -1274,6 +1275,7 @@ class ImportLine(TypedDict, total=False):
     superseded_at: datetime | str
     version: str
     session: ImportedSession
+    hints: Sequence[str]
     to_agent: str
     to_project: str
     to_user: str

@@ -167,19 +167,19 @@ reranker:                           # [cold] a cross-encoder that rescores the b
 knowledge:                          # [hot]
   supersede: true                   # a new value replaces the value of the same claim that it corrects
   traversal:                        # how much of the graph a recall reads; constraints count toward no limit
-    max_aspects_per_entity: 20      # the heaviest ones, 1 to 100
+    max_aspects_per_entity: 20      # aspects, the heaviest first, 1 to 100
     max_attributes_per_aspect: 50   # the most important claims, 1 to 200
     max_branching: 4                # links followed from each start entity, 0 to 50
     max_traversal_paths: 50         # claims and memories in all, 1 to 500
-    min_dependency_strength: 0.3    # minimum strength times confidence of a followed link
-    min_confidence: 0.5             # minimum confidence of a followed link
+    min_dependency_strength: 0.3    # least score (strength times confidence) of a followed link
+    min_confidence: 0.5             # least confidence of a followed link, as a share
     timeout: 2s                     # at most 5s; after that, a recall uses what was read so far
   feedback:                         # how sessions change the weights of aspects
-    enabled: true
-    fts_weight_delta: 0.02          # added for each prompt that matches a memory of a context
-    min_aspect_weight: 0.1          # decay stops here
-    max_aspect_weight: 1.0          # feedback stops here
-    decay_rate: 0.005               # subtracted from a stale aspect; 0: no decay
+    enabled: true                   # false: weights never change
+    fts_weight_delta: 0.02          # weight added for each prompt that matches a memory of a context
+    min_aspect_weight: 0.1          # weight at which decay stops
+    max_aspect_weight: 1.0          # weight at which feedback stops
+    decay_rate: 0.005               # weight taken from a stale aspect; 0: no decay
     stale_days: 14                  # days without a change, feedback or decay, 1 to 365
     decay_interval_sessions: 10     # ended sessions between decays, 1 to 1000
 
@@ -190,8 +190,8 @@ language_model:                     # [hot] extracts facts and writes summaries;
   ca_file: null                     # absolute path of a private CA's PEM certificate
   proxy: null                       # http://[user:password@]host:port; HTTPS_PROXY is not read
   timeout: 2m                       # per request, at most 1h
-  max_output_tokens: 2048           # per answer; reasoning models need more
-  daily_tokens: 500000              # input and output per day in UTC; after that, work waits
+  max_output_tokens: 2048           # tokens per answer; reasoning models need more
+  daily_tokens: 500000              # tokens in and out per day in UTC; after that, work waits
   private: false                    # true: also send private memories, which those of users are by default
   agents: []                        # only these agents' memories are sent; empty: all
   background: true                  # false: only `ontology extract --model` and `consolidate --model` use it

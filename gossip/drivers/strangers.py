@@ -72,7 +72,7 @@ class FirstContacts:
             trio.TooSlowError,
             trio.BrokenResourceError,
         ) as error:
-            log.debug("a first contact ended early: %s", type(error).__name__)
+            log.debug("a first contact ended early: %s", error)
 
     async def _answer(self, request: Request) -> Reply:
         mesh = self.mesh

@@ -17,7 +17,7 @@ from types import MappingProxyType
 from typing import Final
 
 from node.runtime.workspace import Workspace
-from node.text_files import NOT_UTF8, is_damaged, open_text
+from node.text_files import is_damaged, open_text
 from storage.durable_files import sync_folder
 from storage.model import AgentProfile, id_text
 
@@ -114,7 +114,7 @@ def read_identity(folder: Path) -> dict[str, str]:
             log.warning("an identity file was not read: %s", error, extra={"data": {"path": name}})
             continue
         if is_damaged(text):
-            log.warning("an identity file %s", NOT_UTF8, extra={"data": {"path": name}})
+            log.warning("an identity file is not UTF-8 text", extra={"data": {"path": name}})
         text = text.encode("utf-8", "surrogateescape")[:MAX_BYTES].decode("utf-8", "replace")
         text = _COMMENT.sub("", text).strip()
         if _HEADING.sub("", text).strip():

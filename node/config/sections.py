@@ -434,7 +434,15 @@ class TraversalSection(Section):
 
     def settings(self) -> TraversalConfig:
         """The settings of a walk."""
-        return TraversalConfig(**self.model_dump())
+        return TraversalConfig(
+            max_aspects_per_entity=self.max_aspects_per_entity,
+            max_attributes_per_aspect=self.max_attributes_per_aspect,
+            max_branching=self.max_branching,
+            max_traversal_paths=self.max_traversal_paths,
+            min_dependency_strength=self.min_dependency_strength,
+            min_confidence=self.min_confidence,
+            timeout=self.timeout,
+        )
 
 
 class FeedbackSection(Section):

@@ -30,7 +30,7 @@ from node.memory.remember import long_text_lock, merge_equal
 from node.memory.writer import RememberResult, store_batch
 from storage.content import check_text
 from storage.errors import InvalidInput, MnemeshError
-from storage.model import AgentProfile, find_id, id_text
+from storage.model import AgentProfile, Memory, find_id, id_text
 from storage.rows.knowledge import hints as hint_rows
 from storage.rows.knowledge.proposals import Proposal
 from storage.words.terms import query_words
@@ -49,6 +49,25 @@ class WithFacts:
 
     stored: RememberResult
     operations: Sequence[Proposal]
+
+
+def check_hints(hints: Sequence[str]) -> None:
+    """Raises InvalidInput for a hint that no query could match."""
+    for number, hint in enumerate(hints):
+        if not query_words(check_text(hint, f"hints[{number}]")):
+            raise InvalidInput(f"hints[{number}] has no word")
+
+
+async def restore_hints(context: MemoryContext, memory: Memory, hints: Sequence[str]) -> None:
+    """Give a memory that an import has just stored the hints of its line."""
+    agent = context.agents.get(memory.agent_id)
+    if agent is None:  # removed meanwhile, with its memories
+        return
+
+    async def work(graph: GraphTransaction) -> None:
+        await hint_rows.replace(graph.tx, graph.graphs.current, memory.id, hints)
+
+    await change_graph(context, agent.for_user(memory.user_id), work)
 
 
 async def remember_facts(
@@ -71,9 +90,7 @@ async def remember_facts(
         for number, payload in enumerate(facts.get(name, ())):
             prefixes.append(f"{name}[{number}]: ")
             requests.append(_request(operation, payload, draft))
-    for number, hint in enumerate(hints):
-        if not query_words(check_text(hint, f"hints[{number}]")):
-            raise InvalidInput(f"hints[{number}] has no word")
+    check_hints(hints)
     pending = new_proposals(context, requests) if requests else []
     ready: list[PreparedChange] = []
     if apply:

@@ -61,10 +61,7 @@ class _AllLive:
     """Stands in for the hot graph: every text is live, and its label is its row + 1."""
 
     def __init__(self, size: int) -> None:
-        self._size = size
-
-    def __len__(self) -> int:
-        return self._size
+        self.general = size
 
     def are_live(self, labels: NDArray[np.int64]) -> TextMask:
         return labels > 0

@@ -98,6 +98,7 @@ class DescribedNode:
             id=number,
             origin_node=SELF,
             project_id=PROJECT,
+            user_id=None,
             hlc=stamp,
             is_shared=is_shared,
             visibility=Visibility.GLOBAL if is_shared else Visibility.PRIVATE,

@@ -113,6 +113,7 @@ def services(graph: HotGraph, alpha: float = 0.7, degraded: str | None = None) -
             agents=agents,
             access=access,
             masks=AccessMasks(),
+            is_unconfirmed=lambda resident: False,
             embedder=SimpleNamespace(dimension=DIM, model_id="test"),
             now=lambda: datetime.fromtimestamp(NOW / 1000, UTC),
         ),

@@ -46,7 +46,7 @@ EXPORTED: Final = frozenset(
         *("content", "project", "type", "tags", "who", "importance", "pinned", "scope"),
         *("created_at", "vector", "metadata", *IDENTIFYING, *RESTRICTING),
         *("format", "id", "agent_id", "epochs", "source_digest", "source_visibility"),
-        *("dated", "superseded_by", "superseded_at"),
+        *("dated", "superseded_by", "superseded_at", "version", "session", "hints"),
     }
 )
 """The fields of a line of `mnemesh export`, which are passed to the node unchanged."""

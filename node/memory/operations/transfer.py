@@ -33,6 +33,7 @@ from node.api.problems import ErrorBody, failed_item
 from node.api.results import Omittable, Result, Time, encode
 from node.api.route import EVENTS, MAX_IMPORT, NDJSON, Reply, Route
 from node.api.validation import not_allowed
+from node.knowledge.remember_facts import check_hints, restore_hints
 from node.memory import reads
 from node.memory.delivery_feed import DeliveredMemory, Feed, follow
 from node.memory.drafts import Draft
@@ -43,6 +44,7 @@ from node.memory.modify import rename_sources
 from node.memory.operations.results import MemoryInfo, RowFields, memory_info, stored_fields
 from node.memory.operations.writes import (
     BatchItem,
+    Hints,
     MemoryInput,
     Outcome,
     count_deduped,
@@ -74,6 +76,7 @@ from storage.model import (
     parse_id,
     version_text,
 )
+from storage.rows.knowledge import hints
 from storage.rows.new_memories import SourceState, source_states
 
 MAX_LINES: Final = 10_000
@@ -127,6 +130,7 @@ class ImportLine(MemoryInput):
     superseded_at: Timestamp = None
     version: Version | None = None  # read only for a memory with a user
     session: ImportedSession | None = None
+    hints: Hints | None = None
     to_agent: Name | None = None
     to_project: Name | None = None
     to_user: User = None
@@ -211,6 +215,7 @@ class ExportLine(RowFields):
     source_digest: Omittable[str] = UNSET
     source_visibility: Omittable[str] = UNSET
     session: Omittable[ExportedSession] = UNSET
+    hints: Omittable[list[str]] = UNSET
 
 
 class ImportedLine(Result):
@@ -299,9 +304,10 @@ async def encode_export(call: Call, rows: Sequence[Memory]) -> bytes:
     ids = [row.id for row in rows if row.source_id is not None]
     sources = await call.services.db.read(source_states, ids) if ids else {}
     known = await call.services.db.read(sessions_of, rows) if ids else {}
+    questions = await call.services.db.read(hints.of_memories, [row.id for row in rows])
     lines = [_export_line(call, row, sources.get(row.id)) for row in rows]
     for row, line in zip(rows, lines, strict=True):
-        line.session = known.get(row.id, UNSET)
+        line.session, line.hints = known.get(row.id, UNSET), questions.get(row.id, UNSET)
     return b"".join(encode(line) + b"\n" for line in lines)
 
 
@@ -324,17 +330,17 @@ async def import_lines(call: Call, given: ImportInput) -> ImportReport:
         raise InvalidInput("the body has no lines")
     outcomes = await _in_batches(call, given.lines, partial(_store, call))
     count_deduped(call, list(outcomes.values()))
-    await restore(
-        call.services.sessions,
-        (
-            (done.memory, line.session)
-            for number, line in given.lines.items()
-            if isinstance(done := outcomes[number], RememberResult)
-            and not done.deduped
-            and isinstance(line, ImportLine)
-            and line.session is not None
-        ),
-    )
+    new = [
+        (done.memory, line)
+        for number, line in given.lines.items()
+        if isinstance(done := outcomes[number], RememberResult)
+        and not done.deduped
+        and isinstance(line, ImportLine)
+    ]
+    await restore(call.services.sessions, ((row, one.session) for row, one in new if one.session))
+    for row, one in new:
+        if one.hints:
+            await restore_hints(call.services.memory, row, one.hints)
     report = _report(outcomes)
     metrics = call.services.metrics.gossip
     # Counts deleted data that was kept from coming back; G9 is the label for imports.
@@ -473,6 +479,7 @@ def _draft(call: Call, line: ImportLine) -> Draft:
     """The memory to store, without the exported idempotency key, which belongs to a request."""
     if line.format not in (None, FORMAT):
         raise InvalidInput(f"format {line.format} is unknown; this node reads {FORMAT}")
+    check_hints(line.hints or ())
     call = call.for_user(line.to_user)
     if line.to_user is not None and line.user_id not in (None, line.to_user):
         raise Conflict("the memory belongs to another user")

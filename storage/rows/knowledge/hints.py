@@ -25,3 +25,8 @@ async def replace(tx: Tx, graph: int, memory_id: MemoryId, hints: Sequence[str])
 async def delete(tx: Tx, memory_id: MemoryId) -> None:
     """Delete the hints of a memory."""
     await tx.execute(SQL.delete, memory_id=memory_id)
+
+
+async def of_memories(tx: Tx, ids: Sequence[MemoryId]) -> dict[MemoryId, list[str]]:
+    """The hints of those memories that have any."""
+    return {row["memory_id"]: row["hints"] for row in await tx.fetch(SQL.of_memories, ids=ids)}

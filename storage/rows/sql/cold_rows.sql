@@ -13,7 +13,7 @@ SELECT pg_current_snapshot()::text AS snapshot,
        concat_ws(':', (SELECT system_identifier FROM pg_control_system()),
                  (SELECT oid FROM pg_database WHERE datname = current_database()),
                  CASE WHEN pg_is_in_recovery()
-                      THEN (SELECT upper(lpad(to_hex(timeline_id), 8, '0')) FROM pg_control_checkpoint())
+                      THEN (SELECT lpad(upper(to_hex(timeline_id) COLLATE "C"), 8, '0') FROM pg_control_checkpoint())
                       ELSE left(pg_walfile_name(pg_current_wal_lsn()), 8) END) AS database,
        b.first <= b.next AND NOT EXISTS (
            SELECT FROM node_state n

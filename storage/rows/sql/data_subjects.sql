@@ -30,6 +30,9 @@ WITH words AS (
     SELECT h.memory_id, 'earlier text: ' || w.text FROM forms w JOIN memory_history h
         ON strpos(lower(upper(h.old_content COLLATE unicode_case)), w.folded) > 0
     UNION ALL
+    SELECT h.memory_id, 'hint: ' || w.text FROM forms w JOIN memory_hints h
+        ON strpos(lower(upper(h.hint COLLATE unicode_case)), w.folded) > 0
+    UNION ALL
     SELECT m.id, 'metadata' FROM memories m
     WHERE CASE WHEN :metadata::jsonb IS NULL THEN false ELSE metadata_matches(m.metadata, :metadata::jsonb) END
     UNION ALL

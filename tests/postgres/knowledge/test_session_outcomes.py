@@ -167,6 +167,18 @@ async def test_a_hint_finds_its_memory_until_the_text_changes(edge: Edge) -> Non
         assert (refused.status_code, "hints" in refused.text) == (400, True)
 
 
+async def test_hints_are_exported_imported_and_found_by_a_subject_search(edge: Edge) -> None:
+    memory = await store(edge, "Under the blue pot", hints=["Where is Annika's key?"])
+    found = await post(edge, "subjects/search", texts=["annika"])
+    assert [each["id"] for each in found["memories"]] == [memory]
+    line = (await edge.get("/api/memory/export")).json() | {"to_agent": "new", "adopt": True}
+    await edge.post("/api/agents", {"name": "new", "read_policy": "isolated"})
+    headers = {"Content-Type": "application/x-ndjson"}
+    await edge.request("POST", "/api/memory/import", content=json.dumps(line), headers=headers)
+    (hit,) = (await post(edge, "memory/recall", query="Annika's key", agent_id="new"))["results"]
+    assert (hit["content"], hit["agent"], hit["score"]) == ("Under the blue pot", "new", 0.75)
+
+
 async def test_a_link_belongs_to_an_aspect_also_after_merges(edge: Edge) -> None:
     await claim(edge, "pilots")
     link = {"source_entity": "Harbour", "link_type": "uses", "target_entity": "Tug"}

@@ -26,11 +26,12 @@ WRITING: dict[str, tuple[tuple[str, ...], dict[str, Any]]] = {
     "erasure opening": (("er_1", "1" * 32), {"index": 0}),
     "export": ((), {"content": "x"}),
     "ledger export": ((), {"first": 1}),
-    "project admit": (("team", "-"), {"invitation": {"mesh": "m"}}),
+    "project admit": (("team", "-"), {"invitation": {"mesh": "m", "addresses": []}}),
     "subject search": (
         ("ann",),
         {"node_id": "n", "memories": [], "not_searched": [], "other_projects": 0},
     ),
+    "user export": (("ann",), {"content": "x"}),
     "token create": (
         ("--role", "officer", "--all", "--json"),
         {"id": "t", "token": "x", "expiresAt": "1"},
@@ -148,7 +149,8 @@ def test_an_import_reads_nothing_outside_its_folder(tmp_path: Path) -> None:
     (notes / "outside.txt").symlink_to(tmp_path / "key.txt")
     (notes / "folder").symlink_to(tmp_path)
     items = list(read_items(notes, {}))
-    assert [each.body["content"] for each in items if isinstance(each, ImportItem)] == ["mine"] * 2
+    texts = [each.body["content"] for each in items if isinstance(each, ImportItem)]
+    assert texts == ["mine", "inside\n\nmine"]  # a file's name is its title
     assert [each for each in items if isinstance(each, ImportFault)] == [
         ImportFault("outside.txt", "is a link that leads out of the folder")
     ]

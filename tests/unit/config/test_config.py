@@ -113,7 +113,7 @@ def test_bad_size_is_refused(value: object) -> None:
         (b"a: [1,", "line 1, column 7: is not valid YAML"),
         (b"a: " + b"9" * 5000, "is not valid YAML"),
         (b"a: \x00", "is not valid YAML"),
-        (b"\xff", "is not UTF-8"),
+        (b"\xff", "is not UTF-8 text (line 1); save the file as UTF-8"),
         (b"- a", "must be a map at the top level"),
     ],
 )

@@ -35,6 +35,7 @@ UNITS = {
     *("announcements", "bytes", "comparisons", "connections", "copies", "cosine", "energy"),
     *("format", "hits", "hops", "memories", "peers", "port", "profiles", "resends", "rows"),
     *("score", "share", "steps", "texts", "tombstones"),
+    *("aspects", "claims", "links", "sessions", "tokens", "weight"),
 }
 """What a number without a unit in its name may count or measure."""
 
@@ -74,7 +75,8 @@ def unused_options(group: click.Group, passed_on: Set[str]) -> list[str]:
             used |= {"path", "url", "token"}
         if function.args.kwarg:
             used |= passed_on
-        unused += [f"{name} {each.name}" for each in command.params if each.name not in used]
+        passed = [each for each in command.params if each.expose_value]  # others have a callback
+        unused += [f"{name} {each.name}" for each in passed if each.name not in used]
     return unused
 
 
@@ -159,7 +161,9 @@ def walk(metrics: MeshMetrics, file: File, count) -> None:
 
 
 def test_each_field_of_a_request_is_read() -> None:
-    assert product().unused(product().below("Input")) == []
+    read_by_the_call = (".user_id", ".include_general", ".all_users")  # see `test_user_leaks.py`
+    unused = product().unused(product().below("Input"))
+    assert [each for each in unused if not each.endswith(read_by_the_call)] == []
 
 
 def test_each_field_of_an_answer_has_a_value_somewhere() -> None:

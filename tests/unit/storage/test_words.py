@@ -35,7 +35,8 @@ class Residents:
     def __init__(self) -> None:
         self.live: set[int] = set()
 
-    def __len__(self) -> int:
+    @property
+    def general(self) -> int:
         return len(self.live)
 
     def labels(self, ids: Collection[bytes]) -> list[int]:

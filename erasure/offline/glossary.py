@@ -54,9 +54,9 @@ TIERS: Final[Mapping[str, str]] = MappingProxyType(
         "mem.questions": "queries to members in progress",
         "mem.words": "words in the search index in RAM",
         "mem.maps": "memory maps, in RAM",
-        "file.cold": "vectors and words in the search index on disk",
+        "file.cold": "vectors and words in the index on disk",
         "file.snapshot": "search index snapshots",
-        "file.agent": "agent files: identity, key, MEMORY.md, spooled turns",
+        "file.agent": "identity, key, MEMORY.md, spooled turns",
     }
 )
 """Description of the records of each tier; at most 40 characters."""

@@ -6,7 +6,10 @@ which then stops them. Signals are sent by process id, and only to these process
 
 from __future__ import annotations
 
+import errno
+import itertools
 import os
+import random
 import signal
 import socket
 import subprocess
@@ -33,12 +36,22 @@ class NodeFailed(Exception):
     """A node did not start or stop; the text has the path of its log."""
 
 
+_PORTS: Final = itertools.cycle(random.SystemRandom().sample(range(10_000, 32_000), 22_000))
+"""Below the ephemeral range, so that no outgoing connection takes a port before it is used."""
+
+
 def free_port() -> int:
-    """A free TCP port of 127.0.0.1."""
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        port: int = probe.getsockname()[1]
-        return port
+    """A free TCP port of 127.0.0.1, another one at each call."""
+    while True:
+        port = next(_PORTS)
+        with socket.socket() as probe:
+            try:
+                probe.bind(("127.0.0.1", port))
+            except OSError as error:
+                if error.errno != errno.EADDRINUSE:
+                    raise
+            else:
+                return port
 
 
 def settings(gossip_port: int, ceiling: int) -> dict[str, Any]:

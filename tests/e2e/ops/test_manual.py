@@ -33,8 +33,8 @@ ROOT: Final = Path(__file__).parents[3]
 PAGES: Final = [ROOT / "README.md"] + [
     ROOT / "docs" / f"{name}.md"
     for name in (
-        "tutorial", "python", "recall", "http", "mcp", "a2a", "importing", "knowledge", "mesh",
-        "backup",
+        "tutorial", "python", "recall", "users", "sessions", "http", "mcp", "a2a", "importing",
+        "knowledge", "mesh", "backup",
     )
 ]  # fmt: skip
 BLOCK_S: Final = 90.0

@@ -169,7 +169,7 @@ async def test_a_hint_finds_its_memory_until_the_text_changes(edge: Edge) -> Non
 
 async def test_hints_are_exported_imported_and_found_by_a_subject_search(edge: Edge) -> None:
     memory = await store(edge, "Under the blue pot", hints=["Where is Annika's key?"])
-    found = await post(edge, "subjects/search", texts=["annika"])
+    found = await post(edge, "subjects/search", words=["annika"])
     assert [each["id"] for each in found["memories"]] == [memory]
     line = (await edge.get("/api/memory/export")).json() | {"to_agent": "new", "adopt": True}
     await edge.post("/api/agents", {"name": "new", "read_policy": "isolated"})

@@ -143,6 +143,9 @@ async def test_the_arguments_of_the_schemas_are_accepted(edge: Edge) -> None:
         "now": "Asia/Tokyo",
         "replaces": [],
         "scope": "flat",
+        "session": "monday",
+        "messages": [{"role": "user", "content": "z"}],
+        "summary": "We talked",
     }
     claim = {"entity": "the harbour", "aspect": "trade", "claim_key": "goods", "value": "salt"}
     link = {"source_entity": "the harbour", "link_type": "uses", "target_entity": "the quay"}
@@ -194,6 +197,8 @@ async def test_wrong_arguments_are_told_by_code_and_field(edge: Edge) -> None:
         "knowledge": ({"aspect": "x"}, "entity is required"),
         "propose_fact": ({"entity": "x", "aspect": "x", "claim": "x"}, "value is required"),
         "memory_status": ({"x": 1}, "unknown field: x"),
+        "context": ({"depth": 1}, "unknown field: depth"),
+        "save_conversation": ({"messages": [{"role": "user"}]}, "session is required"),
         "erase": ({}, "unknown tool: erase"),
     }
     assert set(wrong) == {each.name for each in TOOLS} | {"erase"}
@@ -230,6 +235,7 @@ async def test_an_erased_agent_is_told_so_by_every_tool(edge: Edge) -> None:
     await driver.drive(edge.services.erasure, begun.json()["erasure_id"])
     given = {"content": "x", "query": "x", "id": stored["id"], "ids": [stored["id"]]}
     given["memories"] = [{"content": "x"}]
+    given |= {"session": "x", "messages": [{"role": "user", "content": "x"}]}
     given |= dict.fromkeys(("entity", "aspect", "claim", "value"), "x")
     for each in TOOLS:
         arguments = {name: given[name] for name in each.required}

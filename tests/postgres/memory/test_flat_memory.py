@@ -40,6 +40,7 @@ async def store_and_erase(edge: Edge, name: str) -> int:
     begun = await edge.post("/api/erasures", {"scope": {"kind": "agent", "id": name}})
     await driver.drive(edge.services.erasure, begun.json()["erasure_id"])
     await edge.world.context.residency.keep_words()
+    await edge.world.context.cold.tick()
     gc.collect()
     return sys.getallocatedblocks()
 

@@ -28,6 +28,7 @@ from storage.hot.snapshot import (
     TIMEOUT_S,
     SnapshotFailed,
     SnapshotFolder,
+    SnapshotInterrupted,
     SnapshotRefused,
     SnapshotReport,
     SnapshotStamp,
@@ -135,6 +136,7 @@ class Snapshots:
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Fill a graph that `load` left incomplete, then call `tick` every 30 s until cancelled."""
         task_status.started()
+        first_after = 0.0 if self._residency.degraded else None  # a long fill is saved at once
         while self._changed or self._residency.can_fill:
             with self._node.health.attempt("snapshots"):
                 await self._reload_changed()
@@ -144,7 +146,10 @@ class Snapshots:
                 break
             await trio.sleep(RETRY_S)
         self._gauge()
-        await every(self._interval, self._pass, name="snapshots", health=self._node.health)
+        health = self._node.health
+        await every(
+            self._interval, self._pass, name="snapshots", health=health, first_after=first_after
+        )
 
     def _interval(self) -> float:
         return RETRY_S if self._residency.has_deferred else TICK_S
@@ -152,6 +157,8 @@ class Snapshots:
     async def _pass(self) -> None:
         try:
             await self.tick()
+        except SnapshotInterrupted:
+            log.debug("an erasure interrupted the snapshot, which is still due")
         except SnapshotFailed as error:  # `write_now` has reported it
             log.warning("no snapshot was written: %s", error)
 
@@ -204,6 +211,8 @@ class Snapshots:
         try:
             residency = self._residency
             written = self.folder.write(residency.graph, stamp, timeout_s, check, residency.words)
+        except SnapshotInterrupted:
+            raise
         except SnapshotFailed as error:
             self._count("failed")
             self._node.health.failed(TaskKind.SNAPSHOT, "snapshot file", error)

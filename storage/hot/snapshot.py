@@ -64,6 +64,8 @@ CHUNK: Final = 4 << 20
 SYNCED: Final = 16 * CHUNK
 """Bytes between calls of fdatasync, which bounds the delay of a commit on the same disk."""
 TIMEOUT_S: Final = 300.0
+PATIENCE_S: Final = 0.25
+"""Seconds that an erasure waits for a running write before it interrupts it."""
 _ROWS: Final[dict[str, np.dtype[Any]]] = {
     "labels": np.dtype("<i8"),  # ids in the HNSW index
     "heat": np.dtype("<f8"),  # time-decayed access count, for eviction
@@ -89,6 +91,10 @@ class SnapshotFailed(MnemeshError):
 
     code = "internal"
     retryable = True
+
+
+class SnapshotInterrupted(SnapshotFailed):
+    """An erasure needed the folder, and would most likely have deleted the new file."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,6 +139,8 @@ class SnapshotFolder:
         self._folder = folder
         self._owner = owner
         self._lock = threading.Lock()
+        self._interrupts: set[int] = set()
+        """Threads that wait for the running write to give up."""
 
     def write(
         self,
@@ -146,10 +154,18 @@ class SnapshotFolder:
 
         A forked child encodes and writes, this process renames: a child that outlives the node
         never replaces the file. Afterwards the folder has no other file. `check` is called every
-        10 ms and cancels by raising. Raises SnapshotFailed, also after `timeout_s`.
+        10 ms and cancels by raising. Raises SnapshotFailed, also after `timeout_s`, and
+        SnapshotInterrupted for `holders_of` and `remove`, which must not wait for a large file.
 
         Where forking is unsafe, this thread writes, and other users of the graph wait for it.
         """
+
+        def check_waiting() -> None:
+            if check is not None:
+                check()
+            if self._interrupts:
+                raise SnapshotInterrupted
+
         with self._lock:
             begun = time.monotonic()
             fresh = self._folder / NEW_FILE
@@ -165,7 +181,7 @@ class SnapshotFolder:
                 if forked_child.IS_SAFE:
                     with unchanged:
                         child = graph.in_child(write)
-                    child.wait(timeout_s, check)
+                    child.wait(timeout_s, check_waiting)
                 else:
                     with unchanged, graph.locked_image() as image:
                         write(image)
@@ -178,6 +194,9 @@ class SnapshotFolder:
             except (OSError, MnemeshError) as error:
                 with contextlib.suppress(OSError):
                     fresh.unlink(missing_ok=True)
+                if isinstance(error, SnapshotInterrupted):
+                    sync_folder(self._folder)
+                    raise
                 raise SnapshotFailed(f"no snapshot: {_kind(error)}") from error
             return SnapshotReport(header["residents"], size, time.monotonic() - begun)
 
@@ -203,13 +222,13 @@ class SnapshotFolder:
 
     def holders_of(self, ids: Set[bytes]) -> list[str]:
         """Files with a memory whose id, agent or project is among `ids`, and unreadable files."""
-        with self._lock:
+        with self._interrupting():
             return [n for n in self.file_names() if _holds(self._folder / n, ids)]
 
     def remove(self, names: Iterator[str] | list[str]) -> int:
         """Delete files of the folder; returns the number that existed. Raises OSError."""
         removed = 0
-        with self._lock:
+        with self._interrupting():
             for name in names:
                 path = self._folder / Path(name).name
                 if path.exists():
@@ -217,6 +236,18 @@ class SnapshotFolder:
                     removed += 1
             sync_folder(self._folder)
         return removed
+
+    @contextmanager
+    def _interrupting(self) -> Iterator[None]:
+        """Take the lock; a write that keeps it for more than PATIENCE_S gives up."""
+        if not self._lock.acquire(timeout=PATIENCE_S):
+            self._interrupts.add(threading.get_ident())
+            self._lock.acquire()
+            self._interrupts.remove(threading.get_ident())
+        try:
+            yield
+        finally:
+            self._lock.release()
 
     def _unlink_others(self) -> None:
         for name in self.file_names():

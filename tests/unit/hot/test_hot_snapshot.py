@@ -7,7 +7,9 @@ import signal
 import stat
 import subprocess
 import sys
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
@@ -304,6 +306,22 @@ def test_a_failing_disk_leaves_the_old_file(folder, full, resident, rng, monkeyp
     monkeypatch.undo()
     assert folder.path.read_bytes() == old
     assert folder.file_names() == [snapshot.NAME]
+
+
+def test_an_erasure_interrupts_a_long_write_and_finds_the_old_file(folder, full, monkeypatch):
+    folder.write(full, STAMP)
+    monkeypatch.setattr(snapshot, "PATIENCE_S", 0.0)
+    monkeypatch.setattr(snapshot, "write_image", lambda path, *_: (path.touch(), time.sleep(60)))
+    started = threading.Event()
+    with ThreadPoolExecutor(1) as pool:
+        writing = pool.submit(folder.write, full, STAMP, check=started.set)
+        assert started.wait(30)
+        assert folder.holders_of({ids(7)[0]}) == [snapshot.NAME]
+        with pytest.raises(snapshot.SnapshotInterrupted):
+            writing.result()
+    assert folder.file_names() == [snapshot.NAME]
+    monkeypatch.undo()
+    assert folder.write(full, STAMP).residents == len(full)
 
 
 def test_a_child_that_hangs_is_killed(folder, full, monkeypatch):

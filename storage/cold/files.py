@@ -2,6 +2,10 @@
 
 A segment's file is complete and synced before the manifest names it, and the manifest is replaced
 by a rename. Whatever else is in the folder was left by a crash, and is deleted at the next start.
+
+Linux caches a file that is written or read in large steps in large folios, and writes a whole folio
+back when one byte of it changes. Removing a row changes some 40 places, so an erasure would rewrite
+most of the index. Hence the files enter the cache in ways that use single pages.
 """
 
 from __future__ import annotations
@@ -13,6 +17,7 @@ import os
 import secrets
 import shutil
 import struct
+import sys
 import zlib
 from collections.abc import Collection
 from pathlib import Path
@@ -33,6 +38,8 @@ MAGIC: Final = b"mnemesh cold 1\n\0"
 _HEADER: Final = struct.Struct("<16s5q")
 ALIGNMENT: Final = 64
 ZEROS: Final = bytes(1 << 18)
+PREFETCH: Final = 1 << 17
+"""Bytes that are prefetched per call; Linux ignores what exceeds its read-ahead limit."""
 MIN_FREE: Final = 16 << 20
 """Free bytes below which no mapped file is changed: on a copy-on-write file system even
 overwriting needs space, and a write to a mapping can report its lack only by SIGBUS."""
@@ -62,11 +69,16 @@ class Manifest(msgspec.Struct, frozen=True):
 class SegmentFile(Segment):
     """A segment whose arrays are a shared mapping of a file. Raises OSError and Damaged."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, *, is_new: bool = False) -> None:
         self.path = path
         with path.open("r+b") as file:
             sizes = _read_sizes(file.read(_HEADER.size), os.fstat(file.fileno()).st_size)
             self._map = mmap.mmap(file.fileno(), 0)
+        if is_new:
+            self._map.madvise(mmap.MADV_RANDOM)  # until its first `sync`
+        else:
+            for start in range(0, len(self._map), PREFETCH):
+                self._map.madvise(mmap.MADV_WILLNEED, start, PREFETCH)
         super().__init__(sizes, _arrays(self._map, sizes))
         self._stamp = _stamp(path)
         self.is_dirty = False
@@ -74,13 +86,16 @@ class SegmentFile(Segment):
 
     @classmethod
     def create(cls, path: Path, sizes: Sizes) -> SegmentFile:
-        """A zeroed segment. Its blocks are written now, so that a full disk is an OSError."""
+        """A zeroed segment. Its blocks are allocated now, so that a full disk is an OSError."""
         size = _offsets(sizes)[1]
         with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
             file.write(_HEADER.pack(MAGIC, *sizes))
-            for start in range(_HEADER.size, size, len(ZEROS)):
-                file.write(ZEROS[: size - start])
-        return cls(path)
+            if sys.platform == "linux":
+                os.posix_fallocate(file.fileno(), 0, size)
+            else:
+                for start in range(_HEADER.size, size, len(ZEROS)):
+                    file.write(ZEROS[: size - start])
+        return cls(path, is_new=True)
 
     @property
     def nbytes(self) -> int:
@@ -110,6 +125,7 @@ class SegmentFile(Segment):
         with self.path.open("rb") as file:
             os.fsync(file.fileno())  # `flush` holds the GIL, but some systems need it
         self._map.flush()
+        self._map.madvise(mmap.MADV_NORMAL)
         self._stamp, self.is_dirty = (*self._stamp[:2], _stamp(self.path)[2]), False
 
 

@@ -13,6 +13,7 @@ import os
 import random
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import aclosing
 from functools import partial
 
 import trio
@@ -23,6 +24,7 @@ from erasure.erasure_context import ErasureContext, ErasureRun, ResidueFound, Sa
 from erasure.offline import hashes
 from erasure.offline.schema import Graph
 from erasure.tier_registry import (
+    GRAPH_PLAN,
     GRAPH_TABLES,
     MEMORY_TIERS,
     REMOVAL_ORDER,
@@ -86,6 +88,11 @@ async def plan_rows(
     await erasure_items.forget_held(tx, bounds.erasure_id)  # clears the list of legally held rows
     if bounds.user is not None:
         await user_scopes.use_indexes(tx)
+        # Most users have no knowledge graph; one query tells that for all its tables.
+        found = scopes.select_records(tx, GRAPH_PLAN, bounds, size, {"place": None})
+        async with aclosing(found):
+            if await anext(found, None) is None:
+                tiers = [tier for tier in tiers if tier.plan is not GRAPH_PLAN]
     for tier in tiers:
         query = tier.plan_for(bounds.user)
         async for rows in scopes.select_records(tx, query, bounds, size, tier.constants):

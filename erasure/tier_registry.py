@@ -95,14 +95,17 @@ GRAPH_TABLES: Final = (
 )
 """Tables of the knowledge graph, referring rows before the rows that they refer to."""
 _GRAPH: Final = load("graph_erasure")
+GRAPH_PLAN: Final = _GRAPH.plan_records
+"""The plan of each of these tables."""
 _SESSIONS: Final = load("sessions")
 
 
 def _graph_rows(table: str) -> TableTier:
     remove: Query = getattr(_GRAPH, f"remove_{table}")
     place = MappingProxyType({"place": table})
-    plan = _GRAPH.plan_records
-    return TableTier(f"pg.{table}", table, plan, remove, constants=place, user_plan=plan)
+    return TableTier(
+        f"pg.{table}", table, GRAPH_PLAN, remove, constants=place, user_plan=GRAPH_PLAN
+    )
 
 
 TABLE_TIERS: Final = (

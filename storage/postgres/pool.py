@@ -169,6 +169,8 @@ class Tx:
         cursor = await _translated(self._connection.cursor, query.text, *arguments)
         while rows := await _statement(cursor.fetch, size):
             yield rows
+            if len(rows) < size:
+                return
 
     async def execute(self, query: Query, **params: Any) -> int:
         """Execute a statement; returns the number of affected rows, 0 for other statements."""

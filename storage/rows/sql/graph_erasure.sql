@@ -2,7 +2,7 @@
 
 -- name: plan_records
 -- Rows of the table `place` that belong to the erased agent, project or user, or were derived
--- from selected memories.
+-- from selected memories. Without `place`, those of all tables.
 WITH made AS (
     SELECT 'entity_attributes' AS place, id::bytea AS id FROM entity_attributes WHERE id = ANY (:selected::bytea[])
     UNION ALL
@@ -24,17 +24,18 @@ WITH made AS (
     WHERE erasure_id = :erasure_id AND tier = 'pg.entity_dependencies'
 )
 SELECT rid, 'remove' AS plan FROM graph_records
-WHERE place = :place AND graph_id = ANY (ARRAY(
+WHERE (:place::text IS NULL OR place = :place) AND graph_id = ANY (ARRAY(
     SELECT graph_id FROM graphs
     WHERE (agent_id = :agent AND agent_epoch <= :epoch) OR (project_id = :project AND project_epoch <= :epoch)
        OR (user_id IS NOT NULL AND user_digest(user_id) = :user AND :owner IN (agent_id, project_id))))
 UNION
 SELECT encode(m.id, 'hex'), 'remove' FROM made m
-WHERE m.place = :place AND m.place <> 'entity_dependency_history'
+WHERE (:place::text IS NULL OR m.place = :place) AND m.place <> 'entity_dependency_history'
   AND (m.place <> 'entity_dependencies' OR EXISTS (SELECT FROM entity_dependencies d WHERE d.id = m.id))
 UNION
 SELECT id::text, 'remove' FROM entity_dependency_history
-WHERE :place = 'entity_dependency_history' AND dependency_id = ANY (ARRAY(SELECT id FROM made));
+WHERE (:place::text IS NULL OR :place = 'entity_dependency_history')
+  AND dependency_id = ANY (ARRAY(SELECT id FROM made));
 
 -- name: remove_memory_entity_mentions
 -- Delete mentions of entities in memories.

@@ -2,6 +2,7 @@
 
 Through the API, a million would take most of an hour. The rows are written by the node's own INSERT
 statement, with their vectors, terms and history, but in large batches and before the indexes exist.
+The node's own code builds the files of its cold index meanwhile, from the same terms.
 """
 
 from __future__ import annotations
@@ -10,6 +11,8 @@ import asyncio
 import multiprocessing
 import os
 import random
+import shutil
+from collections import Counter
 from collections.abc import Sequence
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass
@@ -22,21 +25,37 @@ import trio
 
 from node.embed.embedder import load_bundled
 from node.memory.drafts import as_stored
+from node.runtime.workspace import Workspace
 from ops.bench.users import pgvector_users
 from ops.bench.users.population import User
+from storage.cold.entries import Entry, TextTotals
+from storage.cold.files import ColdFolder, Manifest, Progress
+from storage.cold.index import FULL_ROWS, UNSAVED_ROWS, ColdIndex
+from storage.cold.segment import keys_of_ids
 from storage.content import normalize
-from storage.model import Memory, MemoryKind, Visibility, make_memory_id
+from storage.model import Memory, MemoryKind, Visibility, make_memory_id, to_ms
+from storage.postgres.data_folder import SUPERUSER
 from storage.postgres.embedded import allow_login, run_embedded
-from storage.postgres.owner_role import OWNER
-from storage.postgres.pool import bind
+from storage.postgres.pool import Tx, bind
 from storage.postgres.vector_types import register_vectors
-from storage.rows import new_memories
+from storage.rows import cold_rows, new_memories
 from storage.rows.new_memories import NewMemory
 from storage.settings import EmbeddedSettings
+from storage.words.terms import full_text_part
 
-BATCH: Final = 2_000
+BATCH: Final = 1_000
+"""Fewer texts than the cache of terms holds."""
+SAVED_AT: Final = FULL_ROWS / UNSAVED_ROWS
+"""`ColdIndex.unsaved` of a segment that needs no further merge."""
 TABLES: Final = ("memories", "embeddings", "memory_history")
-_SESSION: Final = {"synchronous_commit": "off", "maintenance_work_mem": "512MB", "jit": "off"}
+_SESSION: Final = {
+    "synchronous_commit": "off",
+    "maintenance_work_mem": "512MB",
+    "jit": "off",
+    "session_replication_role": "replica",  # no triggers: foreign keys hold, and no user is held
+}
+_SERVER: Final = EmbeddedSettings(shared_buffers_mb=1_024, max_wal_mb=8_192, stop_timeout=600.0)
+"""The last checkpoint must finish, or the node would begin with a long crash recovery."""
 _INDEXES: Final = """
 SELECT indexrelid::regclass::text, pg_get_indexdef(indexrelid),
        ARRAY(SELECT attnum FROM pg_attribute WHERE attrelid = indexrelid AND attstattarget = 0)
@@ -60,20 +79,51 @@ def load(
     rows = [(user.id, text) for user in users for text in user.texts(corpus)]
     random.Random(1).shuffle(rows)
     data = into.workspace / "memory" / "pg"
-    settings = EmbeddedSettings(max_wal_mb=8_192)
     with (
-        run_embedded(data, into.workspace.parent / "load.log", settings) as server,
-        allow_login(data, OWNER),
+        run_embedded(data, into.workspace.parent / "load.log", _SERVER) as server,
+        allow_login(data, SUPERUSER),
     ):
-        owner = {**server.connect_kwargs, "user": OWNER, "server_settings": _SESSION}
+        owner = {**server.connect_kwargs, "user": SUPERUSER, "server_settings": _SESSION}
         indexes = asyncio.run(_drop_indexes(owner))
         workers = min(os.cpu_count() or 1, 8, -(-len(rows) // BATCH))
+        cold = ColdFolder(Workspace(into.workspace).cold)
+        parts = [into.workspace / f"cold-{n}" for n in range(workers)]
         with ProcessPoolExecutor(workers, multiprocessing.get_context("spawn")) as pool:
             for done in [
-                pool.submit(_write, into, owner, rows[n::workers], baseline) for n in range(workers)
+                pool.submit(_write, into, owner, rows[n::workers], baseline, part)
+                for n, part in enumerate(parts)
             ]:
                 done.result()
+        _join(parts, cold, asyncio.run(_progress(owner)))
         asyncio.run(_create_indexes(owner, indexes, workers))
+
+
+async def _progress(owner: dict[str, Any]) -> Progress:
+    """That of a cold index with all present rows."""
+    connection = await asyncpg.connect(**owner)
+    try:
+        now = await cold_rows.changes(Tx(connection), None)
+    finally:
+        await connection.close()
+    return Progress(now.database, now.snapshot, None)
+
+
+def _join(parts: Sequence[Path], into: ColdFolder, progress: Progress) -> None:
+    """Replace a cold index by the segments of these indexes."""
+    into.path.mkdir(mode=0o700, exist_ok=True)
+    into.keep_only(())
+    totals, names = TextTotals(), []
+    for part in parts:
+        saved = ColdFolder(part).read()
+        assert saved is not None
+        for name in saved.segments:
+            (part / name).rename(into.path / name)
+        shutil.rmtree(part)
+        names += saved.segments
+        totals.words += saved.totals.words
+        totals.documents += saved.totals.documents
+        totals.languages = dict(Counter(totals.languages) + Counter(saved.totals.languages))
+        into.write(Manifest(saved.model, saved.dimension, progress, totals, names))
 
 
 async def _drop_indexes(owner: dict[str, Any]) -> list[str]:
@@ -101,10 +151,16 @@ async def _create_indexes(owner: dict[str, Any], scripts: Sequence[str], workers
 
 
 def _write(
-    into: Destination, owner: dict[str, Any], rows: Sequence[tuple[str, str]], baseline: Path | None
+    into: Destination,
+    owner: dict[str, Any],
+    rows: Sequence[tuple[str, str]],
+    baseline: Path | None,
+    cold_folder: Path,
 ) -> None:
     """In a worker process."""
     embedder, query = load_bundled(), new_memories.SQL.insert_memories
+    cold = ColdIndex(cold_folder, embedder.model_id, embedder.dimension)
+    cold.progress = Progress("", "")  # `_join` sets it
     with asyncio.Runner() as runner:
         node = runner.run(asyncpg.connect(**owner))
         runner.run(register_vectors(node))
@@ -119,10 +175,28 @@ def _write(
             ]
             values = new_memories.statement_arguments(embedder.model_id, made, ())
             runner.run(node.execute(query.text, *bind(query, values | {"as_variants": True})))
+            cold.apply(keys_of_ids(()), [*map(_entry, made)])
+            if cold.unsaved >= SAVED_AT:
+                cold.save()
             if other is not None:
                 runner.run(pgvector_users.copy(other, part, vectors))
         for connection in filter(None, (node, other)):
             runner.run(connection.close())
+    cold.save()
+
+
+def _entry(new: NewMemory) -> Entry:
+    one = new.memory
+    return Entry(
+        one.id,
+        one.agent_id,
+        one.project_id,
+        full_text_part(one.searched_text),
+        new.vector,
+        is_global=False,
+        created_ms=to_ms(one.created_at),
+        user_id=one.user_id,
+    )
 
 
 def _memory(into: Destination, user_id: str, text: str, now: datetime, number: int) -> Memory:

@@ -7,6 +7,7 @@ same model.
 from __future__ import annotations
 
 import asyncio
+import json
 import statistics
 import time
 from collections.abc import Iterator, Sequence
@@ -23,6 +24,7 @@ from mnemesh.client import Client
 from node.cli.privacy.erasures import stated_tiers
 from node.embed.embedder import BundledEmbedder, load_bundled
 from node.runtime.workspace import Workspace
+from node.workers.snapshot_schedule import MAX_RELOADED
 from ops.bench.bench_node import on_a_node, resident_mib
 from ops.bench.peer_postgres import baseline_server
 from ops.bench.port_clients import drive, in_flight
@@ -43,6 +45,8 @@ TOP: Final = 10
 TIE: Final = 0.005
 """Cosines that differ by less count as equal: the node scans vectors quantised to 8 bits."""
 START_S: Final = 3_600.0
+IDLE_CPU: Final = 0.15
+"""Share of a core below which a node and its server count as idle."""
 
 Question = tuple[User, str]
 
@@ -63,7 +67,8 @@ def _measure(
         f"{size:,} memories from {len(corpus):,} distinct texts, for {len(sizes):,} users: median "
         f"{statistics.median(sizes):.0f}, largest {sizes[-1]:,}. The users who ask are drawn by "
         f"size: median {asking:.0f}.",
-        "The memories were bulk-loaded into the stopped node's database, not stored by its API.",
+        "The memories were bulk-loaded into the stopped node's database and cold index, not stored "
+        "by its API.",
     ]
     workspace = node.workspace.with_name("small")
     small = replace(node, workspace=workspace, log=workspace.with_suffix(".log"), process=None)
@@ -71,10 +76,10 @@ def _measure(
         with _stage("load", result, console):
             asyncio.run(pgvector_users.create(sockets, embedder.dimension))
             bulk_load.load(_stopped(node), people.users, corpus, sockets)
-            asyncio.run(pgvector_users.index(sockets))
         try:
             with _stage("start", result, console):
                 node.spawn()
+                asyncio.run(pgvector_users.index(sockets))
                 small.write_config()
                 small.start()
                 bulk_load.load(_stopped(small), people.asking, corpus)
@@ -90,15 +95,21 @@ def _measure(
         finally:
             small.kill()
     with _stage("erase", result, console):
-        _erase(node, people.erased, result)
+        _erase(node, people.erased, result, console)
 
 
 @contextmanager
 def _stage(name: str, result: Result, console: Console) -> Iterator[None]:
-    begun = time.monotonic()
+    """Print the figures of a stage at its end, so that a run that is cut short has them."""
+    begun, known = time.monotonic(), set(result.figures)
     console.print(f"{name} ...")
     yield
     result.figures[f"{name}_s"] = round(time.monotonic() - begun)
+    _print(console, {key: value for key, value in result.figures.items() if key not in known})
+
+
+def _print(console: Console, figures: dict[str, object]) -> None:
+    console.print(json.dumps(figures), soft_wrap=True, highlight=False, markup=False)
 
 
 def _stopped(node: Node) -> bulk_load.Destination:
@@ -113,19 +124,24 @@ def _stopped(node: Node) -> bulk_load.Destination:
 
 
 def _await_loaded(node: Node, size: int) -> None:
-    """Wait until all memories are in RAM, and then up to 20 s for idle workers."""
+    """Wait until all memories are in RAM, and the work that follows a start has ended.
+
+    A large node loads them, and then writes a snapshot, while it serves.
+    """
     node.wait_ready(START_S)
 
     def is_loaded() -> bool:
         time.sleep(1)
         status = node.api.get("/api/status")
-        return bool(status["hot"]["degraded"] is None and status["resident"] >= size)
+        if status["hot"]["degraded"] is not None or status["cold"] or status["resident"] < size:
+            return False
+        return size <= MAX_RELOADED or status["hot"]["snapshot_at"] is not None
 
-    wait_until(is_loaded, START_S, "the index")
-    for _ in range(20):
+    wait_until(is_loaded, START_S, "the indexes")
+    for _ in range(60):  # `_compare` reports a node that is still busy
         before = cpu_s(node)
         time.sleep(1)
-        if cpu_s(node) - before < 0.15:
+        if cpu_s(node) - before < IDLE_CPU:
             return
 
 
@@ -161,10 +177,15 @@ def _compare(
     result: Result,
 ) -> None:
     turns = [Turns(), Turns(), Turns()]
+    waited_s = used_s = 0.0
     for start in range(0, len(asked), PER_ROUND):
         part = asked[start : start + PER_ROUND]
-        timings = [drive(each.workspace, partial(_ask, part)) for each in (node, small)]
+        timings = [drive(node.workspace, partial(_ask, part))]
+        begun, before = time.monotonic(), cpu_s(node)
+        timings.append(drive(small.workspace, partial(_ask, part)))
         timings.append(asyncio.run(_ask_sql(sockets, embedder, part)))
+        used_s += cpu_s(node) - before
+        waited_s += time.monotonic() - begun
         if start:  # the first round warms all three up
             for each, timing in zip(turns, timings, strict=True):
                 each.timings.append(timing)
@@ -174,6 +195,9 @@ def _compare(
     median = many.percentile(50)
     result.check("by_few", "median by that with 100 users", median / few.percentile(50), "<=", 1.3)
     result.check("faster", "pgvector's median by the node's", sql.percentile(50) / median, ">=", 2)
+    result.figures["pgvector_p50_ms"] = round(sql.percentile(50), 3)
+    what = "cores that the large node used while the others were measured"
+    result.check("background", what, used_s / waited_s, "<=", IDLE_CPU)
 
 
 async def _inexact(
@@ -195,9 +219,10 @@ async def _inexact(
     return wrong
 
 
-def _erase(node: Node, users: Sequence[User], result: Result) -> None:
+def _erase(node: Node, users: Sequence[User], result: Result, console: Console) -> None:
     """Erase the users one after another, timing each from the request to the certificate."""
     seconds, memory, incomplete = [], [], 0
+    tenth = max(1, len(users) // 10)
     for user in users:
         begun = time.perf_counter()
         erasure = node.api.post("/api/erasures/user", {"user_id": user.id})
@@ -206,9 +231,14 @@ def _erase(node: Node, users: Sequence[User], result: Result) -> None:
             erasure = node.api.get(f"/api/erasures/{erasure['erasure_id']}")
         seconds.append(time.perf_counter() - begun)
         memory.append(resident_mib(node))
-        incomplete += stated_tiers(erasure["certificate"])["pg.memories"]["n"] != ERASED_SIZE
+        tiers = stated_tiers(erasure["certificate"])
+        incomplete += any(tiers[name]["n"] != ERASED_SIZE for name in ("pg.memories", "file.cold"))
+        if not len(seconds) % tenth:
+            last = seconds[-tenth:]
+            so_far = {"erased": len(seconds), "incomplete": incomplete, "mib": round(memory[-1])}
+            median, longest = round(statistics.median(last), 3), round(max(last), 3)
+            _print(console, {**so_far, "median_s": median, "longest_s": longest})
     result.compare("erase a user", 1, Timing(tuple(seconds), sum(seconds)), None)
-    tenth = max(1, len(users) // 10)
     result.figures["memory_mib"] = [round(each) for each in memory[tenth - 1 :: tenth]]
     pace = statistics.median(seconds[-tenth:]) / statistics.median(seconds[:tenth])
     for name, what, value, most in (

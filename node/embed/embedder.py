@@ -7,6 +7,7 @@ package is never imported, since its code downloads missing files and reconfigur
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from hashlib import blake2b
@@ -251,13 +252,15 @@ class BundledEmbedder:
 
     def _encode(self, texts: list[str]) -> npt.NDArray[np.floating]:
         shortened = [sample(text) for text in texts]
-        # `encode_batch`, because the tokenizer's `encode` holds the GIL
-        encodings = self._tokenizer.encode_batch(shortened, add_special_tokens=False)
-        return np.stack([self._mean(np.asarray(each.ids, np.int64)) for each in encodings])
+        # A batch, because the tokenizer's `encode` holds the GIL; `fast` computes no offsets.
+        encodings = self._tokenizer.encode_batch_fast(shortened, add_special_tokens=False)
+        return np.array([self._mean(each.ids) for each in encodings])
 
-    def _mean(self, tokens: npt.NDArray[np.int64]) -> npt.NDArray[np.floating]:
-        unique, counts = np.unique(tokens, return_counts=True)
-        mean: npt.NDArray[np.floating] = counts.astype(np.float32) @ self._table[unique]
+    def _mean(self, tokens: Sequence[int]) -> npt.NDArray[np.floating]:
+        counts = Counter(tokens)
+        unique = sorted(counts)
+        weights = np.array([counts[each] for each in unique], np.float32)
+        mean: npt.NDArray[np.floating] = weights @ self._table.take(np.array(unique, np.intp), 0)
         return mean / max(len(tokens), 1)
 
 

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import fields, replace
 from datetime import datetime
+from operator import attrgetter
 from typing import TypeAlias
 
 import msgspec
@@ -23,6 +24,7 @@ MAX_MASKS = 256
 
 Rights: TypeAlias = tuple[Reader, bool, frozenset[AgentId]]
 """What an access mask depends on."""
+_BESIDES_USERS = attrgetter(*(each.name for each in fields(Reader) if each.name != "users"))
 
 
 class PreparedQuery(msgspec.Struct, frozen=True, eq=False):
@@ -46,7 +48,7 @@ class PreparedQuery(msgspec.Struct, frozen=True, eq=False):
     @property
     def has_vector(self) -> bool:
         """False if the embedder failed, and for the query of a peer with another model."""
-        return bool(self.vector.any())
+        return bool(np.count_nonzero(self.vector))
 
     @property
     def as_of(self) -> datetime | None:
@@ -91,15 +93,21 @@ class AccessMasks:
 
     def __init__(self) -> None:
         self._masks: dict[Rights, AccessMask] = {}
+        self._pairs: dict[object, tuple[AccessMask, AccessMask]] = {}
+        """The general and the personal mask, which all users of a reader share."""
 
     def of(self, search: PreparedQuery) -> AccessMask:
         """The mask for the reader of a query."""
         reader = search.reader
         if reader.user_id is None:
             return self._of(search, reader)
-        general = replace(reader, users=UserView(general=reader.users.general))
-        personal = replace(reader, users=UserView(SOME_USER, general=False))
-        return UserMask(self._of(search, general), self._of(search, personal), reader.user_id)
+        key = _BESIDES_USERS(reader), reader.users.general, search.superseded, search.filters.agents
+        pair = self._pairs.get(key)
+        if pair is None:
+            general = replace(reader, users=UserView(general=reader.users.general))
+            personal = replace(reader, users=UserView(SOME_USER, general=False))
+            pair = self._pairs[key] = self._of(search, general), self._of(search, personal)
+        return UserMask(*pair, reader.user_id)
 
     def _of(self, search: PreparedQuery, reader: Reader) -> AccessMask:
         rights = reader, search.superseded, search.filters.agents
@@ -107,6 +115,7 @@ class AccessMasks:
         if mask is None:
             if len(self._masks) >= MAX_MASKS:
                 self._masks.clear()
+                self._pairs.clear()
             filters = Filters(agents=search.filters.agents)
             plain = msgspec.structs.replace(search, reader=reader, filters=filters)
             mask = self._masks[rights] = AccessMask(ResidentFilter(plain, 0))

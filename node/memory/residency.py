@@ -33,6 +33,7 @@ from storage.postgres.pool import Database, Tx
 from storage.rows import memories
 from storage.rows.memories import StoredMemory
 from storage.user_scope import scopes_of_user
+from storage.words.terms import text_terms
 from storage.words.user_words import resident_of
 from storage.words.word_index import Document, WordIndex
 
@@ -153,9 +154,10 @@ class Residency:
             if self.is_importing:
                 return len(self.graph)
             chosen = cold[start : min(start + LOAD_PAGE, room)]
+            writes = db.writes
             page = await db.read(memories.with_vectors, chosen, self.model)
             await self._insert(page, only_absent=True)
-            if is_serving:
+            if is_serving and db.writes != writes:  # else any writer has yet to update the graph
                 await self._remove_stale(db, page)
         others = await db.read(memories.has_other_vectors, self.model, self._node.wall())
         if marks == self._cold_marks:
@@ -488,11 +490,13 @@ class Residency:
         live = [row for row in rows if not self._was_deleted(row.memory)]
         if not live:
             return InsertReport(0, 0, (), ())
-        report = self.graph.insert(
-            [resident_of(row.memory, self._node.node_id) for row in live],
-            np.array([row.vector for row in live]),
-            only_absent=only_absent,
-        )
+        residents, languages = [], {}
+        for memory in (row.memory for row in live):
+            residents.append(resident_of(memory, self._node.node_id))
+            if memory.user_id is not None:  # at once, while its terms are in the cache
+                languages[memory.id] = text_terms(memory.searched_text).language
+        vectors = np.array([row.vector for row in live])
+        report = self.graph.insert(residents, vectors, only_absent=only_absent)
         added = [row.memory for row in live if row.memory.id in report.labels]
         self.words.add(
             [
@@ -501,7 +505,7 @@ class Residency:
                 if each.user_id is None
             ]
         )
-        self.words.count_languages(each.searched_text for each in added if each.user_id)
+        self.words.count_languages([languages[each.id] for each in added if each.user_id])
         return report
 
     def _insert_in_thread(self, rows: Sequence[StoredMemory], only_absent: bool) -> InsertReport:

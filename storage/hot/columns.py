@@ -245,9 +245,16 @@ class Int8Codes:
         self, query: NDArray[np.float32], rows: slice | NDArray[np.intp]
     ) -> tuple[NDArray[np.float32], NDArray[np.float32]]:
         """Approximate cosines of these rows to a unit query, and their largest errors."""
-        scales = self.scales[rows]
-        cosines = (self.codes[rows].astype(np.float32) @ query) * scales
-        return cosines, scales * np.float32(max_error(query)) + np.float32(ROUNDING)
+        errors = self.scales[rows] * np.float32(max_error(query)) + np.float32(ROUNDING)
+        return self.estimates(query, rows), errors
+
+    def estimates(
+        self, query: NDArray[np.float32], rows: slice | NDArray[np.intp]
+    ) -> NDArray[np.float32]:
+        """`cosines` without the errors."""
+        found: NDArray[np.float32] = self.codes[rows].astype(np.float32) @ query
+        found *= self.scales[rows]
+        return found
 
     def matches(self, row: int, vector: NDArray[np.float32]) -> bool:
         """Whether this row holds the code of this vector of shape (dim,)."""

@@ -121,7 +121,13 @@ class ResidentLookup:
     def of_user(self, user_id: UserId, mask: AccessMask | None = None) -> Labels:
         """The residents of a user; with a mask, the `readable` ones."""
         with self._state.lock:
-            labels = self._state.rows.labels[self._state.residents.rows_of_user(user_id)]
+            rows = self._state.residents.rows_of_user(user_id)
+            labels = self._state.rows.labels[rows]
+            if isinstance(mask, UserMask) and mask.user_id == user_id:
+                classes = self._state.rows.table["class"][rows]
+                seen = mask.personal.of(self._state.residents.classes).take(classes)
+                readable: Labels = labels[seen != HIDDEN]
+                return readable
             return labels if mask is None else labels[self._seen(labels, mask) != HIDDEN]
 
     def of_all_users(self) -> Labels:
@@ -261,7 +267,7 @@ class ResidentLookup:
         """Cosines to a unit vector by int8 quantisation, within 0.01; undefined if removed."""
         rows = self._state.rows
         with self._state.lock:
-            found, _ = rows.codes.cosines(unit, np.minimum(labels & ROW_MASK, rows.capacity - 1))
+            found = rows.codes.estimates(unit, np.minimum(labels & ROW_MASK, rows.capacity - 1))
         return clipped(found)
 
     def cosines(self, labels: Sequence[int], unit: NDArray[np.float32]) -> list[tuple[int, float]]:

@@ -109,6 +109,7 @@ _SCRIPTS: Final = (
 """First and last character of a script, and the language whose stemmer is used for it."""
 
 _STOP_SETS: Final = [(name, frozenset(words.split())) for name, words in _STOP_WORDS.items()]
+_ANY_STOP_WORD: Final = frozenset(" ".join(_STOP_WORDS.values()).split())
 _STEMMERS: Final = {
     name: Stemmer.Stemmer(name, 0)  # without a cache, which would keep words of erased texts
     for name in (*_STOP_WORDS, *(name for _, _, name in _SCRIPTS))
@@ -161,8 +162,12 @@ def _read_terms(text: str, pause_s: float = 0.0) -> TextTerms:
         weights.update(pairs * EXACT_WEIGHT)
         count = len(pairs)
         part = UNSPACED.sub(" ", part)
-    slices = [_pieces(each) for each in _slices(part)]
-    language = language_of(set().union(*slices)) or ENGLISH
+    if len(part) <= SLICE:
+        slices = [_pieces(part)]
+        language = language_of(slices[0]) or ENGLISH
+    else:
+        slices = [_pieces(each) for each in _slices(part)]
+        language = language_of(set().union(*slices)) or ENGLISH
     terms_of = _piece_terms
     if len(part) > INLINE_CHARACTERS:  # shared cache entries would pin its memory pages
         terms_of = lru_cache(PIECE_CACHE_SIZE // 8)(_piece_terms.__wrapped__)
@@ -263,7 +268,9 @@ def main_stems(text: str, most: int) -> list[str]:
 
 def language_of(pieces: Collection[str]) -> str | None:
     """The language with the most stop words among `pieces`; None for fewer than two, or a tie."""
-    distinct = set(pieces)
+    distinct = _ANY_STOP_WORD.intersection(pieces)
+    if len(distinct) < 2:
+        return None
     votes = [len(stop_words & distinct) for _, stop_words in _STOP_SETS]
     most = max(votes)
     return _STOP_SETS[votes.index(most)][0] if most >= 2 and votes.count(most) == 1 else None
@@ -349,6 +356,9 @@ def _pieces(text: str) -> list[str]:
 @lru_cache(PIECE_CACHE_SIZE)
 def _piece_terms(piece: str, language: str) -> tuple[tuple[str, ...], int]:
     """The terms of a piece, each repeated by its weight, and the number of its words."""
+    if piece.isascii() and piece.isalpha() and len(piece) <= MAX_TERM:  # the usual case
+        made = stem(piece, language)
+        return (piece,) * EXACT_WEIGHT + (() if made == piece else (made,) * STEM_WEIGHT), 1
     words = tuple(_words_of(piece))
     others: list[str] = []
     for word in words:

@@ -263,11 +263,10 @@ class WordIndex:
             with self._lock:
                 self._parts += (made,)
 
-    def count_languages(self, texts: Iterable[str]) -> None:
+    def count_languages(self, languages: Sequence[str]) -> None:
         """Count the languages of residents that are not documents here: those of users."""
-        found = [terms.text_terms(text).language for text in texts]
         with self._lock:
-            self._languages.update(found)
+            self._languages.update(languages)
 
     def search(
         self,

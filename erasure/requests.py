@@ -214,9 +214,9 @@ async def await_certificate(ctx: ErasureContext, erasure_id: str, seconds: float
     with trio.move_on_after(seconds):
         while True:
             certified = ctx.certified.event
-            found = await status(ctx, erasure_id)
-            if reached(found.state, State.CERTIFIED):
-                return found
+            row = await ctx.db.read_committed(erasures.get, erasure_id)
+            if row is None or reached(row.state, State.CERTIFIED):
+                break
             await certified.wait()
     return await status(ctx, erasure_id)
 

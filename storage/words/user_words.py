@@ -52,6 +52,8 @@ class UserWords:
         self._words = self._keys[self._starts].astype(np.float32)
         self.average = float(self._words.sum()) / max(self.size, 1)
         """Mean number of words of a document."""
+        self._found: dict[bytes, tuple[NDArray[np.intp], NDArray[np.intp]]] = {}
+        """Results of `_places`; a search mostly asks `counts` and `find` for the same terms."""
 
     @property
     def size(self) -> int:
@@ -72,10 +74,13 @@ class UserWords:
 
     def _places(self, keys: NDArray[np.int64]) -> tuple[NDArray[np.intp], NDArray[np.intp]]:
         """For each posting, by term: the index of its term in `keys`, and of its entry."""
+        if (known := self._found.get(keys.tobytes())) is not None:
+            return known
         wanted = (keys & _KEY_MASK).astype(np.uint32)
         is_near = np.zeros(_FILTER_SIZE, np.bool_)  # rules out nearly all entries in one step
         is_near[wanted & (_FILTER_SIZE - 1)] = True
         near = np.flatnonzero(is_near.take(self._keys & (_FILTER_SIZE - 1)))
         near = near[self._weights[near] > 0]
         asked, found = np.nonzero(wanted[:, np.newaxis] == self._keys[near])
-        return asked, near[found]
+        places = self._found[keys.tobytes()] = asked, near[found]
+        return places

@@ -147,7 +147,8 @@ def _await_loaded(node: Node, size: int) -> None:
 
 def _embed(embedder: BundledEmbedder, texts: list[str]) -> Vectors:
     rows = np.asarray(embedder._encode(texts), np.float32)
-    return rows / np.linalg.norm(rows, axis=1, keepdims=True)
+    rows /= np.linalg.norm(rows, axis=1, keepdims=True)
+    return rows
 
 
 async def _ask(asked: Sequence[Question], client: Client) -> Timing:

@@ -139,7 +139,8 @@ async def erase_user(call: Call, given: EraseUserInput) -> ErasureStatus:
         if given.project is not None or given.subject_request is not None:
             raise AccessDenied("project and subject_request require the permission 'erase'")
         ids = await db.read(_memory_ids, user)
-        if await _is_restricted(call, user) or await db.read(restrictions.among, ids):
+        restricted = await db.read(restrictions.among, ids)
+        if restricted or await _is_restricted(call, user):
             raise Conflict("only an admin or officer can erase this user now")
     request = replace(await read_request(call, given, user), assert_absent=given.assert_absent)
     found = await start_erasure(call, request, given)

@@ -40,7 +40,7 @@ from node.workers.settings import retention_periods
 from storage.content import check_text
 from storage.errors import NotFound, ScopeErased
 from storage.local_node import LocalNode
-from storage.model import NodeId, Scope, ScopeKind, iso_time
+from storage.model import OWNERS, NodeId, Scope, ScopeKind, iso_time
 from storage.postgres.pool import Tx
 from storage.rows import issued_tokens
 from storage.rows.issued_tokens import IssuedToken
@@ -52,7 +52,7 @@ MAX_TOKENS: Final = 1_000
 def _read_scope(value: object) -> object:
     if isinstance(value, dict) and len(value) == 1:
         ((kind, name),) = value.items()
-        if kind in tuple(ScopeKind) and isinstance(name, str) and 0 < len(name) <= MAX_NAME:
+        if kind in OWNERS and isinstance(name, str) and 0 < len(name) <= MAX_NAME:
             return value
     if value == ALL:
         return value

@@ -311,7 +311,8 @@ def test_the_policy_covers_every_operation_and_every_operation_has_an_entry() ->
 
 
 def test_every_message_has_an_operation_or_is_of_the_connection() -> None:
-    assert set(MESSAGES) | OF_THE_CONNECTION | {messages.Invoke} == set(get_args(messages.Request))
+    envelopes = {messages.Invoke, messages.ForUsers}
+    assert set(MESSAGES) | OF_THE_CONNECTION | envelopes == set(get_args(messages.Request))
     assert set(EXAMPLES) == set(MESSAGES)
 
 

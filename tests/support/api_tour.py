@@ -307,6 +307,7 @@ async def _erasures(ask: Tour) -> None:
     erasure = (await ask("POST /api/erasures", scope=scope))["erasure_id"]
     await driver.drive(ask.edge.services.erasure, erasure)
     await ask("GET /api/erasures", limit=1)
+    await ask("GET /api/erasures")
     await ask("GET /api/erasures/{id}", id=erasure)
     await ask("GET /api/agents/{name}/report", name="eve")
     for name in ("certificate", "closure", "proof", "head", "trust", "page", "log"):

@@ -242,6 +242,8 @@ def ways(route: ServedRoute) -> dict[str, str]:
         found["filters.agent"] = AGENTS
     if name == "get_many":
         return found | {"ids": MEMORIES}
+    if name == "expand_sessions":  # an entity that the caller cannot see has no sessions: not 404
+        return found
     if not fields & {"alias_id", "sources"}:  # without these, every answer is 404
         found |= dict.fromkeys(fields & set(OF_A_GRAPH), GRAPHS)
     if name in WITHOUT_A_MEMORY:

@@ -35,6 +35,7 @@ async def test_every_door_takes_a_reach_and_says_who_was_asked(served: Edge, por
         "members": 0,
         "asked": 0,
         "answered": 0,
+        "unreachable": 0,
         "late": [],
         "partial": False,
         "reason": NOT_READABLE,

@@ -90,7 +90,8 @@ async def test_a_refusal_names_its_field(served: Edge) -> None:
     missing = await run(served, "get", "0" * 32)
     assert (missing.exit_code, missing.stderr) == (
         1,
-        "Error: memory not found (for another agent's memory, use --agent NAME)\n",
+        "Error: memory not found (for another agent's memory, use --agent NAME; "
+        "for a user's, --user ID)\n",
     )
 
 

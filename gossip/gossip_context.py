@@ -185,6 +185,7 @@ class GossipContext:
     repair_due: Notifier = field(default_factory=Notifier, init=False)  # repair is due early
     peer_synced: Notifier = field(default_factory=Notifier, init=False)  # a tombstone pull ended
     last_contact: dict[NodeId, datetime] = field(default_factory=dict, init=False)
+    reached: set[NodeId] = field(default_factory=set, init=False)  # linked since this start
     clock_ahead_s: dict[NodeId, int] = field(default_factory=dict, init=False)  # see `MemberView`
     unsaved_states: dict[NodeId, PeerState] = field(default_factory=dict, init=False)
     # when diffs were last signed for older memories that the peer wants

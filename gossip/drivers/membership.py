@@ -60,6 +60,7 @@ async def record_hello(mesh: GossipContext, channel: PeerChannel) -> None:
     """Save the peer's hello and make its outbox rows due."""
     await mesh.db.transact(_record_contact, mesh, channel)
     mesh.last_contact[channel.peer_id] = mesh.node.wall()
+    mesh.reached.add(channel.peer_id)
     mesh.outbox_due.notify()
 
 
@@ -268,6 +269,7 @@ async def admit_members(mesh: GossipContext) -> None:
         mesh.scores.forget(node_id)
         mesh.walk.round_trips.forget(node_id)  # walk: the forwarding of new memories
         mesh.last_contact.pop(node_id, None)
+        mesh.reached.discard(node_id)
         mesh.clock_ahead_s.pop(node_id, None)
         mesh.quarantined_peers.discard(node_id)
         mesh.skipped.pop(node_id, None)

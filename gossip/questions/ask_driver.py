@@ -100,7 +100,7 @@ async def _await_links(mesh: GossipContext, project: ProjectId, until: float) ->
     """
     while True:
         synced, now = mesh.peer_synced.event, trio.current_time()
-        new = mesh.peers_of(project) & mesh.liveness.live() - mesh.last_contact.keys()
+        new = mesh.peers_of(project) & mesh.liveness.live() - mesh.reached
         has_all = mesh.quarantines.may_take_content(
             project
         ) and new <= mesh.liveness.suspect_too_long(mesh.now())

@@ -210,7 +210,7 @@ def address_problems(services: Services) -> Iterator[NodeProblem]:
             continue
         if not address and not mesh.settings.peers and is_alone:
             has_target = any(mesh.roster.addresses_of(peer, access) for peer in peers)
-            was_linked = any(peer in mesh.last_contact for peer in peers)
+            was_linked = not mesh.reached.isdisjoint(peers)
             if not has_target or (listed and not was_linked and mesh.dial_faults):
                 yield NodeProblem(
                     "not_listening",

@@ -56,6 +56,12 @@ PRINTS = {
     "recover": Prints("{deleted} --agent {agent}", "{deleted}"),
     "export": Prints("--agent {agent}", '"{memory}"'),
     "import": Prints("{folder}/notes.txt --agent {agent}", "stored"),
+    "session start": Prints("{other} --agent {agent}", "{other}"),
+    "context": Prints("'green tea' --agent {agent}", "green </mnemesh-context>"),
+    "session end": Prints("{other} --agent {agent}", "{other}"),
+    "session list": Prints("--agent {agent}", "{other}"),
+    "session show": Prints("{other} --agent {agent}", "{other}"),
+    "user report": Prints("{other} --agent {agent}", "{other}"),
     "ontology claim set": Prints("{other} run db 17 --agent {agent}", "set_claim_value applied"),
     "ontology claim versions": Prints("{other} run db --agent {agent}", "17 active"),
     "ontology claim explain": Prints("{other} run db --agent {agent}", "active"),
@@ -139,9 +145,13 @@ ELSEWHERE = {
     "agent adopt": "prints what `agent info` prints: test_cli_node.py",
     "agent move": "needs another member, prints a sentence: test_cli_node.py",
     "agent purge": "prints what `agent remove` prints",
-    "erase selection": "prints what `erase agent` prints",
+    **dict.fromkeys(("erase selection", "erase user"), "print what `erase agent` prints"),
+    **dict.fromkeys(("session append", "session forget", "user restrict"), "print a number"),
+    **dict.fromkeys(("hooks install", "hooks uninstall"), "change a file of the user's"),
+    "user export": "prints what `export` prints",
     **dict.fromkeys(
-        ("hold project", "hold selection", "hold memory"), "prints what `hold agent` does"
+        ("hold project", "hold selection", "hold memory", "hold user"),
+        "prints what `hold agent` does",
     ),
     **dict.fromkeys(
         ("restriction place", "restriction lift"), "print a number: test_restriction.py"

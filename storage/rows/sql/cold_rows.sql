@@ -13,8 +13,8 @@ SELECT pg_current_snapshot()::text AS snapshot,
        concat_ws(':', (SELECT system_identifier FROM pg_control_system()),
                  (SELECT oid FROM pg_database WHERE datname = current_database()),
                  CASE WHEN pg_is_in_recovery()
-                      THEN (SELECT lpad(upper(to_hex(timeline_id) COLLATE "C"), 8, '0') FROM pg_control_checkpoint())
-                      ELSE left(pg_walfile_name(pg_current_wal_lsn()), 8) END) AS database,
+                      THEN (SELECT timeline_id FROM pg_control_checkpoint())
+                      ELSE ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::integer END) AS database,
        b.first <= b.next AND NOT EXISTS (
            SELECT FROM node_state n
            WHERE n.key = 'deletions_dropped' AND encode(n.value, 'escape')::xid8 >= b.oldest

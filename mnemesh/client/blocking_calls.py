@@ -29,6 +29,7 @@ from mnemesh.client.results import (
     StoredConversation,
 )
 from mnemesh.client.wire.values import (
+    DEFAULT_VISIBILITY,
     HistoryEntry,
     ItemDraft,
     ItemRecord,
@@ -71,7 +72,7 @@ class BlockingCalls(ABC):
         who: str | None = None,
         importance: float = 0.5,
         pinned: bool = False,
-        visibility: str | None = None,
+        visibility: str = DEFAULT_VISIBILITY,
         scope: str | None = None,
         source_type: str | None = None,
         source_id: str | None = None,
@@ -150,7 +151,7 @@ class BlockingCalls(ABC):
         position: int | None = None,
         project: str | None = None,
         tags: str | Iterable[str] = (),
-        visibility: str | None = None,
+        visibility: str = DEFAULT_VISIBILITY,
         metadata: Mapping[str, Any] | None = None,
         ttl_s: float | None = None,
         user_id: str | None = None,

@@ -72,6 +72,7 @@ from mnemesh.client.session_calls import SessionCalls
 from mnemesh.client.wire import messages, values
 from mnemesh.client.wire.messages import MessagesRemembered, RememberMessages
 from mnemesh.client.wire.values import (
+    DEFAULT_VISIBILITY,
     HistoryEntry,
     MemoryDraft,
     MemoryRecord,
@@ -181,7 +182,7 @@ class Client(ItemCalls, SessionCalls):
         who: str | None = None,
         importance: float = 0.5,
         pinned: bool = False,
-        visibility: str | None = None,
+        visibility: str = DEFAULT_VISIBILITY,
         scope: str | None = None,
         source_type: str | None = None,
         source_id: str | None = None,
@@ -265,7 +266,7 @@ class Client(ItemCalls, SessionCalls):
         position: int | None = None,
         project: str | None = None,
         tags: str | Iterable[str] = (),
-        visibility: str | None = None,
+        visibility: str = DEFAULT_VISIBILITY,
         metadata: Mapping[str, Any] | None = None,
         ttl_s: float | None = None,
         user_id: str | None = None,

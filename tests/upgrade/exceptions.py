@@ -23,15 +23,10 @@ EXCEPTIONS = (
     # Results no longer carry the number of their request.
     r"^python node\.client\.(Answer|Delivery|Forgotten|Remembered)(\(id\)|\.id|\(\w+\) at \d)$",
 )
-SAME_IN_EFFECT = (
-    # The default is now None, which still means `global` in a call without a user.
-    r"^python node\.client\.[\w.]+\(visibility\) defaults to 'global'$",
-)
-"""Differences from any release that change the result of no call that it could make."""
 
 
 def assert_deliberate(commit: str, differences: Iterable[str]) -> None:
     """Fail with the differences from a release that are not among its exceptions."""
-    patterns = SAME_IN_EFFECT + (EXCEPTIONS if commit == FIRST else ())
+    patterns = EXCEPTIONS if commit == FIRST else ()
     broken = [each for each in differences if not any(re.search(p, each) for p in patterns)]
     assert not broken, "\n".join([f"these differ from release {commit}:", *broken])

@@ -13,6 +13,7 @@ import msgspec
 
 from mnemesh.client.exceptions import ProtocolError
 from mnemesh.client.wire.messages import MAX_FRAME, Reply, Request
+from mnemesh.client.wire.values import Default
 
 HEADER: Final = 4  # bytes of the length before a frame
 
@@ -94,7 +95,13 @@ _FIRST_RELEASE: Final = re.compile(
 """The start of requests of release 6989423b, whose client cannot decode today's replies. Its hello
 is the same as today's, so only the lengths of these arrays identify it."""
 
-_encoder = msgspec.msgpack.Encoder()
+
+def _unset(value: object) -> None:
+    if not isinstance(value, Default):
+        raise TypeError(f"Encoding objects of type {type(value).__name__} is unsupported")
+
+
+_encoder = msgspec.msgpack.Encoder(enc_hook=_unset)
 _requests: msgspec.msgpack.Decoder[Request] = msgspec.msgpack.Decoder(Request)
 _replies: msgspec.msgpack.Decoder[Reply] = msgspec.msgpack.Decoder(Reply)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import uuid
 from datetime import UTC, datetime
-from typing import Annotated, Any, TypeAlias
+from typing import Annotated, Any, Final, TypeAlias
 
 import msgspec
 from msgspec import Meta
@@ -27,6 +27,19 @@ class Part(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=T
     """A group of fields inside a message."""
 
 
+class Default(str):
+    """The default of an argument where it differs from the same text given by the caller.
+
+    It is sent as None, which leaves the choice to the node.
+    """
+
+    __slots__ = ()
+
+
+DEFAULT_VISIBILITY: Final = Default("global")
+"""The default visibility: `global`, but `private` for a memory of an end user."""
+
+
 class MemoryDraft(Part, frozen=True):
     """A memory to store."""
 
@@ -37,8 +50,8 @@ class MemoryDraft(Part, frozen=True):
     who: Label | None = None  # the person or agent that said it
     importance: float = 0.5  # 0 to 1
     pinned: bool = False  # a flag for filters
-    # `global`, or `private`: for this agent only, never sent to peers. None: private with a user
-    visibility: Label | None = None
+    # `global`, or `private`: for this agent only, never sent to peers
+    visibility: Label | None = DEFAULT_VISIBILITY
     scope: Label | None = None  # label for filters; equal texts in two scopes are two memories
     source_type: Label | None = None  # kind of its source, such as `file`
     source_id: Label | None = None  # id at its source; another text replaces the stored one

@@ -23,6 +23,7 @@ SIZE: Final = 10_000
 BATCH: Final = 100
 SESSION: Final = 1_000
 """Turns of one session."""
+PAIRS: Final = 20
 QUESTIONS: Final = 300
 HOOKS: Final = 40
 
@@ -35,7 +36,9 @@ def run(console: Console, size: int = SIZE) -> int:
 
 
 def _measure(size: int, node: Node, result: Result, console: Console) -> None:
-    turns, questions = make_conversations(size // 160 + 1)
+    turns, questions = make_conversations(PAIRS)
+    while len(turns) < size:
+        turns += make_conversations(PAIRS, seed=len(turns))[0]
     texts = [f"{turn.text} ({number})" for number, turn in enumerate(turns[:size])]
     asked = [each.text for each in questions[:: max(1, len(questions) // QUESTIONS)]][:QUESTIONS]
     console.print(f"storing {len(texts):,} turns twice ...")

@@ -31,11 +31,12 @@ from node.memory.operations.search import HitFilters, RecallInput, recall_memori
 from node.memory.recall import RecallResult
 from node.memory.recall_query import MAX_LIMIT, MAX_QUERY_CHARACTERS, reads_graph
 from node.memory.settings import RecallReach
-from node.sessions.context import Wanted, fill, is_own_turn, logged, read_background
+from node.sessions.context import Background, Wanted, fill, is_own_turn, logged, read_background
 from node.sessions.operations.sessions import Key
 from node.sessions.packing import HEADINGS, Section
 from node.sessions.store import session_key
 from node.sessions.tokens import tokenizer
+from storage.errors import ungrouped
 from storage.model import AgentProfile, id_text, iso_time
 from storage.rows.sessions import Session
 
@@ -108,12 +109,24 @@ async def build_context(call: Call, given: ContextInput) -> PromptContext:
     await services.spool.catch_up()
     if not tokenizer.cache_info().currsize:
         await trio.to_thread.run_sync(tokenizer)
-    background = await read_background(memory, agent, key)
+    asked = _recall_input(agent, given)
+    read: list[Background] = []
+
+    async def read_meanwhile() -> None:
+        read.append(await read_background(memory, agent, key))
+
+    with ungrouped():
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(read_meanwhile)
+            await trio.lowlevel.checkpoint()  # lets it send its queries before the search runs
+            found = await _recall(call, agent, asked)
+    (background,) = read
     session = background.session
     may_write = Permission.REMEMBER in call.credential.permissions and services.agents.get(agent.id)
     if key is not None and session is None and may_write:
         session = await services.sessions.start(key)
-    found = await _recall(call, agent, given, None if given.own_turns else session)
+    if session is not None and not given.own_turns:
+        found = await _with_earlier(call, asked, found, session)
     zone = (given.now and given.now.tzinfo) or UTC
     wanted = Wanted(given.max_tokens, given.sections or HEADINGS, given.own_turns, zone)
     packing, omitted = await fill(memory, agent, background, found, wanted)
@@ -134,18 +147,8 @@ async def build_context(call: Call, given: ContextInput) -> PromptContext:
     return PromptContext(packing.text(), packing.tokens, parts, omitted, [*found.degraded], mesh)
 
 
-async def _recall(
-    call: Call, agent: AgentProfile, given: ContextInput, hidden: Session | None
-) -> RecallResult:
-    """The hits for the query; without one, only the walk that finds constraints."""
-    memory = call.services.memory
-    if not given.query.strip():
-        if not (given.folder and reads_graph(memory, agent)):
-            return RecallResult(())
-        walk = walk_from(agent, "", (), given.folder)
-        await walk.run(memory)
-        return RecallResult((), walk=tuple(walk.claims))
-    asked = RecallInput(
+def _recall_input(agent: AgentProfile, given: ContextInput) -> RecallInput:
+    return RecallInput(
         query=given.query,
         agent_id=given.agent_id or id_text(agent.id),
         session_key=given.session,
@@ -155,12 +158,28 @@ async def _recall(
         folder=given.folder,
         deadline_ms=given.deadline_ms,
     )
-    found = await recall_memories(call, asked)
-    own = sum(is_own_turn(hit.memory, hidden) for hit in found.hits)
-    if hidden is not None and 2 * own > asked.limit:  # a long session crowds out what came before
-        earlier = replace(asked, filters=HitFilters(until=hidden.started_at))
-        found = replace(found, hits=found.hits + (await recall_memories(call, earlier)).hits)
-    return found
+
+
+async def _recall(call: Call, agent: AgentProfile, asked: RecallInput) -> RecallResult:
+    """The hits for the query; without one, only the walk that finds constraints."""
+    memory = call.services.memory
+    if asked.query.strip():
+        return await recall_memories(call, asked)
+    if not (asked.folder and reads_graph(memory, agent)):
+        return RecallResult(())
+    walk = walk_from(agent, "", (), asked.folder)
+    await walk.run(memory)
+    return RecallResult((), walk=tuple(walk.claims))
+
+
+async def _with_earlier(
+    call: Call, asked: RecallInput, found: RecallResult, session: Session
+) -> RecallResult:
+    """Add hits from before a session whose own turns, which are not shown, crowd them out."""
+    if 2 * sum(is_own_turn(hit.memory, session) for hit in found.hits) <= asked.limit:
+        return found
+    earlier = replace(asked, filters=HitFilters(until=session.started_at))
+    return replace(found, hits=found.hits + (await recall_memories(call, earlier)).hits)
 
 
 CONTEXT: Final = Operation(

@@ -39,7 +39,7 @@ NAMES: Final = {
     "erase": "erasures on three nodes next to a plain DELETE, and recalls meanwhile (15 minutes)",
     "retention": "recalls and remembers during passes of retention and between them (3 minutes)",
     "hostile": "latency with and without 100 clients that break the protocols (4 minutes)",
-    "users": "a user's recall among many next to pgvector, then erasures of users (15 minutes)",
+    "users": "a user's recall among many next to pgvector, then erasures of users (20 minutes)",
     "cold": "a corpus ten times the ceiling next to a pgvector HNSW index (10 minutes)",
 }
 MODULES: Final = {

@@ -22,6 +22,7 @@ from node.privacy.operations.erasures import EraseInput
 from node.privacy.operations.holds import HoldInput
 from node.privacy.operations.requests import ChangeRequestInput, NewRequestInput
 from node.privacy.operations.subjects import SubjectSearchInput
+from node.privacy.operations.users import UserInput
 from node.telemetry.log_lines import DATA_KEYS
 from ops.reference import commands
 from tests.support.promises import Program, planted, product
@@ -195,6 +196,7 @@ def test_each_option_is_used_by_its_command() -> None:
         HoldInput,
         NewRequestInput,
         ChangeRequestInput,
+        UserInput,
     )
     passed_on = product().named("pop") | {each.name for kind in inputs for each in fields(kind)}
     passed_on |= {name for payload in PAYLOADS.values() for name in payload.__struct_fields__}

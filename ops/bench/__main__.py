@@ -29,6 +29,7 @@ NAMES: Final = {
     "pipeline": "batches with and without the comparison of new memories (2 minutes)",
     "ask": "questions to simulated members by their digests, next to one store (3 minutes)",
     "ask-nodes": "questions to 12 real nodes: answers, times, members that do not help (3 minutes)",
+    "gossip": "walks and tombstones on up to 1,000 simulated nodes; bursts and idling on real ones",
     "relay": "behind NAT: joining, relayed next to direct questions, a stall (root; 2 minutes)",
     "million": "a node filled up to --rows: pauses, memory, recalls hot and cold (6 minutes)",
     "floor": "the hot graph next to hnswlib alone: time, threads, memory (3 minutes)",
@@ -46,6 +47,7 @@ MODULES: Final = {
     "import": "import_growth",
     "import-rate": "import_files",
     "ask-nodes": "ask_nodes",
+    "gossip": "gossip.parts",
     "million": "million.growth",
     "users": "users.measure",
 }
@@ -78,11 +80,21 @@ def main(arguments: Sequence[str] | None = None) -> int:
         metavar="FILE",
         help="real texts for users, cold and million, one per line; default: Python's manual",
     )
+    parser.add_argument("--part", help="gossip: run only this part")
+    parser.add_argument("--seed", type=int, help="gossip: repeat the run that printed this seed")
+    parser.add_argument("--plot", type=Path, metavar="FILE", help="gossip: draw the walk as SVG")
     options = parser.parse_args(sys.argv[1:] if arguments is None else arguments)
     if options.folders and options.name not in ("import-rate", "text", "quality", "against"):
         parser.error(f"{options.name} reads no folders")
     if options.texts and options.name not in ("users", "cold", "million"):
         parser.error(f"{options.name} has no option --texts")
+    of_gossip = {
+        name: value
+        for name in ("part", "seed", "plot")
+        if (value := getattr(options, name)) is not None
+    }
+    if of_gossip and options.name != "gossip":
+        parser.error(f"{options.name} has no option --{next(iter(of_gossip))}")
     signal.signal(signal.SIGTERM, _interrupt)
     console = Console()
     if not console.is_terminal:
@@ -91,7 +103,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         given = {"size": options.size, "folders": options.folders, "texts": options.texts}
         module = MODULES.get(options.name, options.name)
         run = importlib.import_module(f"ops.bench.{module}").run
-        code = run(console, **{name: value for name, value in given.items() if value})
+        code = run(console, **{name: value for name, value in given.items() if value}, **of_gossip)
     except KeyboardInterrupt:
         console.print("interrupted", style="bold red")
         return 130

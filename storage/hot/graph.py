@@ -262,7 +262,7 @@ class HotGraph:
             part = slice(start, start + LISTED_ROWS)
             rows.codes.put(of_users[part] & ROW_MASK, vectors[part])
             unlinked.add(of_users[part].tolist(), vectors[part])
-        if state.scans(len(used) - len(unlinked), is_thorough=True):
+        if state.scans(len(used) - len(unlinked)):
             rows.codes.add_signs(used)
         residents = Residents(rows)
         residents.restore(image.residents, image.labels)

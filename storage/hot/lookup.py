@@ -219,7 +219,7 @@ class ResidentLookup:
         with state.lock:
             few = len(state.residents) <= state.settings.exact_limit
             ef = FEW_CANDIDATES if few else round(EF_FACTOR * state.ef)
-            found = state.nearest(units, count, ef, state.settings.threads, is_thorough=True)
+            found = state.nearest(units, count, ef, state.settings.threads)
             if found is None:
                 return [None] * len(units)
             state.searches += len(units)

@@ -40,11 +40,9 @@ EF_RESIDENTS: Final = 40_000
 """Number of residents up to which a search uses `settings.ef` unscaled."""
 EF_POWER: Final = 2 / 3
 """Exponent of that scaling. With 1/2, recall@10 in a million was 0.957 to 0.970 across builds."""
-THOROUGH_SCAN_RESIDENTS: Final = 30_000
+SCAN_RESIDENTS: Final = 30_000
 """Residents from which a scan of sign bits is faster than a graph search that finds 98 % of the
 neighbours in real text."""
-SCAN_RESIDENTS: Final = 150_000
-"""Residents from which every search scans; below, the graph is about twice as fast, at 93 %."""
 SPARE_SCANNED: Final = 4
 """Further neighbours whose vectors a scan compares, since int8 codes are rounded."""
 MAX_LONG_CHARACTERS: Final = 8 << 20
@@ -111,20 +109,11 @@ class GraphState:
         self.on_rebuild: Callable[[float], None] | None = None
 
     def nearest(
-        self,
-        units: NDArray[np.float32],
-        count: int,
-        ef: int,
-        threads: int = 1,
-        *,
-        is_thorough: bool = False,
+        self, units: NDArray[np.float32], count: int, ef: int, threads: int = 1
     ) -> tuple[NDArray[np.int64], NDArray[np.float32]] | None:
-        """`LabelIndex.nearest`, timed; among many residents by a scan instead.
-
-        `is_thorough` prefers finding all neighbours to speed.
-        """
+        """`LabelIndex.nearest`, timed; among many residents by a scan instead."""
         begun = time.perf_counter()
-        if self.scans(self.index.live, is_thorough=is_thorough):
+        if self.scans(self.index.live):
             found = self._scan(units, count)
         else:
             found = self.index.nearest(units, count, ef, threads)
@@ -132,10 +121,9 @@ class GraphState:
             self.on_search(time.perf_counter() - begun)
         return found
 
-    def scans(self, residents: int, *, is_thorough: bool) -> bool:
+    def scans(self, residents: int) -> bool:
         """Whether a scan serves so many residents better than the graph."""
-        least = THOROUGH_SCAN_RESIDENTS if is_thorough else SCAN_RESIDENTS
-        return residents >= least and self.dim >= MIN_DIMENSION
+        return residents >= SCAN_RESIDENTS and self.dim >= MIN_DIMENSION
 
     def _scan(
         self, units: NDArray[np.float32], count: int

@@ -24,12 +24,18 @@ from gossip.wire.messages import (
     ProfileMsg,
     ProjectKeys,
     Pull,
+    PullSince,
     Removed,
     SelectionAsk,
     SubjectAsk,
     Tell,
+    TombFetch,
+    TombIds,
+    TombOffer,
     TombPull,
+    TombRecords,
     Tombs,
+    TombWalk,
 )
 
 SMALL_BYTES = 64
@@ -48,7 +54,7 @@ def cost_of(message: Message) -> tuple[Traffic, int, int]:
         case Copy():  # a memory, forwarded from peer to peer (walk) or sent by anti-entropy repair
             traffic = Traffic.REPAIR if message.repair else Traffic.WALK
             size = len(message.body)
-        case Tombs():
+        case Tombs() | TombRecords() | TombWalk():
             traffic, n = Traffic.TOMBSTONE, len(message.records)
             size = sum(map(len, message.records))
         # Chunks of an erasure record, a memory's text, an answer to a data protection request
@@ -76,6 +82,10 @@ def cost_of(message: Message) -> tuple[Traffic, int, int]:
         case Acl() | Ping() | Pull() | Fetch() | DigestPull() | Ask() | CircuitOpen():
             traffic = Traffic.REQUEST
         case SubjectAsk() | SelectionAsk():  # find a person's data; consent to erase memories
+            traffic = Traffic.REQUEST
+        case TombIds():
+            size = max(SMALL_BYTES, 16 * len(message.ids))
+        case TombOffer() | TombFetch() | PullSince():
             traffic = Traffic.REQUEST
         case TombPull():
             traffic, n = Traffic.REQUEST, TOMB_PULL_COST

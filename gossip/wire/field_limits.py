@@ -56,6 +56,11 @@ Address: TypeAlias = Annotated[str, Meta(max_length=255)]
 Texts: TypeAlias = Annotated[
     tuple[Annotated[str, Meta(min_length=1, max_length=256)], ...], Meta(max_length=MAX_CONDITIONS)
 ]
+Records: TypeAlias = Annotated[
+    tuple[Annotated[bytes, Meta(min_length=1, max_length=MAX_TOMB)], ...],
+    Meta(max_length=TOMBS_PER_PAGE),
+]
+RecordIds: TypeAlias = Annotated[tuple[Id16, ...], Meta(max_length=TOMBS_PER_PAGE)]
 Version: TypeAlias = Annotated[int, Meta(ge=0, le=2**31 - 1)]
 ShortId: TypeAlias = Annotated[bytes, Meta(min_length=8, max_length=8)]
 Members: TypeAlias = Annotated[tuple[ShortId, ...], Meta(max_length=MAX_MEMBERS)]

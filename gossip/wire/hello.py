@@ -32,10 +32,16 @@ from gossip.wire.messages import (
     Pong,
     ProjectKeys,
     Removed,
+    TombFetch,
+    TombIds,
+    TombOffer,
+    TombOfferAck,
     TombPull,
+    TombRecords,
     Tombs,
     TombsAck,
     TombSynced,
+    TombWalk,
 )
 from storage.model import NodeId, ProjectId
 
@@ -73,6 +79,10 @@ ROSTER = "roster"
 ROTATED_KEY = "rotated-key"
 """The feature of a node that will send `RotatedKey` to a peer with the feature `roster`."""
 
+DELTAS = "deltas"
+"""The feature of a node that repairs from saved marks, exchanges the ids of tombstones before their
+records, and takes part in their walks."""
+
 FEATURES = (
     CHECKS_TOMBSTONES,
     ANSWERS_QUESTIONS,
@@ -88,6 +98,7 @@ FEATURES = (
 TYPES_WITHOUT_CONTENT: tuple[type[Message], ...] = (
     *(Bye, Busy, Ping, Pong),
     *(Tombs, TombsAck, TombPull, TombSynced, Deliver, Delivered),
+    *(TombIds, TombFetch, TombRecords, TombOffer, TombOfferAck, TombWalk),
     *(CircuitOpen, CircuitData, CircuitCredit, CircuitClose),  # checked by their ends
     *(Acl, AclPull, AclPage, Cards),
     *(MemberRecords, ProjectKeys, KeyHandover, Removed),
@@ -158,6 +169,11 @@ def checks_tombstones(hello: Hello) -> bool:
 def shares_roster(own: Hello, peer: Hello) -> bool:
     """Whether both ends of a link have the feature `roster`."""
     return ROSTER in own.features and ROSTER in peer.features
+
+
+def shares_deltas(own: Hello, peer: Hello) -> bool:
+    """Whether both ends of a link have the feature `deltas`."""
+    return DELTAS in own.features and DELTAS in peer.features
 
 
 def has_content(message: Message) -> bool:

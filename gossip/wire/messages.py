@@ -27,7 +27,6 @@ from gossip.wire.field_limits import (
     MAX_PROJECTS,
     MAX_QUESTION,
     MAX_REPLY_HITS,
-    MAX_TOMB,
     REVISED_PER_PAGE,
     TOMBS_PER_PAGE,
     Address,
@@ -46,6 +45,8 @@ from gossip.wire.field_limits import (
     Ppm,
     Prefix,
     Reason,
+    RecordIds,
+    Records,
     ShortReason,
     Signature,
     Size,
@@ -193,10 +194,7 @@ class Tombs(_Fields, frozen=True, tag=20):
     """Signed tombstones, withdrawals and fences, from the outbox or in answer to `TombPull`."""
 
     # signed records; a withdrawal says that a memory is private, archived or soft-deleted
-    records: Annotated[
-        tuple[Annotated[bytes, Meta(min_length=1, max_length=MAX_TOMB)], ...],
-        Meta(max_length=TOMBS_PER_PAGE),
-    ]
+    records: Records
     upto_seq: Count  # the sender's sequence number of the last record; 0 from the outbox
 
 
@@ -225,6 +223,57 @@ class TombSynced(_Fields, frozen=True, tag=23):
     project: Id16
     upto_seq: Count  # the sender's sequence number up to which it has sent all
     in_sync: bool  # the sender has the tombstones of all live members
+
+
+class TombIds(_Fields, frozen=True, tag=24):
+    """Answers a `TombPull` with one page of record ids, the first 16 bytes of their SHA-256."""
+
+    project: Id16
+    after_seq: Count  # as in the request
+    ids: Annotated[tuple[Id16, ...], Meta(max_length=IDS_PER_PAGE)]
+    upto_seq: Count  # the sender's sequence number up to which it has listed all
+    last: bool  # nothing follows
+    in_sync: bool  # as in `TombSynced`
+
+
+class TombFetch(_Fields, frozen=True, tag=25):
+    """Asks for listed or offered records that the sender lacks."""
+
+    number: Count  # repeated by the answer
+    ids: RecordIds
+
+
+class TombRecords(_Fields, frozen=True, tag=26):
+    """Answers a `TombFetch` with those of the records that the sender still has."""
+
+    number: Count
+    records: Records
+    last: bool  # nothing follows
+
+
+class TombOffer(_Fields, frozen=True, tag=27):
+    """The ids of tombstones in the sender's outbox."""
+
+    ids: RecordIds
+
+
+class TombOfferAck(_Fields, frozen=True, tag=28):
+    """Answers a `TombOffer`."""
+
+    ids: RecordIds  # records that are applied or known
+    refused: Annotated[tuple[tuple[Id16, ShortReason], ...], Meta(max_length=TOMBS_PER_PAGE)]
+    nonce: Id16  # of the receiver's hello on this link
+
+
+class TombWalk(_Fields, frozen=True, tag=29):
+    """Tombstones on their walk through the neighbourhood of the deleted memories."""
+
+    project: Id16
+    records: Records
+    keys: Annotated[tuple[Id16, ...], Meta(max_length=2)]  # ids of profile entries, best first
+    energy: Annotated[int, Meta(ge=0, le=MAX_MEMBERS)]  # further sends on this branch
+    explored: Annotated[int, Meta(ge=0, le=255)]  # hops in a row outside the neighbourhood
+    skip: Annotated[tuple[Prefix, ...], Meta(max_length=32)]  # as in `Hop`
 
 
 class Deliver(_Fields, frozen=True, tag=30):
@@ -375,6 +424,27 @@ class FetchDone(_Fields, frozen=True, tag=53):
 
     served: Count  # copies sent
     missing: Annotated[tuple[Digest, ...], Meta(max_length=IDS_PER_FETCH)]  # ids that were not sent
+
+
+class PullSince(_Fields, frozen=True, tag=54):
+    """Asks for the ids of wanted diffs that the receiver stored after a sequence number."""
+
+    project: Id16
+    profile_version: Count
+    after_seq: Count
+    full: bool  # sign new diffs for own memories whose diff has expired
+
+
+class PageSince(_Fields, frozen=True, tag=55):
+    """Answers a `PullSince`."""
+
+    project: Id16
+    after_seq: Count  # as in the request
+    ids: Annotated[tuple[Digest, ...], Meta(max_length=IDS_PER_PAGE)]  # as in `Page`
+    revised: Annotated[tuple[tuple[Digest, Id16], ...], Meta(max_length=REVISED_PER_PAGE)]
+    upto_seq: Count  # the sender's sequence number up to which it has looked
+    last: bool  # nothing follows
+    withheld: bool  # diffs that are still in flight were left out; ask again later
 
 
 class DigestPull(_Fields, frozen=True, tag=60):
@@ -541,6 +611,12 @@ Message: TypeAlias = (
     | TombsAck
     | TombPull
     | TombSynced
+    | TombIds
+    | TombFetch
+    | TombRecords
+    | TombOffer
+    | TombOfferAck
+    | TombWalk
     | Deliver
     | Delivered
     | ProfileMsg
@@ -557,6 +633,8 @@ Message: TypeAlias = (
     | Page
     | Fetch
     | FetchDone
+    | PullSince
+    | PageSince
     | DigestPull
     | DigestMsg
     | Ask

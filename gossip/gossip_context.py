@@ -7,18 +7,12 @@ from __future__ import annotations
 
 import random
 import time
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections import defaultdict
 from dataclasses import dataclass, field, replace
-from datetime import datetime
-from typing import Any, TypeAlias
 
-import msgspec
-import numpy as np
-from numpy.typing import NDArray
-
-from erasure.erasure_context import Count, ErasureContext
+from erasure.erasure_context import ErasureContext
 from gossip.cores import energy
-from gossip.cores.affinity import from_q8, nearest_cosine, tau_range
+from gossip.cores.affinity import from_q8, tau_range
 from gossip.cores.limits import (
     AgentLimits,
     PeerEvent,
@@ -28,7 +22,7 @@ from gossip.cores.limits import (
 )
 from gossip.cores.liveness import Liveness, PeerState
 from gossip.cores.moment import Moment
-from gossip.cores.profile import REFRESH_MS, KnownProfiles, Profile, ProfileCandidate, View
+from gossip.cores.profile import REFRESH_MS, KnownProfiles, Profile, View
 from gossip.cores.quarantine import Quarantines
 from gossip.cores.roster import Roster
 from gossip.cores.round_trip import RoundTrips
@@ -41,13 +35,13 @@ from gossip.drivers.own_addresses import own_addresses
 from gossip.drivers.pending_replies import RunningCall, RunningQuestion
 from gossip.drivers.relay_cache import RelayCache
 from gossip.drivers.relays import Relays
-from gossip.drivers.send_queue import SendQueue
 from gossip.drivers.tls import PinnedCertificates
+from gossip.hooks import MeshHooks
+from gossip.peer import Peer
 from gossip.questions.digest_pull import MemberDigests
 from gossip.questions.own_digests import OwnDigests
 from gossip.settings import PPM, AskSettings, GossipSettings
 from gossip.wire.field_limits import MAX_PROJECTS
-from gossip.wire.first_contact import Check, Redeem, Reply
 from gossip.wire.hello import (
     ANSWERS_OFFICERS,
     FEATURES,
@@ -56,76 +50,14 @@ from gossip.wire.hello import (
     PROTOCOL_VERSION,
     ROTATED_KEY,
 )
-from gossip.wire.messages import Ask, Hello, Message, ProfileMsg, SubjectAsk
+from gossip.wire.messages import Hello, Message, ProfileMsg
 from storage.local_node import LocalNode, Notifier
-from storage.model import Memory, MemoryId, NodeId, ProjectId
-from storage.postgres.pool import Database, Tx
-from storage.rows.memories import StoredMemory
+from storage.model import NodeId, ProjectId
+from storage.postgres.pool import Database
 from storage.rows.registry import LiveAccess
 
 ASK_AGAIN_MS = 5_000
 """Minimum interval between early repairs that retry records whose signing key was unknown."""
-
-StoredHook: TypeAlias = Callable[[Sequence[StoredMemory]], Awaitable[None]]
-ForgottenHook: TypeAlias = Callable[[Sequence[MemoryId]], Awaitable[None]]
-DeliverHook: TypeAlias = Callable[[Tx, Memory, bytes, bytes, bool], Awaitable[None]]
-InterestSource: TypeAlias = Callable[[ProjectId], Awaitable["LocalInterests | None"]]
-SampleSource: TypeAlias = Callable[[ProjectId], Awaitable[Sequence[NDArray[np.float32]]]]
-SharedSearch: TypeAlias = Callable[[Ask], Awaitable[Mapping[MemoryId, Sequence[float]]]]
-"""Returns the hits, best first, each with what its neighbours add to its score."""
-SubjectSearch: TypeAlias = Callable[[SubjectAsk, Collection[ProjectId | None]], Awaitable[bytes]]
-
-
-class LocalInterests(msgspec.Struct, frozen=True, eq=False):
-    """The vectors from which this node's profile in a project is built."""
-
-    agent_vectors: tuple[tuple[MemoryId, NDArray[np.float32]], ...]  # a unit vector per local agent
-    summaries: tuple[ProfileCandidate, ...] = ()  # centroids of clusters of memories
-    means: frozenset[MemoryId] = frozenset()  # agent vectors that are not of a description
-
-
-@dataclass(frozen=True, slots=True)
-class MeshHooks:
-    """Callbacks into the node. All are awaited by the task of a link and may block it."""
-
-    stored: StoredHook  # after the commit of memories from a peer; once per memory
-    forgotten: ForgottenHook  # after the commit of tombstones from a peer; ids may repeat
-    interests: InterestSource  # every 5 s, for each project; None if erased; reads only
-    sample: SampleSource  # vectors of a project, for the threshold of a new profile; reads only
-    count: Count  # a metric by name; must not block
-    agents_taken: Callable[[], Awaitable[None]]  # agents have moved to another node
-    # adds a peer's memory to the feeds of interested local agents; in the transaction that stores
-    # it, in the asyncio thread; may run again
-    deliver: DeliverHook
-    # searches the project's shared memories for a peer's question, best first; reads only
-    search: SharedSearch
-    # answers a peer's data protection officer from these projects; None: data without a project
-    find_subject: SubjectSearch
-    answer_ticket: Callable[[Check | Redeem], Awaitable[Reply]]  # of a node that wants to join
-
-
-class MemberView(msgspec.Struct, frozen=True):
-    """A member as the API and the CLI show it."""
-
-    node_id: NodeId
-    address: str  # host:port that is dialled first; empty if it does not listen
-    status: str  # alive, suspect or dead
-    projects: tuple[str, ...]  # names of the shared projects, sorted
-    linked: bool
-    connection: str | None  # `to HOST:PORT` if this node dialled, `from HOST:PORT` or `via NODE`
-    relay: NodeId | None  # the member through which the link runs
-    last_contact: datetime | None  # time of the last frame
-    score: int  # points, at most 50; below -100 the peer is disconnected
-    profile_entries: int  # 0 to 16 for each shared project
-    clock_ahead_s: int | None  # relative to this node, when the link opened; negative: behind
-    skipped: Mapping[str, int]  # records of the member that are not applied here, by reason
-
-    @property
-    def route(self) -> str | None:
-        """`direct` or `relayed`; None without a link."""
-        if not self.linked:
-            return None
-        return "direct" if self.relay is None else "relayed"
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,14 +111,11 @@ class GossipContext:
     quarantines: Quarantines = field(init=False)
     published: dict[ProjectId, PublishedProfile] = field(default_factory=dict, init=False)
     bound: tuple[str, ...] = field(default=(), init=False)  # host:port of each listener
-    send_queues: dict[NodeId, SendQueue] = field(default_factory=dict, init=False)
+    peers: defaultdict[NodeId, Peer] = field(default_factory=lambda: defaultdict(Peer), init=False)
     diffs_due: Notifier = field(default_factory=Notifier, init=False)  # own diffs were committed
     dial_due: Notifier = field(default_factory=Notifier, init=False)  # members or addresses changed
     repair_due: Notifier = field(default_factory=Notifier, init=False)  # repair is due early
     peer_synced: Notifier = field(default_factory=Notifier, init=False)  # a tombstone pull ended
-    last_contact: dict[NodeId, datetime] = field(default_factory=dict, init=False)
-    reached: set[NodeId] = field(default_factory=set, init=False)  # linked since this start
-    clock_ahead_s: dict[NodeId, int] = field(default_factory=dict, init=False)  # see `MemberView`
     unsaved_states: dict[NodeId, PeerState] = field(default_factory=dict, init=False)
     # when diffs were last signed for older memories that the peer wants
     reannounced_ms: dict[tuple[NodeId, ProjectId], int] = field(default_factory=dict, init=False)
@@ -202,7 +131,6 @@ class GossipContext:
     skipped: dict[NodeId, SkippedRecords] = field(default_factory=dict, init=False)
     # deletions of this node that a peer refused; a later acknowledgement removes them
     refused: dict[NodeId, SkippedRecords] = field(default_factory=dict, init=False)
-    quarantined_peers: set[NodeId] = field(default_factory=set, init=False)  # as of the last pong
     ask_trips: RoundTrips = field(default_factory=RoundTrips, init=False)  # of questions
     question_rates: QuestionRates = field(default_factory=QuestionRates, init=False)
     # why the last dial of an address failed; removed when a link to it opens
@@ -335,11 +263,20 @@ class GossipContext:
 
     def post(self, peer: NodeId, item: Message | SendCopy) -> bool:
         """Queue a message for a peer; False when it has no link or a full queue. Never blocks."""
-        queue = self.send_queues.get(peer)
+        queue = self.peers[peer].queue
         if queue is None:
             self.hooks.count("send_failed_total", "no_link")
             return False
         return queue.post(item)
+
+    def want_link(self, peer: NodeId) -> None:
+        """Open a link to a member soon, or keep the open one for a while. Never blocks."""
+        if not self.links.live(peer):
+            self.dial_due.notify()
+
+    def is_standing(self, peer: NodeId) -> bool:
+        """Whether this node keeps a link to a member even when it is idle; it may be down now."""
+        return peer in self.liveness
 
     def record(self, peer: NodeId, event: PeerEvent) -> None:
         """Add an event to a peer's score."""
@@ -391,63 +328,3 @@ class GossipContext:
     def quarantined(self) -> bool:
         """True while any project is in quarantine."""
         return bool(self.quarantines.quarantined)
-
-    # Status reports
-
-    def members(self) -> list[MemberView]:
-        """All members of all projects without this node, by node id."""
-        mono = self.mono_ms()
-        views: list[MemberView] = []
-        for node_id in sorted(self.access.current.nodes()):
-            if node_id == self.node.node_id:
-                continue
-            shared = self.access.current.shared_with(node_id)
-            profiles = [self.profiles.get(node_id, each.project_id) for each in shared]
-            channel = self.channel(node_id)
-            views.append(
-                MemberView(
-                    node_id=node_id,
-                    address=next(iter(self.roster.addresses_of(node_id, self.access.current)), ""),
-                    status=self.liveness.state(node_id).value,
-                    projects=tuple(sorted(each.name for each in shared)),
-                    linked=channel is not None,
-                    connection=channel.place if channel else None,
-                    relay=channel.relay if channel else None,
-                    last_contact=self.last_contact.get(node_id),
-                    score=self.scores.of(node_id, mono).score(mono) // 1000,
-                    profile_entries=sum(len(each.entries) for each in profiles if each),
-                    clock_ahead_s=self.clock_ahead_s.get(node_id),
-                    skipped=self.skipped[node_id].reasons if node_id in self.skipped else {},
-                )
-            )
-        return views
-
-    def profile_similarity(self, peer: NodeId) -> dict[str, float]:
-        """The highest cosine between the profiles of this node and a peer, by project name.
-
-        Projects without two profiles of one model are left out.
-        """
-        found = {}
-        for project in self.access.current.shared_with(peer):
-            own = self.published.get(project.project_id)
-            other = self.profiles.get(peer, project.project_id)
-            if own and other and own.profile.model == other.model:
-                cosine = nearest_cosine(own.profile.interests, other.interests)
-                if cosine is not None:
-                    found[project.name] = round(cosine, 3)
-        return found
-
-    def status(self) -> Mapping[str, Any]:
-        """Numbers for the status page; a copy is a message that carries a diff."""
-        members = self.members()
-        return {
-            "listening": list(self.bound),
-            "members": len(members),
-            "alive": sum(member.status == "alive" for member in members),
-            "linked": sum(member.linked for member in members),
-            "quarantined": self.quarantined(),
-            "profile_entries": sum(len(each.profile.entries) for each in self.published.values()),
-            "tau_ppm": self.tau_ppm() if self.published else None,
-            "unanswered_copies": self.walk.unacked,
-            "relay_cache_bytes": self.relay.size_bytes,
-        }

@@ -239,7 +239,7 @@ class Ticks:
             await start_quarantines(mesh, waited)
             mesh.repair_due.notify()
         for peer in membership.update_liveness(mesh, LivenessTick()):
-            if peer in mesh.send_queues:
+            if mesh.peers[peer].queue is not None:
                 mesh.post(peer, Ping(now.mono_ms))
         linked = frozenset(channel.peer_id for channel in mesh.links.live())
         mesh.quarantines.handle_all(QuarantineTick(linked), now)

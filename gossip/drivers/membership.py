@@ -59,8 +59,8 @@ REDIAL_REASON = "projects_changed"
 async def record_hello(mesh: GossipContext, channel: PeerChannel) -> None:
     """Save the peer's hello and make its outbox rows due."""
     await mesh.db.transact(_record_contact, mesh, channel)
-    mesh.last_contact[channel.peer_id] = mesh.node.wall()
-    mesh.reached.add(channel.peer_id)
+    peer = mesh.peers[channel.peer_id]
+    peer.last_contact, peer.features = mesh.node.wall(), channel.hello.features
     mesh.outbox_due.notify()
 
 
@@ -268,10 +268,7 @@ async def admit_members(mesh: GossipContext) -> None:
         mesh.profiles.forget(node_id)
         mesh.scores.forget(node_id)
         mesh.walk.round_trips.forget(node_id)  # walk: the forwarding of new memories
-        mesh.last_contact.pop(node_id, None)
-        mesh.reached.discard(node_id)
-        mesh.clock_ahead_s.pop(node_id, None)
-        mesh.quarantined_peers.discard(node_id)
+        mesh.peers.pop(node_id, None)
         mesh.skipped.pop(node_id, None)
         mesh.refused.pop(node_id, None)
         mesh.ask_trips.forget(node_id)  # round trips of questions, the searches sent to peers
@@ -483,10 +480,10 @@ async def _compare_clocks(mesh: GossipContext, peer: NodeId, theirs_ms: int) -> 
     own_ms = clock.wall_ms(mesh.node.wall)
     ahead_s = round((theirs_ms - own_ms) / 1000)
     lead_s = max(0, clock.millis(mesh.node.clock.last) - own_ms) // 1000
-    others = {**mesh.clock_ahead_s, peer: ahead_s}.values()
-    is_ahead = is_ahead_of_most([each - lead_s for each in others])
+    known = {node: each.clock_ahead_s for node, each in mesh.peers.items()} | {peer: ahead_s}
+    is_ahead = is_ahead_of_most([each - lead_s for each in known.values() if each is not None])
     await mesh.db.transact(node_state.put, node_state.CLOCK_AHEAD, b"yes" if is_ahead else b"")
-    mesh.clock_ahead_s[peer] = ahead_s
+    mesh.peers[peer].clock_ahead_s = ahead_s
 
 
 def is_ahead_of_most(ahead_s: Collection[int]) -> bool:

@@ -136,7 +136,7 @@ async def send_outbox(mesh: GossipContext, channel: PeerChannel, sent: SentTombs
 async def backlog(mesh: GossipContext) -> Counter[NodeId]:
     """What waits for each peer: unacknowledged outbox rows, and copies in its send queue."""
     waiting = Counter(await mesh.db.read(outbox.backlog))
-    waiting.update({peer: queue.backlog for peer, queue in mesh.send_queues.items()})
+    waiting.update({node: each.queue.backlog for node, each in mesh.peers.items() if each.queue})
     return waiting
 
 

@@ -156,7 +156,7 @@ class PeerSession:
             mesh.hooks.count("old_peer_refused_total")
         if self.channel.closed:  # replaced by another link, whose send queue must stay
             return
-        mesh.send_queues[peer] = self.queue
+        mesh.peers[peer].queue = self.queue
         membership.update_liveness(mesh, LinkUp(peer))
         data = {"peer": peer, "address": self.channel.address}
         log.info("linked to a peer", extra={"data": data})
@@ -174,8 +174,8 @@ class PeerSession:
                 await nursery.start(mesh.relays.serve, self.channel, relayed)
                 await self._read(nursery)
         finally:
-            if mesh.send_queues.get(peer) is self.queue:
-                del mesh.send_queues[peer]
+            if mesh.peers[peer].queue is self.queue:
+                mesh.peers[peer].queue = None
                 for project in self.synced:  # unsynced projects keep their deadline across links
                     mesh.settled_ms.pop((peer, project), None)
                     mesh.full_pull_ms.pop((peer, project), None)  # it may be away for days
@@ -305,7 +305,7 @@ class PeerSession:
         mesh, channel = self.mesh, self.channel
         while True:
             message = await channel.receive()
-            mesh.last_contact[channel.peer_id] = mesh.node.wall()
+            mesh.peers[channel.peer_id].last_contact = mesh.node.wall()
             membership.update_liveness(mesh, FrameReceived(channel.peer_id))
             admission = self._admit(message)
             await self._handle(message, admission, nursery)
@@ -330,11 +330,8 @@ class PeerSession:
         now = self.mesh.now()
         trip = max(0, min(now.mono_ms - pong.seq, MINUTE * 1_000))
         ahead_ms = pong.wall_ms - now.wall_ms + trip // 2
-        self.mesh.clock_ahead_s[self.channel.peer_id] = round(ahead_ms / 1_000)
-        if pong.quarantined:
-            self.mesh.quarantined_peers.add(self.channel.peer_id)
-        else:
-            self.mesh.quarantined_peers.discard(self.channel.peer_id)
+        peer = self.mesh.peers[self.channel.peer_id]
+        peer.clock_ahead_s, peer.quarantined = round(ahead_ms / 1_000), pong.quarantined
 
     async def _handle(self, message: Message, admission: Admission, nursery: trio.Nursery) -> None:
         mesh, channel = self.mesh, self.channel

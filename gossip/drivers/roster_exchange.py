@@ -72,7 +72,8 @@ async def load(mesh: GossipContext) -> None:
     if saved := await mesh.db.read(node_state.get, CONTACTS):
         members = mesh.access.current.nodes()
         times = msgspec.msgpack.decode(saved, type=dict[NodeId, datetime])
-        mesh.last_contact.update({peer: at for peer, at in times.items() if peer in members})
+        for node_id in times.keys() & members.keys():
+            mesh.peers[node_id].last_contact = times[node_id]
 
 
 async def load_records(db: Database, roster: Roster, access: AccessList) -> list[str]:
@@ -261,7 +262,7 @@ class Contacts:
                     log.warning("the times of the last contacts were not saved: %s", error)
 
     async def _save(self) -> None:
-        times = dict(self.mesh.last_contact)
+        times = {node: at for node, each in self.mesh.peers.items() if (at := each.last_contact)}
         if times != self._saved:
             await self.mesh.db.transact(node_state.put, CONTACTS, msgspec.msgpack.encode(times))
             self._saved = times

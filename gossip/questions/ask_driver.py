@@ -78,7 +78,7 @@ class MeshAnswer:
 def members_to_ask(mesh: GossipContext, project: ProjectId) -> list[NodeId]:
     """The live members that accept questions and may exchange content of the project."""
     barred = mesh.liveness.suspect_too_long(mesh.now())
-    barred |= set(mesh.quarantines.paused(project)) | mesh.quarantined_peers
+    barred |= set(mesh.quarantines.paused(project))
     found = []
     for member in sorted(mesh.peers_of(project) & mesh.liveness.live() - barred):
         channel = mesh.channel(member)
@@ -86,6 +86,7 @@ def members_to_ask(mesh: GossipContext, project: ProjectId) -> list[NodeId]:
             channel is not None
             and project in channel.shared_projects
             and not channel.tombstones_only
+            and not mesh.peers[member].quarantined
             and ANSWERS_QUESTIONS in channel.hello.features
         ):
             found.append(member)
@@ -100,7 +101,8 @@ async def _await_links(mesh: GossipContext, project: ProjectId, until: float) ->
     """
     while True:
         synced, now = mesh.peer_synced.event, trio.current_time()
-        new = mesh.peers_of(project) & mesh.liveness.live() - mesh.reached
+        live = mesh.peers_of(project) & mesh.liveness.live()
+        new = {each for each in live if mesh.peers[each].features is None}
         has_all = mesh.quarantines.may_take_content(
             project
         ) and new <= mesh.liveness.suspect_too_long(mesh.now())

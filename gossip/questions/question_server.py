@@ -74,7 +74,7 @@ def access_of(mesh: GossipContext, channel: PeerChannel, project: ProjectId) -> 
     # `tombstones_only`: the peer runs an outdated version, and is sent nothing but deletions.
     if not mesh.ask.serve or channel.tombstones_only or project not in channel.shared_projects:
         return TellStatus.REFUSED
-    if peer in mesh.quarantined_peers or not mesh.quarantines.may_send_to(project, peer):
+    if mesh.peers[peer].quarantined or not mesh.quarantines.may_send_to(project, peer):
         return TellStatus.QUARANTINED
     return TellStatus.OK
 

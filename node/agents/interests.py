@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 
 from gossip.cores.affinity import quantise
 from gossip.cores.profile import MAX_ENTRIES, ProfileCandidate
-from gossip.gossip_context import LocalInterests
+from gossip.hooks import LocalInterests
 from node.agents.directory import AgentDirectory
 from node.memory.local_delivery import LocalAgent
 from storage.local_node import LocalNode

@@ -14,7 +14,8 @@ from gossip.cores.profile import KnownProfiles
 from gossip.drivers import membership
 from gossip.drivers.pending_replies import RunningQuestion
 from gossip.drivers.relay_cache import RelayCache
-from gossip.gossip_context import GossipContext, MeshHooks
+from gossip.gossip_context import GossipContext
+from gossip.hooks import MeshHooks
 from gossip.questions.digest_pull import MemberDigests
 from gossip.wire.first_contact import Check, Redeem, Reply
 from gossip.wire.messages import Ask, SubjectAsk

@@ -14,8 +14,9 @@ from typing import Final
 
 from gossip.cores.liveness import PeerState
 from gossip.cores.quarantine import QuarantineCause
-from gossip.gossip_context import GossipContext, MemberView
+from gossip.gossip_context import GossipContext
 from gossip.settings import parse_address
+from gossip.views import MemberView, members
 from node.runtime.services import Services
 from node.telemetry.node_problems import MAX_LISTED
 from node.telemetry.problem_list import NodeProblem
@@ -64,8 +65,8 @@ def quarantine_problems(mesh: GossipContext) -> Iterator[NodeProblem]:
                 peer=peer.hex(),
                 project=project.name,
             )
-    for peer in mesh.quarantined_peers:
-        if mesh.links.live(peer):
+    for peer, known in [*mesh.peers.items()]:
+        if known.quarantined and mesh.links.live(peer):
             yield NodeProblem(
                 "peer_quarantined",
                 "is in quarantine and is not sending memories",
@@ -140,7 +141,7 @@ def stamp_problems(services: Services) -> Iterator[NodeProblem]:
 def link_problems(services: Services) -> Iterator[NodeProblem]:
     """Outdated and unreachable members, mismatched embedding models, and clock skew."""
     mesh, outdated = services.mesh, services.mesh.links.outdated
-    for member in [each for each in mesh.members() if each.node_id in outdated][:MAX_LISTED]:
+    for member in [each for each in members(mesh) if each.node_id in outdated][:MAX_LISTED]:
         yield NodeProblem(
             "peer_outdated",
             "runs an older protocol and must be upgraded; no memories or deletions are exchanged",
@@ -148,7 +149,7 @@ def link_problems(services: Services) -> Iterator[NodeProblem]:
             peer=member.node_id.hex(),
         )
     if services.local.wall() - services.started_at > FIRST_CONTACT:
-        silent = [each for each in mesh.members() if each.status == PeerState.DEAD]
+        silent = [each for each in members(mesh) if each.status == PeerState.DEAD]
         silent = [each for each in silent if not _is_cut_off(mesh, each.node_id)]
         for member in [each for each in silent if each.node_id not in outdated][:MAX_LISTED]:
             yield _unreachable(services, member)
@@ -164,7 +165,7 @@ def link_problems(services: Services) -> Iterator[NodeProblem]:
                 peer=peer,
             )
         allowed = clock.DRIFT_MS / 1_000
-        ahead_s = mesh.clock_ahead_s.get(channel.peer_id, 0)
+        ahead_s = mesh.peers[channel.peer_id].clock_ahead_s or 0
         if abs(ahead_s) > allowed / 2:
             yield NodeProblem(
                 "clock_skew",
@@ -210,7 +211,7 @@ def address_problems(services: Services) -> Iterator[NodeProblem]:
             continue
         if not address and not mesh.settings.peers and is_alone:
             has_target = any(mesh.roster.addresses_of(peer, access) for peer in peers)
-            was_linked = not mesh.reached.isdisjoint(peers)
+            was_linked = any(mesh.peers[each].features is not None for each in peers)
             if not has_target or (listed and not was_linked and mesh.dial_faults):
                 yield NodeProblem(
                     "not_listening",

@@ -7,6 +7,7 @@ from typing import Final
 
 from prometheus_client import Counter as Total
 
+from gossip import views
 from node.runtime.services import Services
 from node.telemetry.metrics import set_counts
 from node.telemetry.problem_checks import check_problems
@@ -36,7 +37,7 @@ async def measure(services: Services) -> None:
     metrics.gossip.hlc_parked.set(0)  # for dashboards of the first release
     metrics.gossip.quarantined.set(mesh.quarantined())  # 1: a project may have missed deletions
     metrics.gossip.relay_cache_bytes.set(mesh.relay.size_bytes)  # texts in transit between peers
-    set_counts(metrics.gossip.members, Counter(member.status for member in mesh.members()))
+    set_counts(metrics.gossip.members, Counter(member.status for member in views.members(mesh)))
     # Holders are peers with a copy of a memory.
     metrics.gossip.holders_rows.set(await services.db.read_committed(deliveries.count_holders))
     # Pending tombstones are those that some peer has not acknowledged.

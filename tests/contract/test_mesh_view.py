@@ -6,7 +6,8 @@ import json
 
 import pytest
 
-from gossip.gossip_context import MemberView
+from gossip import views
+from gossip.views import MemberView
 from tests.support.mesh import Town
 
 pytestmark = pytest.mark.postgres
@@ -14,8 +15,8 @@ pytestmark = pytest.mark.postgres
 
 async def test_a_node_alone_has_no_members(town: Town) -> None:
     mesh = (await town.node("a")).mesh
-    status = mesh.status()
-    assert mesh.members() == []
+    status = views.status(mesh)
+    assert views.members(mesh) == []
     assert status["members"] == 0
     assert json.loads(json.dumps(dict(status))) == dict(status)
 
@@ -23,6 +24,6 @@ async def test_a_node_alone_has_no_members(town: Town) -> None:
 async def test_members_are_views(town: Town) -> None:
     a, b = [await town.node(name) for name in "ab"]
     await town.join("p", a, b)
-    (member,) = a.mesh.members()
+    (member,) = views.members(a.mesh)
     assert isinstance(member, MemberView)
     assert member.node_id == b.id

@@ -328,7 +328,9 @@ class MeshNode(Opened):
                 )
                 for other in others
             ) and not any(
-                each.mesh.quarantined() or each.mesh.quarantined_peers for each in (self, *others)
+                each.mesh.quarantined()
+                or any(peer.quarantined for peer in each.mesh.peers.values())
+                for each in (self, *others)
             )
 
         await until(done, f"links of {self.name}")

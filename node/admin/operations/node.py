@@ -11,6 +11,7 @@ import msgspec
 from msgspec import UNSET
 from pydantic import BeforeValidator, Field
 
+from gossip import views
 from gossip.drivers.outbox_sync import backlog
 from gossip.drivers.roster_exchange import own_name
 from gossip.gossip_context import GossipContext
@@ -280,7 +281,7 @@ async def list_members(call: Call, given: Nothing) -> MemberList:
             last_contact=iso_time(each.last_contact),
             score=each.score,
             profile_entries=each.profile_entries,
-            nearness=mesh.profile_similarity(each.node_id),
+            nearness=views.profile_similarity(mesh, each.node_id),
             clock_ahead_s=each.clock_ahead_s,
             skipped=dict(each.skipped),
             name=mesh.roster.name_of(each.node_id),
@@ -288,7 +289,7 @@ async def list_members(call: Call, given: Nothing) -> MemberList:
             addresses=mesh.roster.addresses_of(each.node_id, access),
             key_holder=sorted(name for name, nodes in holders if each.node_id in nodes),
         )
-        for each in mesh.members()
+        for each in views.members(mesh)
     ]
     paused = quarantine_problems(mesh)
     return MemberList(

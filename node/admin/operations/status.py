@@ -11,6 +11,7 @@ import trio
 from msgspec import UNSET
 from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
 
+from gossip import views
 from gossip.drivers.roster_exchange import own_name
 from node.access.authority import OPEN
 from node.access.tokens import Permission
@@ -217,7 +218,7 @@ async def status(call: Call, given: Nothing) -> NodeStatus:
         disk=DiskSpace(disk.free, disk.total),
         agents=[agent.name for agent in services.agents.all()],
         projects=sorted(project.name for project in services.access.current.projects.values()),
-        mesh=msgspec.convert(services.mesh.status(), MeshStatus),
+        mesh=msgspec.convert(views.status(services.mesh), MeshStatus),
         problems=[*map(_problem, await check_problems(services))],
         name=own_name(services.mesh),
         warnings=[*map(_problem, key_warnings(services.mesh))],

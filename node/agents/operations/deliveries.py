@@ -125,7 +125,7 @@ def _delivery(
     elif similarity is None:
         verdict = "no_interests"
         reason = "it has published no interests; give one of its agents a --description"
-    elif not mesh.quarantines.may_send_to(project, peer) or peer in mesh.quarantined_peers:
+    elif not mesh.quarantines.may_send_to(project, peer) or mesh.peers[peer].quarantined:
         verdict, reason = (
             "paused",
             "one of the two is catching up on deletions; see `mnemesh status`",

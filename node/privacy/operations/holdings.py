@@ -13,6 +13,7 @@ from msgspec import structs
 
 from erasure.erasure_context import State
 from erasure.tier_registry import MEMORY_TIERS, check_catalog, has_rows, scope_counts
+from gossip import views
 from node.agents.operations.agents import AgentName
 from node.api.operation import Call, Operation, project_label
 from node.api.results import Result, Time
@@ -204,7 +205,7 @@ def describe_holdings(
     name_of: Callable[[AgentId], str],
 ) -> Holdings:
     """The part that the reports about an agent and about a person have in common."""
-    addresses = {each.node_id: each.address for each in call.services.mesh.members()}
+    addresses = {each.node_id: each.address for each in views.members(call.services.mesh)}
     return Holdings(
         memories=[
             MemoryGroup(

@@ -17,8 +17,9 @@ from pydantic import Field
 
 from erasure.requests import ErasureStatus, requester_of
 from erasure.selection import Consent, erasure_of
+from gossip import views
 from gossip.drivers.officer_exchange import NotAnswered
-from gossip.gossip_context import MemberView
+from gossip.views import MemberView
 from node.access.tokens import Permission
 from node.api.inputs import (
     MAX_NAME,
@@ -467,7 +468,7 @@ def _other_members(call: Call) -> list[MemberView]:
 
     Empty for a single agent's credential: its home node has all its memories.
     """
-    members, bound = call.services.mesh.members(), call.credential.bound
+    members, bound = views.members(call.services.mesh), call.credential.bound
     if bound is None:
         return members
     project = call.services.access.current.projects.get(bound.project_id or b"")

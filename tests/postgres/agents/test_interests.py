@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from gossip.gossip_context import LocalInterests
+from gossip.hooks import LocalInterests
 from node.agents.interests import AgentInterests
 from node.memory import forget as ending
 from storage.model import MemoryKind, ProjectId, Visibility

@@ -286,7 +286,7 @@ async def _failed(*nodes: MeshNode) -> bool:
 
 async def _reads(node: MeshNode, other: MeshNode) -> bool:
     """Whether the other node can send to this one."""
-    queue = other.mesh.send_queues.get(node.id)
+    queue = other.mesh.peers[node.id].queue
     return queue is not None and queue.post(Ping(1))
 
 

@@ -13,7 +13,7 @@ from msgspec import structs
 from erasure import driver, requests
 from erasure.requests import EraseRequest
 from erasure.tombstone import sign_tombstone
-from gossip import service
+from gossip import service, views
 from gossip.drivers import outbox_sync, repair
 from gossip.wire.messages import Ack, AckStatus, Copy, Hop, TombPull, TombSynced
 from storage.errors import ScopeErased
@@ -39,7 +39,7 @@ async def _fences(node: MeshNode, count: int) -> bool:
 
 
 def _skipped(node: MeshNode) -> list[object]:
-    return [dict(member.skipped) for member in node.mesh.members() if member.skipped]
+    return [dict(member.skipped) for member in views.members(node.mesh) if member.skipped]
 
 
 async def test_a_fence_reaches_later_members_and_no_other_project(town: Town) -> None:

@@ -50,7 +50,7 @@ async def test_each_guard_of_access_is_needed_before_the_search_and_the_frame(to
         "not mesh.ask.serve": (mesh, "ask", replace(mesh.ask, serve=False)),
         "channel.tombstones_only": (channel, "tombstones_only", True),
         "project not in channel.shared_projects": (channel, "_allowed", frozenset),
-        "peer in mesh.quarantined_peers": (mesh, "quarantined_peers", {here.id}),
+        "mesh.peers[peer].quarantined": (mesh.peers[here.id], "quarantined", True),
         "not mesh.quarantines.may_send_to(project, peer)": (
             type(mesh.quarantines),
             "may_send_to",

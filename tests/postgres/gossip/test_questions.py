@@ -303,9 +303,9 @@ async def test_only_members_get_answers_and_digests(
     await ask(here, gardener)  # its digest comes over another link, after the stranger's question
     assert other.mesh.digests.pulled_ms == {}
 
-    there.mesh.quarantined_peers.add(here.id)
+    there.mesh.peers[here.id].quarantined = True
     assert await status_for(there, here, project) == TellStatus.QUARANTINED
-    there.mesh.quarantined_peers.clear()
+    there.mesh.peers[here.id].quarantined = False
     here.mesh.quarantines.handle(project, ClockJump(60_000), here.mesh.now())
     found = await ask(here, gardener)
     assert found.mesh is not None

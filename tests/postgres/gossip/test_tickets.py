@@ -8,6 +8,7 @@ from datetime import timedelta
 import pytest
 from msgspec import structs
 
+from gossip import views
 from gossip.drivers.first_contact import NoContact
 from gossip.drivers.ticket_calls import TicketRefused, check_ticket
 from gossip.wire.first_contact import parse_ticket
@@ -82,7 +83,7 @@ async def test_nodes_that_both_moved_find_each_other_through_a_third(town: Town)
         await node.stop()
         node.settings = replace(node.settings, listen="127.0.0.1:0")
     await b.start()
-    (away,) = [each for each in b.mesh.members() if each.node_id == c.id]
+    (away,) = [each for each in views.members(b.mesh) if each.node_id == c.id]
     assert away.last_contact is not None
     assert b.mesh.roster.name_of(c.id) == "c"
     await c.start()

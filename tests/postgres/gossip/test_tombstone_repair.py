@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from gossip import views
 from gossip.drivers.channel import PeerChannel
 from gossip.wire.messages import Message, TombPull, Tombs, TombSynced
 from storage.model import ProjectId
@@ -92,7 +93,7 @@ async def test_a_refused_record_stops_nothing_and_is_asked_for_again(town: Town)
     await until(lambda: _count(a, 2), "what is valid is applied")
     await until(lambda: _synced(a, m, peer.project), "the pull succeeded")
     assert (await mark(a, m))[1] == start
-    assert [dict(member.skipped) for member in a.mesh.members()] == [{"bad_signature": 1}]
+    assert [dict(member.skipped) for member in views.members(a.mesh)] == [{"bad_signature": 1}]
     a.mesh.repair_due.notify()
     assert await peer.asked() == start + 3
     await peer.answer([], start + 3)

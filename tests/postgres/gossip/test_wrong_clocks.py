@@ -9,6 +9,7 @@ from functools import partial
 import pytest
 
 from erasure import driver, requests
+from gossip import views
 from gossip.drivers import membership
 from gossip.settings import HlcSettings
 from node.memory import forget as ending
@@ -156,12 +157,12 @@ async def test_a_clock_whose_memories_are_refused_is_a_problem_with_any_drift_s(
     a, b = [await town.node(name, settings=settings) for name in "ab"]
     await town.join("p", a, b)
     await a.linked(b)
-    a.mesh.clock_ahead_s[b.id] = 20
+    a.mesh.peers[b.id].clock_ahead_s = 20
     assert [each.code for each in mesh_problems.link_problems(a.services)] == ["clock_skew"]
 
 
 async def _named(node: MeshNode, other: MeshNode, days: int) -> bool:
     """Whether a node says how far the clock of another one is ahead."""
-    (member,) = node.mesh.members()
+    (member,) = views.members(node.mesh)
     ahead_s = member.clock_ahead_s
     return member.node_id == other.id and ahead_s is not None and abs(ahead_s - days * 86_400) <= 2

@@ -1,0 +1,56 @@
+"""The callbacks by which gossip reaches the layers above it."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass
+from typing import TypeAlias
+
+import msgspec
+import numpy as np
+from numpy.typing import NDArray
+
+from erasure.erasure_context import Count
+from gossip.cores.profile import ProfileCandidate
+from gossip.wire.first_contact import Check, Redeem, Reply
+from gossip.wire.messages import Ask, SubjectAsk
+from storage.model import Memory, MemoryId, ProjectId
+from storage.postgres.pool import Tx
+from storage.rows.memories import StoredMemory
+
+StoredHook: TypeAlias = Callable[[Sequence[StoredMemory]], Awaitable[None]]
+ForgottenHook: TypeAlias = Callable[[Sequence[MemoryId]], Awaitable[None]]
+DeliverHook: TypeAlias = Callable[[Tx, Memory, bytes, bytes, bool], Awaitable[None]]
+InterestSource: TypeAlias = Callable[[ProjectId], Awaitable["LocalInterests | None"]]
+SampleSource: TypeAlias = Callable[[ProjectId], Awaitable[Sequence[NDArray[np.float32]]]]
+SharedSearch: TypeAlias = Callable[[Ask], Awaitable[Mapping[MemoryId, Sequence[float]]]]
+"""Returns the hits, best first, each with what its neighbours add to its score."""
+SubjectSearch: TypeAlias = Callable[[SubjectAsk, Collection[ProjectId | None]], Awaitable[bytes]]
+
+
+class LocalInterests(msgspec.Struct, frozen=True, eq=False):
+    """The vectors from which this node's profile in a project is built."""
+
+    agent_vectors: tuple[tuple[MemoryId, NDArray[np.float32]], ...]  # a unit vector per local agent
+    summaries: tuple[ProfileCandidate, ...] = ()  # centroids of clusters of memories
+    means: frozenset[MemoryId] = frozenset()  # agent vectors that are not of a description
+
+
+@dataclass(frozen=True, slots=True)
+class MeshHooks:
+    """Callbacks into the node. All are awaited by the task of a link and may block it."""
+
+    stored: StoredHook  # after the commit of memories from a peer; once per memory
+    forgotten: ForgottenHook  # after the commit of tombstones from a peer; ids may repeat
+    interests: InterestSource  # every 5 s, for each project; None if erased; reads only
+    sample: SampleSource  # vectors of a project, for the threshold of a new profile; reads only
+    count: Count  # a metric by name; must not block
+    agents_taken: Callable[[], Awaitable[None]]  # agents have moved to another node
+    # adds a peer's memory to the feeds of interested local agents; in the transaction that stores
+    # it, in the asyncio thread; may run again
+    deliver: DeliverHook
+    # searches the project's shared memories for a peer's question, best first; reads only
+    search: SharedSearch
+    # answers a peer's data protection officer from these projects; None: data without a project
+    find_subject: SubjectSearch
+    answer_ticket: Callable[[Check | Redeem], Awaitable[Reply]]  # of a node that wants to join

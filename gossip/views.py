@@ -1,0 +1,98 @@
+"""The mesh as the API, the CLI and the web page show it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import datetime
+from typing import Any
+
+import msgspec
+
+from gossip.cores.affinity import nearest_cosine
+from gossip.gossip_context import GossipContext
+from storage.model import NodeId
+
+
+class MemberView(msgspec.Struct, frozen=True):
+    """A member as the API and the CLI show it."""
+
+    node_id: NodeId
+    address: str  # host:port that is dialled first; empty if it does not listen
+    status: str  # alive, suspect or dead
+    projects: tuple[str, ...]  # names of the shared projects, sorted
+    linked: bool
+    connection: str | None  # `to HOST:PORT` if this node dialled, `from HOST:PORT` or `via NODE`
+    relay: NodeId | None  # the member through which the link runs
+    last_contact: datetime | None  # time of the last frame
+    score: int  # points, at most 50; below -100 the peer is disconnected
+    profile_entries: int  # 0 to 16 for each shared project
+    clock_ahead_s: int | None  # relative to this node, when the link opened; negative: behind
+    skipped: Mapping[str, int]  # records of the member that are not applied here, by reason
+
+    @property
+    def route(self) -> str | None:
+        """`direct` or `relayed`; None without a link."""
+        if not self.linked:
+            return None
+        return "direct" if self.relay is None else "relayed"
+
+
+def members(mesh: GossipContext) -> list[MemberView]:
+    """All members of all projects without this node, by node id."""
+    mono = mesh.mono_ms()
+    views: list[MemberView] = []
+    for node_id in sorted(mesh.access.current.nodes()):
+        if node_id == mesh.node.node_id:
+            continue
+        shared = mesh.access.current.shared_with(node_id)
+        profiles = [mesh.profiles.get(node_id, each.project_id) for each in shared]
+        channel = mesh.channel(node_id)
+        views.append(
+            MemberView(
+                node_id=node_id,
+                address=next(iter(mesh.roster.addresses_of(node_id, mesh.access.current)), ""),
+                status=mesh.liveness.state(node_id).value,
+                projects=tuple(sorted(each.name for each in shared)),
+                linked=channel is not None,
+                connection=channel.place if channel else None,
+                relay=channel.relay if channel else None,
+                last_contact=mesh.peers[node_id].last_contact,
+                score=mesh.scores.of(node_id, mono).score(mono) // 1000,
+                profile_entries=sum(len(each.entries) for each in profiles if each),
+                clock_ahead_s=mesh.peers[node_id].clock_ahead_s,
+                skipped=mesh.skipped[node_id].reasons if node_id in mesh.skipped else {},
+            )
+        )
+    return views
+
+
+def profile_similarity(mesh: GossipContext, peer: NodeId) -> dict[str, float]:
+    """The highest cosine between the profiles of this node and a peer, by project name.
+
+    Projects without two profiles of one model are left out.
+    """
+    found = {}
+    for project in mesh.access.current.shared_with(peer):
+        own = mesh.published.get(project.project_id)
+        other = mesh.profiles.get(peer, project.project_id)
+        if own and other and own.profile.model == other.model:
+            cosine = nearest_cosine(own.profile.interests, other.interests)
+            if cosine is not None:
+                found[project.name] = round(cosine, 3)
+    return found
+
+
+def status(mesh: GossipContext) -> Mapping[str, Any]:
+    """Numbers for the status page; a copy is a message that carries a diff."""
+    found = members(mesh)
+    return {
+        "listening": list(mesh.bound),
+        "members": len(found),
+        "alive": sum(member.status == "alive" for member in found),
+        "linked": sum(member.linked for member in found),
+        "quarantined": mesh.quarantined(),
+        "profile_entries": sum(len(each.profile.entries) for each in mesh.published.values()),
+        "tau_ppm": mesh.tau_ppm() if mesh.published else None,
+        "unanswered_copies": mesh.walk.unacked,
+        "relay_cache_bytes": mesh.relay.size_bytes,
+    }

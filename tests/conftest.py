@@ -19,7 +19,9 @@ if ROOT not in sys.path:
 
 gc.set_threshold(20_000, 20)  # mypy, hypothesis and imports allocate much that stays
 
-settings.register_profile("mnemesh", deadline=None)
+# The same examples in every run, so that a failure follows from a change; see CONTRIBUTING.md.
+settings.register_profile("mnemesh", deadline=None, derandomize=True)
+settings.register_profile("explore", deadline=None)
 settings.load_profile("mnemesh")
 
 pytest_plugins = ["tests.support.asyncio_thread", "tests.support.postgres", "tests.support.memory"]

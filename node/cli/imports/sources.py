@@ -13,9 +13,11 @@ import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import partial
+from itertools import groupby
 from pathlib import Path
 from typing import Any, Final, TypeAlias
-from unicodedata import normalize
+from unicodedata import is_normalized
 
 from node.cli.imports.origins import Origin, label, readable
 from node.cli.readers.formats import BY_SUFFIX, FORMATS, FileFormat
@@ -23,6 +25,7 @@ from node.cli.readers.piece import Fault, Piece, Skipped, SourceFile
 from node.cli.readers.times import Times
 from node.text_files import is_damaged
 from storage.content import MAX_BYTES
+from storage.model import compose
 
 ARCHIVES: Final = (".zip", ".gz", ".tgz", ".tar", ".7z", ".rar", ".bz2", ".xz")
 CLOSED: Final = "cannot be read: Permission denied"
@@ -285,7 +288,18 @@ def _keys(piece: Piece) -> list[str]:
 
 
 def _digest(text: str) -> str:
-    return hashlib.sha256(normalize("NFC", text).encode()).hexdigest()[:16]
+    return hashlib.sha256(compose(text).encode()).hexdigest()[:16]
+
+
+def _with_joined_accents(text: str) -> str:
+    """Join the accents that macOS writes as separate characters.
+
+    NFC alone would also replace single characters, such as the variants of kanji in names.
+    """
+    if is_normalized("NFC", text):
+        return text
+    runs = groupby(text, partial(is_normalized, "NFC"))
+    return "".join(compose("".join(run)) if is_plain else "".join(run) for is_plain, run in runs)
 
 
 def _body(piece: Piece, file_title: str, extras: Mapping[str, Any]) -> dict[str, Any]:
@@ -303,8 +317,8 @@ def _body(piece: Piece, file_title: str, extras: Mapping[str, Any]) -> dict[str,
         section = " > ".join(titles)
         body["content"] = f"{section}\n\n{piece.text}"
         body["metadata"] = {"section": section} | body.get("metadata", {})
-    if "id" not in body:  # macOS writes accents as separate characters
-        body["content"] = normalize("NFC", body["content"])
+    if "id" not in body:
+        body["content"] = _with_joined_accents(body["content"])
     if extras.get("project"):
         body["to_project"] = extras["project"]
     if kind := extras.get("type") or ("turn" if piece.is_message else None):

@@ -111,8 +111,8 @@ async def _remember_at(home: MeshNode, agent: AgentProfile, other: MeshNode) -> 
 
 
 async def _has_version(node: MeshNode, memory: Memory) -> bool:
-    stored = await node.value(f"SELECT hlc FROM memories WHERE id = {lit(memory.id)}")
-    return bool(stored == memory.hlc)
+    rows = await node.rows(f"SELECT hlc FROM memories WHERE id = {lit(memory.id)}")
+    return any(row[0] == memory.hlc for row in rows)
 
 
 @pytest.mark.parametrize("version", [4, 8])

@@ -6,6 +6,7 @@ import json
 from itertools import count
 from pathlib import Path
 from typing import Any
+from unicodedata import normalize
 
 import pytest
 import trio
@@ -89,6 +90,21 @@ async def test_an_import_gives_what_was_exported(served: Edge, tmp_path: Path) -
         first = exported(served, f"giver-{number}", tmp_path / "first.jsonl")
         done(served, "import", str(tmp_path / "first.jsonl"), "--as", f"taker-{number}")
         assert exported(served, f"taker-{number}", tmp_path / "second.jsonl") == first
-        assert {row["content"] for row in first} <= {one["content"] for one in memories}
+        given_texts = {normalize("NFC", one["content"]) for one in memories}
+        assert {normalize("NFC", row["content"]) for row in first} <= given_texts
+
+    await trio.to_thread.run_sync(check)
+
+
+async def test_an_import_joins_accents_and_keeps_variants_of_characters(
+    served: Edge, tmp_path: Path
+) -> None:
+    def check() -> None:
+        file = tmp_path / "note.txt"
+        file.write_text("Zoe\u0308 met \ufa19\u7530 about 5 \u212b", "utf-8")
+        done(served, "agent", "add", "reader")
+        done(served, "import", str(file), "--agent", "reader")
+        (row,) = exported(served, "reader", tmp_path / "out.jsonl")
+        assert row["content"].endswith("Zo\u00eb met \ufa19\u7530 about 5 \u212b")
 
     await trio.to_thread.run_sync(check)

@@ -13,16 +13,14 @@ from typing import Final
 from rich.console import Console
 
 NAMES: Final = {
-    "smoke": "one node over HTTP next to a plain pgvector table; start and stop (about a minute)",
-    "recall": "by vector over the agent port and HTTP next to pgvector and Chroma (4 minutes)",
-    "ingest": "single memories and batches next to pgvector and PostgresStore (2 minutes)",
+    "peers": "recalling and storing next to pgvector, LanceDB, mem0 and Chroma (7 minutes)",
     "import": "reading every format at 1 MB and 10 MB; --size is in bytes (3 minutes)",
     "import-rate": "files over `mnemesh import` next to batches over the agent port (3 minutes)",
     "store": "items through LangGraph's store next to PostgresStore; puts in batches (2 minutes)",
     "quality": "recall on public data in FOLDER next to BM25, and without each signal (4 minutes)",
     "sessions": "appends next to batches, a context next to a recall, the prompt hook (1 minute)",
     "against": "storing and recalling next to an earlier commit: FOLDER [COMMIT] (1 minute)",
-    "text": "quality on two docstring tasks next to BM25, and speed next to hybrid SQL (4 minutes)",
+    "text": "quality on two docstring tasks next to BM25; FOLDER is an ONNX model (1 minute)",
     "graph": "the knowledge graph: changes, reads, recalls with and without it (5 minutes)",
     "projection": "a map of memories, and /health while it is computed (2 minutes)",
     "page": "the web page in Chromium with a large graph; recalls meanwhile (3 minutes)",
@@ -49,6 +47,7 @@ MODULES: Final = {
     "ask-nodes": "ask_nodes",
     "gossip": "gossip.parts",
     "million": "million.growth",
+    "peers": "peers.measure",
     "users": "users.measure",
 }
 """Module names that differ from the name of their benchmark."""
@@ -66,7 +65,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     )
     parser.add_argument("name", choices=NAMES, metavar="NAME")
     parser.add_argument(
-        "--size", "--rows", type=int, help="number of memories (not for smoke and import-rate)"
+        "--size", "--rows", type=int, help="number of memories (not for import-rate)"
     )
     parser.add_argument(
         "folders",
@@ -78,7 +77,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         "--texts",
         type=Path,
         metavar="FILE",
-        help="real texts for users, cold and million, one per line; default: Python's manual",
+        help="peers, users, cold, million: one text per line; default: Python's manual",
     )
     parser.add_argument("--part", help="gossip: run only this part")
     parser.add_argument("--seed", type=int, help="gossip: repeat the run that printed this seed")
@@ -86,7 +85,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     options = parser.parse_args(sys.argv[1:] if arguments is None else arguments)
     if options.folders and options.name not in ("import-rate", "text", "quality", "against"):
         parser.error(f"{options.name} reads no folders")
-    if options.texts and options.name not in ("users", "cold", "million"):
+    if options.texts and options.name not in ("peers", "users", "cold", "million"):
         parser.error(f"{options.name} has no option --texts")
     of_gossip = {
         name: value

@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from typing import Final, Literal
 
 import numpy as np
+import trio
 from numpy.typing import NDArray
 from rich.console import Console
 from rich.table import Table
@@ -27,7 +28,6 @@ from gossip.settings import PPM
 from node.embed.embedder import BundledEmbedder, load_bundled
 from ops.bench.ask_mesh import ALPHA, MODEL, PROJECT, Corpus, SimulatedMesh, TextMask, node_id
 from ops.bench.result import Result
-from ops.bench.smoke import embed
 from ops.bench.synthetic import Vectors, unit
 from ops.bench.text_tasks import (
     Ranks,
@@ -303,3 +303,8 @@ def time_choice(task: AskTask) -> float:
             turns.append((time.perf_counter() - started) * 1_000)
         times.append(min(turns))
     return float(np.median(times))
+
+
+def embed(embedder: BundledEmbedder, texts: Sequence[str]) -> Vectors:
+    """Unit vectors, shape (n, dim)."""
+    return trio.run(embedder.embed, texts)

@@ -25,8 +25,7 @@ from rich.console import Console
 from node.embed.embedder import load_bundled
 from ops.bench.ask import AskTask, place, tasks
 from ops.bench.query_logging_node import notes_since
-from ops.bench.recall import RECALL
-from ops.bench.request_load import HttpFailed, over_http
+from ops.bench.request_load import RECALL, HttpFailed, over_http
 from ops.bench.result import Result, Timing
 from ops.bench.stolen_time import StolenTime, waited
 from ops.bench.text_tasks import Ranks, ndcg, rank_of, within

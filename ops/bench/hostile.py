@@ -25,15 +25,15 @@ from urllib.parse import urlsplit
 import trio
 from rich.console import Console
 
-from mnemesh.client import Client, ClientError
+from mnemesh.client import Client, ClientError, MemoryDraft
 from ops.bench import synthetic
 from ops.bench.bench_node import on_a_node
-from ops.bench.port_clients import connect
-from ops.bench.recall import DIMENSION, RECALL, TOP, fill
-from ops.bench.request_load import HttpFailed
+from ops.bench.port_clients import connect, drive, in_flight
+from ops.bench.real_corpus import TOP
+from ops.bench.request_load import RECALL, HttpFailed
 from ops.bench.result import Result, Timing
 from ops.bench.stolen_time import StolenTime
-from ops.bench.synthetic import Vectors
+from ops.bench.synthetic import DIMENSION, Vectors, content
 from ops.mesh.api import Api
 from ops.mesh.nodes import ROOT, Node, free_port
 
@@ -74,7 +74,7 @@ def run(console: Console, size: int = TOTAL) -> int:
 def _measure(size: int, port: int, node: Node, result: Result, console: Console) -> None:
     vectors = synthetic.corpus(size, DIMENSION)
     asked = synthetic.questions(vectors, 1_000)
-    fill(node, vectors)
+    drive(node.workspace, partial(_fill, vectors))
     result.figures |= {"memories": size, "rounds": ROUNDS}
     rounds: dict[bool, list[Round]] = {True: [], False: []}
     memory: list[float] = []
@@ -376,3 +376,12 @@ def _memory_under_load(node: Node, command_clients: Callable[[str], dict[str, An
 def _proc(node: Node, name: str) -> Path:
     assert node.process is not None
     return Path("/proc") / str(node.process.pid) / name
+
+
+async def _fill(vectors: Vectors, client: Client) -> None:
+    drafts = [
+        MemoryDraft(content(place), vector=vector.astype("<f4").tobytes())
+        for place, vector in enumerate(vectors)
+    ]
+    groups = [drafts[start : start + 250] for start in range(0, len(drafts), 250)]
+    await in_flight(client.remember_batch, groups, 2)

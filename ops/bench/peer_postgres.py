@@ -11,12 +11,19 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from storage.postgres.data_folder import DATABASE, ROLE
-from storage.postgres.embedded import allow_login, find_running, run_embedded
+from storage.postgres.embedded import PORT, allow_login, find_running, run_embedded
 from storage.postgres.migrate import run_script
 from storage.postgres.owner_role import OWNER
 from storage.settings import EmbeddedSettings
 
 SETTINGS = EmbeddedSettings(shared_buffers_mb=256, max_wal_mb=1024, max_connections=48)
+BUILD_MEMORY = "1GB"
+"""More than an HNSW graph needs; with less, pgvector builds the index by single inserts."""
+
+
+def conninfo(sockets: Path) -> str:
+    """The libpq connection string of the server."""
+    return f"host={sockets} port={PORT} user={ROLE} dbname={DATABASE}"
 
 
 @contextmanager

@@ -11,14 +11,15 @@ import http.client
 import json
 import threading
 import time
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from typing import Any, TypeVar
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from typing import Any, Final, TypeVar
 from urllib.parse import urlsplit
 
 from ops.bench.result import Timing
 from ops.mesh.api import Api
 
 T = TypeVar("T")
+RECALL: Final = "/api/memory/recall"
 
 
 class HttpFailed(Exception):
@@ -32,14 +33,14 @@ def over_http(
     clients: int,
     per: int = 1,
     *,
-    headers: Mapping[str, str] | None = None,
+    replies: list[Any] | None = None,
 ) -> Timing:
     """POST every body once, from `clients` threads with a connection each. Raises HttpFailed.
 
-    `per` is the number of items in a body.
+    `per` is the number of items in a body. `replies` receives each body with its decoded answer.
     """
     place = urlsplit(api.url)
-    sent = {"Content-Type": "application/json"} | api.headers | dict(headers or {})
+    sent = {"Content-Type": "application/json"} | api.headers
     encoded = [json.dumps(body).encode("utf-8") for body in bodies]
     todo = iter(encoded)
     lock = threading.Lock()
@@ -58,6 +59,8 @@ def over_http(
                 own.append(time.perf_counter() - begun)
                 if answer.status != 200:
                     raise HttpFailed(f"POST {path}: {answer.status} {said[:200]!r}")
+                if replies is not None:
+                    replies.append((json.loads(body), json.loads(said)))
         except (OSError, http.client.HTTPException, HttpFailed) as error:
             failures.append(error)
         finally:

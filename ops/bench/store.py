@@ -24,9 +24,9 @@ from ops.bench import synthetic
 from ops.bench.bench_node import on_a_node
 from ops.bench.peer_postgres import baseline_server
 from ops.bench.postgres_store import open_asyncio_store, open_postgres_store
-from ops.bench.recall import DIMENSION, content
 from ops.bench.request_load import by_tasks
 from ops.bench.result import Result, Timing
+from ops.bench.synthetic import DIMENSION, content
 from ops.mesh.nodes import Node
 
 TOTAL: Final = 10_000

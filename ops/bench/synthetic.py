@@ -11,6 +11,7 @@ from typing import Final, TypeAlias
 import numpy as np
 from numpy.typing import NDArray
 
+DIMENSION: Final = 256  # of the bundled model
 SUBJECTS: Final = 300  # clusters
 SPREAD: Final = 32
 """Dimensions in which the vectors of a cluster vary."""
@@ -39,14 +40,9 @@ def questions(vectors: Vectors, count: int) -> Vectors:
     return unit((vectors[picked[:, 0]] + 0.4 * vectors[picked[:, 1]] + noise).astype(np.float32))
 
 
-def nearest(vectors: Vectors, asked: Vectors, top: int) -> list[set[int]]:
-    """Rows of the `top` nearest vectors of each query, by exhaustive search."""
-    found = []
-    for start in range(0, len(asked), 64):
-        scores = asked[start : start + 64] @ vectors.T
-        best = np.argpartition(-scores, top, axis=1)[:, :top]
-        found += [set(map(int, row)) for row in best]
-    return found
+def content(place: int) -> str:
+    """The text of a memory, distinct for each `place`."""
+    return f"note {place}: what was decided about subject {place % 997} on day {place % 365}"
 
 
 def unit(rows: Vectors) -> Vectors:

@@ -1,13 +1,9 @@
-"""Recall quality on two docstring tasks beside BM25, and speed beside hybrid search in SQL.
-
-The SQL statement combines pgvector and full-text search.
-"""
+"""Recall quality on two docstring tasks, beside BM25 and beside each half of the ranking."""
 
 from __future__ import annotations
 
-import asyncio
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -16,16 +12,11 @@ import trio
 from rich.console import Console
 
 from mnemesh.client import Client, MemoryDraft
-from node.embed.embedder import BundledEmbedder, load_bundled
+from node.embed.embedder import load_bundled
 from node.embed.onnx import load_onnx
 from ops.bench.bench_node import on_a_node
-from ops.bench.hybrid_sql import open_fused
-from ops.bench.peer_postgres import baseline_server
 from ops.bench.port_clients import drive, in_flight
-from ops.bench.request_load import by_tasks, over_http
-from ops.bench.result import Result, Timing
-from ops.bench.smoke import embed
-from ops.bench.synthetic import Vectors
+from ops.bench.result import Result
 from ops.bench.text_tasks import (
     TOP,
     Ranks,
@@ -40,7 +31,6 @@ from ops.bench.text_tasks import (
 )
 from ops.mesh.nodes import Node
 
-TIMED: Final = 1_500  # recalls
 EMBEDDED: Final = 500
 """Texts that are embedded to measure the model's speed, including its load time."""
 BATCH: Final = 200
@@ -50,19 +40,17 @@ TIMEOUT_S: Final = 10.0
 def run(console: Console, size: int = 1_784, folders: Sequence[str] = ()) -> int:
     """Run the benchmark on a new node; returns the exit code.
 
-    If `folders` names an ONNX model, the node uses that model and is not compared with SQL.
+    If `folders` names an ONNX model, the node uses that model.
     """
     measure = partial(_measure, size, Path(folders[0]) if folders else None)
     model = {"provider": "onnx", "model": folders[0]} if folders else {}
-    return on_a_node("text", "SQL", 10_000 + size, measure, console, embedding=model)
+    return on_a_node("text", "", 10_000 + size, measure, console, embedding=model)
 
 
 def _measure(size: int, model: Path | None, node: Node, result: Result, console: Console) -> None:
     task = docstrings(size)
     result.figures |= {"documents": len(task.texts), "questions": len(task.asked)}
     quality = {task.name: _ask_all(node, task, "docs", console)}
-    if model is None:
-        quality[task.name]["SQL"] = _speed(node, task, result)
     begun, texts = time.perf_counter(), task.texts[:EMBEDDED]
     trio.run((load_onnx(model) if model else load_bundled()).embed, texts)
     result.figures["embedded_per_s"] = round(len(texts) / (time.perf_counter() - begun))
@@ -84,25 +72,6 @@ def _measure(size: int, model: Path | None, node: Node, result: Result, console:
     gain = sum(ndcg(own) - ndcg(other) for own, other in pairs) / len(pairs)
     result.check("mean_gain", "over the better of BM25 and meaning", gain, ">=", 0.02)
     result.check("least_gain", "lower end of its 95 % interval", least_gain(pairs), ">=", 0.001)
-
-
-def _speed(node: Node, task: TextTask, result: Result) -> Ranks:
-    """Compare the speed with that of one SQL statement; returns the ranks by that statement."""
-    port = drive(node.workspace, partial(_timed, task.asked), "docs")
-    bodies = [
-        {"query": text, "limit": TOP, "agent_id": "docs"} for _, text in _repeated(task.asked)
-    ]
-    over = over_http(node.api, "/api/memory/recall", bodies, 16)
-    embedder = load_bundled()
-    with baseline_server(node.workspace.parent) as sockets:
-        ranks, peer = asyncio.run(
-            _sql(sockets, task.texts, embed(embedder, task.texts), task.asked, embedder)
-        )
-    result.compare("hybrid, agent port", 16, port, peer)
-    result.compare("hybrid, HTTP", 16, over, peer)
-    result.check("port_by_sql", "agent port by the statement, 16", port.rate / peer.rate, ">=", 1.5)
-    result.check("http_by_sql", "HTTP by the statement, 16", over.rate / peer.rate, ">=", 1.5)
-    return ranks
 
 
 def _ask_all(node: Node, task: TextTask, agent: str, console: Console) -> dict[str, Ranks]:
@@ -134,18 +103,6 @@ async def _ranks(task: TextTask, fast: bool, client: Client) -> Ranks:
     return ranks
 
 
-def _repeated(asked: Sequence[tuple[int, str]]) -> list[tuple[int, str]]:
-    return (list(asked) * (TIMED // len(asked) + 1))[:TIMED]
-
-
-async def _timed(asked: Sequence[tuple[int, str]], client: Client) -> Timing:
-    async def ask(question: tuple[int, str]) -> None:
-        await client.recall(question[1], limit=TOP)
-
-    await in_flight(ask, list(asked)[:100], 16)
-    return await in_flight(ask, _repeated(asked), 16)
-
-
 def _words_alone(node: Node) -> None:
     """Reload the node with weight 0 for vectors, and wait up to 10 s until that applies."""
     node.write_config({"search": {"alpha": 0.0, "min_score": 0.0}})
@@ -160,24 +117,3 @@ def _words_alone(node: Node) -> None:
             return
         time.sleep(0.1)
     raise TimeoutError(f"search.alpha 0 did not apply within {TIMEOUT_S:.0f} s")
-
-
-async def _sql(
-    sockets: Path,
-    texts: Sequence[str],
-    vectors: Vectors,
-    asked: Sequence[tuple[int, str]],
-    embedder: BundledEmbedder,
-) -> tuple[Ranks, Timing]:
-    encoded: Callable[[list[str]], Any] = embedder._encode
-    async with open_fused(sockets, texts, vectors, 16) as table:
-
-        async def search(question: tuple[int, str]) -> list[int]:
-            row = encoded([question[1]])[0]
-            return await table.search(question[1], row / max(float((row @ row) ** 0.5), 1e-9))
-
-        async def timed(question: tuple[int, str]) -> None:
-            await search(question)
-
-        ranks = [rank_of(place, await search((place, text))) for place, text in asked]
-        return ranks, await by_tasks(timed, _repeated(asked), 16)

@@ -101,9 +101,9 @@ def bm25(task: TextTask) -> Ranks:
     return [rank_of(place, row) for (place, _), row in zip(task.asked, found, strict=True)]
 
 
-def rank_of(place: int, hits: Sequence[int]) -> int | None:
-    """The rank of a text's index among the hits, from 1; None if it is absent."""
-    return hits.index(place) + 1 if place in hits else None
+def rank_of(wanted: object, hits: Sequence[object]) -> int | None:
+    """The rank of a text, or its index, among the hits, from 1; None if it is absent."""
+    return hits.index(wanted) + 1 if wanted in hits else None
 
 
 def ndcg(ranks: Ranks) -> float:

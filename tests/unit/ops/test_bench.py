@@ -1,4 +1,4 @@
-"""The common result of benchmarks, and the texts that the smoke benchmark uses."""
+"""The common result of benchmarks, and the texts that they use."""
 
 from __future__ import annotations
 
@@ -13,15 +13,12 @@ from rich.console import Console
 
 from ops.bench.__main__ import main
 from ops.bench.ask_mesh import Corpus, SimulatedMesh
-from ops.bench.ingest import parts_of
 from ops.bench.million.notes import notes
 from ops.bench.real_corpus import RealCorpus
 from ops.bench.request_load import by_tasks
 from ops.bench.result import Result, Timing, Turns
-from ops.bench.smoke import TOTAL, make_texts, nearest, probes
 from ops.bench.text_tasks import changed_words, ndcg, rank_of
 from ops.conversations import make_conversations
-from storage.content import normalize
 from tests.support.ask_cores import sentences, vector
 
 
@@ -42,47 +39,24 @@ def test_a_turn_that_went_badly_does_not_decide_a_ratio() -> None:
     assert own.whole.rate == pytest.approx(0.3)
 
 
-def test_the_parts_of_a_turn_are_all_of_it_once() -> None:
-    parts = parts_of(1_000, 40_000)
-    assert sorted(place for part in parts.values() for place in part) == [*range(40_000, 41_000)]
-
-
 def test_the_last_line_is_the_result_for_machines() -> None:
-    result = Result("smoke")
+    result = Result("peers")
     result.check("start_s", "start", 4.5, "<=", 3.0)
     result.compare("remember", 8, Timing((0.1,), 0.1), Timing((0.1,), 0.05))
     out = io.StringIO()
     result.show(Console(file=out, width=80), "peer")
     answer = json.loads(out.getvalue().splitlines()[-1])
-    assert answer["bench"] == "smoke"
+    assert answer["bench"] == "peers"
     assert answer["bars"] == [{"name": "start_s", "value": 4.5, "bar": "<= 3.000", "ok": False}]
     assert answer["figures"]["remember_8_ratio"] == 0.5
     assert not result.ok
-
-
-def test_the_texts_are_distinct_to_a_node() -> None:
-    texts = make_texts(TOTAL)
-    assert len(texts) == TOTAL
-    assert len({normalize(text).content_hash for text in texts}) == TOTAL
-
-
-def test_the_nearest_are_found_by_comparing_with_all() -> None:
-    vectors = np.eye(12, dtype=np.float32)
-    found = nearest([str(n) for n in range(12)], vectors, vectors[3] + 0.1 * vectors[7])
-    assert {"3", "7"} <= found
-    assert len(found) == 10
-
-
-def test_probes_are_the_same_each_time() -> None:
-    vectors = np.eye(12, dtype=np.float32)
-    assert np.array_equal(probes(vectors), probes(vectors))
 
 
 def test_an_unknown_benchmark_is_refused(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as ended:
         main(["nonsense"])
     assert ended.value.code == 2
-    assert "smoke" in capsys.readouterr().err
+    assert "peers" in capsys.readouterr().err
 
 
 def test_tasks_do_every_item_once() -> None:

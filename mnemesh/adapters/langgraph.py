@@ -14,7 +14,6 @@ import asyncio
 import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
-from pathlib import Path
 from types import TracebackType
 from typing import Any, Final, Self, TypeAlias
 from weakref import WeakKeyDictionary
@@ -36,6 +35,7 @@ from langgraph.store.base import (
 
 from mnemesh.adapters.joined_calls import JoinedCalls
 from mnemesh.client import AsyncClient, BlockingClient, Client, ItemRecord, item_draft
+from mnemesh.client.address import Addresses
 
 Place: TypeAlias = tuple[tuple[str, ...], str]  # namespace and key
 Kinds: TypeAlias = frozenset[type[Op]]
@@ -55,7 +55,7 @@ class MnemeshStore(BaseStore):
 
     def __init__(
         self,
-        address: str | Path | None = None,
+        address: Addresses | None = None,
         *,
         fields: Sequence[str] | None = None,
         ttl: TTLConfig | None = None,

@@ -5,14 +5,15 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import re
 import shlex
 import ssl
 import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeAlias
 
 import anyio
 import anyio.abc
@@ -34,7 +35,7 @@ class NodeAddress:
     path: str | None = None  # of the unix socket; None: TLS
     host: str = ""
     port: int = 0
-    fingerprint: str | None = None  # SHA-256 of the node's certificate in hex; required for TLS
+    fingerprint: str | None = None  # for TLS: the certificate's SHA-256 in hex, or several
 
     def __str__(self) -> str:
         return f"unix:{self.path}" if self.path is not None else f"tls:{self.host}:{self.port}"
@@ -55,7 +56,8 @@ class NodeAddress:
             )
             certificate = stream.extra_attributes[TLSAttribute.peer_certificate_binary]() or b""
             received = hashlib.sha256(certificate).hexdigest()
-            if received != (self.fingerprint or "").lower().replace(":", ""):
+            accepted = (self.fingerprint or "").lower().replace(":", "").split(",")
+            if received not in map(str.strip, accepted):
                 raise Refused(
                     "certificate", "the node's certificate does not match the fingerprint"
                 )
@@ -63,6 +65,10 @@ class NodeAddress:
             await anyio.aclose_forcefully(tcp)
             raise
         return stream
+
+
+Addresses: TypeAlias = str | Path | NodeAddress | Sequence[str | Path | NodeAddress]
+"""One address, or those of several processes of the same node."""
 
 
 @contextmanager
@@ -84,10 +90,22 @@ def short_socket_path(path: str) -> Iterator[str]:
         yield str(link / socket.name)
 
 
+def resolve_addresses(given: Addresses | None, fingerprint: str | None) -> list[NodeAddress]:
+    """Parse the `address` argument of `open_client`. Raises InvalidArgument."""
+    if isinstance(given, str) and given.startswith(("tls:", "unix:")):
+        # A path may contain commas.
+        given = re.split(r"\s*,\s*(?=tls:|unix:)", given)
+    if isinstance(given, str) or not isinstance(given, Sequence):
+        return [resolve_address(given, fingerprint)]
+    if not given or not all(isinstance(each, str | Path | NodeAddress) and each for each in given):
+        raise InvalidArgument("address: expected one or more folders, unix:PATH or tls:HOST:PORT")
+    return [resolve_address(each, fingerprint) for each in given]
+
+
 def resolve_address(
     address: str | Path | NodeAddress | None, fingerprint: str | None
 ) -> NodeAddress:
-    """Parse the `address` argument of `open_client`. Raises InvalidArgument."""
+    """Parse one address. Raises InvalidArgument."""
     if isinstance(address, NodeAddress):
         return address
     text = str(address) if address is not None else ""
@@ -113,6 +131,8 @@ def resolve_address(
 
 
 def _remote(text: str, fingerprint: str | None) -> NodeAddress:
+    if "," in text:
+        raise InvalidArgument("address: expected tls:HOST:PORT,tls:HOST:PORT for several")
     host, colon, port = text.rpartition(":")
     if not colon or not host or not port.isascii() or not port.isdigit():
         raise InvalidArgument("address: expected tls:HOST:PORT")

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import os
-from pathlib import Path
 from types import TracebackType
 from typing import Self
 
-from mnemesh.client.address import resolve_address
+from mnemesh.client.address import Addresses, resolve_addresses
 from mnemesh.client.client import CONNECT_TIMEOUT_S, Client
 from mnemesh.client.connection import Connection
 from mnemesh.client.wire import messages
@@ -23,7 +22,7 @@ class AsyncClient(Client):
 
     def __init__(
         self,
-        address: str | Path | None = None,
+        address: Addresses | None = None,
         *,
         agent: str | None = None,
         token: str | None = None,
@@ -32,7 +31,7 @@ class AsyncClient(Client):
     ) -> None:
         hello = messages.Hello(messages.VERSION, agent, token or os.environ.get("MNEMESH_TOKEN"))
         self._background = _Background(
-            resolve_address(address, fingerprint), hello, connect_timeout_s
+            resolve_addresses(address, fingerprint), hello, connect_timeout_s
         )
         super().__init__(self._background)
 

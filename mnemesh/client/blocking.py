@@ -12,7 +12,7 @@ from typing import Any, Never, Self, TypeVar
 
 import trio
 
-from mnemesh.client.address import NodeAddress
+from mnemesh.client.address import Addresses
 from mnemesh.client.blocking_calls import BlockingCalls
 from mnemesh.client.blocking_operations import BlockingApi
 from mnemesh.client.client import CONNECT_TIMEOUT_S, Client, Subscription, open_client
@@ -35,7 +35,7 @@ class BlockingClient(BlockingCalls):
 
     def __init__(
         self,
-        address: str | Path | NodeAddress | None = None,
+        address: Addresses | None = None,
         *,
         agent: str | None = None,
         token: str | None = None,

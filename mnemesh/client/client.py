@@ -39,7 +39,7 @@ from typing import Any, Final, Literal, Self
 import anyio
 import msgspec
 
-from mnemesh.client.address import NodeAddress, resolve_address
+from mnemesh.client.address import Addresses, resolve_addresses
 from mnemesh.client.arguments import (
     Moment,
     as_tuple,
@@ -85,7 +85,7 @@ CONNECT_TIMEOUT_S: Final = 30.0
 
 @asynccontextmanager
 async def open_client(
-    address: str | Path | NodeAddress | None = None,
+    address: Addresses | None = None,
     *,
     agent: str | None = None,
     token: str | None = None,
@@ -97,10 +97,12 @@ async def open_client(
     """Open a client for an `async with` block; it connects at the first call.
 
     `address`: the node's folder (default: MNEMESH_WORKSPACE or ~/.mnemesh), `unix:PATH` of a
-    socket, or `tls:HOST:PORT`.
+    socket, or `tls:HOST:PORT`. Given a list of a node's processes, the client uses the first one
+    that is ready, and changes to another when it fails.
     `agent`: name or UUID of the agent to act for; default: that of the token, or the node's own.
     `token`: from `mnemesh token create`; default: MNEMESH_TOKEN.
-    `fingerprint`: SHA-256 of the node's certificate in hex, required for `tls:`.
+    `fingerprint`: SHA-256 of the node's certificate in hex, required for `tls:`; several are
+    separated by commas.
     `connect_timeout_s`: seconds that calls and subscriptions wait for a node that is not reachable
     or not ready, before they raise NodeUnavailable; `math.inf` waits for ever.
     `place` and `patience_s` are earlier names of `address` and `connect_timeout_s`.
@@ -116,7 +118,7 @@ async def open_client(
             raise InvalidArgument("connect_timeout_s and patience_s cannot be combined")
         connect_timeout_s = patience_s
     hello = messages.Hello(messages.VERSION, agent, token or os.environ.get("MNEMESH_TOKEN"))
-    connection = Connection(resolve_address(address, fingerprint), hello, connect_timeout_s)
+    connection = Connection(resolve_addresses(address, fingerprint), hello, connect_timeout_s)
     single: BaseException | None = None
     try:
         async with anyio.create_task_group() as tasks:
@@ -418,7 +420,9 @@ class Client(ItemCalls, SessionCalls):
             metadata=json_text(metadata),
         )
         found = await self._for(user_id).request(
-            lambda number: messages.Modify(number, raw, changes, if_version), messages.Found
+            lambda number: messages.Modify(number, raw, changes, if_version),
+            messages.Found,
+            is_repeatable=if_version is None,
         )
         return found.memory
 
@@ -439,7 +443,7 @@ class Client(ItemCalls, SessionCalls):
         """Restore a deleted memory and return it."""
         raw = raw_id(memory_id)
         found = await self._for(user_id).request(
-            lambda number: messages.Recover(number, raw), messages.Found
+            lambda number: messages.Recover(number, raw), messages.Found, is_repeatable=False
         )
         return found.memory
 

@@ -1,9 +1,8 @@
-"""Connection of the client to a node, with reconnects.
+"""Connection of the client to a node, with reconnects and failover between addresses.
 
-The fast requests are idempotent (a repeated remember returns the stored memory). So those without a
-reply are sent again after a reconnect, and those that the node refused because it is starting,
-stopping or without database are repeated. Any other refusal of the connection fails them. A request
-that is not repeatable is sent at most once.
+A repeatable request (see `repeatable.py`) without a reply is sent again after a reconnect, and so
+is one that the node refused because it is starting, stopping or without database. Any other refusal
+of the connection fails it. A request that is not repeatable is sent at most once.
 """
 
 from __future__ import annotations
@@ -11,7 +10,7 @@ from __future__ import annotations
 import math
 import random
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final, TypeVar
 
 import anyio
@@ -19,6 +18,7 @@ import anyio.abc
 import msgspec
 
 from mnemesh.client.address import NodeAddress
+from mnemesh.client.dialing import BROKEN, READ_BYTES, Link, NotPermitted, dial, open_ready
 from mnemesh.client.exceptions import (
     ClientError,
     Closed,
@@ -28,6 +28,7 @@ from mnemesh.client.exceptions import (
     Refused,
 )
 from mnemesh.client.pending_request import PendingRequest, pending_request
+from mnemesh.client.repeatable import NOT_ACTIVE, TRANSIENT
 from mnemesh.client.wire import messages, request_faults
 from mnemesh.client.wire.codec import (
     HEADER,
@@ -39,29 +40,23 @@ from mnemesh.client.wire.codec import (
 )
 from mnemesh.client.wire.values import Users
 
-READ_BYTES: Final = 64 * 1024
-CONNECT_S: Final = 10.0
 MIN_PAUSE_S: Final = 0.05
 """Seconds before the first retry; doubles with each retry."""
-MAX_PAUSE_S: Final = 2.0
+MAX_PAUSE_S: Final = 0.5
 MAX_UNSENT: Final = 4 << 20
 """Bytes of queued, unsent requests above which new requests wait."""
 PING_S: Final = 30.0
 SILENCE_S: Final = 90.0
 """Seconds without data, while replies are pending, after which the node counts as unreachable.
 Longer than any request takes."""
+WATCH_S: Final = 0.5
+"""Seconds between checks of a process, if there are other addresses to change to."""
 STABLE_S: Final = 5.0
 """Seconds of uptime after which a connection resets the reconnect backoff and deadline."""
 RESUBSCRIBE_S: Final = 1.0
 """Seconds before a refused subscription is retried."""
 
 R = TypeVar("R")
-_BROKEN: Final = (
-    anyio.BrokenResourceError,
-    anyio.ClosedResourceError,
-    anyio.EndOfStream,
-    OSError,  # includes TLS errors and TimeoutError
-)
 
 
 class SubscriptionState:
@@ -136,10 +131,13 @@ class Connection:
     """A connection that reconnects; calls wait up to `connect_timeout_s` for the node."""
 
     def __init__(
-        self, address: NodeAddress, hello: messages.Hello, connect_timeout_s: float
+        self,
+        addresses: NodeAddress | Sequence[NodeAddress],
+        hello: messages.Hello,
+        connect_timeout_s: float,
     ) -> None:
         self.welcome: messages.Welcome | None = None
-        self._address = address
+        self._addresses = [addresses] if isinstance(addresses, NodeAddress) else [*addresses]
         self._hello = hello
         self._timeout = connect_timeout_s
         self._number = 0
@@ -157,6 +155,8 @@ class Connection:
         self._welcomed = math.inf
         """Time of the welcome; infinite before it and after a silence timeout."""
         self._last_read = 0.0
+        self._was_refused = False
+        """Whether the node has called itself unavailable since the last check."""
         self._tasks: anyio.abc.TaskGroup | None = None
 
     async def run(self) -> None:
@@ -186,6 +186,7 @@ class Connection:
             elif anyio.current_time() + pause > deadline:
                 self._fail_all(error)
                 return
+            self._fail_overdue(error)
             await anyio.sleep(random.uniform(pause / 2, pause))
             pause = min(MAX_PAUSE_S, pause * 2)
 
@@ -203,13 +204,15 @@ class Connection:
         after the timeout, and Closed.
         """
         pause, deadline = MIN_PAUSE_S, anyio.current_time() + self._timeout
+        give_up_at = math.inf
         while True:
-            reply = await self._once(make, is_repeatable, users)
+            reply = await self._once(make, is_repeatable, users, give_up_at)
             if isinstance(reply, kind):
                 return reply
             if not isinstance(reply, messages.Failed):
                 raise ProtocolError("the reply does not match the request")
-            may_repeat = is_repeatable and _is_unavailable(reply)
+            give_up_at = deadline
+            may_repeat = reply.code == NOT_ACTIVE or (is_repeatable and _is_unavailable(reply))
             if not may_repeat or anyio.current_time() + pause > deadline:
                 raise Refused(reply.code, reply.text, reply.retryable)
             await anyio.sleep(random.uniform(pause / 2, pause))
@@ -220,11 +223,13 @@ class Connection:
         make: Callable[[int], messages.NumberedRequest],
         is_repeatable: bool,
         users: Users | None,
+        give_up_at: float,
     ) -> messages.Reply | None:
         self._check_open()
         number = self._next_id()
         pending = pending_request(_frame(make(number), users))
         pending.is_repeatable = is_repeatable
+        pending.give_up_at = give_up_at
         while self._unsent > MAX_UNSENT:
             self._is_full = True
             await self._room.wait()
@@ -265,32 +270,23 @@ class Connection:
 
     async def _connect_and_serve(self) -> ClientError:
         """Run one connection until it ends; returns the reason."""
-        reason: ClientError = NodeUnavailable(f"the connection to {self._address} was lost")
         try:
-            with anyio.fail_after(CONNECT_S):
-                stream = await self._address.connect()
-        except Refused as error:
-            self._fail_all(error)
+            link = await dial(self._addresses, self._hello)
+        except ClientError as error:
+            if not error.retryable or isinstance(error, NotPermitted):
+                self._fail_all(error)
             return error
-        except _BROKEN as error:
-            reason = NodeUnavailable(
-                f"no node is responding at {self._address}{_system_error(error)}"
-            )
-            if isinstance(error, PermissionError):
-                self._fail_all(reason)
-            return reason
-        was_open = False
+        reason: ClientError = NodeUnavailable(f"the connection to {link.address} was lost")
         try:
-            async with stream:
-                buffer = FrameBuffer()
-                await self._open(stream, buffer)
-                was_open = True
-                async with anyio.create_task_group() as tasks:
-                    self._tasks = tasks
-                    tasks.start_soon(self._write, stream)
-                    tasks.start_soon(self._ping)
-                    await self._read(stream, buffer)
-        except* _BROKEN:
+            async with link.stream as stream, anyio.create_task_group() as tasks:
+                self._open(link)
+                self._tasks = tasks
+                tasks.start_soon(self._write, stream)
+                tasks.start_soon(self._ping)
+                if len(self._addresses) > 1:
+                    tasks.start_soon(self._watch, link.address)
+                await self._read(stream, link.buffer)
+        except* BROKEN:
             self._connected = False
         except* ClientError as group:
             reason = _first(group)
@@ -300,31 +296,20 @@ class Connection:
             self._connected = False
             self._tasks = None
             self._release_senders()
-        if was_open:
-            self._interrupt_requests()
+        self._interrupt_requests(link.address)
         return reason
 
-    def _interrupt_requests(self) -> None:
+    def _interrupt_requests(self, address: NodeAddress) -> None:
         """After a connection has ended: fail the requests that must not be sent again."""
         for number, pending in list(self._pending.items()):
             pending.parts.clear()
             if not pending.is_repeatable:
                 del self._pending[number]
-                text = f"the connection to {self._address} was lost; the call may have taken effect"
+                text = f"the connection to {address} was lost; the call may have taken effect"
                 pending.settle(None, NodeUnavailable(text))
 
-    async def _open(self, stream: anyio.abc.ByteStream, buffer: FrameBuffer) -> None:
-        await stream.send(encode(self._hello))
-        with anyio.fail_after(CONNECT_S):
-            frames: list[bytes] = []
-            while not frames:
-                frames = buffer.feed(await stream.receive(READ_BYTES))
-        reply = read_reply(frames[0])
-        if isinstance(reply, messages.Failed):
-            raise Refused(reply.code, reply.text, reply.retryable)
-        if not isinstance(reply, messages.Welcome):
-            raise ProtocolError("the first reply is not a welcome")
-        self.welcome = reply
+    def _open(self, link: Link) -> None:
+        self.welcome = link.welcome
         self._welcomed = anyio.current_time()
         self._out = [pending.frame for pending in self._pending.values()]
         self._out += [state.request() for state in self._subscriptions.values()]
@@ -349,6 +334,28 @@ class Connection:
             self._release_senders()
             await stream.send(b"".join(frames))
 
+    async def _watch(self, address: NodeAddress) -> None:
+        """Raise ClientError when the process stops serving, so that another address is tried.
+
+        A node with many slow requests reads no pings, so only a second connection can tell it from
+        a paused one.
+        """
+        self._was_refused, silent = False, 0
+        while True:
+            last_read = self._last_read
+            await anyio.sleep(WATCH_S)
+            is_waiting = self._pending or self._subscriptions
+            silent = silent + 1 if is_waiting and self._last_read == last_read else 0
+            if silent == 1:
+                self._send(encode(messages.Ping(self._next_id())))
+            if silent > 1 or self._was_refused:
+                self._was_refused, silent = False, 0
+                try:
+                    await anyio.aclose_forcefully((await open_ready(address, self._hello)).stream)
+                except ClientError as error:
+                    if error.code in TRANSIENT:  # other refusals show that it is alive
+                        raise
+
     async def _ping(self) -> None:
         """Ping every 30 s while replies are pending. Raises TimeoutError after 90 s of silence."""
         self._last_read = anyio.current_time()
@@ -371,6 +378,8 @@ class Connection:
                     "node_outdated", "the node runs an older protocol and must be upgraded"
                 )
             raise Refused(reply.code, reply.text, reply.retryable)
+        if isinstance(reply, messages.Failed) and _is_unavailable(reply):
+            self._was_refused = True
         self._answered = True
         if isinstance(reply, messages.Delivery):
             state = self._subscriptions.get(reply.id)
@@ -409,6 +418,13 @@ class Connection:
         await anyio.sleep(RESUBSCRIBE_S)
         if state.number in self._subscriptions:
             self._send(state.request())
+
+    def _fail_overdue(self, error: ClientError) -> None:
+        """Fail the requests that used up their time with refusals before the connection ended."""
+        for number, pending in list(self._pending.items()):
+            if pending.give_up_at < anyio.current_time():
+                del self._pending[number]
+                pending.settle(None, error)
 
     def _fail_all(self, error: ClientError) -> None:
         """Fail all pending requests and all subscriptions."""
@@ -487,13 +503,7 @@ def _checked(request: messages.NumberedRequest | messages.ForUsers) -> bytes:
 
 def _is_unavailable(failed: messages.Failed) -> bool:
     """Whether the node is starting, stopping or without database."""
-    return failed.retryable and failed.code == NodeUnavailable.code
-
-
-def _system_error(error: BaseException) -> str:
-    if not isinstance(error, OSError):
-        return ""
-    return f": {error.strerror or error}"
+    return failed.code in TRANSIENT
 
 
 def _first(group: BaseExceptionGroup[ClientError]) -> ClientError:

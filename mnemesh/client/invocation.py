@@ -13,6 +13,7 @@ import msgspec
 from mnemesh.client.connection import Connection, UserConnection
 from mnemesh.client.exceptions import InvalidArgument, ProtocolError
 from mnemesh.client.records import Record, convert
+from mnemesh.client.repeatable import is_repeatable
 from mnemesh.client.wire import messages
 
 NDJSON: Final = "application/x-ndjson"
@@ -28,13 +29,13 @@ async def invoke(
 ) -> Any:
     """Send the fields that are not None, and return the result as a value of type `kind`.
 
-    Only a read is repeated after a broken connection; other operations may not be idempotent.
+    After a broken connection it is sent again only if it `is_read` or `is_repeatable`.
     """
     given = _encode(fields)
     result = await connection.request(
         lambda number: messages.Invoke(number, operation, given),
         messages.Result,
-        is_repeatable=is_read,
+        is_repeatable=is_read or is_repeatable(operation, fields),
     )
     try:
         return read_result(result.data, result.media_type, kind)

@@ -7,6 +7,7 @@ that searches only the in-memory index.
 from __future__ import annotations
 
 import asyncio
+import math
 from abc import ABC, abstractmethod
 
 import trio
@@ -18,11 +19,12 @@ from mnemesh.client.wire import messages
 class PendingRequest(ABC):
     """A request that awaits its reply, and the one task waiting for it."""
 
-    __slots__ = ("error", "frame", "is_repeatable", "is_settled", "parts", "reply")
+    __slots__ = ("error", "frame", "give_up_at", "is_repeatable", "is_settled", "parts", "reply")
 
     def __init__(self, frame: bytes) -> None:
         self.frame = frame
         self.is_repeatable = True
+        self.give_up_at = math.inf  # when it stops waiting for a new connection
         self.is_settled = False
         self.parts: list[bytes] = []  # of a `Result`
         self.reply: messages.Reply | None = None

@@ -169,7 +169,8 @@ def node_options(command: F) -> F:
         ),
         click.option(
             "--url",
-            help="The node's address, such as http://127.0.0.1:3850 [env MNEMESH_URL].",
+            help="The node's address, such as http://127.0.0.1:3850, or several separated by "
+            "commas [env MNEMESH_URL].",
             metavar="URL",
         ),
         click.option(

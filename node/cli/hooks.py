@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import os
 import shlex
@@ -20,6 +21,7 @@ from node.cli.command_group import (
     path_option,
     with_path,
 )
+from node.cli.node_api import base_urls
 from node.cli.user_options import user_fields
 from storage.durable_files import write_file
 
@@ -69,6 +71,12 @@ def hooks() -> None:
     type=click.Choice(["local", "auto", "mesh"]),
     help="Whether contexts also ask other nodes. Default: search.reach in agent.yaml.",
 )
+@click.option(
+    "--url",
+    metavar="URL",
+    help="Use a node on other machines: its address, or several separated by commas. The harness "
+    "needs MNEMESH_TOKEN in its environment.",
+)
 @settings_option
 @path_option
 def install(
@@ -77,6 +85,7 @@ def install(
     max_tokens: int,
     share: bool,
     reach: str | None,
+    url: str | None,
     settings: Path | None,
     path: str | None,
 ) -> None:
@@ -91,10 +100,14 @@ def install(
       mnemesh hooks install codex --max-tokens 2000
       mnemesh hooks install claude-code --agent shop --settings .claude/settings.local.json
     """
-    workspace = existing_workspace(path)
+    if url is not None and path is not None:
+        raise Failure("--url and --path cannot be combined")
+    url = None if url is None else base_urls(url)
+    workspace = existing_workspace(path) if url is None else None
+    folder = _state_folder(str(url)) if workspace is None else workspace.root
     user = user_fields().get("user_id")
-    values = {"harness": harness, "path": workspace.root, "agent": agent, "user": user}
-    values |= {"max-tokens": str(max_tokens), "reach": reach}
+    values = {"harness": harness, "path": folder, "agent": agent, "user": user}
+    values |= {"max-tokens": str(max_tokens), "reach": reach, "url": url}
     options = [f"--{name}={value}" for name, value in values.items() if value is not None]
     program = [sys.executable, "-I", "-S", hook.__file__, *options, *["--share"] * share]
     # Python itself exits with status 2 if the script is gone, which would block every prompt.
@@ -108,7 +121,7 @@ def install(
     click.echo(f"added the hooks to {file}; they apply from the next session")
     if harness == "codex":
         click.echo("Codex runs new hooks only after you have approved them with /hooks")
-    if workspace.running_pid() is None:
+    if workspace is not None and workspace.running_pid() is None:
         click.echo(f"start the node with `{with_path('mnemesh up', workspace)}`")
 
 
@@ -129,6 +142,17 @@ def uninstall(harness: str, settings: Path | None) -> None:
         click.echo(f"removed the hooks from {file}")
     else:
         click.echo(f"{file} has no hooks of mnemesh")
+
+
+def _state_folder(url: str) -> Path:
+    """Create the private folder in which turns wait for a remote node."""
+    state = Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state")
+    folder = state / "mnemesh" / f"hooks-{hashlib.sha256(os.fsencode(url)).hexdigest()[:12]}"
+    try:
+        folder.mkdir(0o700, parents=True, exist_ok=True)
+    except OSError as error:
+        raise Failure(f"{folder} cannot be created: {error.strerror}") from error
+    return folder.absolute()
 
 
 def _settings_file(harness: str, given: Path | None) -> Path:

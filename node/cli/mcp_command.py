@@ -15,14 +15,19 @@ import httpx
 from mnemesh.client.exceptions import ClientError
 from mnemesh.lease import Lease
 from node.cli.command_group import UNREACHABLE, Failure, find_workspace, node_options
+from node.cli.failover import REPEATABLE
 from node.cli.node_api import Node, error_text, open_node, read_json
 from node.cli.user_options import read_user_id
-from node.mcp.catalog import HEADERS
+from node.mcp.catalog import HEADERS, TOOLS
 from node.mcp.host_config import HOSTS
 from storage.errors import MnemeshError
 
 TIMEOUT_S: Final = 10.0
 """Seconds to wait for a starting node to publish its address."""
+REPEATABLE_TOOLS: Final = [
+    tool.name for tool in TOOLS if tool.idempotent and tool.name != "save_conversation"
+]
+"""Those that may be sent to a second address. Another turn could come between two saves."""
 
 
 class NodeLink:
@@ -63,7 +68,7 @@ class NodeLink:
     def _response(self, request: dict[str, Any]) -> httpx.Response:
         """Send a request; reconnects once, since a restart changes credential and maybe port.
 
-        A request that may have reached the node is not repeated: not all calls are idempotent.
+        A request that may have reached the node is repeated only by `FailoverTransport`.
         """
         if self._node is not None:
             try:
@@ -80,7 +85,15 @@ class NodeLink:
         return self._send(self._node, request)
 
     def _send(self, node: Node, request: dict[str, Any]) -> httpx.Response:
-        return node.request("POST", self._endpoint, json=request, headers=HEADERS)
+        is_tool = request.get("method") == "tools/call"
+        may_repeat = not is_tool or request.get("params", {}).get("name") in REPEATABLE_TOOLS
+        return node.request(
+            "POST",
+            self._endpoint,
+            json=request,
+            headers=HEADERS,
+            extensions={REPEATABLE: may_repeat},
+        )
 
 
 @click.command("mcp")

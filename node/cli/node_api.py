@@ -26,6 +26,7 @@ from node.cli.command_group import (
     node_options,
     with_path,
 )
+from node.cli.failover import FailoverTransport, NoneServed
 from node.cli.user_options import user_fields
 from node.runtime.workspace import Workspace
 
@@ -47,6 +48,7 @@ MAX_DAEMON_FILE: Final = 1 << 16  # bytes
 class Node:
     """HTTP client for one node. A response of 400 or above is raised as Failure.
 
+    `url` may have the addresses of several processes of the node, separated by commas.
     `certificate` pins the node's certificate (PEM); without it, normal HTTPS verification applies.
     `unreachable` is the exit code for a node that does not answer.
     """
@@ -60,21 +62,31 @@ class Node:
         certificate: str | None = None,
     ) -> None:
         headers = {"Authorization": f"Bearer {token}"} if token else {}
-        self.url = url
+        self._urls = urls = url.split(",")
+        self._failover: FailoverTransport | None = None
         self.token = token
         self._unreachable = unreachable
         try:
+            trust = _trust(urls, certificate)
+            if len(urls) > 1:
+                self._failover = FailoverTransport(urls, httpx.HTTPTransport(verify=trust))
             self._client = httpx.Client(
-                base_url=url,
+                base_url=urls[0],
                 headers=headers,
                 timeout=TIMEOUT_S,
                 trust_env=False,
-                verify=_trust(url, certificate),
+                verify=trust,
+                transport=self._failover,
             )
         except httpx.InvalidURL as error:
             raise Failure(f"{url} is not a valid node URL: {error}") from error
         except UnicodeEncodeError as error:
             raise Failure("the token contains invalid characters") from error
+
+    @property
+    def url(self) -> str:
+        """The address in use."""
+        return self._urls[0] if self._failover is None else self._failover.current
 
     def get(self, path: str, **filters: Any) -> Any:
         """Send a GET and return its JSON. Query parameters that are None are left out."""
@@ -159,6 +171,8 @@ class Node:
                 yield _lines(self._checked(response).iter_bytes())
         except UnicodeEncodeError as error:
             raise Failure(NOT_UTF8) from error
+        except NoneServed as error:
+            raise Failure(str(error), self._unreachable) from error
         except (httpx.TransportError, httpx.InvalidURL) as error:
             if not started:
                 raise self._not_reachable() from error
@@ -169,6 +183,8 @@ class Node:
         limit = httpx.Timeout(content.pop("timeout", TIMEOUT_S), connect=CONNECT_S)
         try:
             return self._client.request(method, path, timeout=limit, **content)
+        except NoneServed as error:
+            raise Failure(str(error), self._unreachable) from error
         except httpx.TimeoutException as error:
             raise NoAnswer(f"{self.url} did not respond in time", self._unreachable) from error
         except (httpx.TransportError, httpx.InvalidURL) as error:
@@ -255,7 +271,7 @@ def open_node(
     is_named = path or os.environ.get("MNEMESH_WORKSPACE") or workspace.root.exists()
     if not address and published is None and is_named:
         raise Failure(_not_running_text(workspace), unreachable)
-    address = _base_url(address or published or DEFAULT_URL)
+    address = base_urls(address or published or DEFAULT_URL)
     if address != published:
         return Node(address, token, unreachable=unreachable)
     return Node(
@@ -264,6 +280,14 @@ def open_node(
         unreachable=unreachable,
         certificate=_read_daemon_file(workspace, workspace.url_certificate),
     )
+
+
+def base_urls(given: str) -> str:
+    """The value of `--url` with each address in its normal form. Raises Failure."""
+    urls = [each.strip() for each in given.split(",")]
+    if not all(urls):
+        raise Failure(f"{given} is not a valid list of node URLs: one of them is empty")
+    return ",".join(dict.fromkeys(map(_base_url, urls)))
 
 
 def _base_url(address: str) -> str:
@@ -336,13 +360,13 @@ def _not_running_text(workspace: Workspace) -> str:
     return f"the node of {workspace.root} is not running; start it with `{command}`"
 
 
-def _trust(url: str, certificate: str | None) -> ssl.SSLContext:
+def _trust(urls: Iterable[str], certificate: str | None) -> ssl.SSLContext:
     """TLS trust for this certificate only, ignoring host names; without one, the system CAs.
 
     For plain HTTP nothing is trusted: loading the CAs takes longer than a request.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    if url.lower().startswith("http:"):
+    if all(url.lower().startswith("http:") for url in urls):
         return context
     if certificate is None:
         return ssl.create_default_context()

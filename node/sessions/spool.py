@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from datetime import datetime, timedelta
 from functools import partial
@@ -19,6 +19,7 @@ import msgspec
 import trio
 
 from erasure.tier_registry import ExternalTier, Target
+from mnemesh.hook import pieces
 from node.agents.directory import AgentDirectory
 from node.memory.context import MemoryContext
 from node.memory.drafts import Draft
@@ -45,8 +46,6 @@ log = logging.getLogger(__name__)
 INTERVAL_S: Final = 0.25
 CATCH_UP_S: Final = 0.25
 """How long a read waits for events that are not stored yet."""
-PIECE: Final = 2_000
-"""Characters above which a message is stored as several turns, so that each fits a context."""
 KEPT: Final = timedelta(days=30)
 """How long an event that cannot be stored is tried again."""
 ABANDONED: Final = timedelta(minutes=1)
@@ -192,20 +191,6 @@ def read_event(path: Path) -> Event | None:
         return msgspec.json.decode(path.read_bytes(), type=Event)
     except (FileNotFoundError, msgspec.DecodeError):
         return None
-
-
-def pieces(text: str) -> Iterator[str]:
-    """A text in parts of at most PIECE characters, divided between paragraphs where possible."""
-    start = 0
-    while len(text) - start > PIECE:
-        ends = (
-            text.rfind(mark, start + PIECE // 4, start + PIECE)
-            for mark in ("\n\n", "\n", ". ", " ")
-        )
-        end = next((each + 1 for each in ends if each > 0), start + PIECE)
-        yield text[start:end].strip("\n")
-        start = end
-    yield text[start:].strip("\n")
 
 
 def spool_tier(folder: Path, agents: AgentDirectory, own_agent: Callable[[], str]) -> ExternalTier:

@@ -20,8 +20,9 @@ WIDER: Final = {
 ABOUT: Final = """Every operation of the HTTP API as a method, named after its `operationId`.
 
     An argument that is None is left out, so the node's default applies. `agent_id` defaults to the
-    client's agent. A request may have up to 2 MiB. If the connection breaks, a read is repeated;
-    any other call raises NodeUnavailable, because it may already have taken effect.
+    client's agent. A request may have up to 2 MiB. If the connection breaks, reads and
+    idempotent writes are repeated; any other call raises NodeUnavailable, because it may already
+    have taken effect.
     """
 
 HEAD: Final = '''\

@@ -7,9 +7,9 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
+from mnemesh.hook import PIECE, pieces
 from mnemesh.scrub import scrub
 from node.sessions.packing import Entry, Packing, by_value
-from node.sessions.spool import PIECE, pieces
 from node.sessions.tokens import tokenizer
 
 NOON = datetime(2025, 3, 1, 12, tzinfo=UTC)

@@ -1,0 +1,196 @@
+"""Sends the requests of the command line to whichever of several addresses is ready.
+
+A paused process accepts connections and never answers, and a healthy one may take an hour for a
+request. So no timeout tells them apart: while a request waits, its address is asked for `/health`
+on another connection. httpx cannot interrupt a call, hence the daemon threads.
+"""
+
+from __future__ import annotations
+
+import json
+import queue
+import threading
+import time
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future, wait
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final, TypeVar
+
+import httpx
+
+from mnemesh.client.repeatable import BY_PATH, NOT_ACTIVE, TRANSIENT, is_repeatable
+
+FAILOVER_S: Final = 30.0
+"""Seconds for which a request waits for an address that serves it."""
+READY_S: Final = 3.0
+HEAD_START_S: Final = 0.25
+"""Seconds for which an address is asked alone before the next one is asked as well."""
+WATCH_S: Final = 1.0
+PAUSE_S: Final = 0.25
+GATEWAY: Final = (502, 503, 504)
+REPEATABLE: Final = "mnemesh.repeatable"
+"""The extension of a request that overrides whether it may be sent again."""
+
+T = TypeVar("T")
+
+
+class NoneServed(httpx.TransportError):
+    """No address served the request; the text says why, and whether it may have taken effect."""
+
+
+class FailoverTransport(httpx.BaseTransport):
+    """For a client whose base URL is the first of `urls`. Threads can share it."""
+
+    def __init__(self, urls: Sequence[str], transport: httpx.BaseTransport) -> None:
+        self._urls = [str(httpx.URL(url)).rstrip("/") for url in urls]
+        self._transport = transport
+        self.current = self._urls[0]
+        """The address that was ready last."""
+        self._trusted_until = 0.0
+
+    def handle_request(self, request: httpx.Request) -> httpx.Response:
+        path = str(request.url).removeprefix(self._urls[0])
+        deadline, effect = None, ""
+        while True:
+            started = time.monotonic()
+            fault = "" if started < self._trusted_until else self._choose()
+            if not fault:
+                url = self.current
+                try:
+                    response = self._watched(url, path, request)
+                    if not _is_transient(response):
+                        self._trusted_until = time.monotonic() + WATCH_S
+                        return response
+                    is_standby = _json_object(response.content).get("code") == NOT_ACTIVE
+                    if not (is_standby or _may_repeat(request, path)):
+                        self._trusted_until = 0.0
+                        return response
+                    fault = f"{url}: {_reason(response)}"
+                except (httpx.ConnectError, httpx.ConnectTimeout) as error:
+                    fault = f"{url}: {_cause(error)}"
+                except httpx.TransportError as error:
+                    fault = f"{url}: {_cause(error)}"
+                    effect = "" if request.method == "GET" else "; it may have taken effect"
+                    if not _may_repeat(request, path):
+                        self._trusted_until = 0.0
+                        raise NoneServed(f"the request failed at {fault}{effect}") from error
+                self._trusted_until, started = 0.0, time.monotonic()
+            deadline = deadline or started + FAILOVER_S
+            if time.monotonic() + PAUSE_S > deadline:
+                raise NoneServed(
+                    f"no node served the request within {FAILOVER_S:g} s ({fault}){effect}"
+                )
+            time.sleep(PAUSE_S)
+
+    def _choose(self) -> str:
+        """Make the first ready address the current one; else returns what is wrong with each."""
+        order = sorted(self._urls, key=lambda url: url != self.current)
+        answers: queue.SimpleQueue[tuple[str, Future[str]]] = queue.SimpleQueue()
+        faults: dict[str, str] = {}
+        while len(faults) < len({*self._urls}):
+            if order:
+                asked = order.pop(0)
+                answer = _in_thread(partial(self._fault, asked))
+                answer.add_done_callback(partial(_report, answers, asked))
+            with suppress(queue.Empty):
+                url, answer = answers.get(timeout=HEAD_START_S if order else None)
+                if not (fault := answer.result()):
+                    self.current = url
+                    return ""
+                faults[url] = fault
+        return "; ".join(f"{url}: {faults[url]}" for url in self._urls)
+
+    def _fault(self, url: str, probe: str = "/ready") -> str:
+        """Why an address does not serve; empty if it does."""
+        limits = {"timeout": httpx.Timeout(READY_S).as_dict()}
+        try:
+            response = self._transport.handle_request(
+                httpx.Request("GET", url + probe, extensions=limits)
+            )
+            response.read()
+        except httpx.TransportError as error:
+            return _cause(error)
+        return "" if response.is_success else _reason(response)
+
+    def _watched(self, url: str, path: str, request: httpx.Request) -> httpx.Response:
+        """The response of one address. Raises ReadTimeout when its process stops answering."""
+        headers = [each for each in request.headers.raw if each[0].lower() != b"host"]
+        moved = httpx.Request(
+            request.method,
+            url + path,
+            headers=headers,
+            content=request.read(),
+            extensions=request.extensions,
+        )
+        answer = _in_thread(partial(self._send, moved))
+        while not wait([answer], WATCH_S).done:
+            if self._fault(url, "/health") and not answer.done():
+                answer.add_done_callback(_discard)
+                raise httpx.ReadTimeout("")
+        return answer.result()
+
+    def _send(self, request: httpx.Request) -> httpx.Response:
+        """A body of known length is read here, so that a break within it is retried, too."""
+        response = self._transport.handle_request(request)
+        if "content-length" in response.headers or response.status_code in GATEWAY:
+            response.read()
+        return response
+
+
+def _in_thread(work: Callable[[], T]) -> Future[T]:
+    """Unlike an executor's, the thread does not keep the program from exiting."""
+    future: Future[T] = Future()
+
+    def run() -> None:
+        try:
+            future.set_result(work())
+        except Exception as error:  # noqa: BLE001 - raised by `result`
+            future.set_exception(error)
+
+    threading.Thread(target=run, daemon=True).start()
+    return future
+
+
+def _report(
+    answers: queue.SimpleQueue[tuple[str, Future[str]]], url: str, answer: Future[str]
+) -> None:
+    answers.put((url, answer))
+
+
+def _discard(answer: Future[httpx.Response]) -> None:
+    if answer.exception() is None:
+        answer.result().close()
+
+
+def _may_repeat(request: httpx.Request, path: str) -> bool:
+    if REPEATABLE in request.extensions:
+        return bool(request.extensions[REPEATABLE])
+    if request.method == "POST":
+        return is_repeatable(BY_PATH.get(path, ""), _json_object(request.content))
+    return request.method == "GET"
+
+
+def _is_transient(response: httpx.Response) -> bool:
+    """Whether the node, or a load balancer in front of it, cannot serve for the moment."""
+    if response.status_code not in GATEWAY:
+        return False
+    return _json_object(response.content).get("code") in (None, *TRANSIENT)
+
+
+def _reason(response: httpx.Response) -> str:
+    return str(_json_object(response.content).get("error") or f"HTTP {response.status_code}")
+
+
+def _cause(error: httpx.TransportError) -> str:
+    if isinstance(error, httpx.TimeoutException):
+        return "no answer"
+    return str(error) if isinstance(error, httpx.ConnectError) else "the connection was lost"
+
+
+def _json_object(body: bytes) -> dict[str, Any]:
+    try:
+        found = json.loads(body)
+    except ValueError:
+        return {}
+    return found if isinstance(found, dict) else {}

@@ -27,6 +27,8 @@ TOMBS_PER_PAGE = 256
 IDS_PER_PAGE = 1024
 REVISED_PER_PAGE = 512  # ids of new versions of memories
 IDS_PER_FETCH = 64
+COPIES_PER_FRAME = 128
+ACKS_PER_FRAME = 512
 MAX_WORDS_ASKED = 64
 MAX_FORMS = 24
 """Maximum terms per query word: the word as written, and its stem in each language."""
@@ -64,6 +66,7 @@ RecordIds: TypeAlias = Annotated[tuple[Id16, ...], Meta(max_length=TOMBS_PER_PAG
 Version: TypeAlias = Annotated[int, Meta(ge=0, le=2**31 - 1)]
 ShortId: TypeAlias = Annotated[bytes, Meta(min_length=8, max_length=8)]
 Members: TypeAlias = Annotated[tuple[ShortId, ...], Meta(max_length=MAX_MEMBERS)]
+MemberBits: TypeAlias = Annotated[bytes, Meta(max_length=(MAX_MEMBERS + 7) // 8)]
 MeshId: TypeAlias = Annotated[str, Meta(min_length=1, max_length=64)]
 Forms: TypeAlias = Annotated[
     tuple[Annotated[str, Meta(min_length=1, max_length=256)], ...], Meta(max_length=MAX_FORMS)

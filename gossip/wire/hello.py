@@ -76,6 +76,9 @@ RELAYS = "relay"
 ROSTER = "roster"
 """The feature of a node that understands member records, key holders and rotated keys."""
 
+BATCHES = "batches"
+"""The feature of a node that understands `Copies` and `Acks`."""
+
 ROTATED_KEY = "rotated-key"
 """The feature of a node that will send `RotatedKey` to a peer with the feature `roster`."""
 

@@ -13,8 +13,10 @@ from typing import Annotated, TypeAlias
 from msgspec import Meta, Struct
 
 from gossip.wire.field_limits import (
+    ACKS_PER_FRAME,
     CARDS_PER_PAGE,
     CIRCUIT_WINDOW,
+    COPIES_PER_FRAME,
     IDS_PER_FETCH,
     IDS_PER_PAGE,
     KIB,
@@ -37,6 +39,7 @@ from gossip.wire.field_limits import (
     Digest,
     Energy,
     Id16,
+    MemberBits,
     Members,
     MeshId,
     Millis,
@@ -152,6 +155,19 @@ class Hop(_Fields, frozen=True):
     skip: Annotated[tuple[Prefix, ...], Meta(max_length=32)]
 
 
+class Branch(Hop, frozen=True):
+    """A `Hop` that also names the members for which its receiver is responsible.
+
+    Bit i of a set, least significant first, stands for the project's i-th member by node id.
+    """
+
+    members: Prefix  # hash of the member list that the bits refer to
+    wanted: MemberBits  # members that want the diff and have been sent no copy
+    unknown: MemberBits  # members whose profile no node on the path knew
+    explore_milli: Energy  # the part of `energy_milli` that may be spent on exploration
+    bulk: bool  # part of a burst, so that other copies may overtake it
+
+
 class Copy(_Fields, frozen=True, tag=10):
     """A diff: by walk, in answer to `Fetch`, or a new version for a peer with an older one."""
 
@@ -188,6 +204,29 @@ class Content(_Fields, frozen=True, tag=13):
 
     def __post_init__(self) -> None:
         _check_piece(self.total, self.offset, self.chunk, empty_allowed=True)
+
+
+class WalkCopy(_Fields, frozen=True):
+    """One diff in `Copies`."""
+
+    body: Annotated[bytes, Meta(min_length=1, max_length=MAX_BODY)]
+    sig: Signature
+    branch: Branch
+
+
+class Copies(_Fields, frozen=True, tag=14):
+    """Walk copies, for a peer with the feature `batches`."""
+
+    copies: Annotated[tuple[WalkCopy, ...], Meta(max_length=COPIES_PER_FRAME)]
+
+
+class Acks(_Fields, frozen=True, tag=15):
+    """Answers `Copies`; the fields of each item are those of `Ack`."""
+
+    acks: Annotated[
+        tuple[tuple[Digest, AckStatus, ShortReason], ...], Meta(max_length=ACKS_PER_FRAME)
+    ]
+    nonce: Id16
 
 
 class Tombs(_Fields, frozen=True, tag=20):
@@ -607,6 +646,8 @@ Message: TypeAlias = (
     | Ack
     | WantContent
     | Content
+    | Copies
+    | Acks
     | Tombs
     | TombsAck
     | TombPull

@@ -50,6 +50,8 @@ def test_tags_are_unique_and_published():
         "Ack": 11,
         "WantContent": 12,
         "Content": 13,
+        "Copies": 14,
+        "Acks": 15,
         "Tombs": 20,
         "TombsAck": 21,
         "TombPull": 22,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from gossip.wire.messages import (
     Accepted,
     Ack,
+    Acks,
     AckStatus,
     Acl,
     AclMember,
@@ -12,6 +13,7 @@ from gossip.wire.messages import (
     AclPull,
     Ask,
     AskInWords,
+    Branch,
     Busy,
     Bye,
     Cards,
@@ -20,6 +22,7 @@ from gossip.wire.messages import (
     CircuitData,
     CircuitOpen,
     Content,
+    Copies,
     Copy,
     Deliver,
     Delivered,
@@ -61,6 +64,7 @@ from gossip.wire.messages import (
     TombSynced,
     TombWalk,
     Topic,
+    WalkCopy,
     WantContent,
     WireHit,
 )
@@ -90,6 +94,16 @@ EXAMPLES: dict[str, Message] = {
     "want_content": WantContent(MEMORY, DIGEST, 49_152),
     "content": Content(DIGEST, 9, 4, b"chunk"),
     "content_not_held": Content(DIGEST, 0, 0, b""),
+    "copies": Copies(
+        (
+            WalkCopy(
+                b"body",
+                SIGNATURE,
+                Branch(15_000, 1, 20, 0, 640_000, (), b"list", b"\x05", b"", 900, True),
+            ),
+        )
+    ),
+    "acks": Acks(((DIGEST, AckStatus.STORED, ""), (OTHER, AckStatus.REFUSED, "acl")), NONCE),
     "tombs": Tombs((b"record one", b"record two"), 12),
     "tombs_ack": TombsAck(12, (DIGEST,), ((OTHER, "signature"),), NONCE),
     "tomb_pull": TombPull(PROJECT, 4, 3),

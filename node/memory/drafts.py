@@ -325,10 +325,11 @@ def _check(context: MemoryContext, draft: Draft) -> Draft:
         check_user_id(draft.user_id)
     is_item = draft.source_type == ITEM
     labels: dict[str, Any] = {
-        name: _label(field, getattr(draft, name), is_exact=is_item)
+        name: _label(field, value, is_exact=is_item)
         for name, field in _LABELS.items()
+        if (value := getattr(draft, name)) is not None
     }
-    if is_item and None in (labels["source_id"], labels["scope_label"]):
+    if is_item and None in (labels.get("source_id"), labels.get("scope_label")):
         raise InvalidInput("an item needs a namespace (scope) and a key (source_id)")
     now = context.now()
     for name in ("expires_at", "created_at"):
@@ -345,13 +346,13 @@ def _check(context: MemoryContext, draft: Draft) -> Draft:
         raise InvalidInput(f"position must be between 0 and {LAST_POSITION}")
     if draft.project_id is not None and draft.project_id not in context.access.current.projects:
         raise InvalidInput("project is not one of this node's projects")
-    return replace(draft, type=kind, tags=tags, **labels)
+    normal = labels | {"type": kind, "tags": tags}
+    changed = {name: value for name, value in normal.items() if value != getattr(draft, name)}
+    return replace(draft, **changed) if changed else draft
 
 
-def _label(name: str, value: str | None, *, is_exact: bool) -> str | None:
+def _label(name: str, value: str, *, is_exact: bool) -> str | None:
     """A label in its normal form, unless it `is_exact`; None for an empty one."""
-    if value is None:
-        return None
     label = check_text(value, name) if is_exact else normal_label(value, name)
     if len(label) > MAX_LABEL or len(label.encode()) > MAX_LABEL_BYTES:
         raise InvalidInput(
@@ -377,6 +378,8 @@ def normal_content(context: MemoryContext, text: str) -> NormalContent:
 
 def normal_tags(tags: Sequence[str]) -> tuple[str, ...]:
     """Tags in their stored form, deduplicated case-insensitively. Raises InvalidInput."""
+    if not tags:
+        return ()
     if len(tags) > MAX_TAGS:
         raise InvalidInput(f"tags: at most {MAX_TAGS}")
     found: dict[str, str] = {}

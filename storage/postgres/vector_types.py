@@ -8,6 +8,7 @@ in the database, in the in-memory index and at peers are equal. Centroids are `v
 from __future__ import annotations
 
 import struct
+from collections.abc import Sequence
 from typing import Any, Final
 
 import asyncpg
@@ -21,16 +22,28 @@ MAX_DIMENSION: Final = 16_000
 _HEAD = struct.Struct(">HH")
 
 
+class EncodedHalfvec(bytes):
+    """A `halfvec` in the binary format, which is sent as it is."""
+
+
 def encode_halfvec(vector: npt.ArrayLike) -> bytes:
     """Bytes of a vector of shape (dim,). Raises InvalidInput unless it is finite as float16."""
-    array = np.asarray(vector, dtype=np.float32)
-    if array.ndim != 1 or not 1 <= array.size <= MAX_DIMENSION:
+    return vector if isinstance(vector, EncodedHalfvec) else encode_halfvecs([vector])[0]
+
+
+def encode_halfvecs(vectors: Sequence[npt.ArrayLike]) -> list[EncodedHalfvec]:
+    """`encode_halfvec` for vectors of one dimension, several times faster than one by one."""
+    if not vectors:
+        return []
+    array = np.asarray(vectors, dtype=np.float32)
+    if array.ndim != 2 or not 1 <= array.shape[1] <= MAX_DIMENSION:
         raise InvalidInput("embedding: expected a one-dimensional vector")
     with np.errstate(over="ignore"):
         half = array.astype(">f2")
     if not np.isfinite(half).all():
         raise InvalidInput("embedding: every value must be finite and at most 65504")
-    return _HEAD.pack(array.size, 0) + half.tobytes()
+    head = _HEAD.pack(array.shape[1], 0)
+    return [EncodedHalfvec(head + each.tobytes()) for each in half]
 
 
 def decode_halfvec(data: Any) -> npt.NDArray[np.float32]:

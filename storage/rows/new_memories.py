@@ -23,6 +23,7 @@ from numpy.typing import NDArray
 from storage.model import Memory, MemoryId, Visibility
 from storage.postgres.pool import Database, Tx
 from storage.postgres.queries import load
+from storage.postgres.vector_types import encode_halfvecs
 from storage.rows.diffs import DiffRow
 from storage.rows.scopes import ExpectedEpoch
 from storage.words.terms import INLINE_CHARACTERS, full_text_part, lexemes
@@ -139,8 +140,12 @@ def statement_arguments(
     model: str, memories: Sequence[NewMemory], expected: Collection[ExpectedEpoch]
 ) -> dict[str, Any]:
     """The parameters `memories`, `kinds`, `handles` and `epochs`; of equal texts, the first."""
+    first = _first_of_each_text(memories)
+    vectors = iter(encode_halfvecs([new.vector for new in first if new.vector is not None]))
     return {
-        "memories": [_columns(new, model) for new in _first_of_each_text(memories)],
+        "memories": [
+            _columns(new, model, None if new.vector is None else next(vectors)) for new in first
+        ],
         "kinds": [each.kind for each in expected],
         "handles": [each.handle for each in expected],  # pseudonyms of the scopes
         "epochs": [each.epoch for each in expected],
@@ -157,7 +162,7 @@ def _first_of_each_text(memories: Sequence[NewMemory]) -> Collection[NewMemory]:
     return first.values()
 
 
-def _columns(new: NewMemory, model: str) -> tuple[Any, ...]:
+def _columns(new: NewMemory, model: str, vector: bytes | None) -> tuple[Any, ...]:
     """The fields of the SQL type `new_memory`, in its order."""
     memory = new.memory
     text = memory.searched_text
@@ -192,7 +197,7 @@ def _columns(new: NewMemory, model: str) -> tuple[Any, ...]:
         memory.hlc,
         len(full_text_part(text)),
         model,
-        new.vector,
+        vector,
         new.cluster_id,
         *(
             (None,) * 7

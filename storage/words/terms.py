@@ -76,7 +76,6 @@ SLICE_PAUSE_S: Final = 0.003
 ENGLISH: Final = "english"
 
 _PUNCTUATION: Final = "\"'.,;:!?()[]{}<>*`~|&=%^/…“”„«»‘’¿¡–—-"
-_PIECE: Final = re.compile(r"[^\s\\]+")
 _SPACE: Final = re.compile(r"\s")
 _PARTS: Final = re.compile(r"\w+(?:'\w+)*")
 
@@ -110,6 +109,7 @@ _SCRIPTS: Final = (
 
 _STOP_SETS: Final = [(name, frozenset(words.split())) for name, words in _STOP_WORDS.items()]
 _ANY_STOP_WORD: Final = frozenset(" ".join(_STOP_WORDS.values()).split())
+_ONLY_ENGLISH: Final = _STOP_SETS[0][1].difference(*(words for _, words in _STOP_SETS[1:]))
 _STEMMERS: Final = {
     name: Stemmer.Stemmer(name, 0)  # without a cache, which would keep words of erased texts
     for name in (*_STOP_WORDS, *(name for _, _, name in _SCRIPTS))
@@ -197,6 +197,8 @@ def lexemes(text: str) -> str:
         terms = dict.fromkeys(chain(_written(text), terms))
         sizes = accumulate(len(term.encode()) for term in terms)
         terms = [term for term, size in zip(terms, sizes, strict=True) if size <= TSVECTOR_BYTES]
+    if terms and "'" not in "".join(terms):
+        return "'" + "' '".join(terms) + "'"
     return " ".join(map(_lexeme, terms))
 
 
@@ -271,6 +273,8 @@ def language_of(pieces: Collection[str]) -> str | None:
     distinct = _ANY_STOP_WORD.intersection(pieces)
     if len(distinct) < 2:
         return None
+    if distinct <= _ONLY_ENGLISH:
+        return ENGLISH
     votes = [len(stop_words & distinct) for _, stop_words in _STOP_SETS]
     most = max(votes)
     return _STOP_SETS[votes.index(most)][0] if most >= 2 and votes.count(most) == 1 else None
@@ -350,7 +354,7 @@ def _slices(text: str) -> Iterator[str]:
 
 
 def _pieces(text: str) -> list[str]:
-    return _PIECE.findall(compose(text).lower().replace("’", "'"))
+    return compose(text).lower().replace("’", "'").replace("\\", " ").split()
 
 
 @lru_cache(PIECE_CACHE_SIZE)

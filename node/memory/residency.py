@@ -145,26 +145,29 @@ class Residency:
 
         May run while the node serves: records that are resident are newer and stay.
         """
-        is_serving, marks = self.has_cold, self._cold_marks
-        stats = self.graph.stats()
-        ids = await db.read(memories.load_order, self.model, self._node.wall(), stats.ceiling + 1)
+        marks, ceiling = self._cold_marks, self.graph.stats().ceiling
+        ids = await db.read(memories.load_order, self.model, self._node.wall(), ceiling + 1)
         cold = [memory_id for memory_id in ids if memory_id not in self.graph]
-        room = stats.ceiling - len(self.graph)
-        for start in range(0, min(len(cold), room), LOAD_PAGE):
-            if self.is_importing:
-                return len(self.graph)
-            chosen = cold[start : min(start + LOAD_PAGE, room)]
-            writes = db.writes
-            page = await db.read(memories.with_vectors, chosen, self.model)
-            await self._insert(page, only_absent=True)
-            if is_serving and db.writes != writes:  # else any writer has yet to update the graph
-                await self._remove_stale(db, page)
+        chosen = cold[: max(ceiling - len(self.graph), 0)]
+        with self.graph.growing_to(len(self.graph) + len(chosen)):
+            for start in range(0, len(chosen), LOAD_PAGE):
+                if self.is_importing:
+                    return len(self.graph)
+                await self.load_page(db, chosen[start : start + LOAD_PAGE])
         others = await db.read(memories.has_other_vectors, self.model, self._node.wall())
         if marks == self._cold_marks:
             self.has_cold = others or any(memory_id not in self.graph for memory_id in cold)
             self._deferred_at = None
         self.degraded = None
         return len(self.graph)
+
+    async def load_page(self, db: Database, ids: Sequence[MemoryId]) -> None:
+        """Insert those of these memories that are live and not resident."""
+        is_serving, writes = self.has_cold, db.writes
+        page = await db.read(memories.with_vectors, ids, self.model)
+        await self._insert(page, only_absent=True)
+        if is_serving and db.writes != writes:  # else any writer has yet to update the graph
+            await self._remove_stale(db, page)
 
     @property
     def has_words(self) -> bool:

@@ -60,7 +60,7 @@ class Eviction:
 
         Also flushes access counts, and rebuilds the index if needed.
         """
-        started = trio.current_time()
+        started, before = trio.current_time(), len(self._residency.graph)
         if len(self._residency.graph) <= INLINE_RESIDENTS:
             evicted = self._evict(lambda: None)
         else:
@@ -72,6 +72,8 @@ class Eviction:
         graph, check = self._residency.graph, trio.from_thread.check_cancelled
         if graph.needs_rebuild():
             await trio.to_thread.run_sync(graph.rebuild, check, graph.needs_rebuild)
+        elif before - len(graph) > INLINE_RESIDENTS:
+            await trio.to_thread.run_sync(graph.release_rows)
         return evicted
 
     def _evict(self, check: Callable[[], object]) -> int:

@@ -2,6 +2,9 @@
 
 A snapshot is only a cache of the rows. Its stamp (a position in the database's history) is at least
 25 s old, so every commit that it may lack counts as a later change. A forked child writes it.
+
+No step before the node serves takes time in proportion to all rows. A large graph is not saved,
+only the list of its residents: they are read from the rows while the cold index answers.
 """
 
 from __future__ import annotations
@@ -23,7 +26,7 @@ from node.telemetry.metrics import HotMetrics
 from node.workers.periodic import every
 from storage.errors import MnemeshError, ungrouped
 from storage.health import TaskKind
-from storage.hot.image import BadImage, Image
+from storage.hot.image import BadImage, Image, Listing
 from storage.hot.snapshot import (
     TIMEOUT_S,
     SnapshotFailed,
@@ -35,8 +38,8 @@ from storage.hot.snapshot import (
 )
 from storage.local_node import LocalNode
 from storage.model import MemoryId
-from storage.postgres.pool import Database, Tx
-from storage.rows import memories, resident_rows
+from storage.postgres.pool import Database
+from storage.rows import resident_rows
 
 log = logging.getLogger(__name__)
 
@@ -55,6 +58,10 @@ STOP_S: Final = 4.0
 """Seconds for the snapshot at a graceful stop; a graph that takes longer gets none."""
 MAX_RELOADED: Final = 10_000
 """Maximum rows read at startup before the node serves; `run` reads the rest."""
+MAX_NEW: Final = 50_000
+"""Maximum rows written since the snapshot that a start looks up; the others are filled in later."""
+FEW_COLD: Final = 1_000
+"""Rows beyond a listing that are loaded although they may be idle; they may also be new."""
 RELOAD_S: Final = 2.0
 """Seconds after which a start from a snapshot leaves the other changed rows to `run`."""
 RETRY_S: Final = 5.0
@@ -107,6 +114,8 @@ class Snapshots:
         self._stamps: deque[tuple[float, SnapshotStamp]] = deque()
         self._changed: Sequence[MemoryId] = ()
         """Changed rows that `run` has yet to reload into the graph."""
+        self._listed: tuple[Listing, SnapshotStamp] | None = None
+        """Residents of the snapshot that `run` has yet to load."""
         self._mark = _Mark(0, 0, 0.0)
         self._is_missing = False
         self._ticked = 0
@@ -137,8 +146,9 @@ class Snapshots:
         """Fill a graph that `load` left incomplete, then call `tick` every 30 s until cancelled."""
         task_status.started()
         first_after = 0.0 if self._residency.degraded else None  # a long fill is saved at once
-        while self._changed or self._residency.can_fill:
+        while self._changed or self._listed or self._residency.can_fill:
             with self._node.health.attempt("snapshots"):
+                await self._load_listed()
                 await self._reload_changed()
                 await self._fill()
                 await self._stamp()  # or the next start reads these rows once more
@@ -187,7 +197,8 @@ class Snapshots:
         Every commit is in the graph then, so the next start has no rows to read again.
         """
         is_slow = self.last is not None and self.last.seconds > STOP_S
-        if self._residency.degraded or self._changed or is_slow or not self._has_changed():
+        is_loading = self._residency.degraded or self._changed or self._listed
+        if is_loading or is_slow or not self._has_changed():
             return
         try:
             stamp = await self._db.read(resident_rows.stamp, self._node.clock.last)
@@ -257,6 +268,9 @@ class Snapshots:
                 return await self._read_rows()
             image, stamp = found
             check_stamp(stamp, present)
+            if image.listing:
+                self._listed, self._residency.has_cold = (image.listing, stamp), True
+                return GraphLoadResult(0, "snapshot")
             return await self._restore(image, stamp)
         except (SnapshotRefused, BadImage) as error:
             log.warning("the snapshot is refused: %s", error)
@@ -268,9 +282,7 @@ class Snapshots:
 
     async def _read_rows(self) -> GraphLoadResult:
         """Fill the graph now, or while the node serves when that would take long."""
-        model, now = self._residency.model, self._node.wall()
-        rows = await self._db.read(memories.load_order, model, now, MAX_RELOADED + 1)
-        if len(rows) > MAX_RELOADED:
+        if await self._has_more_rows(MAX_RELOADED):
             self._residency.degrade(
                 "there is no snapshot and the graph is loading from the database"
             )
@@ -280,13 +292,17 @@ class Snapshots:
     async def _restore(self, image: Image, stamp: SnapshotStamp) -> GraphLoadResult:
         """Load a snapshot, drop residents without a live row, and read changed rows again."""
         residency, graph = self._residency, self._residency.graph
+        ids, model, now = [each.id for each in image.residents], residency.model, self._node.wall()
+        limit = min(max(graph.stats().ceiling - len(ids), MAX_RELOADED), MAX_NEW)
         with ungrouped():
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(trio.to_thread.run_sync, residency.restore, image)
-                present, changed = await self._db.read(
-                    _changes, residency.model, stamp.xid, self._node.wall()
-                )
-        gone = [resident.id for resident in image.residents if resident.id not in present]
+                read = self._db.read
+                gone, written = await read(resident_rows.compare, ids, model, now, stamp.xid)
+                new = await read(resident_rows.written_since, model, now, stamp.xid, limit)
+                changed = list(dict.fromkeys((*written, *new)))
+                known = len(ids) - len(gone) + len(changed) - len(written)
+                has_others = await self._has_more_rows(known)
         await trio.to_thread.run_sync(residency.forget_now, gone)
         done, until = 0, time.monotonic() + RELOAD_S
         while done < min(len(changed), MAX_RELOADED) and time.monotonic() < until:
@@ -298,10 +314,40 @@ class Snapshots:
             self._stamps = deque([(time.monotonic(), stamp)])
         await trio.to_thread.run_sync(graph.hide, self._changed)  # their rows may differ
         # Cold memories are those that are only in the database.
-        residency.has_cold = any(memory_id not in graph for memory_id in present)
+        residency.has_cold = has_others or len(graph) < known
         if graph.evicts_idle:  # a restart must not undo their eviction
-            residency.keeps_cold = len(present) > len(graph) + len(self._changed)
+            residency.keeps_cold = has_others and len(new) < limit
         return GraphLoadResult(len(graph), "snapshot", gone=len(gone), reloaded=len(changed))
+
+    async def _has_more_rows(self, count: int) -> bool:
+        model, now = self._residency.model, self._node.wall()
+        return await self._db.read(resident_rows.live_count, model, now, count + 1) > count
+
+    async def _load_listed(self) -> None:
+        """Load the residents that the snapshot lists, then the rows written since."""
+        if self._listed is None:
+            return
+        (listing, stamp), residency, graph = self._listed, self._residency, self._residency.graph
+        listing = await trio.to_thread.run_sync(listing.hottest, graph.stats().ceiling)
+        log.info("the %d residents of the snapshot are read from the database", len(listing))
+        with graph.growing_to(len(listing)):
+            for start in range(0, len(listing), PAGE):
+                part = listing.part(start, start + PAGE)
+                await residency.load_page(self._db, part.memory_ids())
+                await trio.to_thread.run_sync(graph.restore_heat, part)
+        if graph.evicts_idle:  # a restart must not undo their eviction
+            model, now, room = residency.model, self._node.wall(), self._room()
+            new = await self._db.read(resident_rows.written_since, model, now, stamp.xid, room)
+            for start in range(0, len(new), PAGE):
+                await residency.load_page(self._db, new[start : start + PAGE])
+            has_others = await self._has_more_rows(len(graph) + FEW_COLD)
+            residency.keeps_cold = has_others and not residency.has_deferred
+        if not residency.keeps_cold:
+            await residency.load(self._db)
+        self._listed = None
+
+    def _room(self) -> int:
+        return max(self._residency.graph.stats().ceiling - len(self._residency.graph), 0)
 
     async def _reload_changed(self) -> None:
         """Reload the changed rows that `_restore` deferred; recalls search the rows until then."""
@@ -371,11 +417,3 @@ def check_stamp(stamp: SnapshotStamp, present: SnapshotStamp) -> None:
     for name in ("xid", "recv_seq", "ledger_seq", "hlc"):
         if getattr(stamp, name) > getattr(present, name):
             raise SnapshotRefused(f"the database is older than the file: {name}")
-
-
-async def _changes(
-    tx: Tx, model: str, xid: int, now: datetime
-) -> tuple[set[MemoryId], Sequence[MemoryId]]:
-    """Ids of all unexpired live rows, and of live rows that changed since a transaction id."""
-    present = await resident_rows.live_ids(tx, model, now)
-    return present, await resident_rows.changed(tx, model, xid)

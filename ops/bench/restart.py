@@ -41,7 +41,7 @@ from storage.postgres.asyncio_thread import open_asyncio_thread
 from storage.postgres.embedded import open_embedded
 from storage.postgres.migrate import migrate
 from storage.postgres.pool import Database, open_database
-from storage.rows import resident_rows
+from storage.rows import memories
 from storage.rows.scopes import Scopes
 from storage.settings import DatabaseSettings, EmbeddedSettings
 
@@ -239,6 +239,7 @@ async def _start(root: Path, db: Database, node: LocalNode) -> tuple[Snapshots, 
         nursery.start_soon(tick)
         begun = time.perf_counter()
         await snapshots.load()
+        await snapshots._load_listed()
         if snapshots._residency.degraded:
             await snapshots._residency.load(db)
         seconds = time.perf_counter() - begun
@@ -250,7 +251,7 @@ async def _differ(db: Database, snapshots: Snapshots) -> int:
     """The number of memories that differ between the graph and the live rows, by id or text."""
     residency = snapshots._residency
     there = {each.id: each.content for each in residency.graph.residents()}
-    present = await db.read(resident_rows.live_ids, MODEL, datetime.now(UTC))
+    present = set(await db.read(memories.load_order, MODEL, datetime.now(UTC), 1 << 30))
     wrong = len(present ^ set(there))
     return wrong + sum(
         text != hot_graphs.make_resident(hot_graphs.number_of(memory_id)).content

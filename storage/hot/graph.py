@@ -18,7 +18,8 @@ from storage.foreground import pause
 from storage.hot import forked_child
 from storage.hot.columns import ROW_MASK, Rows
 from storage.hot.fast_search import FastSearcher
-from storage.hot.image import BadImage, Image, vectors_of, zero_dead_slots
+from storage.hot.flat_index import FlatIndex
+from storage.hot.image import BadImage, Image, Listing, vectors_of, zero_dead_slots
 from storage.hot.index import LabelIndex, unit_rows
 from storage.hot.lookup import ResidentLookup
 from storage.hot.purge import Purger
@@ -26,7 +27,7 @@ from storage.hot.rebuild import Rebuilder
 from storage.hot.reports import HotStats
 from storage.hot.residents import OBJECT_BYTES, Residents
 from storage.hot.searcher import Searcher
-from storage.hot.settings import HotSettings
+from storage.hot.settings import HotSettings, resident_bytes
 from storage.hot.state import START_CAPACITY, GraphState
 from storage.hot.unlinked import UnlinkedVectors
 from storage.hot.writer import Writer
@@ -37,6 +38,8 @@ CHECK_ROWS: Final = 32
 """Rows checked per lock acquisition, 0.2 ms."""
 LISTED_ROWS: Final = 2_048
 """Records listed per lock acquisition, less than 1 ms."""
+IMAGE_BYTES: Final = 512 << 20
+"""RAM of the residents above which an image only lists them; a start would wait too long for it."""
 
 
 class HotGraph:
@@ -59,6 +62,7 @@ class HotGraph:
         rebuilder = Rebuilder(self._state)
         self.rebuild = rebuilder.rebuild
         self.needs_rebuild = rebuilder.needs_rebuild
+        self.release_rows = rebuilder.release_rows
         writer = Writer(self._state)
         self.insert = writer.insert
         self.plan_eviction = writer.plan_eviction
@@ -222,6 +226,30 @@ class HotGraph:
             labels = np.array(self._state.index.labels(), np.int64)
         return labels[~self.lookup.are_live(labels)]
 
+    @contextmanager
+    def growing_to(self, residents: int) -> Iterator[None]:
+        """Announce a load of general residents, so that no links are made only to be dropped."""
+        self._state.expected = residents
+        try:
+            yield
+        finally:
+            self._state.expected = 0
+
+    def restore_heat(self, listing: Listing) -> None:
+        """Give the listed residents the heat and the last access that they had."""
+        ids, state = listing.memory_ids(), self._state
+        with state.lock:
+            rows = [state.residents.row_of(each) for each in ids]
+            found = [at for at, row in enumerate(rows) if row is not None]
+            own = [row for row in rows if row is not None]
+            state.rows.heat[own] = listing.heat[found]
+            state.rows.last_ms[own] = listing.last_ms[found]
+
+    @property
+    def is_listed(self) -> bool:
+        """Whether the graph is so large that its image is only a `Listing`."""
+        return len(self) * resident_bytes(self._state.dim) > IMAGE_BYTES
+
     def in_child(self, work: Callable[[Image], None]) -> forked_child.Child:
         """Call `work` in a forked child, with a point-in-time image of the graph.
 
@@ -253,22 +281,27 @@ class HotGraph:
         image.check(state.dim, state.settings)
         used = image.labels & ROW_MASK
         rows = Rows(state.dim, max(START_CAPACITY, int(used.max(initial=0)) + 1))
-        have_user = image.have_user()
-        for labels, units in vectors_of(index_state, image.labels[~have_user]):
+        have_user, unlinked = image.have_user(), UnlinkedVectors(state.dim)
+        flat = FlatIndex(state.dim, state.settings) if image.is_flat else None
+        are_unlinked = have_user | image.is_flat
+        for labels, units in vectors_of(index_state, image.labels[~are_unlinked]):
             rows.codes.put(labels & ROW_MASK, units)
-        unlinked = UnlinkedVectors(state.dim)
-        of_users, vectors = image.labels[have_user], image.unlinked.reshape(-1, state.dim)
-        for start in range(0, len(of_users), LISTED_ROWS):
+        others, of_users = image.labels[are_unlinked], have_user[are_unlinked]
+        vectors = image.unlinked.reshape(-1, state.dim)
+        for start in range(0, len(others), LISTED_ROWS):
             part = slice(start, start + LISTED_ROWS)
-            rows.codes.put(of_users[part] & ROW_MASK, vectors[part])
-            unlinked.add(of_users[part].tolist(), vectors[part])
+            labels, units, personal = others[part], vectors[part], of_users[part]
+            rows.codes.put(labels & ROW_MASK, units)
+            unlinked.add(labels[personal], units[personal])
+            if flat is not None:
+                flat.add(labels[~personal].tolist(), units[~personal])
         if state.scans(len(used) - len(unlinked)):
             rows.codes.add_signs(used)
         residents = Residents(rows)
         residents.restore(image.residents, image.labels)
         # Heat is the decaying access count by which eviction ranks residents.
         rows.heat[used], rows.last_ms[used] = image.heat, image.last_ms
-        index = LabelIndex.restored(index_state, len(used) - len(unlinked), state.settings)
+        index = flat or LabelIndex.restored(index_state, len(used) - len(unlinked), state.settings)
         index.unlinked = unlinked
         with state.lock:
             state.rows, state.residents, state.index = rows, residents, index
@@ -278,13 +311,24 @@ class HotGraph:
     def _image(self) -> Image:
         state = self._state
         labels = state.rows.live_labels()
-        rows, unlinked = labels & ROW_MASK, state.index.unlinked
+        rows, index = labels & ROW_MASK, state.index
+        heat, last_ms = state.rows.heat[rows], state.rows.last_ms[rows]
+        if self.is_listed:
+            classes = [each for each in state.residents.classes.by_number if each is not None]
+            owners = {one for each in classes for one in (each.agent_id, each.project_id) if one}
+            ids = b"".join([*(each.id for each in state.residents), *owners])
+            empty = LabelIndex(state.dim, 1, state.settings).state()
+            listing = Listing(np.frombuffer(ids, np.uint8), heat, last_ms)
+            return Image([], labels[:0], heat[:0], last_ms[:0], 1, empty, listing=listing)
         return Image(
             residents=list(state.residents),
             labels=labels,
-            heat=state.rows.heat[rows],
-            last_ms=state.rows.last_ms[rows],
+            heat=heat,
+            last_ms=last_ms,
             next_serial=state.next_serial,
-            index=zero_dead_slots(state.index.state()),
-            unlinked=unlinked.copies(unlinked.labels().tolist()).ravel(),
+            index=zero_dead_slots(index.state()),
+            unlinked=index.vectors(
+                (labels if index.is_flat else index.unlinked.labels()).tolist()
+            ).ravel(),
+            is_flat=index.is_flat,
         )

@@ -19,7 +19,7 @@ from numpy.typing import NDArray
 from storage.errors import MnemeshError
 from storage.hot.columns import ROW_BITS, ROW_MASK
 from storage.hot.settings import HotSettings
-from storage.model import EXEMPT_KINDS, Resident
+from storage.model import EXEMPT_KINDS, ID_BYTES, Resident
 from storage.words.saved_words import SavedWords
 
 INDEX_COLUMNS: Final[dict[str, np.dtype[Any]]] = {
@@ -75,6 +75,35 @@ class BadImage(MnemeshError):
 
 
 @dataclass(slots=True)
+class Listing:
+    """Which memories are resident, in place of a graph that would take too long to restore."""
+
+    ids: Column = field(default_factory=lambda: np.empty(0, np.uint8))
+    """The id of each resident, then those of all their agents and projects; 16 bytes each."""
+    heat: NDArray[np.float64] = field(default_factory=lambda: np.empty(0, np.float64))
+    last_ms: NDArray[np.int64] = field(default_factory=lambda: np.empty(0, np.int64))
+
+    def __len__(self) -> int:
+        return len(self.heat)
+
+    def hottest(self, count: int) -> Listing:
+        """Up to `count` of the residents, the hottest first."""
+        order = np.argsort(-self.heat, kind="stable")[:count]
+        ids = self.ids.reshape(-1, ID_BYTES)[order].ravel()
+        return Listing(ids, self.heat[order], self.last_ms[order])
+
+    def part(self, start: int, stop: int) -> Listing:
+        """The residents between two positions."""
+        ids = self.ids[start * ID_BYTES : stop * ID_BYTES]
+        return Listing(ids, self.heat[start:stop], self.last_ms[start:stop])
+
+    def memory_ids(self) -> list[bytes]:
+        """The ids of the residents."""
+        ids: list[bytes] = self.ids[: len(self) * ID_BYTES].view(f"V{ID_BYTES}").tolist()
+        return ids
+
+
+@dataclass(slots=True)
 class Image:
     """The arrays of a graph; the first four have one entry for each resident, in the same order."""
 
@@ -91,7 +120,11 @@ class Image:
     words: SavedWords = field(default_factory=SavedWords)
     """The full-text index of the residents, as far as they were indexed."""
     unlinked: NDArray[np.float32] = field(default_factory=lambda: np.empty(0, np.float32))
-    """The vectors of the residents with a user, in their order, flattened; `index` lacks them."""
+    """The vectors that `index` lacks, in the order of their residents, flattened."""
+    is_flat: bool = False
+    """Whether `unlinked` has all vectors, and not only those of users."""
+    listing: Listing = field(default_factory=Listing)
+    """Unless it is empty, all else is."""
 
     def have_user(self) -> NDArray[np.bool_]:
         """Which residents belong to a user."""
@@ -109,10 +142,10 @@ class Image:
         # Exempt kinds (long-lived summaries, descriptions of agents) are never evicted.
         if sum(each.kind in EXEMPT_KINDS for each in self.residents) > settings.ceiling // 2:
             raise BadImage("more exempt memories than half of the ceiling")
-        of_users = int(self.have_user().sum())
-        if of_users * dim != len(self.unlinked):
-            raise BadImage("users' residents and their vectors differ in number")
-        if dead_in(state) + count - of_users != state["cur_element_count"]:
+        unlinked = count if self.is_flat else int(self.have_user().sum())
+        if unlinked * dim != len(self.unlinked):
+            raise BadImage("unlinked residents and their vectors differ in number")
+        if dead_in(state) + count - unlinked != state["cur_element_count"]:
             raise BadImage("slots and residents differ in number")
         if len({each.id for each in self.residents}) != count:
             raise BadImage("a memory appears twice")

@@ -57,6 +57,8 @@ class LabelIndex:
     is resized during a search. Not thread-safe: the caller holds a lock.
     """
 
+    is_flat = False
+
     def __init__(self, dim: int, capacity: int, settings: HotSettings) -> None:
         self.capacity = capacity
         self.limit = settings.ceiling
@@ -260,19 +262,15 @@ class LabelIndex:
         if not labels:
             return np.empty((0, self._dim), np.float32)
         if not self.unlinked:
-            return self._linked_vectors(labels)
-        vectors = np.empty((len(labels), self._dim), np.float32)
-        linked = []
-        for at, label in enumerate(labels):
-            if label in self.unlinked:
-                vectors[at] = self.unlinked.view(label)
-            else:
-                linked.append(at)
-        if linked:
-            vectors[linked] = self._linked_vectors([labels[at] for at in linked])
+            return self._general_vectors(labels)
+        wanted = np.asarray(labels, np.int64)
+        vectors = self.unlinked.copies(wanted)
+        are_general = ~self.unlinked.are_stored(wanted)
+        if are_general.any():
+            vectors[are_general] = self._general_vectors(wanted[are_general].tolist())
         return vectors
 
-    def _linked_vectors(self, labels: Sequence[int]) -> NDArray[np.float32]:
+    def _general_vectors(self, labels: Sequence[int]) -> NDArray[np.float32]:
         try:
             rows = self.hnsw.get_items(labels, return_type="list")
         except RuntimeError as error:

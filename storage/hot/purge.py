@@ -46,8 +46,10 @@ class Purger:
         slots: dict[bytes, int] = {}
         vectors: dict[bytes, int] = {}
         chosen = list(dict.fromkeys(ids))
+        is_being_linked = False
         for part in parts_of(chosen):
             with state.lock:
+                is_being_linked |= state.index.is_flat and state.shadow is not None
                 for memory_id in part:
                     vectors[memory_id] = int(state.remove(memory_id))
                     slots[memory_id] = len(state.index.dead_slots(memory_id))
@@ -55,7 +57,7 @@ class Purger:
         while (shadow := state.shadow) is not None and any(map(shadow.may_hold, chosen)):
             time.sleep(REPLAY_S)
         found = sum(slots.values())
-        if not found:
+        if not found and not (rebuild and is_being_linked):
             return PurgeReport("untouched", slots, vectors)
         many = found > max(FEW_SLOTS, state.index.live // INSERTED)
         if rebuild or (many and state.index.used > COPIED_SLOTS):
@@ -90,6 +92,8 @@ class Purger:
         """
         state = self._state
         with state.write_lock, state.lock:
+            if state.index.is_flat:  # it became so meanwhile, which dropped the dead slots
+                return
             copy, unlinked = zero_dead_slots(state.index.state()), state.index.unlinked
             state.index = LabelIndex.restored(copy, state.index.live, state.settings)
             state.index.is_disconnected, state.index.unlinked = True, unlinked

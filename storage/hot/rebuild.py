@@ -42,9 +42,11 @@ class Rebuilder:
         self._rebuild_lock = threading.Lock()
 
     def needs_rebuild(self) -> bool:
-        """Whether too many slots are dead, or searches cannot use the index."""
+        """Whether too many slots are dead, or searches need links that the index lacks."""
         state = self._state
         with state.lock:
+            if state.index.is_flat:
+                return not state.stays_flat
             dead, live = state.index.dead, state.index.live
             share = ERASED_SHARE if state.has_erased_slots else state.settings.dead_share
             return state.index.is_disconnected or dead > share * (live + dead)
@@ -63,15 +65,23 @@ class Rebuilder:
         with self._rebuild_lock:
             if not is_due():
                 return False
+            begun = time.perf_counter()
             self._rebuild(check)
+            if self._state.on_rebuild is not None:
+                self._state.on_rebuild(time.perf_counter() - begun)
+            self.release_rows()
             return True
 
     def _read(self, labels: NDArray[np.int64]) -> tuple[list[int], NDArray[np.float32]]:
         return self._state.residents.vectors(labels, self._state.index)
 
     def _rebuild(self, check: Callable[[], object]) -> None:
-        state, settings, begun = self._state, self._state.settings, time.perf_counter()
+        state, settings = self._state, self._state.settings
         with state.lock:
+            state.drop_links()
+            if state.stays_flat:  # it has neither links nor dead slots
+                state.rebuilds += 1
+                return
             labels = state.rows.live_labels()
             if state.index.unlinked:
                 labels = labels[np.isin(labels, state.index.unlinked.labels(), invert=True)]
@@ -93,20 +103,17 @@ class Rebuilder:
             with state.lock:
                 state.shadow = None
         del old
-        if state.on_rebuild is not None:
-            state.on_rebuild(time.perf_counter() - begun)
-        if 2 * len(state.residents) < state.rows.used:
-            self._release_rows()
-        trim_heap()
 
-    def _release_rows(self) -> None:
+    def release_rows(self) -> None:
         """Return the memory of free rows, of which a lower limit on residents leaves many."""
         state = self._state
-        for stop in range(RELEASED_ROWS, state.rows.used, RELEASED_ROWS):
+        if 2 * len(state.residents) < state.rows.used:
+            for stop in range(RELEASED_ROWS, state.rows.used, RELEASED_ROWS):
+                with state.lock:
+                    state.rows.release(stop - RELEASED_ROWS, stop)
             with state.lock:
-                state.rows.release(stop - RELEASED_ROWS, stop)
-        with state.lock:
-            state.residents.shrink()
+                state.residents.shrink()
+        trim_heap()
 
 
 def _malloc_trim() -> Any:

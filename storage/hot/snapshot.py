@@ -6,7 +6,8 @@ The header is a MessagePack map with the owner, the stamp, and names and sizes i
 columns. The file is replaced atomically. It is a cache: a file with any defect is refused, and the
 graph is filled from PostgreSQL.
 
-An image is the graph as arrays.
+An image is the graph as arrays. That of a large graph only lists its residents, which the node then
+reads from PostgreSQL while it serves.
 """
 
 from __future__ import annotations
@@ -40,6 +41,7 @@ from storage.hot.image import (
     RESIDENT_COLUMNS,
     BadImage,
     Image,
+    Listing,
     columns_of,
     has_any,
     index_scalars,
@@ -47,13 +49,13 @@ from storage.hot.image import (
     whole_index,
 )
 from storage.identity import records
-from storage.model import NodeId
+from storage.model import ID_BYTES, NodeId
 from storage.words import saved_words
 from storage.words.saved_words import WORD_COLUMNS
 from storage.words.word_index import WordIndex
 
 MAGIC: Final = b"MNEMEHOT"
-FORMAT: Final = 8  # version of the file format
+FORMAT: Final = 9  # version of the file format
 NAME: Final = "graph.snapshot"
 NEW_FILE: Final = "graph.snapshot.new"
 REFUSED: Final = "graph.snapshot.refused"
@@ -61,6 +63,7 @@ DIGEST_BYTES: Final = 32
 MAX_HEADER: Final = 1 << 16  # bytes
 CHUNK: Final = 4 << 20
 """Bytes that are read or written per batch."""
+LISTED_BYTES: Final = 8_192 * ID_BYTES
 SYNCED: Final = 16 * CHUNK
 """Bytes between calls of fdatasync, which bounds the delay of a commit on the same disk."""
 TIMEOUT_S: Final = 300.0
@@ -76,6 +79,9 @@ _TYPES: Final[dict[str, np.dtype[Any]]] = {
     **_ROWS,
     **INDEX_COLUMNS,
     "unlinked": np.dtype("<f4"),
+    "listed_ids": np.dtype("u1"),
+    "listed_heat": _ROWS["heat"],
+    "listed_last_ms": _ROWS["last_ms"],
     **WORD_COLUMNS,
 }
 
@@ -173,7 +179,7 @@ class SnapshotFolder:
                 fresh.unlink(missing_ok=True)
 
                 def write(image: Image) -> None:
-                    if words is not None:
+                    if words is not None and not image.listing:
                         image.words = words.saved(image.labels, in_place=forked_child.IS_SAFE)
                     write_image(fresh, image, self._owner, stamp)
 
@@ -261,6 +267,8 @@ def write_image(path: Path, image: Image, owner: SnapshotOwner, stamp: SnapshotS
     columns |= {"labels": image.labels, "heat": image.heat, "last_ms": image.last_ms}
     columns |= {name: image.index[name] for name in INDEX_COLUMNS}
     columns["unlinked"] = image.unlinked
+    columns["listed_ids"], columns["listed_heat"] = image.listing.ids, image.listing.heat
+    columns["listed_last_ms"] = image.listing.last_ms
     columns |= saved_words.columns_of(image.words)
     header = {
         "format": FORMAT,
@@ -271,7 +279,8 @@ def write_image(path: Path, image: Image, owner: SnapshotOwner, stamp: SnapshotS
         "space": "ip",
         "schema": owner.schema,
         "stamp": {name: getattr(stamp, name) for name in SnapshotStamp.__slots__},
-        "residents": len(image.residents),
+        "residents": len(image.residents) + len(image.listing),
+        "flat": image.is_flat,
         "next_serial": image.next_serial,  # counter from which new labels are made
         "index": index_scalars(image.index),
         "words": saved_words.totals_of(image.words),
@@ -309,6 +318,8 @@ def read_image(path: Path, owner: SnapshotOwner) -> tuple[Image, SnapshotStamp] 
             index=whole_index(header["index"], {name: columns[name] for name in INDEX_COLUMNS}),
             words=saved_words.saved_words(columns, header["words"]),
             unlinked=columns["unlinked"],
+            is_flat=header["flat"],
+            listing=Listing(*(columns[f"listed_{name}"] for name in ("ids", "heat", "last_ms"))),
         )
         stamp = SnapshotStamp(**header["stamp"])
     except BadImage as error:
@@ -317,7 +328,10 @@ def read_image(path: Path, owner: SnapshotOwner) -> tuple[Image, SnapshotStamp] 
         raise SnapshotRefused("inconsistent: the header is incomplete") from error
     except ValueError as error:
         raise SnapshotRefused(f"inconsistent: {error}") from error
-    count = header["residents"]
+    listing, count = image.listing, header["residents"] - len(image.listing)
+    listed, rest = divmod(len(listing.ids), ID_BYTES)
+    if rest or listed < len(listing) or len(listing.last_ms) != len(listing):
+        raise SnapshotRefused("inconsistent: columns of different lengths")
     if {len(image.residents), len(image.labels), len(image.heat), len(image.last_ms)} != {count}:
         raise SnapshotRefused("inconsistent: columns of different lengths")
     return image, stamp
@@ -435,16 +449,28 @@ def _holds(path: Path, ids: Set[bytes]) -> bool:
     """Whether a file has a memory whose id, agent or project is in `ids`; True if unreadable."""
     try:
         with _opened(path) as file:
-            return file is not None and any(has_any(each, ids) for each in _record_chunks(file))
+            return file is not None and _has_any(file, ids)
     except (SnapshotRefused, BadImage, KeyError, ValueError):
         return True
 
 
-def _record_chunks(file: BinaryIO) -> Iterator[bytes]:
-    """The encoded residents of a file, one chunk in memory at a time. Raises SnapshotRefused."""
+def _has_any(file: BinaryIO, ids: Set[bytes]) -> bool:
     header, head, _ = _read_header(file)
     lengths = dict(header["columns"])
     starts = dict(zip(lengths, accumulate(lengths.values(), initial=len(head)), strict=False))
+    for at in range(0, lengths["listed_ids"], LISTED_BYTES):
+        pause()
+        size = min(LISTED_BYTES, lengths["listed_ids"] - at)
+        listed = os.pread(file.fileno(), size, starts["listed_ids"] + at)
+        if not ids.isdisjoint(np.frombuffer(listed, f"V{ID_BYTES}").tolist()):
+            return True
+    return any(has_any(each, ids) for each in _record_chunks(file, starts, lengths))
+
+
+def _record_chunks(
+    file: BinaryIO, starts: Mapping[str, int], lengths: Mapping[str, int]
+) -> Iterator[bytes]:
+    """The encoded residents of a file, one chunk in memory at a time. Raises SnapshotRefused."""
     cells = os.pread(file.fileno(), lengths["chunk_sizes"], starts["chunk_sizes"])
     sizes = np.frombuffer(cells, RESIDENT_COLUMNS["chunk_sizes"]).tolist()
     if sum(sizes) != lengths["chunks"]:

@@ -20,7 +20,8 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from storage.hot.columns import Rows, label_of
+from storage.hot.columns import ROW_MASK, Rows, label_of
+from storage.hot.flat_index import FlatIndex
 from storage.hot.index import LabelIndex, clipped
 from storage.hot.residents import Residents
 from storage.hot.settings import HotSettings
@@ -100,6 +101,8 @@ class GraphState:
         """The index that a rebuild fills now."""
         self.has_erased_slots = False
         """Whether the dead slots came zeroed from a snapshot."""
+        self.expected = 0
+        """Residents that a running load will reach."""
         self.row_listeners: list[Callable[[int], None]] = []
         """Called with the row of each removed resident, under the lock."""
         self.searches = self.changes = self.inserted = self.evicted = self.rebuilds = 0
@@ -113,7 +116,7 @@ class GraphState:
     ) -> tuple[NDArray[np.int64], NDArray[np.float32]] | None:
         """`LabelIndex.nearest`, timed; among many residents by a scan instead."""
         begun = time.perf_counter()
-        if self.scans(self.index.live):
+        if self.scans(self._weighed(self.index.live)):
             found = self._scan(units, count)
         else:
             found = self.index.nearest(units, count, ef, threads)
@@ -124,6 +127,20 @@ class GraphState:
     def scans(self, residents: int) -> bool:
         """Whether a scan serves so many residents better than the graph."""
         return residents >= SCAN_RESIDENTS and self.dim >= MIN_DIMENSION
+
+    def drop_links(self) -> None:
+        """Replace the HNSW index by a flat one if it is, or will soon be, only scanned."""
+        if not self.index.is_flat and self.scans(max(self.index.live, self.expected)):
+            self.index = FlatIndex.of(self.index, self.rows.live_labels(), self.settings)
+
+    @property
+    def stays_flat(self) -> bool:
+        """Whether the index is flat, and has not shrunk well below the size that is scanned."""
+        return self.index.is_flat and self.scans(self._weighed(max(self.index.live, self.expected)))
+
+    def _weighed(self, residents: int) -> int:
+        """A flat index is scanned down to fewer residents, or it would be linked time and again."""
+        return residents + residents // 4 * self.index.is_flat
 
     def _scan(
         self, units: NDArray[np.float32], count: int
@@ -157,6 +174,7 @@ class GraphState:
         `units` are their unit vectors. `heats` score how recently and often each was used; the
         coldest is evicted first.
         """
+        self.drop_links()
         rows = self.rows.next_free(len(residents))
         labels = [label_of(self.next_serial + n, row) for n, row in enumerate(rows)]
         self.next_serial += len(labels)
@@ -166,6 +184,8 @@ class GraphState:
         if len(linked) < len(labels):
             self.index.unlinked.add([*compress(labels, ~is_general)], units[~is_general])
         self.residents.add(residents, labels, units, heats, now_ms)
+        if self.rows.codes.signs is None and self.scans(self.index.live):  # not in a search
+            self.rows.codes.add_signs(self.rows.live_labels() & ROW_MASK)
         if self.shadow is not None:
             self.shadow.note_added(linked)
         return labels

@@ -1,8 +1,8 @@
-"""The vectors of users' memories, kept beside the HNSW index and not in it.
+"""Vectors that are kept beside the HNSW index and not in it.
 
-A user's memories are always compared exactly, so links to them would be of no use. They would make
-an insert ten times and an overwrite a hundred times as slow, and crowd the general memories out of
-every graph search.
+A user's memories are always compared exactly, and a large graph is scanned, so links to them would
+be of no use. They would make an insert ten times and an overwrite a hundred times as slow, and
+users' memories would crowd the general ones out of every graph search.
 """
 
 from __future__ import annotations
@@ -13,22 +13,27 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from storage.hot.columns import FREE, ROW_MASK
+from storage.hot.columns import FREE, ROW_MASK, LazyPages
 
 PAGE_ROWS: Final = 1_024
-"""Vectors that are allocated together. They never move, so freed memory keeps no copy."""
+"""Vectors whose memory is returned together."""
+_FLOAT32: Final = np.dtype(np.float32)
 
 
 class UnlinkedVectors:
-    """Vectors by the row of their label; a removed one is zeroed at once.
+    """Vectors by label, in a matrix without gaps; a removed one is overwritten at once.
 
     Not thread-safe: guarded by the lock of the graph.
     """
 
     def __init__(self, dim: int) -> None:
-        self._dim = dim
-        self._labels = np.full(0, FREE, np.int64)
-        self._pages: dict[int, NDArray[np.float32]] = {}
+        self._dim, self._vector_bytes = dim, dim * _FLOAT32.itemsize
+        self._pages = LazyPages(self._vector_bytes)
+        self._vectors: NDArray[np.float32] = self._pages.as_array(_FLOAT32).reshape(-1, dim)
+        self._labels = np.full(1, FREE, np.int64)
+        """By slot."""
+        self._slots = np.zeros(1, np.int32)
+        """By the row of a label."""
         self._count = 0
 
     def __len__(self) -> int:
@@ -36,44 +41,56 @@ class UnlinkedVectors:
 
     def __contains__(self, label: int) -> bool:
         row = label & ROW_MASK
-        return row < len(self._labels) and self._labels.item(row) == label
+        slot = self._slots.item(row) if row < len(self._slots) else self._count
+        return slot < self._count and self._labels.item(slot) == label
 
     @property
     def nbytes(self) -> int:
-        return self._labels.nbytes + len(self._pages) * PAGE_ROWS * self._dim * 4
+        return self._labels.nbytes + self._slots.nbytes + self._count * self._vector_bytes
 
     def labels(self) -> NDArray[np.int64]:
         """All labels, by row."""
-        labels: NDArray[np.int64] = self._labels[self._labels != FREE]
-        return labels
+        labels = self._labels[: self._count]
+        ordered: NDArray[np.int64] = labels[np.argsort(labels & ROW_MASK, kind="stable")]
+        return ordered
 
-    def add(self, labels: Sequence[int], vectors: NDArray[np.float32]) -> None:
+    def add(self, labels: Sequence[int] | NDArray[np.int64], vectors: NDArray[np.float32]) -> None:
         """Store vectors under the labels of free rows."""
-        for label, vector in zip(labels, vectors, strict=True):
-            row = label & ROW_MASK
-            if row >= len(self._labels):
-                self._labels = np.pad(self._labels, (0, row + PAGE_ROWS), constant_values=FREE)
-            if row // PAGE_ROWS not in self._pages:
-                self._pages[row // PAGE_ROWS] = np.zeros((PAGE_ROWS, self._dim), np.float32)
-            self._labels[row] = label
-            self.view(label)[:] = vector
-            self._count += 1
+        rows = np.asarray(labels, np.int64) & ROW_MASK
+        start, stop = self._count, self._count + len(rows)
+        if stop > len(self._labels):
+            self._labels = np.pad(self._labels, (0, stop), constant_values=FREE)
+            del self._vectors  # pages cannot be remapped while there is a view of them
+            try:
+                self._pages.grow(len(self._labels) * self._vector_bytes)
+            finally:
+                self._vectors = self._pages.as_array(_FLOAT32).reshape(-1, self._dim)
+        if (last := int(rows.max(initial=0))) >= len(self._slots):
+            self._slots = np.pad(self._slots, (0, last + 1))
+        self._vectors[start:stop], self._labels[start:stop] = vectors, labels
+        self._slots[rows], self._count = np.arange(start, stop), stop
 
     def remove(self, label: int) -> None:
-        """Zero the vector of a stored label."""
-        self.view(label)[:] = 0
-        self._labels[label & ROW_MASK] = FREE
-        self._count -= 1
+        """Overwrite the vector of a stored label with the last one."""
+        slot = self._slots.item(label & ROW_MASK)
+        last = self._count = self._count - 1
+        moved = self._labels.item(last)
+        self._vectors[slot], self._labels[slot] = self._vectors[last], moved
+        self._slots[moved & ROW_MASK] = slot
+        self._vectors[last], self._labels[last] = 0, FREE
+        if last % PAGE_ROWS == 0:
+            stop = min(last + PAGE_ROWS, len(self._vectors))
+            self._pages.release(last * self._vector_bytes, stop * self._vector_bytes)
 
-    def view(self, label: int) -> NDArray[np.float32]:
-        """The place of a stored label's vector."""
-        page, at = divmod(label & ROW_MASK, PAGE_ROWS)
-        vector: NDArray[np.float32] = self._pages[page][at]
-        return vector
+    def are_stored(self, labels: NDArray[np.int64]) -> NDArray[np.bool_]:
+        """Which of these labels have a vector."""
+        slots = self._slots_of(labels)
+        found: NDArray[np.bool_] = (self._labels[slots] == labels) & (slots < self._count)
+        return found
 
-    def copies(self, labels: Sequence[int]) -> NDArray[np.float32]:
+    def copies(self, labels: NDArray[np.int64]) -> NDArray[np.float32]:
         """The vectors of stored labels, of shape (n, dim)."""
-        vectors = np.empty((len(labels), self._dim), np.float32)
-        for at, label in enumerate(labels):
-            vectors[at] = self.view(label)
-        return vectors
+        return self._vectors.take(self._slots_of(labels), axis=0)
+
+    def _slots_of(self, labels: NDArray[np.int64]) -> NDArray[np.int32]:
+        return self._slots.take(labels & ROW_MASK, mode="clip")

@@ -38,15 +38,27 @@ async def stamp(tx: Tx, hlc: Hlc) -> SnapshotStamp:
     return SnapshotStamp(row["system"], row["xid"], row["recv_seq"], row["ledger_seq"], hlc)
 
 
-async def live_ids(tx: Tx, model: str, now: datetime) -> set[MemoryId]:
-    """Ids of all unexpired live rows with a vector of the model."""
-    return set(memories.split_ids(await tx.fetchval(SQL.live_ids, model=model, now=now)))
+async def live_count(tx: Tx, model: str, now: datetime, limit: int) -> int:
+    """The number of unexpired live rows with a vector of the model, up to a limit."""
+    await tx.execute(memories.SQL.plan_for_values)
+    return int(await tx.fetchval(SQL.live_count, model=model, now=now, limit=limit))
 
 
-async def changed(tx: Tx, model: str, xid: int) -> list[MemoryId]:
-    """Live rows that were written since transaction `xid`; may include unchanged ones."""
-    rows = await tx.fetch(SQL.changed, model=model, xid=xid)
-    return [row["id"] for row in rows]
+async def compare(
+    tx: Tx, ids: Sequence[MemoryId], model: str, now: datetime, xid: int
+) -> tuple[list[MemoryId], list[MemoryId]]:
+    """Those of the ids without an unexpired live row, and the others written since `xid`."""
+    await tx.execute(memories.SQL.plan_for_values)
+    row = await tx.fetchrow(SQL.compared, ids=list(ids), model=model, now=now, xid=xid)
+    assert row is not None  # a row of aggregates
+    live = set(memories.split_ids(row["live"] or b""))
+    return [each for each in ids if each not in live], memories.split_ids(row["written"] or b"")
+
+
+async def written_since(tx: Tx, model: str, now: datetime, xid: int, limit: int) -> list[MemoryId]:
+    """The last unexpired live rows that were written since transaction `xid`, the newest first."""
+    found = await tx.fetchval(SQL.written_since, model=model, now=now, xid=xid, limit=limit)
+    return memories.split_ids(found or b"")
 
 
 async def live_page(tx: Tx, model: str, after: MemoryId | None, limit: int) -> list[StoredMemory]:

@@ -9,22 +9,36 @@ SELECT (SELECT system_identifier::text FROM pg_control_system()) AS system,
                 coalesce((SELECT max(recv_seq) FROM fences), 0)) AS recv_seq,
        coalesce((SELECT size FROM ledger_head), 0) AS ledger_seq;
 
--- name: live_ids
--- Ids of all unexpired live rows with a vector, concatenated.
-SELECT coalesce(string_agg(m.id, ''::bytea), ''::bytea)
-FROM live_rows m JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
+-- name: live_count
+-- The number of unexpired live rows with a vector, up to a limit.
+SELECT count(*) FROM (
+    SELECT FROM live_rows m JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
+    WHERE m.expires_at IS NULL OR m.expires_at > :now LIMIT :limit
+) f;
+
+-- name: compared
+-- Those of the ids that have an unexpired live row with a vector, concatenated, and those among them
+-- that were written by a transaction that had not ended at `xid`. Only the memory's row is checked:
+-- a vector changes only with its memory, while its own row also changes with its cluster. Beyond
+-- 2 * 10^9 transactions the comparison would wrap around, so all rows count as written.
+SELECT string_agg(m.id, ''::bytea) AS live, string_agg(m.id, ''::bytea) FILTER (
+    WHERE pg_snapshot_xmax(pg_current_snapshot())::text::bigint - :xid::bigint > 2000000000
+       OR age(w.xmin) <= age((:xid::bigint & 4294967295)::text::xid)) AS written
+FROM unnest(:ids::bytea[]) AS a (id) JOIN memories w ON w.id = a.id JOIN live_rows m ON m.id = w.id
+JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
 WHERE m.expires_at IS NULL OR m.expires_at > :now;
 
--- name: changed
--- Live rows that were written by a transaction that had not ended at `xid`. Only the memory's row
--- is checked: a vector changes only with its memory, while its own row also changes with its
--- cluster. Beyond 2 * 10^9 transactions the comparison would wrap around, so all rows are returned.
-SELECT m.id FROM memories w CROSS JOIN LATERAL (
-    SELECT m.id FROM live_rows m JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
-    WHERE m.id = w.id OFFSET 0
-) m
-WHERE pg_snapshot_xmax(pg_current_snapshot())::text::bigint - :xid::bigint > 2000000000
-   OR age(w.xmin) <= age((:xid::bigint & 4294967295)::text::xid);
+-- name: written_since
+-- The last unexpired live rows with a vector that were written since a transaction, concatenated.
+SELECT string_agg(f.id, ''::bytea) FROM (
+    SELECT w.id::bytea FROM memories w CROSS JOIN LATERAL (
+        SELECT FROM live_rows m JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
+        WHERE m.id = w.id AND (m.expires_at IS NULL OR m.expires_at > :now) OFFSET 0
+    ) m
+    WHERE w.changed >= :xid::bigint::text::xid8
+      AND w.changed < pg_snapshot_xmax(pg_current_snapshot())  -- not restored from another cluster
+    ORDER BY w.changed DESC LIMIT :limit
+) f;
 
 -- name: live_page
 -- Live rows with their vectors after an id.

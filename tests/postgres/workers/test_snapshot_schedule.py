@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from dataclasses import replace
 from datetime import timedelta
+from functools import partial
 from typing import Any
 from unittest.mock import AsyncMock, Mock
 
@@ -167,6 +168,44 @@ async def test_many_rows_that_changed_since_the_file_are_read_while_the_node_ser
     while saved.context.residency.has_cold:  # noqa: ASYNC110  # the worker has no event for tests
         await trio.sleep(0.01)
     await equal_to_rows(saved)
+
+
+@pytest.mark.parametrize("evicts_idle", [True, False])
+async def test_a_large_graph_is_listed_and_loaded_while_the_node_serves(
+    saved: World, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch, evicts_idle: bool
+) -> None:
+    monkeypatch.setattr("storage.hot.graph.IMAGE_BYTES", 1)
+    monkeypatch.setattr("storage.hot.graph.HotGraph.evicts_idle", evicts_idle)
+    monkeypatch.setattr("node.workers.snapshot_schedule.FEW_COLD", 0)
+    agent, (idle, gone, edited, old) = await saved.agent("a"), await some(saved, 4)
+    saved.context.residency.evict([idle])
+    snapshots, accessed = saved.services.snapshots, last_access(saved, old)
+    await trio.to_thread.run_sync(
+        partial(snapshots.write_now, stamp=await saved.db.read(resident_rows.stamp, 0))
+    )
+    assert b"memory number" not in snapshots.folder.path.read_bytes()
+    holders = [snapshots.folder.holders_of({each}) for each in (idle, gone, agent.id)]
+    assert holders == [[], [NAME], [NAME]]
+    await forget(saved.context, agent, [gone])
+    await saved.change(f"UPDATE memories SET content = 'another text' WHERE id = {lit(edited)}")
+    new = await saved.store(agent, "a memory that came later")
+    saved.pass_time(days=1)
+    await saved.restart()
+    assert len(saved.graph) == 0
+    answer = await saved.recall(agent, "a memory that came later")
+    assert (answer.hits[0].memory.id, answer.degraded) == (new.id, ())
+    await nursery.start(saved.services.snapshots.run)
+    while saved.services.snapshots._listed:  # noqa: ASYNC110  # the worker has no event for tests
+        await trio.sleep(0.01)
+    assert last_access(saved, old) == accessed
+    assert saved.context.residency.has_cold == (idle not in saved.graph) == evicts_idle
+    await saved.context.residency.reload(saved.db, [idle])
+    await equal_to_rows(saved)
+
+
+def last_access(world: World, memory_id: MemoryId) -> int:
+    state = world.graph._state
+    return int(state.rows.last_ms[state.residents.row_of(memory_id)])
 
 
 async def test_rows_that_were_read_while_the_node_served_are_not_read_at_the_next_start(

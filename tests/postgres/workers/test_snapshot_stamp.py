@@ -11,7 +11,10 @@ pytestmark = pytest.mark.postgres
 
 
 async def changed(world: World, xid: int) -> set[bytes]:
-    return set(await world.db.read(resident_rows.changed, world.context.residency.model, xid))
+    ids = [row["id"] for row in await world.rows("SELECT id FROM live_rows")]
+    model = world.context.residency.model
+    _, written = await world.db.read(resident_rows.compare, ids, model, world.now[0], xid)
+    return set(written)
 
 
 async def test_only_rows_written_since_the_stamp_are_changed(world: World) -> None:

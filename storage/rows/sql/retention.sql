@@ -178,13 +178,12 @@ DELETE FROM seen s USING due WHERE s.diff_id = due.diff_id AND s.drop_after < :b
 SELECT set_config('mnemesh.purging', 'on', true);
 
 -- name: compact_deliveries
--- Delete old deliveries that no other row depends on: the diff is deleted and marked, the copy has
--- a holder row, and the memory has no tombstone.
+-- Delete old deliveries that no other row depends on: the diff has expired, the copy has a holder
+-- row, and the memory has no tombstone. Whether the memory was ever summarised does not matter.
 WITH due AS MATERIALIZED (
     SELECT d.seq FROM deliveries d
     WHERE d.at < :before
       AND NOT EXISTS (SELECT FROM diffs f WHERE f.diff_id = d.diff_id AND f.drop_after < 'infinity')
-      AND (d.diff_id IS NULL OR EXISTS (SELECT FROM diff_marks k WHERE k.diff_id = d.diff_id))
       AND (d.recipient_kind = 'agent' OR EXISTS (
            SELECT FROM holders h WHERE h.memory_id = d.memory_id AND h.peer_id = d.recipient))
       AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = d.memory_id)
@@ -333,6 +332,8 @@ WITH exempt AS MATERIALIZED (SELECT memory_id, kind, ext_id FROM retention_exemp
     UNION ALL
     SELECT 'deliveries', EXISTS (SELECT FROM diffs f WHERE f.diff_id = d.diff_id AND f.drop_after < 'infinity')
                          OR EXISTS (SELECT FROM tombstones t WHERE t.memory_id = d.memory_id)
+                         OR (d.recipient_kind = 'peer' AND NOT EXISTS (
+                             SELECT FROM holders h WHERE h.memory_id = d.memory_id AND h.peer_id = d.recipient))
     FROM deliveries d WHERE d.at < :deliveries
     UNION ALL
     SELECT 'a2a_tasks', false FROM a2a_tasks

@@ -484,9 +484,9 @@ async def test_a_delivery_is_removed_only_when_it_is_not_needed(world: World) ->
         await holder(world, number)
     await tombstone(world, 4, days=1)
     report = await world.retention().tick()
-    assert report["deliveriesPurged"] == 1
+    assert report["deliveriesPurged"] == 2  # the second memory was never summarised
     remaining = await world.rows("SELECT memory_id FROM deliveries ORDER BY seq")
-    assert [row[0][0] for row in remaining] == [2, 3, 4, 5]
+    assert [row[0][0] for row in remaining] == [3, 4, 5]
     marks = await world.rows("SELECT diff_id FROM diff_marks ORDER BY 1")
     assert [row[0][0] for row in marks] == [3, 4, 5]
     assert await world.value("SELECT count(*) FROM holders") == 4

@@ -185,10 +185,8 @@ async def apply_tombstones(
     # The knowledge graphs of their agents are locked before any row.
     await derived_memories.lock_graphs(tx, [each.body.target for each in received])
     rows, valid, void = await check_rows(tx, node, received)
-    new: dict[MemoryId, SignedTombstone] = {}
-    for each in valid:
-        if await tombstones.insert(tx, each.row(now, held=each.body.target in rows)) is not None:
-            new[each.body.target] = each
+    stones = [each.row(now, held=each.body.target in rows) for each in valid]
+    new = {valid[n].body.target: valid[n] for n in await tombstones.insert_all(tx, stones)}
     enqueued = await forward(tx, node, new, peer, now)
     gone = [each.body.target for each in valid]
     erased = {each.body.target for each in valid if each.body.cause == "erase"}
@@ -357,15 +355,9 @@ async def forward(
             receivers[holder.memory_id].add(holder.peer_id)
     for memory_id, senders in (await diffs.senders_of(tx, list(signed))).items():
         receivers[memory_id] |= senders
-    enqueued = 0
-    for memory_id, each in signed.items():
-        enqueued += await outbox.enqueue(
-            tx,
-            OutboxTopic.TOMBSTONE,
-            sorted(receivers[memory_id] - {node.node_id, sender}),
-            memory_id,
-            each.wire,
-            project_id=each.body.project,
-            now=now,
-        )
-    return enqueued
+    frames = [
+        (peer, each.body.project, memory_id, each.wire)
+        for memory_id, each in signed.items()
+        for peer in sorted(receivers[memory_id] - {node.node_id, sender})
+    ]
+    return await outbox.enqueue_all(tx, OutboxTopic.TOMBSTONE, frames, now)

@@ -53,6 +53,7 @@ from storage.postgres.database_errors import (
 from storage.postgres.node_lock import NodeLock
 from storage.postgres.queries import Query
 from storage.postgres.server_check import check_server, read_server
+from storage.postgres.table_changes import TableChanges, written_by
 from storage.settings import DatabaseSettings
 
 log = logging.getLogger(__name__)
@@ -135,6 +136,12 @@ class Tx:
     def __init__(self, connection: asyncpg.Connection) -> None:
         self._connection = connection
         self.deletions: list[tuple[str, Any]] = []
+        self.written: set[str] = set()
+        """The tables that its statements write to; see `TableChanges`."""
+
+    def _bind(self, query: Query, values: Mapping[str, Any]) -> tuple[Any, ...]:
+        self.written |= written_by(query.text)
+        return bind(query, values)
 
     def log_deletion(self, kind: str, value: Any) -> None:
         """Note a deletion that must be applied again if the database loses this transaction.
@@ -145,19 +152,19 @@ class Tx:
 
     async def fetch(self, query: Query, **params: Any) -> list[Record]:
         """All rows."""
-        arguments = bind(query, params)
+        arguments = self._bind(query, params)
         rows: list[Record] = await _statement(self._connection.fetch, query.text, *arguments)
         return rows
 
     async def fetchrow(self, query: Query, **params: Any) -> Record | None:
         """The first row, or None."""
-        arguments = bind(query, params)
+        arguments = self._bind(query, params)
         row: Record | None = await _statement(self._connection.fetchrow, query.text, *arguments)
         return row
 
     async def fetchval(self, query: Query, **params: Any) -> Any:
         """The first column of the first row, or None."""
-        arguments = bind(query, params)
+        arguments = self._bind(query, params)
         return await _statement(self._connection.fetchval, query.text, *arguments)
 
     async def pages(self, query: Query, size: int, **params: Any) -> AsyncIterator[list[Record]]:
@@ -165,7 +172,7 @@ class Tx:
 
         Other statements may run in between; the cursor does not see their changes.
         """
-        arguments = bind(query, params)
+        arguments = self._bind(query, params)
         cursor = await _translated(self._connection.cursor, query.text, *arguments)
         while rows := await _statement(cursor.fetch, size):
             yield rows
@@ -174,14 +181,14 @@ class Tx:
 
     async def execute(self, query: Query, **params: Any) -> int:
         """Execute a statement; returns the number of affected rows, 0 for other statements."""
-        arguments = bind(query, params)
+        arguments = self._bind(query, params)
         status: str = await _statement(self._connection.execute, query.text, *arguments)
         count = status.rpartition(" ")[2]
         return int(count) if count.isdigit() else 0
 
     async def executemany(self, query: Query, rows: Iterable[Mapping[str, Any]]) -> None:
         """Execute once for each row of parameters, pipelined."""
-        arguments = [bind(query, row) for row in rows]
+        arguments = [self._bind(query, row) for row in rows]
         if arguments:
             await _translated(self._connection.executemany, query.text, arguments)
 
@@ -230,6 +237,7 @@ class Database:
 
         While it is unchanged, tasks that poll for local changes can skip their query.
         """
+        self.changes = TableChanges()
         self._pool = pool
         self._term = lock.term if lock else 0
         self._settings = settings
@@ -283,10 +291,16 @@ class Database:
         COMMIT. A cancellation before COMMIT rolls back; a COMMIT under way is awaited and its
         result returned.
         """
+
+        def tracked(tx: Tx) -> Awaitable[T]:
+            tx.written = written
+            return work(tx, *args, **kwargs)
+
         try:
-            return await self.asyncio_thread.call(
-                self._retry, partial(self._attempt, False, lambda tx: work(tx, *args, **kwargs))
-            )
+            with self.changes.tracking() as written:
+                return await self.asyncio_thread.call(
+                    self._retry, partial(self._attempt, False, tracked)
+                )
         finally:
             self.writes += 1
 
@@ -309,9 +323,11 @@ class Database:
         """
         arguments = bind(query, params)
         try:
-            return await self.asyncio_thread.call(
-                self._retry, partial(self._send, query.text, arguments)
-            )
+            with self.changes.tracking() as written:
+                written |= written_by(query.text)
+                return await self.asyncio_thread.call(
+                    self._retry, partial(self._send, query.text, arguments)
+                )
         finally:
             self.writes += 1
 

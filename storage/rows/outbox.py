@@ -64,6 +64,39 @@ async def enqueue(
     return new
 
 
+async def enqueue_all(
+    tx: Tx,
+    topic: OutboxTopic,
+    frames: Sequence[tuple[NodeId, ProjectId, bytes, bytes]],
+    now: datetime,
+) -> int:
+    """Add (peer, project, subject, body) frames that do not exist yet; returns their number."""
+    if not frames:
+        return 0
+    peers, projects, subjects, bodies = map(list, zip(*frames, strict=True))
+    return await tx.execute(
+        SQL.insert_frames,
+        topic=topic.value,
+        peers=peers,
+        projects=projects,
+        subjects=subjects,
+        bodies=bodies,
+        priority=_PRIORITY[topic],
+        now=now,
+    )
+
+
+async def waiting_peers(tx: Tx) -> frozenset[NodeId]:
+    """The peers that have unacknowledged frames."""
+    return frozenset(row["peer"] for row in await tx.fetch(SQL.waiting_peers))
+
+
+async def next_retry(tx: Tx, peer: NodeId, now: datetime) -> datetime | None:
+    """When the next frame of a peer that is backing off now becomes due."""
+    found: datetime | None = await tx.fetchval(SQL.next_retry, peer=peer, now=now)
+    return found
+
+
 async def ready(
     tx: Tx, peer: NodeId, now: datetime, limit: int, *, with_users: bool = True
 ) -> list[OutboxItem]:

@@ -6,7 +6,7 @@ A tombstone covers one memory, a fence an erased scope: an agent, a project or a
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, fields
 from datetime import datetime
 
 import msgspec
@@ -86,12 +86,17 @@ async def insert(tx: Tx, tombstone: Tombstone) -> int | None:
     return int(seq)
 
 
-async def insert_all(tx: Tx, tombstones: Sequence[Tombstone]) -> None:
-    """Insert tombstones, pipelined; known ones stay as they are."""
-    if tombstones:
-        await lock(tx)
-        await tx.executemany(SQL.insert_tombstone, [asdict(each) for each in tombstones])
-        tx.log_deletion("tombstones", list(tombstones))
+async def insert_all(tx: Tx, tombstones: Sequence[Tombstone]) -> list[int]:
+    """Insert tombstones; returns the indexes of the new ones. Known ones stay as they are."""
+    if not tombstones:
+        return []
+    await lock(tx)
+    names = [each.name for each in fields(Tombstone)]
+    columns = {name: [getattr(each, name) for each in tombstones] for name in names}
+    new = [row["place"] - 1 for row in await tx.fetch(SQL.insert_tombstones, **columns)]
+    if new:
+        tx.log_deletion("tombstones", [tombstones[index] for index in new])
+    return new
 
 
 async def insert_erased(

@@ -776,6 +776,10 @@ BEGIN
     RETURN NULL;
 END $$;
 
+CREATE FUNCTION public.record_id(wire bytea) RETURNS bytea
+    LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    RETURN substr(sha256(wire), 1, 16);
+
 CREATE FUNCTION public.refuse_change() RETURNS trigger
     LANGUAGE plpgsql
     SET search_path TO 'pg_catalog'
@@ -1052,6 +1056,13 @@ CREATE TABLE public.diff_marks (
     CONSTRAINT diff_marks_mark_check CHECK ((mark = ANY (ARRAY['promoted'::text, 'consolidated'::text])))
 );
 
+CREATE SEQUENCE public.recv_seq
+    START WITH 1
+    INCREMENT BY 1
+    NO MINVALUE
+    NO MAXVALUE
+    CACHE 1;
+
 CREATE TABLE public.diffs (
     diff_id public.digest32 NOT NULL,
     kind text NOT NULL,
@@ -1068,6 +1079,7 @@ CREATE TABLE public.diffs (
     sig bytea NOT NULL,
     expires_at timestamp with time zone NOT NULL,
     drop_after timestamp with time zone NOT NULL,
+    seq bigint DEFAULT nextval('public.recv_seq'::regclass) NOT NULL,
     CONSTRAINT diffs_check CHECK ((drop_after > expires_at)),
     CONSTRAINT diffs_kind_check CHECK ((kind = ANY (ARRAY['add'::text, 'revise'::text, 'promote'::text]))),
     CONSTRAINT diffs_sig_check CHECK ((octet_length(sig) = 64))
@@ -1711,13 +1723,6 @@ ALTER TABLE public.recall_log ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY (
     CACHE 1
 );
 
-CREATE SEQUENCE public.recv_seq
-    START WITH 1
-    INCREMENT BY 1
-    NO MINVALUE
-    NO MAXVALUE
-    CACHE 1;
-
 CREATE TABLE public.reembeddings (
     singleton boolean NOT NULL,
     old_model text NOT NULL,
@@ -1870,7 +1875,10 @@ CREATE TABLE public.sync_marks (
     peer_id public.id16 NOT NULL,
     project_id public.id16 NOT NULL,
     acked_recv_seq bigint DEFAULT 0 NOT NULL,
-    received_recv_seq bigint DEFAULT 0 NOT NULL
+    received_recv_seq bigint DEFAULT 0 NOT NULL,
+    diffs_seq bigint DEFAULT 0 NOT NULL,
+    diffs_interests bytea DEFAULT '\x'::bytea NOT NULL,
+    diffs_tau_ppm integer DEFAULT 0 NOT NULL
 );
 
 CREATE TABLE public.withdrawals (
@@ -2172,6 +2180,8 @@ CREATE INDEX diffs_memory ON public.diffs USING btree (memory_id);
 
 CREATE INDEX diffs_project ON public.diffs USING btree (project_id, hlc, diff_id);
 
+CREATE INDEX diffs_seq ON public.diffs USING btree (project_id, seq);
+
 CREATE INDEX embeddings_agent ON public.embeddings USING btree (agent_id);
 
 CREATE INDEX embeddings_cluster ON public.embeddings USING btree (cluster_id);
@@ -2231,6 +2241,9 @@ CREATE INDEX erasure_holds_scope ON public.erasure_holds USING btree (scope_id) 
 CREATE INDEX erasures_open ON public.erasures USING btree (started_at, erasure_id) WHERE ((state <> ALL (ARRAY['certified'::text, 'closed'::text])) OR ((state = 'certified'::text) AND (role = 'origin'::text)));
 
 CREATE INDEX fences_home ON public.fences USING btree (home);
+
+CREATE INDEX fences_record ON public.fences USING btree (public.record_id(wire));
+ALTER INDEX public.fences_record ALTER COLUMN 1 SET STATISTICS 0;
 
 CREATE UNIQUE INDEX graphs_owner ON public.graphs USING btree (agent_id, public.user_key(user_id), project_id, agent_epoch, project_epoch) NULLS NOT DISTINCT;
 ALTER INDEX public.graphs_owner ALTER COLUMN 2 SET STATISTICS 0;
@@ -2414,11 +2427,17 @@ CREATE INDEX tombstones_erasure ON public.tombstones USING btree (erasure_id);
 
 CREATE INDEX tombstones_project ON public.tombstones USING btree (project_id, hlc, memory_id);
 
+CREATE INDEX tombstones_record ON public.tombstones USING btree (public.record_id(wire)) WHERE (wire IS NOT NULL);
+ALTER INDEX public.tombstones_record ALTER COLUMN 1 SET STATISTICS 0;
+
 CREATE INDEX tombstones_unpurged ON public.tombstones USING btree (recv_seq) WHERE (purged_at IS NULL);
 
 CREATE INDEX withdrawals_agent ON public.withdrawals USING btree (agent_id);
 
 CREATE INDEX withdrawals_project ON public.withdrawals USING btree (project_id, recv_seq);
+
+CREATE INDEX withdrawals_record ON public.withdrawals USING btree (public.record_id(wire));
+ALTER INDEX public.withdrawals_record ALTER COLUMN 1 SET STATISTICS 0;
 
 CREATE STATISTICS public.memories_with_user ON num_nonnulls(user_id) FROM public.memories;
 

@@ -7,6 +7,21 @@ VALUES (:topic, :peer, :project_id, :subject, :body, :priority, :now, :now)
 ON CONFLICT (topic, peer, subject) DO NOTHING
 RETURNING id;
 
+-- name: insert_frames
+-- Add frames, except those whose peer has one about the same subject.
+INSERT INTO outbox (topic, peer, project_id, subject, body, priority, not_before, created_at)
+SELECT :topic, peer, project_id, subject, body, :priority, :now, :now
+FROM unnest(:peers::bytea[], :projects::bytea[], :subjects::bytea[], :bodies::bytea[]) AS f (peer, project_id, subject, body)
+ON CONFLICT (topic, peer, subject) DO NOTHING;
+
+-- name: waiting_peers
+-- The peers that have unacknowledged frames.
+SELECT DISTINCT peer FROM outbox WHERE state IN ('ready', 'sent');
+
+-- name: next_retry
+-- When the next frame of a peer that is backing off becomes due.
+SELECT min(not_before) FROM outbox WHERE peer = :peer AND state IN ('ready', 'sent') AND not_before > :now;
+
 -- name: upsert_frame
 -- Add a frame for a peer, or replace the body of the one about the same subject and send it again.
 INSERT INTO outbox (topic, peer, project_id, subject, body, priority, not_before, created_at)

@@ -20,6 +20,25 @@ VALUES (:memory_id, :agent_handle, :project_id, :hlc, :origin_node, :home_node, 
 ON CONFLICT (memory_id, agent_handle, project_id) DO NOTHING
 RETURNING recv_seq;
 
+-- name: insert_tombstones
+-- Insert tombstones in the given order; returns the place, from 1, of each one that was not known.
+WITH given AS MATERIALIZED (
+    SELECT g.*, nextval('recv_seq') AS recv_seq
+    FROM unnest(:memory_id::bytea[], :agent_handle::bytea[], :project_id::bytea[], :hlc::bigint[],
+                :origin_node::bytea[], :home_node::bytea[], :cause::text[], :erasure_id::text[], :wire::bytea[],
+                :created_at::timestamptz[], :purged_at::timestamptz[]) WITH ORDINALITY
+        AS g (memory_id, agent_handle, project_id, hlc, origin_node, home_node, cause, erasure_id, wire,
+              created_at, purged_at, place)
+), inserted AS (
+    INSERT INTO tombstones (memory_id, agent_handle, project_id, hlc, origin_node, home_node, cause, erasure_id, wire,
+                            recv_seq, created_at, purged_at)
+    SELECT memory_id, agent_handle, project_id, hlc, origin_node, home_node, cause, erasure_id, wire,
+           recv_seq, created_at, purged_at FROM given
+    ON CONFLICT (memory_id, agent_handle, project_id) DO NOTHING
+    RETURNING recv_seq
+)
+SELECT place FROM given WHERE recv_seq IN (SELECT recv_seq FROM inserted) ORDER BY place;
+
 -- name: insert_erased
 -- Insert unsigned tombstones for the memories of an erasure that still exist. An agent whose raw id
 -- was already deleted is not found in `scopes`; `scope_handle`, that of the erasure, is used.
@@ -145,10 +164,11 @@ ORDER BY t.recv_seq LIMIT :limit;
 -- name: page
 -- Signed tombstones, withdrawals and fences of a project, after a `recv_seq`.
 SELECT recv_seq, wire FROM (
-    SELECT recv_seq, wire FROM tombstones
-    WHERE wire IS NOT NULL AND project_id = :project_id AND recv_seq > :after
+    (SELECT recv_seq, wire FROM tombstones
+     WHERE wire IS NOT NULL AND project_id = :project_id AND recv_seq > :after ORDER BY recv_seq LIMIT :limit)
     UNION ALL
-    SELECT recv_seq, wire FROM withdrawals WHERE project_id = :project_id AND recv_seq > :after
+    (SELECT recv_seq, wire FROM withdrawals
+     WHERE project_id = :project_id AND recv_seq > :after ORDER BY recv_seq LIMIT :limit)
     UNION ALL
     SELECT recv_seq, wire FROM fences WHERE recv_seq > :after AND :project_id = ANY (projects)
         AND (:with_users OR scope_kind <> 'user')

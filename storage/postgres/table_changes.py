@@ -1,0 +1,52 @@
+"""Which tables this process has written, so that polls can skip their query.
+
+A node is the only writer of its database, so it needs no LISTEN/NOTIFY. The tables are read from
+the text of each statement, which no writer can forget to announce. Only inserts and updates count.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import lru_cache
+
+import trio
+
+_WRITE = re.compile(r"\b(?:INSERT\s+INTO|UPDATE)\s+(?:public\.)?(\w+)")
+
+
+@lru_cache(maxsize=2_048)
+def written_by(statement: str) -> frozenset[str]:
+    """The tables that a statement inserts into or updates; it may contain other words, too."""
+    return frozenset(_WRITE.findall(statement))
+
+
+class TableChanges:
+    """The running and finished transactions of one database, by table. For the trio thread."""
+
+    def __init__(self) -> None:
+        self._finished: Counter[str] = Counter()
+        self._running: dict[trio.Event, set[str]] = {}
+
+    @contextmanager
+    def tracking(self) -> Iterator[set[str]]:
+        """Surround a transaction, which adds each table to the set before it writes to it."""
+        ended = trio.Event()
+        written = self._running[ended] = set()
+        try:
+            yield written
+        finally:
+            del self._running[ended]
+            self._finished.update(written.copy())
+            ended.set()
+
+    def version(self, *tables: str) -> int:
+        """A number that grows whenever a transaction that wrote one of the tables has ended."""
+        return sum(self._finished[table] for table in tables)
+
+    async def wait_for_writers(self, table: str) -> None:
+        """Wait for the transactions that have written to a table so far."""
+        for ended in [ended for ended, written in self._running.items() if table in written]:
+            await ended.wait()

@@ -1,0 +1,73 @@
+-- What repair reads and saves. `recv_seq` numbers the deletion records and the diffs of this node;
+-- `sync_marks` has how far this node and each peer have read each other's. `wire` is a signed record.
+
+-- name: marks
+-- The marks of all peers in all projects.
+SELECT peer_id, project_id, acked_recv_seq, received_recv_seq, diffs_seq, diffs_interests, diffs_tau_ppm
+FROM sync_marks;
+
+-- name: set_acked
+-- Store the newest local `recv_seq` that a peer acknowledged; it falls when the peer restored a
+-- backup.
+INSERT INTO sync_marks (peer_id, project_id, acked_recv_seq) VALUES (:peer_id, :project_id, :seq)
+ON CONFLICT (peer_id, project_id) DO UPDATE SET acked_recv_seq = excluded.acked_recv_seq;
+
+-- name: set_received
+-- Store the newest `recv_seq` of a peer whose tombstones are stored here.
+INSERT INTO sync_marks (peer_id, project_id, received_recv_seq) VALUES (:peer_id, :project_id, :seq)
+ON CONFLICT (peer_id, project_id) DO UPDATE SET received_recv_seq = excluded.received_recv_seq;
+
+-- name: set_diffs
+-- Store how far this node has the diffs of a peer, and for which interests.
+INSERT INTO sync_marks (peer_id, project_id, diffs_seq, diffs_interests, diffs_tau_ppm)
+VALUES (:peer_id, :project_id, :seq, :interests, :tau_ppm)
+ON CONFLICT (peer_id, project_id) DO UPDATE SET
+    diffs_seq = excluded.diffs_seq, diffs_interests = excluded.diffs_interests, diffs_tau_ppm = excluded.diffs_tau_ppm;
+
+-- name: stored_records
+-- Those of the given ids whose tombstone, withdrawal or fence is stored.
+SELECT id FROM unnest(:ids::bytea[]) AS id
+WHERE (SELECT true FROM tombstones WHERE wire IS NOT NULL AND record_id(wire) = id LIMIT 1)
+   OR (SELECT true FROM withdrawals WHERE record_id(wire) = id LIMIT 1)
+   OR (SELECT true FROM fences WHERE record_id(wire) = id LIMIT 1);
+
+-- name: records
+-- Signed tombstones, withdrawals and fences of the given projects by id, in the order of their arrival.
+SELECT r.wire FROM unnest(:ids::bytea[]) AS id CROSS JOIN LATERAL (
+    (SELECT recv_seq, wire, ARRAY[project_id::bytea] AS projects FROM tombstones
+     WHERE wire IS NOT NULL AND record_id(wire) = id LIMIT 1)
+    UNION ALL
+    (SELECT recv_seq, wire, ARRAY[project_id::bytea] FROM withdrawals WHERE record_id(wire) = id LIMIT 1)
+    UNION ALL
+    (SELECT recv_seq, wire, projects::bytea[] FROM fences
+     WHERE record_id(wire) = id AND (:with_users OR scope_kind <> 'user') LIMIT 1)
+) r
+WHERE r.projects && :projects::bytea[]
+ORDER BY r.recv_seq;
+
+-- name: last_diffs
+-- The number of the newest diff in each project.
+SELECT p.project_id, (SELECT max(seq) FROM diffs d WHERE d.project_id = p.project_id) AS seq
+FROM (SELECT DISTINCT project_id FROM members) p;
+
+-- name: diffs_since
+-- A project's diffs in a range of numbers. Not listed are those of tombstoned memories, and the kept
+-- diffs of copies that are too old or that the peer is known to have.
+SELECT d.seq, d.diff_id, d.q8, d.model, d.memory_id, d.kind,
+       (:with_users OR (SELECT u.user_id FROM memories u WHERE u.id = d.memory_id) IS NULL)
+       AND (SELECT true FROM tombstones t WHERE t.memory_id = d.memory_id LIMIT 1) IS NULL
+       AND (d.drop_after < 'infinity'
+            OR (d.hlc >= :kept_since AND d.origin_node <> :peer_id
+                AND EXISTS (SELECT FROM live_rows m
+                            WHERE m.id = d.memory_id AND m.hlc = d.hlc AND memory_shared(m, :project_id, :now))
+                AND (SELECT h.state FROM holders h WHERE h.memory_id = d.memory_id AND h.peer_id = :peer_id)
+                    IS DISTINCT FROM 'stored')) AS is_listed
+FROM diffs d
+WHERE d.project_id = :project_id AND d.seq > :after AND d.seq <= :upto
+ORDER BY d.seq LIMIT :limit;
+
+-- name: whereabouts
+-- The vectors of memories, and the peers that are known to have copies.
+SELECT e.memory_id, e.vector,
+       ARRAY(SELECT h.peer_id::bytea FROM holders h WHERE h.memory_id = e.memory_id AND h.state <> 'none') AS holders
+FROM embeddings e WHERE e.memory_id = ANY (:ids::bytea[]) AND e.model = :model;

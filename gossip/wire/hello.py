@@ -26,10 +26,12 @@ from gossip.wire.messages import (
     Delivered,
     Hello,
     KeyHandover,
+    LinkState,
     MemberRecords,
     Message,
     Ping,
     Pong,
+    Presences,
     ProjectKeys,
     Removed,
     TombFetch,
@@ -86,6 +88,9 @@ DELTAS = "deltas"
 """The feature of a node that repairs from saved marks, exchanges the ids of tombstones before their
 records, and takes part in their walks."""
 
+OVERLAY = "overlay"
+"""The feature of a node that needs no link to every member: it gossips liveness and profiles."""
+
 FEATURES = (
     CHECKS_TOMBSTONES,
     ANSWERS_QUESTIONS,
@@ -99,7 +104,7 @@ FEATURES = (
 """What this version advertises to every peer."""
 
 TYPES_WITHOUT_CONTENT: tuple[type[Message], ...] = (
-    *(Bye, Busy, Ping, Pong),
+    *(Bye, Busy, Ping, Pong, LinkState, Presences),
     *(Tombs, TombsAck, TombPull, TombSynced, Deliver, Delivered),
     *(TombIds, TombFetch, TombRecords, TombOffer, TombOfferAck, TombWalk),
     *(CircuitOpen, CircuitData, CircuitCredit, CircuitClose),  # checked by their ends

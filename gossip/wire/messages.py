@@ -28,7 +28,10 @@ from gossip.wire.field_limits import (
     MAX_PROFILE,
     MAX_PROJECTS,
     MAX_QUESTION,
+    MAX_RELAYS,
     MAX_REPLY_HITS,
+    PRESENCES_PER_PAGE,
+    PROFILES_PER_PULL,
     REVISED_PER_PAGE,
     TOMBS_PER_PAGE,
     Address,
@@ -95,6 +98,15 @@ class Topic(StrEnum):
     LEDGER_HEAD = "ledger.head"  # a signed tree head of the erasure audit log
 
 
+class LinkUse(StrEnum):
+    """Why a node wants a link to stay open."""
+
+    IDLE = "idle"  # it does not
+    NEAR = "near"  # the two have similar interests; the peer may decline
+    ACTIVE = "active"  # it was used within the last minute
+    NEEDED = "needed"  # it holds the mesh together
+
+
 class Hello(_Fields, frozen=True, tag=1):
     """The sender's identity and state; the first message of each side."""
 
@@ -130,7 +142,7 @@ class Busy(_Fields, frozen=True, tag=4):
 
 
 class Ping(_Fields, frozen=True, tag=5):
-    """Asks for a `Pong`; sent each `ping_s`."""
+    """Asks for a `Pong`."""
 
     seq: Count  # any number
 
@@ -141,6 +153,29 @@ class Pong(_Fields, frozen=True, tag=6):
     seq: Count  # the number of the ping
     wall_ms: Millis  # the sender's wall clock, since 1970
     quarantined: bool  # the node sends no content for now
+
+
+class LinkState(_Fields, frozen=True, tag=7):
+    """The sender's side of a link; sent when the link opens and after each change."""
+
+    use: LinkUse
+    quarantined: bool  # the node sends no content for now
+
+
+class Presence(_Fields, frozen=True):
+    """A member's signed word that it runs, and whether another member has doubted it since."""
+
+    node: Id16
+    incarnation: Count  # rises with each start, refutation and change of `relays`
+    relays: Annotated[tuple[Prefix, ...], Meta(max_length=MAX_RELAYS)]  # it keeps links to these
+    sig: Signature  # of the fields above, by the node
+    suspect: bool  # unsigned; only a higher incarnation clears it
+
+
+class Presences(_Fields, frozen=True, tag=8):
+    """News about the liveness of members."""
+
+    items: Annotated[tuple[Presence, ...], Meta(max_length=PRESENCES_PER_PAGE)]
 
 
 class Hop(_Fields, frozen=True):
@@ -607,6 +642,27 @@ class OfficerTell(_Fields, frozen=True, tag=72):
     last: bool  # nothing follows
 
 
+class ProfileVersions(_Fields, frozen=True, tag=80):
+    """Profiles of members that the sender has."""
+
+    project: Id16
+    versions: Annotated[tuple[tuple[Id16, Count], ...], Meta(max_length=MAX_MEMBERS)]  # by node
+
+
+class ProfilePull(_Fields, frozen=True, tag=81):
+    """Asks for the profiles of these members."""
+
+    project: Id16
+    nodes: Annotated[tuple[Id16, ...], Meta(max_length=PROFILES_PER_PULL)]
+
+
+class ForwardedProfile(_Fields, frozen=True, tag=82):
+    """The profile of a third member, as that member signed it."""
+
+    body: Annotated[bytes, Meta(min_length=1, max_length=MAX_PROFILE)]
+    sig: Signature
+
+
 class CircuitOpen(_Fields, frozen=True, tag=100):
     """Opens a circuit, a byte stream that carries a relayed link."""
 
@@ -642,6 +698,8 @@ Message: TypeAlias = (
     | Busy
     | Ping
     | Pong
+    | LinkState
+    | Presences
     | Copy
     | Ack
     | WantContent
@@ -685,6 +743,9 @@ Message: TypeAlias = (
     | SubjectAsk
     | SelectionAsk
     | OfficerTell
+    | ProfileVersions
+    | ProfilePull
+    | ForwardedProfile
     | CircuitOpen
     | CircuitData
     | CircuitCredit

@@ -29,7 +29,7 @@ NAMES: Final = {
     "ask-nodes": "questions to 12 real nodes: answers, times, members that do not help (3 minutes)",
     "gossip": "walks and tombstones on up to 1,000 simulated nodes; bursts and idling on real ones",
     "relay": "behind NAT: joining, relayed next to direct questions, a stall (root; 2 minutes)",
-    "million": "a node filled up to --rows: pauses, memory, recalls hot and cold (6 minutes)",
+    "million": "capacity: storing, memory, recall and start, up to --rows (15 minutes)",
     "floor": "the hot graph next to hnswlib alone: time, threads, memory (3 minutes)",
     "filter": "filtered searches next to a comparison with all that pass (2 minutes)",
     "churn": "half of the hot graph replaced 20 times: recall, memory, file (10 minutes)",
@@ -39,7 +39,6 @@ NAMES: Final = {
     "retention": "recalls and remembers during passes of retention and between them (3 minutes)",
     "hostile": "latency with and without 100 clients that break the protocols (4 minutes)",
     "users": "a user's recall among many next to pgvector, then erasures of users (20 minutes)",
-    "cold": "a corpus ten times the ceiling next to a pgvector HNSW index (10 minutes)",
 }
 MODULES: Final = {
     "import": "import_growth",
@@ -71,22 +70,37 @@ def main(arguments: Sequence[str] | None = None) -> int:
         "folders",
         nargs="*",
         metavar="FOLDER",
-        help="what `import-rate` imports; the model of `text`; the data of `quality` and `against`",
+        help="what `import-rate` imports; the model of `text`; the data of `quality` and `against`;"
+        " the checkout or commit that `million` compares with",
     )
     parser.add_argument(
         "--texts",
         type=Path,
         metavar="FILE",
-        help="peers, users, cold, million: one text per line; default: Python's manual",
+        help="peers, users, million: one text per line; default: Python's manual",
+    )
+    parser.add_argument(
+        "--without",
+        action="append",
+        metavar="PART",
+        help="million: leave out release, pgvector or hot; may be repeated",
     )
     parser.add_argument("--part", help="gossip: run only this part")
     parser.add_argument("--seed", type=int, help="gossip: repeat the run that printed this seed")
     parser.add_argument("--plot", type=Path, metavar="FILE", help="gossip: draw the walk as SVG")
     options = parser.parse_args(sys.argv[1:] if arguments is None else arguments)
-    if options.folders and options.name not in ("import-rate", "text", "quality", "against"):
+    if options.folders and options.name not in (
+        "import-rate",
+        "text",
+        "quality",
+        "against",
+        "million",
+    ):
         parser.error(f"{options.name} reads no folders")
-    if options.texts and options.name not in ("peers", "users", "cold", "million"):
+    if options.texts and options.name not in ("peers", "users", "million"):
         parser.error(f"{options.name} has no option --texts")
+    if options.without and options.name != "million":
+        parser.error(f"{options.name} has no option --without")
     of_gossip = {
         name: value
         for name in ("part", "seed", "plot")
@@ -100,6 +114,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         console = Console(width=WIDTH)
     try:
         given = {"size": options.size, "folders": options.folders, "texts": options.texts}
+        given["without"] = options.without
         module = MODULES.get(options.name, options.name)
         run = importlib.import_module(f"ops.bench.{module}").run
         code = run(console, **{name: value for name, value in given.items() if value}, **of_gossip)

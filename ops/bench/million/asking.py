@@ -3,20 +3,31 @@
 from __future__ import annotations
 
 import time
+from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from mnemesh.client import Client
 from ops.bench.port_clients import drive, in_flight
 from ops.bench.real_corpus import TOP, Question, RealCorpus
 from ops.bench.restart import cpu_s
 from ops.bench.result import Timing
-from ops.mesh.mesh_run import wait_until
+from ops.mesh.mesh_run import counter, wait_until
 from ops.mesh.nodes import Node
 
 PAUSE_S: Final = 60.0
 TIMEOUT_S: Final = 1_800.0
+
+
+class Asked(NamedTuple):
+    """The outcome of recalls."""
+
+    timing: Timing
+    found: list[list[int]]
+    """The places of the hits of each question, if a single task asked."""
+    incomplete: Counter[str]
+    """Degraded answers by reason."""
 
 
 def ask(
@@ -26,21 +37,22 @@ def ask(
     tasks: int,
     *,
     fast: bool = False,
-) -> tuple[Timing, list[list[int]]]:
-    """Time recalls, text in; with a single task, also returns the places that each one found."""
+) -> Asked:
+    """Time recalls, text in."""
     found = []
+    incomplete: Counter[str] = Counter()
 
     async def run(client: Client) -> Timing:
         async def recall(question: Question) -> None:
             answer = await client.recall(question.text, limit=TOP, fast=fast)
             if answer.degraded:
-                raise SystemExit(f"a recall was incomplete: {', '.join(answer.degraded)}")
+                incomplete.update(answer.degraded)
             if tasks == 1:
                 found.append([corpus.place_of(hit.content) for hit in answer.hits])
 
         return await in_flight(recall, questions, tasks)
 
-    return drive(node.workspace, run), found
+    return Asked(drive(node.workspace, run), found, incomplete)
 
 
 def await_pause(node: Node) -> None:
@@ -65,6 +77,17 @@ def await_resident(node: Node) -> float:
 
     wait_until(is_hot, TIMEOUT_S, "all memories in RAM")
     return time.monotonic() - begun
+
+
+def await_full(node: Node, ceiling: int) -> None:
+    """Wait until a node with more memories than its ceiling has loaded as many as it may."""
+
+    def is_full() -> bool:
+        time.sleep(0.5)
+        residents = counter(node.api.text("/metrics"), "mnemesh_hot_residents")
+        return residents >= 0.99 * ceiling and not node.api.get("/api/status")["hot"]["degraded"]
+
+    wait_until(is_full, TIMEOUT_S, "a full graph")
 
 
 def anonymous_mib(node: Node) -> float:

@@ -1,192 +1,244 @@
-"""Resource use and recall performance of a node at 10 %, 30 % and 100 % of its final size.
+"""The capacity of one node: storing, memory, recall and start while it is filled with real text.
 
-At each size the node is queried and restarted. In a copy of it, the ceiling (capacity of the
-in-memory index) is lowered to a tenth by SIGHUP, and the copy is queried. Sizes below 100,000 are
-skipped, except the final one.
+The ceiling is a tenth of the final size. The fill stops at 20 % for the memory, and at 30 % and
+100 % for recalls with a tenth and with all of the memories resident; changing the ceiling restarts
+the node. pgvector builds its index over the 30 % while the node loads the 100 %.
 """
 
 from __future__ import annotations
 
 import gc
-import os
-import shutil
-import subprocess
 import time
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from rich.console import Console
 
+from ops.bench.against import RELEASE
 from ops.bench.bench_node import on_a_node
-from ops.bench.million.asking import TIMEOUT_S, anonymous_mib, ask, await_pause, await_resident
-from ops.bench.million.fill import BATCH, Filler, check_stop, drafts_of
-from ops.bench.million.others import SQL_ROWS, SqlTimings, measure_sql
+from ops.bench.million.asking import anonymous_mib, ask, await_full, await_pause, await_resident
+from ops.bench.million.fill import Filler, kill_while_storing, missing
+from ops.bench.million.pgvector_index import PgvectorIndex, pgvector_index
+from ops.bench.million.release import store_in_release
 from ops.bench.port_clients import drive
 from ops.bench.real_corpus import TOP, Question, RealCorpus
-from ops.bench.restart import cpu_s
 from ops.bench.result import Result, Timing
 from ops.mesh.findings import Relation
-from ops.mesh.mesh_run import counter, wait_until
 from ops.mesh.nodes import Node
 
-ROWS: Final = 100_000
-PASSES_S: Final = 60.0
-"""The interval of the background workers, in seconds."""
-SETTLED_S: Final = 8.0
-"""CPU seconds per interval below which the workers have caught up with a load."""
-BACKLOG_MINUTES: Final = 6  # maximum wait for the workers to catch up
+ROWS: Final = 1_000_000
+MIN_ROWS: Final = 1_000
+RELEASE_ROWS: Final = 30_000
+"""Rows that the earlier release stores. It slows down as it grows, so few rows favour it."""
+PARTS: Final = ("release", "pgvector", "hot")
+"""What a run can leave out; `hot` is having all memories resident."""
+START_S: Final = 10
 
 
-def run(console: Console, size: int = ROWS, texts: Path | None = None) -> int:
-    """Run the benchmark on a new node; returns the exit code."""
+class Answers(NamedTuple):
+    """The recalls of one size and ceiling."""
+
+    recall: float
+    by_vector: Timing
+    default: Timing
+    hits: list[list[int]]
+    """Of the default recalls."""
+
+
+def run(
+    console: Console,
+    size: int = ROWS,
+    texts: Path | None = None,
+    folders: Sequence[str] = (RELEASE,),
+    without: Collection[str] = (),
+) -> int:
+    """Run the benchmark; `folders` has the release, as a commit or a checkout."""
+    if unknown := sorted(set(without) - set(PARTS)):
+        raise SystemExit(f"--without takes {', '.join(PARTS)}, not {unknown[0]}")
+    if size < MIN_ROWS:
+        raise SystemExit(f"--rows must be at least {MIN_ROWS:,}")
+    begun = time.monotonic()
     console.print(f"embedding {size:,} texts ...")
-    measure = partial(_measure, RealCorpus(size, texts))
-    return on_a_node("million", "SQL", size, measure, console, search={"min_score": 0.0})
-
-
-def _measure(corpus: RealCorpus, node: Node, result: Result, console: Console) -> None:
-    last, filler = len(corpus.texts), Filler(node, corpus.texts, corpus.vectors)
-    result.notes.append(corpus.note)
+    corpus = RealCorpus(size, texts)
     gc.freeze()  # collections of this process would count as pauses of the node
-    memory: list[int] = []
-    passes: list[float] = []
-    sql = None
-    for tenth in range(1, 11):
-        size = last * tenth // 10
-        stored = drive(node.workspace, partial(filler.store, last * (tenth - 1) // 10, size))
-        memory.append(round(anonymous_mib(node)))
-        longest = max(stored.latencies)
-        console.print(
-            f"{size:9,}: {stored.rate:,.0f}/s, a batch {longest:.2f} s at most, {memory[-1]:,} MiB"
-        )
-        if size == last:
-            filler.check(result)
-        if size == last or (tenth in (1, 3) and size >= ROWS):
-            result.figures[f"loaded_s_{size}"] = round(await_resident(node))
-            if sql is None or size <= SQL_ROWS:
-                sql = measure_sql(node.workspace.parent, corpus, min(size, SQL_ROWS))
-            stage = _Size(corpus, size, sql, result, console)
-            memory[-1] = round(anonymous_mib(node))
-            if last > ROWS and tenth != 3:
-                passes.append(stage.passes(node))
-            stage.measure(node)
-    result.figures |= {"memory_mib": memory, "passes_cpu_s": passes}
-    result.check("memory", "GB of the process with all", memory[-1] * 2**20 / 1e9, "<=", 2.8)
-    if len(passes) > 1:
-        result.check(
-            "passes", "CPU of workers, by that at a tenth", passes[1] / passes[0], "<=", 1.5
-        )
-    check_stop(node, filler.vectors, result)
+
+    def measure(node: Node, result: Result, console: Console) -> None:
+        _Run(corpus, node, result, console, folders[0], without, begun).measure()
+
+    sections = {"search": {"min_score": 0.0}, "eviction": {"ceiling": size // 10}}
+    return on_a_node("million", "pgvector", size, measure, console, **sections)
 
 
 @dataclass(slots=True)
-class _Size:
-    """The measurements at one size."""
-
+class _Run:
     corpus: RealCorpus
-    rows: int
-    sql: SqlTimings
+    node: Node
     result: Result
     console: Console
+    release: str
+    without: Collection[str]
+    begun: float
+    rows: int = 0
+    """How many are stored."""
+    filler: Filler = field(init=False)
 
-    def passes(self, node: Node) -> float:
-        """CPU seconds of the node and its server in the minute after a batch."""
-        backlog = self.result.figures[f"backlog_cpu_s_{self.rows}"] = [_minute(node)]
-        while backlog[-1] > SETTLED_S and len(backlog) < BACKLOG_MINUTES:
-            backlog.append(_minute(node))
-        texts = [f"change {self.rows + number}" for number in range(BATCH)]
-        drafts = drafts_of(texts, -self.corpus.vectors[:BATCH])
-        drive(node.workspace, lambda client: client.remember_batch(drafts))
-        return _minute(node)
+    def measure(self) -> None:
+        corpus, node, tenth = self.corpus, self.node, len(self.corpus.texts) // 10
+        self.result.notes += [corpus.note, "Batches come with their vectors; recalls are text in."]
+        self.filler = Filler(node, corpus.texts, corpus.vectors)
+        earlier = None if "release" in self.without else self._store_in_release()
+        self._fill(2)
+        memory = self._memory(tenth)
+        self._fill(3)
+        self._restart(self.rows // 10)
+        compared_rows, compared = self.rows, self._ask_cold(self.rows // 10)
+        if "hot" not in self.without:
+            self._restart(2 * self.rows)
+            self._ask_hot(compared)
+        self._restart(tenth)
+        await_full(node, tenth)
+        self._fill(10)
+        self._check_storing(earlier)
+        grown = self._memory(tenth) / memory
+        self._check("memory", "anonymous memory, by that at a fifth of the rows", grown, "<=", 1.2)
+        cold = self._ask_cold(tenth)
+        self._check_starts("cold")
+        with ExitStack() as stack:
+            index = None
+            if "pgvector" not in self.without:
+                folder = node.workspace.with_name("pgvector")
+                index = stack.enter_context(pgvector_index(folder, corpus, compared_rows))
+            if "hot" not in self.without:
+                self._restart(2 * self.rows)
+                self._ask_hot(cold, index)
+            if index is not None:
+                self._compare(index, compared)
+        if "hot" not in self.without:
+            self._check_starts("hot")
 
-    def measure(self, node: Node) -> None:
-        hot, hits = self._ask_residents(node)
-        self._check("stop", "seconds from SIGTERM to the end", node.stop(), "<=", 10)
-        self.result.figures[f"disk_mib_{self.rows}"] = round(_disk_mib(node.workspace))
-        workspace = node.workspace.with_name("cold")
-        subprocess.run(["cp", "-a", node.workspace, workspace], check=True)  # keeps the owners
-        os.sync()
-        copy = replace(node, name="cold", workspace=workspace, log=workspace.with_suffix(".log"))
-        try:
-            self._lower_ceiling(copy)
-            self._ask_cold(copy, hot, hits)
-            copy.stop()
-        finally:
-            copy.kill()
-            shutil.rmtree(workspace, ignore_errors=True)
-        self._check("start", "seconds until it served", node.start(), "<=", 10)
+    def _store_in_release(self) -> Timing:
+        rows = min(RELEASE_ROWS, len(self.corpus.texts) // 10)
+        stored = store_in_release(self.node.workspace.parent, self.release, self.corpus, rows)
+        self._figure("release_per_s", f"its first {rows:,} rows", round(stored.rate))
+        return stored
 
-    def _ask_residents(self, node: Node) -> tuple[Timing, list[list[int]]]:
-        """The timing and the hits of the default recalls that `_ask_cold` repeats."""
-        corpus, name = self.corpus, f"{self.rows:,}"
-        by_vector, hybrid, many = self._shares()
+    def _fill(self, tenths: int) -> None:
+        for part in range(len(self.filler.parts) + 1, tenths + 1):
+            start, self.rows = self.rows, len(self.corpus.texts) * part // 10
+            stored = drive(self.node.workspace, partial(self.filler.store, start, self.rows))
+            self._say(
+                f"{self.rows:,} stored: {stored.rate:,.0f}/s, slowest batch "
+                f"{max(stored.latencies):.2f} s, {anonymous_mib(self.node):,.0f} MiB"
+            )
+
+    def _check_storing(self, earlier: Timing | None) -> None:
+        filler, parts = self.filler, self.filler.parts
+        self.result.figures["tenths_per_s"] = [round(part.rate) for part in parts]
+        rate = self.rows / sum(part.seconds for part in parts)
+        self._figure("stored_per_s", "all rows", round(rate))
+        if earlier is not None:
+            self._check("by_release", "storing, by the release's", rate / earlier.rate, ">=", 2)
+        slowed = parts[-1].rate / parts[0].rate
+        self._check("last_tenth", "rate of the last tenth, by the first", slowed, ">=", 0.8)
+        longest = max(max(part.latencies) for part in parts)
+        self._check("slowest_batch", "seconds", longest, "<=", 1)
+        for name, taken in (("single", filler.singles), ("ping", filler.pings)):
+            p99 = Timing(tuple(taken), sum(taken)).percentile(99) if taken else None
+            self._figure(f"{name}_p99_ms", "during the fill", p99 and round(p99, 1))
+
+    def _memory(self, ceiling: int) -> float:
+        """MiB with the graph full, after some recalls."""
+        await_full(self.node, ceiling)
+        ask(self.node, self.corpus, self._questions(0), 1)
+        await_pause(self.node)
+        found = anonymous_mib(self.node)
+        self._figure(f"memory_mib_{self.rows}", f"anonymous, ceiling {ceiling:,}", round(found))
+        return found
+
+    def _ask_cold(self, ceiling: int) -> Answers:
+        await_full(self.node, ceiling)
+        return self._ask("cold")
+
+    def _ask_hot(self, cold: Answers, index: PgvectorIndex | None = None) -> None:
+        self._figure(
+            f"loaded_s_{self.rows}", "until all are resident", round(await_resident(self.node))
+        )
+        if index is not None:
+            index.built.result()  # it must not take a core from the recalls
+        hot = self._ask("hot")
+        self._figure(f"hot_memory_mib_{self.rows}", "anonymous", round(anonymous_mib(self.node)))
+        slower = cold.default.percentile(50) / hot.default.percentile(50)
+        what = "median default recall with a tenth resident, by all hot"
+        self._check(f"cold_by_hot_{self.rows}", what, slower, "<=", 2)
+        same = sum(len({*a} & {*b}) for a, b in zip(cold.hits, hot.hits, strict=True))
+        share = round(same / TOP / len(hot.hits), 3)
+        self._figure(f"same_hits_{self.rows}", "of default recalls, hot and cold", share)
+
+    def _ask(self, tier: str) -> Answers:
+        node, corpus, name = self.node, self.corpus, f"{self.rows:,} {tier}"
         await_pause(node)
-        fast, near = ask(node, corpus, by_vector, 1, fast=True)
-        self._check("recall", "of the ten nearest, found", self._recall(near), ">=", 0.98)
-        self.result.compare(f"{name} fast", 1, fast, None)
-        self.result.compare(f"{name} fast", 16, ask(node, corpus, many, 16, fast=True)[0], None)
-        one, found = ask(node, corpus, hybrid, 1)
-        self._compare_hybrid(name, one, ask(node, corpus, many, 16)[0])
-        return one, found
+        ask(node, corpus, self._questions(0)[::5], 1)  # warms up
+        questions = self._questions(1)
+        by_vector, near, cut = ask(node, corpus, questions, 1, fast=True)
+        default, hits, more = ask(node, corpus, self._questions(2), 1)
+        many, _, most = ask(node, corpus, self._questions(3), 16)
+        if incomplete := cut + more + most:
+            what = f"incomplete answers: {', '.join(incomplete)}"
+            self._check(f"{tier}_degraded_{self.rows}", what, incomplete.total(), "==", 0)
+        self.result.compare(f"{name} fast", 1, by_vector, None)
+        self.result.compare(f"{name} default", 1, default, None)
+        self.result.compare(f"{name} default", 16, many, None)
+        self._say(
+            f"{name}: fast {by_vector.percentile(50):.1f} ms, default "
+            f"{default.percentile(50):.1f} ms, and {many.rate:,.0f}/s with 16 clients"
+        )
+        recall = corpus.recall(near, questions, corpus.tenth_cosines(self.rows, questions))
+        self._check(f"{tier}_recall_{self.rows}", "recall@10 by vector", recall, ">=", 0.98)
+        return Answers(recall, by_vector, default, hits)
 
-    def _shares(self) -> list[list[Question]]:
-        """Cold hits become resident, so each kind of recall has its own questions."""
-        return [self.corpus.questions[at::3] for at in range(3)]
+    def _compare(self, index: PgvectorIndex, own: Answers) -> None:
+        ef, recall, other = index.search(self._questions(1), own.recall)
+        self.result.compare(f"{index.rows:,} cold by vector", 1, own.by_vector, other)
+        what = (
+            f"pgvector's {other.percentile(50):.1f} ms (recall {recall:.3f}, ef_search {ef}), by "
+            f"the median with a tenth of {index.rows:,} resident"
+        )
+        ratio = other.percentile(50) / own.by_vector.percentile(50)
+        self._check("by_pgvector", what, ratio, ">=", 1.5)
 
-    def _recall(self, found: list[list[int]]) -> float:
-        questions = self._shares()[0]
-        return self.corpus.recall(found, questions, self.corpus.tenth_cosines(self.rows, questions))
+    def _check_starts(self, tier: str) -> None:
+        node = self.node
+        self._check(f"{tier}_stop", "seconds from SIGTERM to the end", node.stop(), "<=", START_S)
+        self._check(f"{tier}_start", "seconds until it serves", node.start(), "<=", START_S)
+        texts = kill_while_storing(node, self.corpus.vectors, tier)
+        what = "seconds until it serves after kill -9 during batches"
+        self._check(f"{tier}_start_killed", what, node.start(), "<=", START_S)
+        lost = drive(node.workspace, partial(missing, texts))
+        self._check(f"{tier}_lost", f"of {len(texts):,} acknowledged memories", lost, "==", 0)
 
-    def _lower_ceiling(self, node: Node) -> None:
-        node.start()
-        node.write_config({"eviction": {"ceiling": self.rows // 10}})
-        node.reload_config()
-        begun = time.monotonic()
+    def _restart(self, ceiling: int) -> None:
+        self.node.stop()
+        self.node.write_config({"eviction": {"ceiling": ceiling}})
+        self.node.start()
 
-        def is_rebuilt() -> bool:
-            time.sleep(1)
-            return counter(node.api.text("/metrics"), "mnemesh_hot_rebuilds_total") > 0
-
-        wait_until(is_rebuilt, TIMEOUT_S, "an index for the lower ceiling")
-        self.result.figures[f"lowered_s_{self.rows}"] = round(time.monotonic() - begun)
-
-    def _ask_cold(self, node: Node, hot: Timing, hot_hits: list[list[int]]) -> None:
-        corpus, name = self.corpus, f"{self.rows:,} cold"
-        by_vector, hybrid, many = self._shares()
-        await_pause(node)
-        fast, near = ask(node, corpus, by_vector, 1, fast=True)
-        one, found = ask(node, corpus, hybrid, 1)
-        recall = self._recall(near)
-        reached, other = self.sql.nearest_at(recall)
-        self.result.compare(f"{name} fast", 1, fast, other)
-        self._compare_hybrid(name, one, ask(node, corpus, many, 16)[0])
-        self._check("cold_recall", "of the ten nearest, found", recall, ">=", 0.98)
-        what = f"median of pgvector over {self.sql.rows:,} at recall {reached:.3f}, by ours"
-        self._check("cold_by_pgvector", what, other.percentile(50) / fast.percentile(50), ">=", 1.5)
-        slower = one.percentile(50) / hot.percentile(50)
-        self._check("cold_by_hot", "median of default recalls", slower, "<=", 2)
-        same = sum(len({*a} & {*b}) for a, b in zip(found, hot_hits, strict=True))
-        self._check("cold_same", "of the hits with all in RAM", same / TOP / len(found), ">=", 0.9)
-        self.result.figures[f"cold_memory_mib_{self.rows}"] = round(anonymous_mib(node))
-
-    def _compare_hybrid(self, name: str, one: Timing, many: Timing) -> None:
-        self.result.compare(f"{name} hybrid", 1, one, None)
-        self.result.compare(f"{name} hybrid", 16, many, self.sql.fused)
+    def _questions(self, kind: int) -> list[Question]:
+        """Cold hits become resident, so each of four kinds of recall has its own questions."""
+        return self.corpus.questions[kind::4]
 
     def _check(self, name: str, what: str, value: float, relation: Relation, limit: float) -> None:
-        self.console.print(f"  {name} {value:.3f}: {what}", highlight=False)
-        self.result.check(f"{name}_{self.rows}", what, value, relation, limit)
+        self.result.check(name, what, value, relation, limit)
+        mark = "" if self.result.checks[-1].ok else "  MISSED"
+        self._say(f"{name} {value:.3f} ({relation} {limit}): {what}{mark}")
 
+    def _figure(self, name: str, what: str, value: float | None) -> None:
+        self.result.figures[name] = value
+        self._say(f"{name} {value}: {what}")
 
-def _minute(node: Node) -> float:
-    """CPU seconds of a node and its server in the next interval of the workers."""
-    before = cpu_s(node)
-    time.sleep(PASSES_S)
-    return round(cpu_s(node) - before, 2)
-
-
-def _disk_mib(workspace: Path) -> float:
-    """The disk usage of a workspace, in MiB."""
-    return sum(each.lstat().st_blocks for each in workspace.rglob("*")) * 512 / 2**20
+    def _say(self, line: str) -> None:
+        self.console.print(
+            f"{time.monotonic() - self.begun:4.0f} s  {line}", highlight=False, soft_wrap=True
+        )

@@ -13,10 +13,10 @@ from ops.bench.million.growth import run
 pytestmark = pytest.mark.e2e
 
 
-def test_a_node_finds_the_exact_answers_before_and_after_a_lower_ceiling() -> None:
+def test_a_node_finds_the_exact_answers_and_loses_nothing_when_it_is_killed() -> None:
     output = io.StringIO()
-    run(Console(file=output), size=1_000)
+    run(Console(file=output), size=1_000, without=("release", "hot"))
     bars = {bar["name"]: bar for bar in json.loads(output.getvalue().splitlines()[-1])["bars"]}
-    untimed = ("recall_1000", "lost", "processes_left")
-    assert [bars[name] for name in untimed if not bars[name]["ok"]] == []
+    assert [bars[name] for name in ("cold_lost", "processes_left") if not bars[name]["ok"]] == []
     assert bars["cold_recall_1000"]["value"] > 0.8
+    assert "by_pgvector" in bars

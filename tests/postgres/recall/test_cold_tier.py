@@ -17,7 +17,7 @@ from node.memory.drafts import Draft
 from node.memory.modify import Changes, modify
 from node.memory.remember import remember_batch
 from storage.cold.files import MANIFEST
-from storage.cold.segment import key_of_id
+from storage.cold.segment import key_of_id, keys_of_ids
 from storage.filters import Filters
 from storage.hot.settings import DAY_MS
 from storage.model import AgentProfile, Memory
@@ -201,7 +201,14 @@ async def test_an_erasure_clears_the_files_and_names_them(world: World) -> None:
     erased = [await world.store(bob, f"a quagga and word{number}") for number in range(4)]
     await notes(world, ann)
     await saved(world)
-    needles = ("quagga", *(each.id for each in erased), np.int64(key_of_id(bob.id)).tobytes())
+    codes = [
+        segment.codes[row].tobytes()
+        for segment in world.context.cold.index.files
+        for row in segment.find(keys_of_ids(each.id for each in erased))[1]
+    ]
+    assert len(codes) == len(erased)
+    owner = np.int64(key_of_id(bob.id)).tobytes()
+    needles = ("quagga", owner, *codes, *(each.id for each in erased))
     assert all(in_files(world, *needles))
     await forget.forget(world.context, bob, [erased[0].id])
     await driver.resume(world.services.erasure)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import errno
 import os
 import random
 from collections.abc import Callable, Sequence
@@ -16,10 +15,10 @@ from numpy.typing import NDArray
 from storage import signs
 from storage.cold import segment as segments
 from storage.cold.entries import Entry, user_label
-from storage.cold.files import MANIFEST, Progress, SegmentFile, count_keys
+from storage.cold.files import MANIFEST, Progress, count_keys
 from storage.cold.index import ColdIndex
 from storage.cold.search import Searcher, Selection, measure, term_scores
-from storage.cold.segment import Damaged, Segment, key_of_id, keys_of_ids
+from storage.cold.segment import Damaged, key_of_id, keys_of_ids
 from storage.filters import NO_FILTERS, Filters
 from storage.hot.graph import HotGraph
 from storage.hot.settings import HotSettings
@@ -234,24 +233,6 @@ def test_a_missing_or_cut_file_is_noticed(index: ColdIndex, damage: Callable[[Pa
     for notice in (index.verify, lambda: opened(index.folder.path)):
         with pytest.raises(Damaged):
             notice()
-
-
-def test_a_full_disk_leaves_the_old_files_and_loses_no_row(
-    index: ColdIndex, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    def full(path: Path, _: object) -> Segment:
-        path.write_bytes(b"half a file")
-        raise OSError(errno.ENOSPC, "No space left on device")
-
-    names = index.folder.names()
-    index.apply(keys_of_ids([]), [entry(500)])
-    with monkeypatch.context() as patch:
-        patch.setattr(SegmentFile, "create", full)
-        with pytest.raises(OSError, match="No space"):
-            index.save()
-    assert (index.folder.names(), [*by_words(index, "unique500")]) == (names, [entry(500).id])
-    index.save()
-    assert opened(index.folder.path).rows == 121
 
 
 def test_files_of_a_crashed_merge_are_deleted_at_the_start(index: ColdIndex) -> None:

@@ -17,7 +17,7 @@ T = TypeVar("T")
 
 
 async def in_flight(
-    work: Callable[[T], Awaitable[object]], items: Sequence[T], tasks: int, per: int = 1
+    work: Callable[[T], Awaitable[object]], items: Sequence[T], tasks: int, per: float = 1
 ) -> Timing:
     """Run `work` for every item once, `tasks` at a time; `per` is the memories per item."""
     todo: Iterator[T] = iter(items)

@@ -41,7 +41,7 @@ class Filler:
             part = slice(start, min(start + BATCH, end))
             await client.remember_batch(drafts_of(self.texts[part], self.vectors[part]))
 
-        per = min(BATCH, end - begin)
+        per = (end - begin) / len(range(begin, end, BATCH))
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._repeat, self._single, self.singles)
             nursery.start_soon(self._repeat, Client.ping, self.pings)

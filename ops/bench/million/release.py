@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
-from functools import partial
 from pathlib import Path
+from typing import Final
 
-from ops.bench.million.fill import Filler
-from ops.bench.port_clients import drive
+import numpy as np
+
+from ops.bench.million.fill import BATCH, WRITERS
 from ops.bench.real_corpus import RealCorpus
 from ops.bench.result import Timing
 from ops.mesh.nodes import ROOT, UP, Node, NodeFailed
+
+CLIENT: Final = Path(__file__).with_name("release_client.py")
 
 
 def store_in_release(folder: Path, release: str, corpus: RealCorpus, rows: int) -> Timing:
@@ -24,14 +28,24 @@ def store_in_release(folder: Path, release: str, corpus: RealCorpus, rows: int) 
     config = {"network": {"port": 0}}
     node = Node("R", folder / "R", folder / "R.log", 0, config, program=program, root=checkout)
     node.write_config()
+    np.save(folder / "vectors.npy", corpus.vectors[:rows].astype("<f4"))
     try:
         node.start()
-        filler = Filler(node, corpus.texts, corpus.vectors)
-        stored = drive(node.workspace, partial(filler.store, 0, rows))
+        done = subprocess.run(
+            [program[0], "-P", CLIENT, node.workspace, folder / "vectors.npy"],
+            input=json.dumps([corpus.texts[:rows], BATCH, WRITERS]),
+            env=node.environment(),
+            capture_output=True,
+            text=True,
+            check=False,
+        )
         node.stop()
     finally:
         node.kill()
-    return stored
+    if done.returncode:
+        raise NodeFailed(f"the client of {release} failed: {done.stderr[-300:]}")
+    latencies, seconds = json.loads(done.stdout)
+    return Timing(tuple(latencies), seconds, rows / len(latencies))
 
 
 def _export(commit: str, folder: Path) -> Path:

@@ -26,16 +26,20 @@ from gossip.cores.profile import REFRESH_MS, KnownProfiles, Profile, View
 from gossip.cores.quarantine import Quarantines
 from gossip.cores.roster import Roster
 from gossip.cores.round_trip import RoundTrips
-from gossip.cores.skipped import SkippedRecords
+from gossip.cores.tombstone_walk import Surroundings
 from gossip.cores.walk import Walk
 from gossip.cores.walk_events import SendCopy
 from gossip.drivers.channel import PeerChannel
+from gossip.drivers.diff_repair import DiffRepair
 from gossip.drivers.links import Links
+from gossip.drivers.outbox_sender import Outbox
 from gossip.drivers.own_addresses import own_addresses
 from gossip.drivers.pending_replies import RunningCall, RunningQuestion
 from gossip.drivers.relay_cache import RelayCache
 from gossip.drivers.relays import Relays
 from gossip.drivers.tls import PinnedCertificates
+from gossip.drivers.tombstone_repair import TombstoneRepair
+from gossip.drivers.tombstone_walks import TombstoneWalks
 from gossip.hooks import MeshHooks
 from gossip.peer import Peer
 from gossip.questions.digest_pull import MemberDigests
@@ -49,15 +53,15 @@ from gossip.wire.hello import (
     LARGE_PROFILES,
     PROTOCOL_VERSION,
     ROTATED_KEY,
+    shares_deltas,
 )
 from gossip.wire.messages import Hello, Message, ProfileMsg
 from storage.local_node import LocalNode, Notifier
 from storage.model import NodeId, ProjectId
+from storage.postgres.cached_read import CachedRead
 from storage.postgres.pool import Database
+from storage.rows import repair
 from storage.rows.registry import LiveAccess
-
-ASK_AGAIN_MS = 5_000
-"""Minimum interval between early repairs that retry records whose signing key was unknown."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,6 +113,10 @@ class GossipContext:
     agent_limits: AgentLimits = field(init=False)
     walk: Walk = field(init=False)
     quarantines: Quarantines = field(init=False)
+    outbox: Outbox = field(init=False)
+    tombstone_walks: TombstoneWalks = field(init=False)
+    tombstone_repair: TombstoneRepair = field(init=False)
+    diff_repair: DiffRepair = field(init=False)
     published: dict[ProjectId, PublishedProfile] = field(default_factory=dict, init=False)
     bound: tuple[str, ...] = field(default=(), init=False)  # host:port of each listener
     peers: defaultdict[NodeId, Peer] = field(default_factory=lambda: defaultdict(Peer), init=False)
@@ -117,20 +125,9 @@ class GossipContext:
     repair_due: Notifier = field(default_factory=Notifier, init=False)  # repair is due early
     peer_synced: Notifier = field(default_factory=Notifier, init=False)  # a tombstone pull ended
     unsaved_states: dict[NodeId, PeerState] = field(default_factory=dict, init=False)
-    # when diffs were last signed for older memories that the peer wants
-    reannounced_ms: dict[tuple[NodeId, ProjectId], int] = field(default_factory=dict, init=False)
-    # when a pull last included memories whose diffs have expired
-    full_pull_ms: dict[tuple[NodeId, ProjectId], int] = field(default_factory=dict, init=False)
     # hash of the access list that was last sent to the peers
     announced_acls: dict[ProjectId, bytes] = field(default_factory=dict, init=False)
-    # when the first tombstone pull on the current link succeeded, or its deadline; the deadline is
-    # kept across links that close without an answer, until the peer is dead
-    settled_ms: dict[tuple[NodeId, ProjectId], int] = field(default_factory=dict, init=False)
-    asked_again_ms: int = field(default=-ASK_AGAIN_MS, init=False)
     announced_hlc: int = field(default=0, init=False)  # of the newest agent key sent to peers
-    skipped: dict[NodeId, SkippedRecords] = field(default_factory=dict, init=False)
-    # deletions of this node that a peer refused; a later acknowledgement removes them
-    refused: dict[NodeId, SkippedRecords] = field(default_factory=dict, init=False)
     ask_trips: RoundTrips = field(default_factory=RoundTrips, init=False)  # of questions
     question_rates: QuestionRates = field(default_factory=QuestionRates, init=False)
     # why the last dial of an address failed; removed when a link to it opens
@@ -151,6 +148,30 @@ class GossipContext:
         self.agent_limits = AgentLimits(self.settings.limits)
         self.walk = Walk(self.node.node_id, self.settings, self.rng)
         self.quarantines = Quarantines(self.settings.quarantine)
+        self.outbox = Outbox(
+            db=self.db,
+            node=self.node,
+            settings=self.settings.outbox,
+            due=self.outbox_due,
+            want_link=self.want_link,
+            count=self.hooks.count,
+            rng=self.rng,
+        )
+        self.tombstone_walks = TombstoneWalks(self.db, self._surroundings, self.post, self.rng)
+        marks = CachedRead(self.db, repair.marks, "sync_marks")
+        self.tombstone_repair = TombstoneRepair(
+            self.db, marks, self.quarantines, self._neighbours, self.mono_ms
+        )
+        self.diff_repair = DiffRepair(
+            db=self.db,
+            node_id=self.node.node_id,
+            marks=marks,
+            profiles=self.profiles,
+            quarantines=self.quarantines,
+            wall=self.node.wall,
+            mono_ms=self.mono_ms,
+            expects_copies=lambda: False,
+        )
         self.configure(self.settings, self.diff_grace_h, self.tombstones_kept_d, self.ask)
 
     def configure(
@@ -168,8 +189,9 @@ class GossipContext:
             for project, sent in self.published.items():
                 self.published[project] = replace(sent, sent_ms=sent.sent_ms - REFRESH_MS)
         self.settings = self.walk.settings = settings
-        self.diff_grace_h = diff_grace_h
-        self.tombstones_kept_d = tombstones_kept_d
+        self.outbox.settings = settings.outbox
+        self.diff_grace_h = self.diff_repair.diff_grace_h = diff_grace_h
+        self.tombstones_kept_d = self.diff_repair.tombstones_kept_d = tombstones_kept_d
         self.scores.set_rates(settings.limits)
         self.agent_limits.set_rates(settings.limits)
         self.quarantines.configure(settings.quarantine)
@@ -247,18 +269,13 @@ class GossipContext:
         """The names, addresses and rotated keys of members."""
         return self.links.roster
 
-    def skipped_of(self, peer: NodeId) -> SkippedRecords:
-        """The signed records of a peer that are not applied here."""
-        return self.skipped.setdefault(peer, SkippedRecords())
-
     def retry_unverified(self) -> None:
         """Pull unverified records again; call it when keys or known erasures have changed.
 
         Triggers a repair at most every 5 s; otherwise the next periodic repair pulls them.
         """
-        waiting, mono = [each.retry_unverified() for each in self.skipped.values()], self.mono_ms()
-        if any(waiting) and mono - self.asked_again_ms >= ASK_AGAIN_MS:
-            self.asked_again_ms = mono
+        self.diff_repair.retry_missing()
+        if self.tombstone_repair.retry_unverified():
             self.repair_due.notify()
 
     def post(self, peer: NodeId, item: Message | SendCopy) -> bool:
@@ -297,6 +314,20 @@ class GossipContext:
         """Members of a project without this node."""
         access = self.access.current.projects.get(project)
         return frozenset(access.nodes) - {self.node.node_id} if access else frozenset()
+
+    def _neighbours(self, project: ProjectId) -> list[NodeId]:
+        return [*filter(self.is_standing, self.peers_of(project) & self.liveness.live())]
+
+    def _surroundings(self, project: ProjectId) -> Surroundings:
+        own, live = self.node.node_id, self.peers_of(project) & self.liveness.live()
+        linked = {
+            each.peer_id
+            for each in self.links.live()
+            if project in each.shared_projects and shares_deltas(each.own, each.hello)
+        }
+        known = {node: self.profiles.get(node, project) for node in sorted({own, *live})}
+        profiles = {node: each for node, each in known.items() if each and each.model == self.model}
+        return Surroundings(own, len(live), sorted(linked), profiles)
 
     def live_members(self, project: ProjectId) -> int:
         """Number of live members of a project, this node included."""

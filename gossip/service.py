@@ -90,6 +90,7 @@ async def run(
         nursery.start_soon(_every, mesh, "access", REAPPLY_S, partial(reapply_access, mesh))
         nursery.start_soon(dialer.run, mesh, handler)
         nursery.start_soon(relayed.run)
+        nursery.start_soon(mesh.outbox.run)
         nursery.start_soon(_sign_for_new_model, mesh)
         nursery.start_soon(_start_walks, mesh, walks)
         task_status.started(mesh.bound)
@@ -177,8 +178,7 @@ async def _publish(mesh: GossipContext, project: ProjectId) -> bool:
     )
     agents = {each for each, _ in interests.agent_vectors} & {each.memory_id for each in entries}
     if old is not None and agents - {each.memory_id for each in old.entries}:
-        for peer in mesh.peers_of(project):  # a new agent also wants the older memories
-            mesh.full_pull_ms.pop((peer, project), None)
+        mesh.diff_repair.want_older(project)
     small = replace(fresh, entries=profile.fitting(entries, profile.SMALL_PROFILE))
     published = PublishedProfile(fresh, _signed(mesh, fresh), _signed(mesh, small), mono)
     mesh.published[project] = published

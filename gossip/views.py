@@ -60,7 +60,7 @@ def members(mesh: GossipContext) -> list[MemberView]:
                 score=mesh.scores.of(node_id, mono).score(mono) // 1000,
                 profile_entries=sum(len(each.entries) for each in profiles if each),
                 clock_ahead_s=mesh.peers[node_id].clock_ahead_s,
-                skipped=mesh.skipped[node_id].reasons if node_id in mesh.skipped else {},
+                skipped=mesh.tombstone_repair.skipped[node_id].reasons,
             )
         )
     return views

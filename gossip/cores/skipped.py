@@ -11,10 +11,17 @@ from __future__ import annotations
 from collections import Counter, OrderedDict
 from dataclasses import dataclass, field
 
+from erasure.selection import ConsentEnded
+from storage.identity.record_verification import Unverifiable
+from storage.identity.records import BadSignature
 from storage.model import ProjectId
 
 MAX_RECORDS = 1_024  # for each peer
 MAX_REASONS = 8
+DRIFT = "drift"
+"""The refusal reason for a withdrawal whose timestamp is too far in the future."""
+UNDECIDED = frozenset({Unverifiable.code, BadSignature.code, DRIFT, ConsentEnded.code})
+"""Refusal reasons that are not final: time or a new member list, card or setting can lift them."""
 
 
 @dataclass(slots=True)

@@ -153,14 +153,8 @@ def encode_diff(
 async def reannounce(mesh: GossipContext, project: ProjectId, profile: Profile) -> int:
     """Sign diffs for memories that a peer wants but that have no diff; returns their number.
 
-    `profile` lists the peer's interests. At most once an hour for each peer and project. Memories
-    that the peer is known to store are omitted.
+    `profile` lists the peer's interests. Memories that it is known to store are omitted.
     """
-    key = (profile.node_id, project)
-    mono = mesh.mono_ms()
-    if mono - mesh.reannounced_ms.get(key, -HOUR_MS) < HOUR_MS:
-        return 0
-    mesh.reannounced_ms[key] = mono
     made, after = 0, b""
     while True:
         page = await mesh.db.read(

@@ -269,14 +269,11 @@ async def admit_members(mesh: GossipContext) -> None:
         mesh.scores.forget(node_id)
         mesh.walk.round_trips.forget(node_id)  # walk: the forwarding of new memories
         mesh.peers.pop(node_id, None)
-        mesh.skipped.pop(node_id, None)
-        mesh.refused.pop(node_id, None)
+        mesh.tombstone_repair.forget(node_id)
+        mesh.diff_repair.forget(node_id)
+        mesh.outbox.refused.pop(node_id, None)
         mesh.ask_trips.forget(node_id)  # round trips of questions, the searches sent to peers
         mesh.question_rates.forget(node_id)
-        for project_id in access.projects:
-            mesh.reannounced_ms.pop((node_id, project_id), None)
-            mesh.full_pull_ms.pop((node_id, project_id), None)
-            mesh.settled_ms.pop((node_id, project_id), None)  # time of the tombstone sync
     mesh.digests.drop_non_members(mesh)
     await _purge_agents_without_home(mesh)
     await _decommission(mesh)
@@ -402,8 +399,8 @@ def update_liveness(mesh: GossipContext, event: LivenessEvent) -> list[NodeId]:
         mesh.unsaved_states[effect.peer] = effect.after
         if effect.after is PeerState.DEAD:
             mesh.links.disconnect([effect.peer], "silent")
-            for project_id in mesh.access.current.projects:
-                mesh.settled_ms.pop((effect.peer, project_id), None)
+            mesh.tombstone_repair.unsettle(effect.peer)
+            mesh.diff_repair.mark_absent(effect.peer)
         if PeerState.DEAD in (effect.before, effect.after):
             alive = effect.after is not PeerState.DEAD
             _notify_quarantine(mesh, effect.peer, MemberChanged(effect.peer, alive))
@@ -435,7 +432,6 @@ async def tombstones_synced(
     mesh: GossipContext, project: ProjectId, peer: NodeId, *, in_sync: bool
 ) -> None:
     """Count a successful tombstone sync for the project's quarantine."""
-    mesh.settled_ms[peer, project] = mesh.mono_ms()
     if mesh.quarantines.handle(project, Synced(peer, in_sync), mesh.now()):
         await save_quarantines(mesh)
         mesh.diffs_due.notify()  # new memory versions may be sent again

@@ -1,11 +1,6 @@
-"""Sends the outbox, a durable message queue, to a peer, and handles the peer's outbox messages.
+"""Applies what a peer's outbox, repair and walks bring: deletion records and erasure documents.
 
-Rows are sent in the order fence, notice, tombstone, revision, erasure document, ledger tree head.
-Each is sent again until the peer has acknowledged it. Only this module, `repair` (anti-entropy) and
-`walk_driver` (gossip forwarding) change their state.
-
-Rows other than tombstones and revisions, such as erasure certificates, are sent in chunks as
-documents.
+The sending side is in `outbox_sender`.
 """
 
 from __future__ import annotations
@@ -13,75 +8,39 @@ from __future__ import annotations
 from collections import Counter, OrderedDict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta
-from functools import partial
-from itertools import groupby
 
 import trio
 
 from erasure import notices, receipts, tombstone, tree_heads
-from erasure.selection import ConsentEnded, is_fenced
+from erasure.selection import is_fenced
 from erasure.tombstone import SignedTombstone
 from gossip.cores.limits import PeerEvent
-from gossip.cores.skipped import SkippedRecords
-from gossip.drivers import inbound, repair
+from gossip.cores.skipped import DRIFT
+from gossip.drivers import inbound
 from gossip.drivers.channel import PeerChannel
 from gossip.gossip_context import GossipContext
-from gossip.wire.codec import paginate
-from gossip.wire.field_limits import MAX_CHUNK, MAX_OBJECT, MAX_TOMB, TOMBS_PER_PAGE
-from gossip.wire.hello import KNOWS_USERS
-from gossip.wire.messages import Deliver, Delivered, DeliveredStatus, Tombs, TombsAck, Topic
+from gossip.wire.field_limits import MAX_OBJECT, MAX_TOMB
+from gossip.wire.messages import Deliver, Delivered, DeliveredStatus, Topic
 from storage.errors import InvalidInput, MnemeshError, ScopeErased, Tombstoned
 from storage.identity import clock, records
 from storage.identity.clock import ObserveResult
-from storage.identity.record_verification import Unverifiable, WrongOwner, verify_record
+from storage.identity.record_verification import WrongOwner, verify_record
 from storage.identity.records import (
-    BadSignature,
     InvalidRecord,
     NonCanonical,
     SignedRecord,
     TombstoneBody,
     WithdrawalBody,
 )
-from storage.model import NodeId, OutboxItem, Scope, ScopeKind
-from storage.postgres.pool import Tx
-from storage.rows import outbox, tombstones, withdrawals
-from storage.rows.outbox import OutboxTopic
+from storage.model import NodeId, Scope, ScopeKind
+from storage.rows import outbox, tombstones
 
-BATCH = 256
-"""Outbox rows that are read per batch."""
-POLL_S = 1.0
-"""Seconds between reads of the outbox without a wakeup."""
 MAX_DOCUMENTS = 16
 """Maximum number of partly received documents per link."""
 MAX_INCOMING = 2 * MAX_OBJECT
 """Maximum total bytes of the partly received documents of a link."""
-MAX_SENT = 4_096
-"""Maximum number of unacknowledged tombstones that are tracked per link."""
-DRIFT = "drift"
-"""The refusal reason for a withdrawal whose timestamp is too far in the future."""
-UNDECIDED = frozenset({Unverifiable.code, BadSignature.code, DRIFT, ConsentEnded.code})
-"""Refusal reasons that are not final: time or a new member list, card or setting can lift them."""
 MALFORMED = frozenset({InvalidRecord.code, NonCanonical.code})
 """Refusal reasons that lower the sender's score: honest nodes forward no such record."""
-
-
-@dataclass(slots=True)
-class SentTombstones:
-    """Tombstones and withdrawals sent over one link that wait for an ack, at most 4,096.
-
-    A row that is evicted is sent again after its back-off.
-    """
-
-    # by record id: the key (`subject`) of the outbox row and, for a withdrawal, its version
-    subjects: OrderedDict[bytes, tuple[bytes, bytes | None]] = field(default_factory=OrderedDict)
-
-    def record(self, record_id: bytes, subject: bytes, version: bytes | None = None) -> None:
-        """Track a record that is being sent."""
-        self.subjects[record_id] = subject, version
-        self.subjects.move_to_end(record_id)
-        while len(self.subjects) > MAX_SENT:
-            self.subjects.popitem(last=False)
 
 
 @dataclass(slots=True)
@@ -120,60 +79,11 @@ class PartialDocuments:
         return None
 
 
-async def send_outbox(mesh: GossipContext, channel: PeerChannel, sent: SentTombstones) -> None:
-    """Send due rows to this peer until the link closes; polls on wakeup and every second."""
-    ready = partial(outbox.ready, with_users=KNOWS_USERS in channel.hello.features)
-    while True:
-        due = mesh.outbox_due.event
-        rows = await mesh.db.read(ready, channel.peer_id, mesh.node.wall(), BATCH)
-        if rows:
-            await _send_rows(mesh, channel, sent, rows)
-        if len(rows) < BATCH:
-            with trio.move_on_after(POLL_S):
-                await due.wait()
-
-
 async def backlog(mesh: GossipContext) -> Counter[NodeId]:
     """What waits for each peer: unacknowledged outbox rows, and copies in its send queue."""
     waiting = Counter(await mesh.db.read(outbox.backlog))
     waiting.update({node: each.queue.backlog for node, each in mesh.peers.items() if each.queue})
     return waiting
-
-
-async def handle_tombs_ack(
-    mesh: GossipContext, channel: PeerChannel, sent: SentTombstones, message: TombsAck
-) -> None:
-    """Mark outbox rows as done whose records the peer applied or permanently refused."""
-    answered = [(each, reason) for each, reason in message.refused if each in sent.subjects]
-    final = [each for each, reason in answered if reason not in UNDECIDED]
-    acked = [sent.subjects.pop(each) for each in (*message.ids, *final) if each in sent.subjects]
-    if acked:
-        await mesh.db.transact(_mark_acked, channel.peer_id, acked, mesh.node.wall())
-    refused = mesh.refused.setdefault(channel.peer_id, SkippedRecords())
-    for record_id in message.ids:
-        refused.settle(record_id)  # no longer counts as refused
-    for record_id, reason in answered:
-        refused.add(record_id, reason)
-    if answered:
-        mesh.hooks.count("tombstones_refused_total", "", len(answered))
-
-
-async def handle_delivered(mesh: GossipContext, channel: PeerChannel, message: Delivered) -> None:
-    """Mark the outbox row of a document as done; a refused document is sent again later."""
-    refused = mesh.refused.setdefault(channel.peer_id, SkippedRecords())
-    if message.status is DeliveredStatus.REFUSED:
-        mesh.hooks.count("documents_refused_total", message.topic.value)
-        if message.topic in (Topic.FENCE, Topic.NOTICE):
-            refused.add(message.subject, message.reason)
-        return
-    refused.settle(message.subject)
-    await mesh.db.transact(
-        outbox.mark_done,
-        OutboxTopic(message.topic.value),
-        channel.peer_id,
-        [message.subject],
-        mesh.node.wall(),
-    )
 
 
 async def apply_records(
@@ -264,7 +174,7 @@ def _note_refused(
     mesh: GossipContext, peer: NodeId, wires: Sequence[bytes], refused: Mapping[bytes, str]
 ) -> None:
     """Count refused records, track them per peer, and lower its score for malformed ones."""
-    skipped = mesh.skipped_of(peer)
+    skipped = mesh.tombstone_repair.skipped[peer]
     for wire in wires:
         reason, digest = refused.get(wire), records.record_id(b"", wire)
         if reason is None:
@@ -340,73 +250,3 @@ async def _apply_withdrawal(
         await mesh.hooks.forgotten(gone)
     mesh.outbox_due.notify()
     return None
-
-
-async def _mark_acked(
-    tx: Tx, peer: NodeId, acked: Sequence[tuple[bytes, bytes | None]], now: datetime
-) -> None:
-    forgotten = [subject for subject, version in acked if version is None]
-    if forgotten:
-        await outbox.mark_done(tx, OutboxTopic.TOMBSTONE, peer, forgotten, now)
-    for memory_id, version in acked:
-        if version is not None:
-            await outbox.mark_revised(tx, peer, memory_id, version, now)
-
-
-async def _send_rows(
-    mesh: GossipContext,
-    channel: PeerChannel,
-    sent: SentTombstones,
-    rows: Sequence[OutboxItem],
-) -> None:
-    await mesh.db.transact(_mark_sent, mesh, rows)
-    for topic, items in groupby(rows, key=lambda row: row.topic):
-        if topic == OutboxTopic.TOMBSTONE:
-            await _send_tombstones(channel, sent, list(items))
-        elif topic == OutboxTopic.REVISION:
-            for item in items:
-                await _send_revision(mesh, channel, sent, item)
-        else:
-            for item in items:
-                await _send_document(channel, item)
-
-
-async def _send_tombstones(
-    channel: PeerChannel, sent: SentTombstones, items: Sequence[OutboxItem]
-) -> None:
-    for item in items:
-        sent.record(records.record_id(b"", item.body), item.subject)
-    for page in paginate([item.body for item in items], TOMBS_PER_PAGE):
-        await channel.send(Tombs(page, 0))
-
-
-async def _send_revision(
-    mesh: GossipContext,
-    channel: PeerChannel,
-    sent: SentTombstones,
-    item: OutboxItem,
-) -> None:
-    """Send the withdrawal of this version, else its diff, where the peer checks tombstones."""
-    wire = await mesh.db.read(withdrawals.wire_of, item.subject, clock.from_bytes(item.body))
-    if wire is not None:
-        sent.record(records.record_id(b"", wire), item.subject, item.body)
-        await channel.send(Tombs((wire,), 0))
-    elif not channel.tombstones_only:
-        await repair.send_revision(mesh, channel, item)
-
-
-async def _send_document(channel: PeerChannel, item: OutboxItem) -> None:
-    for offset in range(0, len(item.body), MAX_CHUNK):
-        chunk = item.body[offset : offset + MAX_CHUNK]
-        await channel.send(Deliver(Topic(item.topic), item.subject, len(item.body), offset, chunk))
-
-
-async def _mark_sent(tx: Tx, mesh: GossipContext, rows: Sequence[OutboxItem]) -> None:
-    """Set the next attempt: the back-off doubles from 0.5 s to 5 min, +-20 %."""
-    settings = mesh.settings.outbox
-    now = mesh.node.wall()
-    by_attempt = sorted(rows, key=lambda row: row.attempts)
-    for attempts, items in groupby(by_attempt, key=lambda row: row.attempts):
-        wait = min(settings.retry_max_s, settings.retry_min_s * 2 ** min(attempts + 1, 20))
-        wait *= mesh.rng.uniform(0.8, 1.2)
-        await outbox.mark_sent(tx, [item.id for item in items], now + timedelta(seconds=wait))

@@ -19,14 +19,16 @@ import trio
 from gossip.cores.limits import Admission, PeerGrade, TokenBucket
 from gossip.cores.liveness import FrameReceived, LinkDown, LinkUp
 from gossip.cores.walk_events import PENALTIES, RecvAck, Refusal
-from gossip.drivers import membership, outbox_sync, project_keys, repair, roster_exchange
+from gossip.drivers import membership, project_keys, repair, roster_exchange
 from gossip.drivers.access_exchange import AccessExchange
 from gossip.drivers.channel import LinkError, PeerChannel, error_codes
 from gossip.drivers.content_fetch import FETCH_S, ContentFetcher, serve_content
+from gossip.drivers.diff_repair import RETRY_MS
 from gossip.drivers.inbound import CopyRefused, Inbound, verify_copy
 from gossip.drivers.officer_exchange import answer_officer, end_calls, take_answer
 from gossip.drivers.pending_replies import FetchTracker, PendingReplies
 from gossip.drivers.relay_cache import RelayedDiff
+from gossip.drivers.repair_session import RepairSession
 from gossip.drivers.send_queue import SendQueue
 from gossip.drivers.traffic import cost_of
 from gossip.drivers.walk_driver import WalkDriver
@@ -49,8 +51,6 @@ from gossip.wire.messages import (
     CircuitOpen,
     Content,
     Copy,
-    Deliver,
-    Delivered,
     DigestMsg,
     DigestPull,
     Fetch,
@@ -59,26 +59,19 @@ from gossip.wire.messages import (
     MemberRecords,
     Message,
     OfficerTell,
-    Page,
     Ping,
     Pong,
     ProfileMsg,
     ProjectKeys,
-    Pull,
     Removed,
     SelectionAsk,
     SubjectAsk,
     Tell,
-    TombPull,
-    Tombs,
-    TombsAck,
-    TombSynced,
     WantContent,
 )
 from storage.errors import MnemeshError, first_error
 from storage.health import TaskKind
 from storage.identity import records
-from storage.model import ProjectId
 from storage.rows import diffs
 
 log = logging.getLogger(__name__)
@@ -93,8 +86,6 @@ MINUTE = 60
 """Seconds. Also the token cost of one event, which turns a per-second rate into one per minute."""
 PROFILE_BURST = 3
 """Minimum burst size of the rate limit on received profiles."""
-RENEWALS_PER_MIN = 6
-"""Limit on resending this node's profile to a peer that answered a pull with Busy."""
 
 Work: TypeAlias = Callable[[], Awaitable[None]]
 
@@ -110,18 +101,10 @@ class PeerSession:
     content: ContentFetcher = field(init=False)
     access: AccessExchange = field(init=False)
     questions: QuestionExchange = field(init=False)
-    # replies to `TombPull`
-    tombs: PendingReplies[Tombs | TombSynced] = field(default_factory=PendingReplies)
-    pages: PendingReplies[Page | Busy] = field(default_factory=PendingReplies)  # replies to `Pull`
+    repairs: RepairSession = field(init=False)
     fetched: PendingReplies[FetchDone] = field(default_factory=PendingReplies)  # replies to `Fetch`
     fetching: FetchTracker = field(default_factory=FetchTracker)
-    synced: set[ProjectId] = field(default_factory=set)  # projects whose tombstones were pulled
-    # chunked messages from the peer's outbox, until they are complete
-    documents: outbox_sync.PartialDocuments = field(default_factory=outbox_sync.PartialDocuments)
-    sent_tombstones: outbox_sync.SentTombstones = field(default_factory=outbox_sync.SentTombstones)
     profiles: TokenBucket = field(init=False)  # rate limit on received profiles
-    pulls: TokenBucket = field(init=False)  # rate limit on the peer's new pulls
-    renewals: TokenBucket = field(init=False)  # rate limit on resending this node's profile
     work: trio.MemorySendChannel[Work] = field(init=False)
     waiting: trio.MemoryReceiveChannel[Work] = field(init=False)
 
@@ -138,8 +121,9 @@ class PeerSession:
         self.access = AccessExchange(mesh, self.channel)
         self.questions = QuestionExchange(mesh, self.channel, self.queue)
         self.profiles = TokenBucket(*self._profile_rate(), mono)
-        self.pulls = TokenBucket(*self._pull_rate(), mono)
-        self.renewals = TokenBucket(RENEWALS_PER_MIN, MINUTE, mono)
+        self.repairs = RepairSession(
+            mesh, self.channel, self.queue.post, self._enqueue, self._fetch
+        )
         self.work, self.waiting = trio.open_memory_channel[Work](SERVE_ROOM)
 
     async def run(self) -> None:
@@ -165,9 +149,7 @@ class PeerSession:
                 nursery.start_soon(self.queue.run)
                 nursery.start_soon(self._repair_loop)
                 nursery.start_soon(self._report_stable)
-                nursery.start_soon(
-                    outbox_sync.send_outbox, mesh, self.channel, self.sent_tombstones
-                )
+                nursery.start_soon(self.repairs.run)
                 for _ in range(SERVERS):
                     nursery.start_soon(self._serve)
                 relayed = partial(handle, mesh, self.walks)
@@ -176,9 +158,7 @@ class PeerSession:
         finally:
             if mesh.peers[peer].queue is self.queue:
                 mesh.peers[peer].queue = None
-                for project in self.synced:  # unsynced projects keep their deadline across links
-                    mesh.settled_ms.pop((peer, project), None)
-                    mesh.full_pull_ms.pop((peer, project), None)  # it may be away for days
+                self.repairs.close()
                 membership.update_liveness(mesh, LinkDown(peer))
                 self.questions.close()
                 end_calls(mesh, peer)
@@ -198,11 +178,6 @@ class PeerSession:
         per_min = self.mesh.settings.limits.profiles_per_min * projects
         return per_min, MINUTE * max(PROFILE_BURST, per_min)
 
-    def _pull_rate(self) -> tuple[int, int]:
-        projects = max(1, len(self.channel.shared_projects))
-        per_min = self.mesh.settings.limits.repair_per_min * projects
-        return per_min, MINUTE * per_min
-
     # Requests to the peer
 
     async def _repair_loop(self) -> None:
@@ -216,49 +191,14 @@ class PeerSession:
             due = mesh.repair_due.event
             for again in self.access.overdue():
                 await self.channel.send(again)
-            wait = mesh.settings.repair.period_s * mesh.rng.uniform(0.8, 1.2)
-            for project in sorted(self.channel.shared_projects):
-                retry_ms = await self._repair(project)
-                if retry_ms is not None:
-                    wait = min(wait, max(retry_ms, repair.RETRY_MS) / 1000)
-            with trio.move_on_after(wait):
+            with trio.move_on_after(await self.repairs.pull()):
                 await due.wait()
-
-    async def _repair(self, project: ProjectId) -> int | None:
-        """Pull tombstones, then diffs; returns the wait in ms that a busy peer asked for."""
-        mesh, count = self.mesh, self.mesh.hooks.count
-        given_up = mesh.mono_ms() + repair.GIVE_UP_MS
-        # The time after which this node may count as in sync without this peer's tombstones.
-        mesh.settled_ms.setdefault((self.channel.peer_id, project), given_up)
-        try:
-            with self.tombs.expecting():
-                in_sync = await repair.pull_tombstones(
-                    mesh, self.channel, project, self.tombs.get, self._apply
-                )
-            count("repair_sessions_total", "tombstones")
-            self.synced.add(project)
-            await membership.tombstones_synced(mesh, project, self.channel.peer_id, in_sync=in_sync)
-            if not mesh.quarantines.may_take_content(project):
-                mesh.skipped_of(self.channel.peer_id).retry_unverified()
-                return repair.RETRY_MS
-            if self.channel.tombstones_only or mesh.model[:64] not in self.channel.hello.models:
-                return None
-            with self.pages.expecting(), self.fetched.expecting():
-                pulled = await repair.pull_diffs(
-                    mesh, self.channel, project, self.pages.get, self._fetch
-                )
-        except trio.TooSlowError:
-            count("repair_sessions_total", "timeout")
-            return None
-        count("repair_sessions_total", pulled.verdict)
-        if pulled.retry_ms is not None and self.renewals.take(MINUTE, mesh.mono_ms()):
-            self._answer(membership.profile_message(mesh, self.channel, project))
-        return pulled.retry_ms
 
     async def _fetch(self, ids: Sequence[bytes]) -> int:
         self.fetching.start(ids)
-        await self.channel.send(Fetch(tuple(ids)))
-        await self.fetched.get()
+        with self.fetched.expecting():
+            await self.channel.send(Fetch(tuple(ids)))
+            await self.fetched.get()
         return await self.fetching.wait(FETCH_S)
 
     # Requests of the peer
@@ -277,7 +217,7 @@ class PeerSession:
             self.work.send_nowait(work)
         except trio.WouldBlock:
             self.mesh.hooks.count("repair_sessions_total", "refused")
-            self.queue.post(Busy(repair.RETRY_MS))
+            self.queue.post(Busy(RETRY_MS))
 
     def _send_access_list(self, request: AclPull) -> None:
         mesh, page = self.mesh, self.access.page(request)
@@ -295,9 +235,6 @@ class PeerSession:
         if has_roster:  # those of the list's new members could not be verified before
             for message in roster_exchange.record_messages(mesh, project):
                 self.queue.post(message)
-
-    async def _serve_page(self, request: Pull) -> None:
-        await self.channel.send(await repair.serve_page(self.mesh, self.channel, request))
 
     # Reading
 
@@ -346,40 +283,14 @@ class PeerSession:
                 await self._handle_copy(message, admission, nursery)
             case Ack():
                 await self._handle_ack(message)
-            case Tombs() if message.upto_seq and self.tombs.expected:
-                await self.tombs.put(message)
-            case Tombs():
-                await self._handle_tombs(message)
-            case TombSynced():
-                await self.tombs.put(message)
-            case TombsAck():
-                if message.nonce == channel.own_nonce:
-                    await outbox_sync.handle_tombs_ack(mesh, channel, self.sent_tombstones, message)
-            case TombPull():
-                self._enqueue(partial(repair.serve_tombstones, mesh, channel, message))
-            case Pull():
-                self.pulls.set_rates(*self._pull_rate())
-                if not message.after and not self.pulls.take(MINUTE, mesh.mono_ms()):
-                    self.queue.post(Busy(repair.RETRY_MS))
-                else:
-                    self._enqueue(partial(self._serve_page, message))
             case Fetch():
                 self._enqueue(partial(repair.serve_fetch, mesh, channel, message))
-            case Page() | Busy():
-                await self.pages.put(message)
             case FetchDone():
                 await self.fetched.put(message)
             case WantContent():
                 self._enqueue(partial(serve_content, mesh, channel, message))
             case Content():
                 await self.content.put(message)
-            case Deliver():
-                answer = await outbox_sync.handle_deliver(mesh, channel, self.documents, message)
-                if answer is not None:
-                    self.queue.post(answer)
-            case Delivered():
-                if message.nonce == channel.own_nonce:
-                    await outbox_sync.handle_delivered(mesh, channel, message)
             case ProfileMsg():
                 if self.profiles.take(MINUTE, mesh.mono_ms()):
                     await membership.handle_profile(mesh, channel, message)
@@ -400,7 +311,7 @@ class PeerSession:
             case OfficerTell():
                 take_answer(mesh, channel.peer_id, message)
             case _:
-                return
+                await self.repairs.handle(message)
 
     # Copies
 
@@ -491,25 +402,6 @@ class PeerSession:
             card = project.cards.get(signed.agent_id) if project else None
             if card is not None:
                 self.queue.post(Cards((card.wire,)))
-
-    # Tombstones
-
-    async def _handle_tombs(self, message: Tombs) -> None:
-        wires = message.records
-        refused = await outbox_sync.apply_records(self.mesh, self.channel.peer_id, wires)
-        self.queue.post(
-            TombsAck(
-                message.upto_seq,
-                tuple(records.record_id(b"", wire) for wire in wires if wire not in refused),
-                tuple((records.record_id(b"", wire), why) for wire, why in refused.items()),
-                self.channel.peer_nonce,
-            )
-        )
-
-    async def _apply(self, wires: Sequence[bytes]) -> bool:
-        """Apply pulled deletion records, still encoded; False when one must be pulled again."""
-        refused = await outbox_sync.apply_records(self.mesh, self.channel.peer_id, wires)
-        return outbox_sync.UNDECIDED.isdisjoint(refused.values())
 
 
 async def handle(mesh: GossipContext, walks: WalkDriver, channel: PeerChannel) -> None:

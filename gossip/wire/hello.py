@@ -100,6 +100,7 @@ FEATURES = (
     KNOWS_USERS,
     RELAYS,
     ROSTER,
+    DELTAS,
 )
 """What this version advertises to every peer."""
 

@@ -263,7 +263,7 @@ def refusal_problems(services: Services) -> Iterator[NodeProblem]:
             min(each.at for each in found),
             peer=peer.hex(),
         )
-    for peer, records in list(services.mesh.refused.items())[:MAX_LISTED]:
+    for peer, records in list(services.mesh.outbox.refused.items())[:MAX_LISTED]:
         if records.reasons:
             yield NodeProblem(
                 "deletion_refused",

@@ -1,8 +1,4 @@
-"""Rows of `peers`, `profiles`, `members` and `sync_marks`: nodes of the projects of this node.
-
-`recv_seq` numbers the deletions that a node has stored; `sync_marks` has the cursors of their sync
-with each peer.
-"""
+"""Rows of `peers`, `profiles` and `members`: nodes of the projects of this node."""
 
 from __future__ import annotations
 
@@ -98,27 +94,3 @@ async def members_among(tx: Tx, project_id: ProjectId, ids: Collection[NodeId]) 
 async def dead_members(tx: Tx) -> set[NodeId]:
     """Nodes with the status `dead`."""
     return {row["node_id"] for row in await tx.fetch(SQL.dead_members)}
-
-
-async def synced_before(tx: Tx, project_id: ProjectId) -> set[NodeId]:
-    """Peers that ever exchanged tombstones of a project with this node."""
-    return {row["peer_id"] for row in await tx.fetch(SQL.synced_before, project_id=project_id)}
-
-
-async def received_seq(tx: Tx, peer_id: NodeId, project_id: ProjectId) -> int:
-    """The newest `recv_seq` of a peer whose tombstones are stored here, 0 before the first sync."""
-    seq = await tx.fetchval(SQL.received_seq, peer_id=peer_id, project_id=project_id)
-    return int(seq or 0)
-
-
-async def set_acked(tx: Tx, peer_id: NodeId, project_id: ProjectId, seq: int) -> None:
-    """Record that the peer has all tombstones of this node up to `seq`.
-
-    A smaller number than before is stored, too: the peer restored a backup.
-    """
-    await tx.execute(SQL.set_acked, peer_id=peer_id, project_id=project_id, seq=seq)
-
-
-async def set_received(tx: Tx, peer_id: NodeId, project_id: ProjectId, seq: int) -> None:
-    """Record that all tombstones of the peer up to its number `seq` are stored here."""
-    await tx.execute(SQL.set_received, peer_id=peer_id, project_id=project_id, seq=seq)

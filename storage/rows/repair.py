@@ -44,6 +44,7 @@ class NumberedDiff(NamedTuple):
     memory_id: MemoryId
     kind: str
     is_listed: bool  # False: not for this peer, whatever it wants
+    is_in_flight: bool  # a walk is bringing it to the peer
 
 
 class Whereabouts(msgspec.Struct, frozen=True, eq=False):
@@ -100,9 +101,12 @@ async def records(
     return [row["wire"] for row in rows]
 
 
-async def last_diffs(tx: Tx) -> dict[ProjectId, int]:
-    """The number of the newest diff in each project. Diffs may commit out of order."""
-    return {row["project_id"]: row["seq"] or 0 for row in await tx.fetch(SQL.last_diffs)}
+async def last_diffs(tx: Tx) -> dict[ProjectId, tuple[int, int]]:
+    """By project, the number of the newest diff and the highest number that any row ever had.
+
+    Diffs may commit out of order.
+    """
+    return {project: (seq, issued) for project, seq, issued in await tx.fetch(SQL.last_diffs)}
 
 
 async def diffs_since(
@@ -112,12 +116,17 @@ async def diffs_since(
     *,
     upto: int,
     limit: int,
+    node_id: NodeId,
     peer_id: NodeId,
+    fresh_hlc: Hlc,
     kept_since: Hlc,
     now: datetime,
     with_users: bool,
 ) -> list[NumberedDiff]:
-    """The next diffs of a project; `kept_since` limits those that have expired."""
+    """The next diffs of a project; `kept_since` limits those that have expired.
+
+    Only those since `fresh_hlc` can be in flight.
+    """
     rows = await tx.fetch(
         SQL.diffs_since,
         project_id=project_id,
@@ -125,6 +134,8 @@ async def diffs_since(
         upto=upto,
         limit=limit,
         peer_id=peer_id,
+        node_id=node_id,
+        fresh_hlc=fresh_hlc,
         kept_since=kept_since,
         now=now,
         with_users=with_users,

@@ -20,8 +20,9 @@ import pytest
 import trio
 
 from gossip import service
-from gossip.drivers import membership, repair
+from gossip.drivers import membership
 from gossip.drivers.channel import PeerChannel
+from gossip.drivers.diff_repair import DiffPuller, Pulled
 from gossip.drivers.transport import dial
 from gossip.gossip_context import GossipContext
 from gossip.settings import (
@@ -404,13 +405,11 @@ def walks_only(monkeypatch: pytest.MonkeyPatch) -> None:
     which can overtake a walk.
     """
 
-    async def pull_nothing(
-        mesh: GossipContext, channel: PeerChannel, project: ProjectId, *_: object
-    ) -> repair.Pulled:
+    async def pull_nothing(*_: object) -> Pulled:
         await trio.lowlevel.checkpoint()
-        return repair.Pulled(project)
+        return Pulled()
 
-    monkeypatch.setattr(repair, "pull_diffs", pull_nothing)
+    monkeypatch.setattr(DiffPuller, "pull", pull_nothing)
 
 
 @pytest.fixture

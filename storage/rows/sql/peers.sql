@@ -1,5 +1,4 @@
--- `recv_seq` numbers the deletions that a node has stored; `sync_marks` has the cursors of their
--- sync with each peer. A profile lists a node's interests as vectors.
+-- A profile lists a node's interests as vectors.
 
 -- name: upsert_profile
 -- Store the interest profile of a peer in a project unless a newer one is stored.
@@ -73,22 +72,3 @@ WHERE project_id = :project_id AND node_id = ANY (:ids::bytea[]) AND status <> '
 -- name: dead_members
 -- Nodes with the status `dead`.
 SELECT DISTINCT node_id FROM members WHERE status = 'dead';
-
--- name: synced_before
--- Peers that ever exchanged tombstones of a project with this node.
-SELECT peer_id FROM sync_marks WHERE project_id = :project_id;
-
--- name: received_seq
--- The newest `recv_seq` of a peer whose tombstones are stored here.
-SELECT received_recv_seq FROM sync_marks WHERE peer_id = :peer_id AND project_id = :project_id;
-
--- name: set_acked
--- Store the newest local `recv_seq` that a peer acknowledged; it falls when the peer restored a
--- backup.
-INSERT INTO sync_marks (peer_id, project_id, acked_recv_seq) VALUES (:peer_id, :project_id, :seq)
-ON CONFLICT (peer_id, project_id) DO UPDATE SET acked_recv_seq = excluded.acked_recv_seq;
-
--- name: set_received
--- Store the newest `recv_seq` of a peer whose tombstones are stored here.
-INSERT INTO sync_marks (peer_id, project_id, received_recv_seq) VALUES (:peer_id, :project_id, :seq)
-ON CONFLICT (peer_id, project_id) DO UPDATE SET received_recv_seq = excluded.received_recv_seq;

@@ -46,13 +46,15 @@ WHERE r.projects && :projects::bytea[]
 ORDER BY r.recv_seq;
 
 -- name: last_diffs
--- The number of the newest diff in each project.
-SELECT p.project_id, (SELECT max(seq) FROM diffs d WHERE d.project_id = p.project_id) AS seq
+-- The number of the newest diff in each project, and the highest number ever given out.
+SELECT p.project_id, coalesce((SELECT max(seq) FROM diffs d WHERE d.project_id = p.project_id), 0) AS seq,
+       coalesce(pg_sequence_last_value('recv_seq'), 0) AS issued
 FROM (SELECT DISTINCT project_id FROM members) p;
 
 -- name: diffs_since
 -- A project's diffs in a range of numbers. Not listed are those of tombstoned memories, and the kept
--- diffs of copies that are too old or that the peer is known to have.
+-- diffs of copies that are too old or that the peer is known to have. A fresh diff is in flight if
+-- its walk has yet to start here, or the peer has not answered its copy.
 SELECT d.seq, d.diff_id, d.q8, d.model, d.memory_id, d.kind,
        (:with_users OR (SELECT u.user_id FROM memories u WHERE u.id = d.memory_id) IS NULL)
        AND (SELECT true FROM tombstones t WHERE t.memory_id = d.memory_id LIMIT 1) IS NULL
@@ -61,7 +63,12 @@ SELECT d.seq, d.diff_id, d.q8, d.model, d.memory_id, d.kind,
                 AND EXISTS (SELECT FROM live_rows m
                             WHERE m.id = d.memory_id AND m.hlc = d.hlc AND memory_shared(m, :project_id, :now))
                 AND (SELECT h.state FROM holders h WHERE h.memory_id = d.memory_id AND h.peer_id = :peer_id)
-                    IS DISTINCT FROM 'stored')) AS is_listed
+                    IS DISTINCT FROM 'stored')) AS is_listed,
+       CASE WHEN d.hlc < :fresh_hlc THEN false
+            WHEN (SELECT true FROM seen s WHERE s.diff_id = d.diff_id) IS NULL THEN d.origin_node = :node_id
+            ELSE coalesce((SELECT v.status = 'intent' FROM deliveries v
+                           WHERE v.diff_id = d.diff_id AND v.recipient = :peer_id ORDER BY v.seq DESC LIMIT 1), false)
+       END AS is_in_flight
 FROM diffs d
 WHERE d.project_id = :project_id AND d.seq > :after AND d.seq <= :upto
 ORDER BY d.seq LIMIT :limit;

@@ -88,8 +88,8 @@ def refused_fence(services: Services) -> None:
 
 
 def refused_deletion(services: Services) -> None:
-    services.mesh.refused[PEER] = SkippedRecords()
-    services.mesh.refused[PEER].add(b"1", "bad_signature")
+    services.mesh.outbox.refused[PEER] = SkippedRecords()
+    services.mesh.outbox.refused[PEER].add(b"1", "bad_signature")
 
 
 def failed_snapshot(services: Services) -> None:

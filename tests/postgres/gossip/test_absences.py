@@ -63,7 +63,7 @@ async def test_any_holder_passes_on_old_memories_and_their_deletion(
     await late.linked(holder)
 
     async def has_pulled() -> bool:
-        return (holder.id, project) in late.mesh.full_pull_ms
+        return late.mesh.diff_repair.exchanges[holder.id, project].pulled_ms is not None
 
     await until(has_pulled, "a full pull for other interests")
     await late.agent("florist", ROSES, project)

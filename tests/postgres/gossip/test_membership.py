@@ -12,8 +12,9 @@ import pytest
 import trio
 
 from gossip.cores.liveness import PeerState
-from gossip.drivers import membership, peer_session, repair
+from gossip.drivers import membership, peer_session
 from gossip.drivers.channel import LinkError, PeerChannel
+from gossip.drivers.tombstone_repair import TombstoneRepair
 from gossip.drivers.transport import serve
 from gossip.drivers.walk_driver import WalkDriver
 from gossip.gossip_context import GossipContext
@@ -233,13 +234,13 @@ async def test_a_fault_in_a_session_ends_that_link_alone(
     a, b = [await town.node(name) for name in "ab"]
     project = await town.join("p", a, b)
     await a.linked(b)
-    serve = repair.serve_tombstones
+    serve = TombstoneRepair.serve
 
     async def broken(*given: Any) -> None:
-        monkeypatch.setattr("gossip.drivers.repair.serve_tombstones", serve)
+        monkeypatch.setattr(TombstoneRepair, "serve", serve)
         raise fault
 
-    monkeypatch.setattr("gossip.drivers.repair.serve_tombstones", broken)
+    monkeypatch.setattr(TombstoneRepair, "serve", broken)
     await until(lambda: _failed(a, b), "a link ended by the fault")
     await a.linked(b)
     writer = await a.agent("writer", "anything at all", project)

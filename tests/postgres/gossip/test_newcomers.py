@@ -14,7 +14,8 @@ from erasure import driver, requests
 from erasure.requests import EraseRequest
 from erasure.tombstone import sign_tombstone
 from gossip import service, views
-from gossip.drivers import outbox_sync, repair
+from gossip.drivers import outbox_sync
+from gossip.drivers.tombstone_repair import TombstoneRepair
 from gossip.wire.messages import Ack, AckStatus, Copy, Hop, TombPull, TombSynced
 from storage.errors import ScopeErased
 from storage.identity import records
@@ -120,13 +121,13 @@ async def test_one_member_that_claims_to_be_in_sync_brings_no_deleted_memory_in(
     await a.forget(writer, memory.id)
     await liar.start(gossiping=False)
     (kept,) = await liar.rows("SELECT body, sig FROM diffs")
-    answers, serve = trio.Event(), repair.serve_tombstones
+    answers, serve = trio.Event(), TombstoneRepair.serve
 
     async def serve_late(*args: Any) -> None:
         await answers.wait()
         await serve(*args)
 
-    monkeypatch.setattr(repair, "serve_tombstones", serve_late)
+    monkeypatch.setattr(TombstoneRepair, "serve", serve_late)
     await new.projects.join(invitation)
     await new.agent("florist", ROSES, project)
     channel, claims = await liar.dial(new), 0
@@ -160,7 +161,7 @@ async def test_a_member_that_never_answers_holds_no_newcomer_out(
     town: Town, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A new link each second must not begin the wait for its deletions anew."""
-    monkeypatch.setattr(repair, "GIVE_UP_MS", 2_000)
+    monkeypatch.setattr("gossip.drivers.tombstone_repair.GIVE_UP_MS", 2_000)
     a, liar, new = [await town.node(name) for name in ("a", "liar", "new")]
     project = await town.join("p", a, liar)
     writer = await a.agent("writer", ROSES, project)

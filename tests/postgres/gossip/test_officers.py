@@ -273,7 +273,7 @@ async def test_a_consent_ends_with_the_permission_and_the_refusing_node_stays_pe
     await driver.drive(office.mesh.erasure, erasure_id)
 
     async def is_refused() -> bool:
-        refused = office.mesh.refused.get(port.id)
+        refused = office.mesh.outbox.refused.get(port.id)
         return refused is not None and "consent_ended" in refused.reasons
 
     async def port_is(status: str) -> bool:

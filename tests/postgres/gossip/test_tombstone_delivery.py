@@ -101,7 +101,7 @@ async def test_a_forwarded_copy_is_reached_through_the_node_that_forwarded_it(
 
     # a has nothing to give c: its announcement is gone, and it may not make another
     await a.change(f"DELETE FROM diffs WHERE memory_id = {lit(memory.id)}")
-    a.mesh.reannounced_ms[c.id, project] = a.mesh.mono_ms()
+    a.mesh.diff_repair.exchanges[c.id, project].signed_ms = a.mesh.mono_ms()
     await town.admit("p", a, c)
     await c.agent("florist", ROSES, project)
     await c.linked(a, b)

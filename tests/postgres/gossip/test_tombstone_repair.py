@@ -9,7 +9,7 @@ import pytest
 
 from gossip import views
 from gossip.drivers.channel import PeerChannel
-from gossip.wire.messages import Message, TombPull, Tombs, TombSynced
+from gossip.wire.messages import Message, TombIds, TombPull, Tombs, TombSynced
 from storage.model import ProjectId
 from tests.support.memory import lit
 from tests.support.mesh import FAST, MeshNode, Town, until
@@ -32,7 +32,7 @@ async def tombstones(node: MeshNode) -> int:
 async def test_more_tombstones_than_a_page_come_whole_and_move_both_marks(
     town: Town, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("gossip.drivers.repair.TOMB_PAGE", 4)
+    monkeypatch.setattr("gossip.drivers.tombstone_repair.TOMB_PAGE", 4)
     a, b = [await town.node(name, settings=SETTINGS) for name in "ab"]
     project = await town.join("p", a, b)
     writer = await a.agent("writer", "anything", project)
@@ -122,7 +122,7 @@ async def test_a_restored_node_names_its_smaller_number(town: Town) -> None:
     a, m, peer, _ = await manual_peer(town)
     await peer.asked()
     await peer.channel.send(TombPull(peer.project, 1_000_000, 1_000_000))
-    answer = await _heard(peer.channel, TombSynced)
+    answer = await _heard(peer.channel, TombIds)
     assert answer.upto_seq < 1_000_000
     assert (await mark(a, m))[0] == 0
 
@@ -139,7 +139,7 @@ async def _count(node: MeshNode, n: int) -> bool:
 
 
 async def _synced(node: MeshNode, peer: MeshNode, project: ProjectId) -> bool:
-    return node.mesh.settled_ms.get((peer.id, project), 1 << 62) <= node.mesh.mono_ms()
+    return node.mesh.tombstone_repair.is_settled(peer.id, project)
 
 
 async def _marked(node: MeshNode, peer: MeshNode, seq: int) -> bool:

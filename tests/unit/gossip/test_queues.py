@@ -12,7 +12,8 @@ import trio.testing
 
 from gossip.cores.walk_events import SendCopy
 from gossip.drivers.channel import ContentNotAllowed, LinkClosed
-from gossip.drivers.outbox_sync import MAX_DOCUMENTS, MAX_INCOMING, PartialDocuments, SentTombstones
+from gossip.drivers.outbox_sender import SentTombstones
+from gossip.drivers.outbox_sync import MAX_DOCUMENTS, MAX_INCOMING, PartialDocuments
 from gossip.drivers.pending_replies import FetchTracker, PendingReplies, RunningQuestion
 from gossip.drivers.relay_cache import RelayedDiff
 from gossip.drivers.send_queue import MAX_WAITING, WINDOW, SendQueue
@@ -199,7 +200,7 @@ def test_unfinished_documents_of_a_link_are_bounded() -> None:
 
 
 def test_records_on_their_way_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("gossip.drivers.outbox_sync.MAX_SENT", 3)
+    monkeypatch.setattr("gossip.drivers.outbox_sender.MAX_SENT", 3)
     sent = SentTombstones()
     for n in range(5):
         sent.record(bytes([n]), b"s")

@@ -1,0 +1,256 @@
+"""Sends the outbox, a durable message queue, until each peer has acknowledged its rows.
+
+Rows leave in the order fence, notice, tombstone, revision, erasure document, ledger tree head.
+Those other than tombstones and revisions are sent in chunks as documents. Tombstones are offered by
+id, since the peer may have them already from a walk, from repair or from another holder. Only a
+few that this node has just signed are sent whole, which saves a round trip.
+"""
+
+from __future__ import annotations
+
+import math
+import random
+from collections import OrderedDict, defaultdict
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from itertools import groupby
+
+import trio
+
+from erasure.erasure_context import Count
+from gossip.cores.skipped import UNDECIDED, SkippedRecords
+from gossip.drivers.channel import PeerChannel
+from gossip.drivers.pending_replies import REPLY_S
+from gossip.settings import OutboxSettings
+from gossip.wire.codec import paginate
+from gossip.wire.field_limits import MAX_CHUNK, MAX_TOMB, TOMBS_PER_PAGE
+from gossip.wire.hello import KNOWS_USERS, shares_deltas
+from gossip.wire.messages import (
+    Deliver,
+    Delivered,
+    DeliveredStatus,
+    TombOffer,
+    TombOfferAck,
+    Tombs,
+    TombsAck,
+    Topic,
+)
+from storage.errors import InvalidInput
+from storage.identity import clock, records
+from storage.identity.records import TombstoneBody
+from storage.local_node import LocalNode, Notifier
+from storage.model import NodeId, OutboxItem
+from storage.postgres.cached_read import CachedRead
+from storage.postgres.pool import Database, Tx
+from storage.rows import outbox, repair, withdrawals
+from storage.rows.outbox import OutboxTopic
+
+BATCH = TOMBS_PER_PAGE
+"""Outbox rows that are read per batch."""
+POLL_S = 1.0
+"""Seconds between checks for new rows without a wakeup. Only a change causes a query."""
+MAX_PUSHED = 16
+"""Maximum number of new tombstones that are sent without an offer."""
+MAX_SENT = 4_096
+"""Maximum number of unacknowledged tombstones that are tracked per link."""
+
+
+@dataclass(kw_only=True)
+class Outbox:
+    """Watches the outbox for all links of a node."""
+
+    db: Database
+    node: LocalNode
+    settings: OutboxSettings
+    due: Notifier  # rows were committed
+    want_link: Callable[[NodeId], None]
+    count: Count
+    rng: random.Random
+
+    def __post_init__(self) -> None:
+        self.waiting = CachedRead(self.db, outbox.waiting_peers, "outbox")
+        self.changed = Notifier()
+        # deletions of this node that a peer refused; a later acknowledgement removes them
+        self.refused: defaultdict[NodeId, SkippedRecords] = defaultdict(SkippedRecords)
+
+    async def run(self) -> None:
+        """Wake the senders when rows change, and ask for a link to each peer that has any."""
+        seen = None
+        while True:
+            due = self.due.event
+            if seen != (seen := self.waiting.version):
+                self.changed.notify()
+            with self.node.health.attempt("gossip.outbox"):
+                for peer in await self.waiting.get():
+                    self.want_link(peer)
+            with trio.move_on_after(POLL_S):
+                await due.wait()
+
+
+@dataclass(slots=True)
+class SentTombstones:
+    """Tombstones and withdrawals sent over one link that wait for an ack, at most 4,096.
+
+    A row that is evicted is sent again after its back-off.
+    """
+
+    # by record id: the key (`subject`) of the outbox row and, for a withdrawal, its version
+    subjects: OrderedDict[bytes, tuple[bytes, bytes | None]] = field(default_factory=OrderedDict)
+
+    def record(self, record_id: bytes, subject: bytes, version: bytes | None = None) -> None:
+        """Track a record that is being sent."""
+        self.subjects[record_id] = subject, version
+        self.subjects.move_to_end(record_id)
+        while len(self.subjects) > MAX_SENT:
+            self.subjects.popitem(last=False)
+
+
+class OutboxSender:
+    """Sends the rows of one peer over a link. `send_revision` sends a memory's new version."""
+
+    def __init__(
+        self,
+        shared: Outbox,
+        channel: PeerChannel,
+        send_revision: Callable[[OutboxItem], Awaitable[None]],
+    ) -> None:
+        self.offered: dict[bytes, bytes] = {}  # the tombstones of the last offer, by id
+        self._shared = shared
+        self._channel = channel
+        self._send_revision = send_revision
+        self._sent = SentTombstones()
+        self._in_flight: set[bytes] = set()  # ids of the last batch without an answer
+        self._answered = Notifier()
+
+    async def run(self) -> None:
+        """Send due rows until the link closes."""
+        shared = self._shared
+        seen, retry_at, was_idle = None, None, False
+        while True:
+            changed, version, now = shared.changed.event, shared.waiting.version, shared.node.wall()
+            if version != seen or (retry_at is not None and now >= retry_at):
+                seen, retry_at = version, None
+                if self._channel.peer_id in await shared.waiting.get():
+                    rows, retry_at = await shared.db.read(self._read, now)
+                    if rows:
+                        await self._send_batch(rows, is_backlog=not was_idle)
+                        was_idle = False
+                        continue
+            was_idle = True
+            with trio.move_on_after(math.inf if retry_at is None else POLL_S):
+                await changed.wait()
+
+    async def take_ack(self, message: TombsAck | TombOfferAck) -> None:
+        """Mark the rows as done whose records the peer applied or permanently refused."""
+        shared, peer, sent = self._shared, self._channel.peer_id, self._sent.subjects
+        answered = [(each, reason) for each, reason in message.refused if each in sent]
+        final = [each for each, reason in answered if reason not in UNDECIDED]
+        acked = [sent.pop(each) for each in (*message.ids, *final) if each in sent]
+        if acked:
+            await shared.db.transact(_mark_acked, peer, acked, shared.node.wall())
+        for record_id in message.ids:
+            shared.refused[peer].settle(record_id)
+        for record_id, reason in answered:
+            shared.refused[peer].add(record_id, reason)
+        if answered:
+            shared.count("tombstones_refused_total", "", len(answered))
+        self._in_flight -= {*message.ids, *(each for each, _ in message.refused)}
+        self._answered.notify()
+
+    async def take_receipt(self, message: Delivered) -> None:
+        """Mark the row of a document as done; a refused document is sent again later."""
+        shared, peer = self._shared, self._channel.peer_id
+        if message.status is DeliveredStatus.REFUSED:
+            shared.count("documents_refused_total", message.topic.value)
+            if message.topic in (Topic.FENCE, Topic.NOTICE):
+                shared.refused[peer].add(message.subject, message.reason)
+            return
+        shared.refused[peer].settle(message.subject)
+        topic, now = OutboxTopic(message.topic.value), shared.node.wall()
+        await shared.db.transact(outbox.mark_done, topic, peer, [message.subject], now)
+
+    async def _read(self, tx: Tx, now: datetime) -> tuple[list[OutboxItem], datetime | None]:
+        """The due rows or, without any, the time of the next retry."""
+        peer, with_users = self._channel.peer_id, KNOWS_USERS in self._channel.hello.features
+        rows = await outbox.ready(tx, peer, now, BATCH, with_users=with_users)
+        return rows, None if rows else await outbox.next_retry(tx, peer, now)
+
+    async def _send_batch(self, rows: Sequence[OutboxItem], *, is_backlog: bool) -> None:
+        """Send rows, and wait for the answers to their records, so that none is sent twice."""
+        await self._shared.db.transact(self._mark_sent, rows)
+        self._in_flight.clear()
+        for topic, items in groupby(rows, key=lambda row: row.topic):
+            if topic == OutboxTopic.TOMBSTONE:
+                await self._send_tombstones(list(items), is_backlog=is_backlog)
+            else:
+                send = self._send_version if topic == OutboxTopic.REVISION else self._send_document
+                for item in items:
+                    await send(item)
+        with trio.move_on_after(min(REPLY_S, self._shared.settings.retry_max_s)):
+            while self._in_flight:
+                await self._answered.event.wait()
+
+    def _track(self, record_id: bytes, subject: bytes, version: bytes | None = None) -> None:
+        self._sent.record(record_id, subject, version)
+        self._in_flight.add(record_id)
+
+    async def _send_tombstones(self, items: Sequence[OutboxItem], *, is_backlog: bool) -> None:
+        channel = self._channel
+        is_news = not is_backlog and len(items) <= MAX_PUSHED and all(map(self._is_own, items))
+        if shares_deltas(channel.own, channel.hello) and not is_news:
+            self.offered = {repair.record_id(item.body): item.body for item in items}
+            for item in items:
+                self._track(repair.record_id(item.body), item.subject)
+            await channel.send(TombOffer(tuple(self.offered)))
+            return
+        for item in items:
+            self._track(records.record_id(b"", item.body), item.subject)
+        for page in paginate([item.body for item in items], TOMBS_PER_PAGE):
+            await channel.send(Tombs(page, 0))
+
+    def _is_own(self, item: OutboxItem) -> bool:
+        """Whether this is the first attempt to send a tombstone that this node has signed."""
+        try:
+            record = records.decode_deletion(records.parse_signed(item.body, max_bytes=MAX_TOMB).b)
+        except InvalidInput:  # the peer's refusal reports it
+            return False
+        is_tombstone = isinstance(record, TombstoneBody)
+        return not item.attempts and is_tombstone and record.origin == self._shared.node.node_id
+
+    async def _send_version(self, item: OutboxItem) -> None:
+        """Send the withdrawal of this version, else its diff, where the peer checks tombstones."""
+        version = clock.from_bytes(item.body)
+        wire = await self._shared.db.read(withdrawals.wire_of, item.subject, version)
+        if wire is not None:
+            self._track(records.record_id(b"", wire), item.subject, item.body)
+            await self._channel.send(Tombs((wire,), 0))
+        elif not self._channel.tombstones_only:
+            await self._send_revision(item)
+
+    async def _send_document(self, item: OutboxItem) -> None:
+        topic, size = Topic(item.topic), len(item.body)
+        for offset in range(0, size, MAX_CHUNK):
+            chunk = item.body[offset : offset + MAX_CHUNK]
+            await self._channel.send(Deliver(topic, item.subject, size, offset, chunk))
+
+    async def _mark_sent(self, tx: Tx, rows: Sequence[OutboxItem]) -> None:
+        """Set the next attempt: the back-off doubles from 0.5 s to 5 min, +-20 %."""
+        shared, settings = self._shared, self._shared.settings
+        now = shared.node.wall()
+        by_attempt = sorted(rows, key=lambda row: row.attempts)
+        for attempts, items in groupby(by_attempt, key=lambda row: row.attempts):
+            wait = min(settings.retry_max_s, settings.retry_min_s * 2 ** min(attempts + 1, 20))
+            wait *= shared.rng.uniform(0.8, 1.2)
+            await outbox.mark_sent(tx, [item.id for item in items], now + timedelta(seconds=wait))
+
+
+async def _mark_acked(
+    tx: Tx, peer: NodeId, acked: Sequence[tuple[bytes, bytes | None]], now: datetime
+) -> None:
+    forgotten = [subject for subject, version in acked if version is None]
+    if forgotten:
+        await outbox.mark_done(tx, OutboxTopic.TOMBSTONE, peer, forgotten, now)
+    for memory_id, version in acked:
+        if version is not None:
+            await outbox.mark_revised(tx, peer, memory_id, version, now)

@@ -1,0 +1,197 @@
+"""Repair and the outbox on one link: connects them to the node, and routes their messages."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import TypeAlias
+
+import trio
+
+from gossip.cores.limits import TokenBucket
+from gossip.drivers import membership, outbox_sync, repair
+from gossip.drivers.channel import PeerChannel
+from gossip.drivers.diff_repair import RETRY_MS, DiffPuller
+from gossip.drivers.diff_signing import reannounce
+from gossip.drivers.outbox_sender import OutboxSender
+from gossip.drivers.tombstone_repair import TombstonePuller
+from gossip.gossip_context import GossipContext
+from gossip.wire.messages import (
+    Busy,
+    Deliver,
+    Delivered,
+    Message,
+    Page,
+    PageSince,
+    Pull,
+    PullSince,
+    TombFetch,
+    TombIds,
+    TombOffer,
+    TombOfferAck,
+    TombPull,
+    TombRecords,
+    Tombs,
+    TombsAck,
+    TombSynced,
+    TombWalk,
+)
+from storage.identity import records
+from storage.model import ProjectId
+
+MINUTE = 60
+"""Seconds. Also the token cost of one event, which turns a per-second rate into one per minute."""
+RENEWALS_PER_MIN = 6
+"""Limit on resending this node's profile to a peer that answered a pull with Busy."""
+CATCH_UP_MS = 60_000
+"""How long after a link opens missing diffs are retried without waiting for the next round."""
+WAITING_OFFERS = 2
+"""Further offers are dropped; the peer repeats them."""
+
+Work: TypeAlias = Callable[[], Awaitable[None]]
+
+
+class RepairSession:
+    """`post` queues a message, `enqueue` hands a request to a worker; neither blocks."""
+
+    def __init__(
+        self,
+        mesh: GossipContext,
+        channel: PeerChannel,
+        post: Callable[[Message], object],
+        enqueue: Callable[[Work], None],
+        fetch: Callable[[Sequence[bytes]], Awaitable[int]],
+    ) -> None:
+        self._mesh, self._channel, self._post, self._enqueue = mesh, channel, post, enqueue
+        self._apply = partial(outbox_sync.apply_records, mesh, channel.peer_id)
+        self._tombstones = TombstonePuller(mesh.tombstone_repair, channel, self._apply)
+        self._diffs = DiffPuller(mesh.diff_repair, channel, fetch)
+        revise = partial(repair.send_revision, mesh, channel)
+        self._outbox = OutboxSender(mesh.outbox, channel, revise)
+        self._documents = outbox_sync.PartialDocuments()
+        self._offer, self._offers = trio.open_memory_channel[TombOffer](WAITING_OFFERS)
+        self._synced: set[ProjectId] = set()  # projects whose tombstones were pulled
+        self._opened_ms = mesh.mono_ms()
+        self._pulls = TokenBucket(*self._pull_rate(), self._opened_ms)  # of the peer
+        self._renewals = TokenBucket(RENEWALS_PER_MIN, MINUTE, self._opened_ms)
+
+    async def run(self) -> None:
+        """Send this node's outbox and take the peer's offers until the link ends."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._outbox.run)
+            async for offer in self._offers:
+                try:
+                    self._post(await self._tombstones.take_offer(offer))
+                except trio.TooSlowError:  # the peer offers them again
+                    self._mesh.hooks.count("repair_sessions_total", "timeout")
+
+    def close(self) -> None:
+        """Note that the peer has no link now. Projects without an answer keep their deadline."""
+        self._mesh.tombstone_repair.unsettle(self._channel.peer_id, self._synced)
+
+    async def pull(self) -> float:
+        """Repair each shared project once; returns the seconds until the next round."""
+        mesh = self._mesh
+        wait = mesh.settings.repair.period_s * mesh.rng.uniform(0.8, 1.2)
+        for project in sorted(self._channel.shared_projects):
+            try:
+                retry_ms = await self._pull(project)
+            except trio.TooSlowError:
+                mesh.hooks.count("repair_sessions_total", "timeout")
+                continue
+            if retry_ms is not None:
+                wait = min(wait, max(retry_ms, RETRY_MS) / 1000)
+        return wait
+
+    async def _pull(self, project: ProjectId) -> int | None:
+        """Pull tombstones, then diffs; returns the milliseconds until an early retry."""
+        mesh, channel, peer = self._mesh, self._channel, self._channel.peer_id
+        mesh.tombstone_repair.begin(peer, project)
+        in_sync = await self._tombstones.pull(project)
+        mesh.hooks.count("repair_sessions_total", "tombstones")
+        self._synced.add(project)
+        mesh.tombstone_repair.settle(peer, project)
+        await membership.tombstones_synced(mesh, project, peer, in_sync=in_sync)
+        if not mesh.quarantines.may_take_content(project):
+            mesh.tombstone_repair.skipped[peer].retry_unverified()
+            return RETRY_MS
+        own = mesh.own_profile(project)
+        if own is None or channel.tombstones_only or mesh.model[:64] not in channel.hello.models:
+            return None
+        pulled = await self._diffs.pull(own)
+        mesh.hooks.count("repair_sessions_total", pulled.verdict)
+        if pulled.retry_ms is None:
+            return pulled.again_ms if mesh.mono_ms() - self._opened_ms < CATCH_UP_MS else None
+        renewed = membership.profile_message(mesh, channel, project)
+        if renewed is not None and self._renewals.take(MINUTE, mesh.mono_ms()):
+            self._post(renewed)
+        return pulled.retry_ms
+
+    async def handle(self, message: Message) -> None:
+        """Handle a message of repair or of an outbox, and ignore any other. For the reader task."""
+        mesh, channel = self._mesh, self._channel
+        match message:
+            case Tombs() if not (message.upto_seq and self._tombstones.lists.expected):
+                await self._take_pushed(message)
+            case Tombs() | TombSynced() | TombIds():
+                await self._tombstones.lists.put(message)
+            case TombRecords():
+                await self._tombstones.records.put(message)
+            case TombOffer():
+                with suppress(trio.WouldBlock):
+                    self._offer.send_nowait(message)
+            case TombWalk():
+                await self._apply(message.records)
+                if message.project in channel.shared_projects:
+                    await mesh.tombstone_walks.forward(channel.peer_id, message)
+            case TombsAck() | TombOfferAck() if message.nonce == channel.own_nonce:
+                await self._outbox.take_ack(message)
+            case Delivered() if message.nonce == channel.own_nonce:
+                await self._outbox.take_receipt(message)
+            case Deliver():
+                answer = await outbox_sync.handle_deliver(mesh, channel, self._documents, message)
+                if answer is not None:
+                    self._post(answer)
+            case TombPull():
+                self._enqueue(partial(mesh.tombstone_repair.serve, channel, message))
+            case TombFetch():
+                offered = self._outbox.offered
+                self._enqueue(partial(mesh.tombstone_repair.serve_fetch, channel, message, offered))
+            case Pull() | PullSince():
+                self._take_pull(message)
+            case Page() | PageSince() | Busy():
+                await self._diffs.pages.put(message)
+            case _:
+                return
+
+    async def _take_pushed(self, message: Tombs) -> None:
+        refused = await self._apply(message.records)
+        applied = [wire for wire in message.records if wire not in refused]
+        self._post(
+            TombsAck(
+                message.upto_seq,
+                tuple(records.record_id(b"", wire) for wire in applied),
+                tuple((records.record_id(b"", wire), why) for wire, why in refused.items()),
+                self._channel.peer_nonce,
+            )
+        )
+
+    def _take_pull(self, request: Pull | PullSince) -> None:
+        """Queue a pull; those that start at the beginning are rate limited."""
+        self._pulls.set_rates(*self._pull_rate())
+        after = request.after if isinstance(request, Pull) else request.after_seq
+        if after or self._pulls.take(MINUTE, self._mesh.mono_ms()):
+            self._enqueue(partial(self._serve_page, request))
+        else:
+            self._post(Busy(RETRY_MS))
+
+    async def _serve_page(self, request: Pull | PullSince) -> None:
+        mesh, channel = self._mesh, self._channel
+        page = await mesh.diff_repair.serve(channel, request, partial(reannounce, mesh))
+        await channel.send(page)
+
+    def _pull_rate(self) -> tuple[int, int]:
+        projects = max(1, len(self._channel.shared_projects))
+        per_min = self._mesh.settings.limits.repair_per_min * projects
+        return per_min, MINUTE * per_min

@@ -51,6 +51,14 @@ async def recover(db: Database, folder: Path) -> bool:
     return bool(rows) and await db.transact(_append_missing, rows)
 
 
+async def continues(db: Database, folder: Path) -> bool:
+    """Whether the database's ledger is a prefix of a valid file in `folder`."""
+    rows, end = await trio.to_thread.run_sync(_read_file, folder), await db.read(ledger.head)
+    if end is None:
+        return bool(rows)
+    return len(rows) >= end.size and rows[end.size - 1].leaf == end.last_leaf
+
+
 def _compare(rows: list[EntryRow], state: LogState, file: IO[bytes]) -> LogState:
     """The log state after these rows, checked against `state` and against the file's lines."""
     for row in rows:

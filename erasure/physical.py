@@ -142,7 +142,7 @@ async def _sign(
 def rewritten_tables() -> list[str]:
     """Every table that an erasure deletes from or changes."""
     tiers = (tier.table for tier in tier_registry.TABLE_TIERS)
-    return sorted({*tiers, *tier_registry.EXEMPT, *PLAN_TABLES})
+    return sorted({*tiers, *tier_registry.EXEMPT, *PLAN_TABLES, "node_files"})
 
 
 async def _rewrite_tables(

@@ -9,7 +9,6 @@ was removed. Every function can run again after a crash.
 
 from __future__ import annotations
 
-import os
 import random
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
@@ -263,13 +262,12 @@ def remove_from_tier(tier: ExternalTier, target: Target, rids: Collection[str]) 
 
 def _agent_key(keys: KeyStore) -> ExternalTier:
     """The tier of an agent's signing key, including temporary files left by a crash."""
-    folder = keys.folder / "agents"
 
     def found(target: Target) -> list[str]:
         agent = target.whole_agent
         if agent is None:
             return []
-        return [each.name for each in folder.iterdir() if agent.hex() in each.name]
+        return [name for name in keys.agent_files() if agent.hex() in name]
 
     def remove(target: Target, _: Collection[str]) -> None:
         if target.whole_agent is not None:
@@ -277,8 +275,7 @@ def _agent_key(keys: KeyStore) -> ExternalTier:
 
     def count(target: Target) -> int:
         agent = target.whole_agent
-        with os.scandir(folder) as entries:
-            return sum(agent is not None and agent.hex() in each.name for each in entries)
+        return 0 if agent is None else sum(agent.hex() in name for name in keys.agent_files())
 
     return ExternalTier("file.agent", found, remove, count)
 

@@ -303,12 +303,14 @@ class TierRegistry:
     memory: tuple[ExternalTier, ...] = ()  # several can be parts of one tier
     probes: tuple[Probe, ...] = ()
 
-    def treatments(self, graph: str) -> dict[str, tuple[str, str]]:
+    def treatments(self, graph: str, *, keys_in_rows: bool = False) -> dict[str, tuple[str, str]]:
         """(level, how) of every tier by name; `graph` is how the hot graph was cleaned."""
         names = {tier.name: (tier.level, tier.how) for tier in TABLE_TIERS}
         names |= OTHER_TIERS
         names[SLOTS] = ("L2", "overwrite" if graph == "overwritten" else "rebuild")
         names[VECTORS] = ("L2", "overwrite")
+        if keys_in_rows:  # encrypted, in the table `node_files`, whose files keep deleted rows
+            names["file.agent"] = ("L1", "unlink")
         return names
 
 

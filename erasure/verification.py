@@ -341,7 +341,7 @@ async def finalize_counts(
     left = sum(one.left for one in found.values())
     if left:
         raise ResidueFound(f"{left} records of the plan are not removed")
-    level_and_method = ctx.tiers.treatments(graph)
+    level_and_method = ctx.tiers.treatments(graph, keys_in_rows=ctx.node.keys.is_shared)
     tiers = {name: _tier(found[name], *each) for name, each in level_and_method.items()}
     leaves = {name: one.leaves for name, one in found.items() if one.leaves}
     await ctx.db.transact(_set_verified, run, tiers, leaves, graph, verification, ctx.node.wall())

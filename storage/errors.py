@@ -146,6 +146,12 @@ class Unavailable(MnemeshError):
     retryable = True
 
 
+class NotActive(Unavailable):
+    """This process is not the active node; send the request to the one that is."""
+
+    code = "not_active"
+
+
 class StartRefused(MnemeshError):
     """The node refuses to start."""
 

@@ -107,6 +107,7 @@ class PeerChannel:
         limits: ChannelLimits,
         close_socket: Callable[[], None],
         ended: Callable[[PeerChannel], None],
+        may_serve: Callable[[], bool] = lambda: True,
     ) -> None:
         self.peer_id = peer_id
         self.hello = hello
@@ -122,6 +123,7 @@ class PeerChannel:
         self._limits = limits
         self._close_socket = close_socket
         self._ended = ended
+        self._may_serve = may_serve
         self._writing = trio.Lock()
         self._end_reason: str | None = None
         self.closed_for: str | None = None
@@ -241,5 +243,7 @@ class PeerChannel:
             self._ended(self)
 
     def _check_open(self) -> None:
+        if not self._may_serve():
+            self._end("closing")
         if self._end_reason is not None:
             raise LinkClosed(self._end_reason)

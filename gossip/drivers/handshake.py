@@ -222,6 +222,7 @@ class Handshake:
             limits=links.limits,
             close_socket=self.connection.close,
             ended=links.remove,
+            may_serve=links.may_serve,
         )
         links.outdated.discard(peer_id)
         links.add(channel)

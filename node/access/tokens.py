@@ -25,12 +25,15 @@ from typing import Any, Final, Literal, TypeAlias
 from node.access.refusals import Unauthenticated
 from storage.durable_files import write_file
 from storage.errors import InvalidInput, Unavailable
+from storage.identity.key_files import SharedStore
 from storage.model import OWNERS, Scope, ScopeKind, id_text, parse_id
 from storage.users import UserId, user_id_problem
 
 log = logging.getLogger(__name__)
 
 SECRET_BYTES: Final = 32
+SHARED_SECRET: Final = ".daemon/auth-secret"
+"""The name of the secret among the files in the database."""
 MAX_TOKEN_CHARACTERS: Final = 8192
 MAX_TTL_S: Final = 365 * 86_400
 CHECK_INTERVAL_S: Final = 1.0
@@ -110,10 +113,10 @@ class Claims:
 
 
 class TokenSecret:
-    """The secret in a file, which is reloaded when the file changes. Thread-safe."""
+    """The secret in `shared`, or in a file, which is reloaded when it changes. Thread-safe."""
 
-    def __init__(self, path: Path) -> None:
-        self._path = path
+    def __init__(self, path: Path, shared: SharedStore | None = None) -> None:
+        self._path, self._shared = path, shared
         self._value = b""
         self._loaded: tuple[int, int] | None = None  # inode, and mtime in nanoseconds
         self._next_check = 0.0  # monotonic seconds
@@ -121,6 +124,10 @@ class TokenSecret:
 
     def current(self) -> bytes:
         """The 32-byte secret, cached for up to a second. Blocking. Raises Unavailable."""
+        if self._shared is not None:
+            if (secret := self._shared.read(SHARED_SECRET)) is None:
+                raise Unavailable("the secret of tokens is missing from the database")
+            return secret
         with self._lock:
             if time.monotonic() >= self._next_check:
                 try:

@@ -36,6 +36,7 @@ from node.runtime.services import Services
 from node.runtime.workspace import Workspace
 from node.workers.settings import retention_settings
 from storage.errors import Conflict
+from storage.identity.keyring import KeyStore
 from storage.postgres import dump, migrate
 from storage.postgres.asyncio_thread import open_asyncio_thread
 from storage.postgres.connector import Target
@@ -130,6 +131,10 @@ async def restore_backup(
     if catch_up:
         _check_age(str(folder), now - manifest.created_at, config)
     dsn = config.database.dsn
+    if dsn is None and KeyStore(Workspace(folder / FILES).keys).is_moved:
+        raise BackupRefused(
+            f"{folder}: a node with a cluster key needs an external database; set MNEMESH_DSN"
+        )
     with _new_workspace(workspace):
         if dsn is not None:
             await _fill(dsn, folder, say, catch_up=catch_up)

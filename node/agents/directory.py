@@ -74,6 +74,22 @@ class AgentDirectory:
             self._by_name[key] = agent
         self._by_name[agent.name] = agent
 
+    def replace_all(
+        self, agents: Iterable[AgentProfile], moved: set[Handle], erased: set[Handle]
+    ) -> None:
+        """List these agents, except moved and erased ones, and no others; moves no files."""
+        gone = moved | erased
+        listed = {
+            each.id: each
+            for each in agents
+            if not gone or self._node.handle(Scope(ScopeKind.AGENT, each.id)) not in gone
+        }
+        for agent_id in self._by_id.keys() - listed.keys():
+            self._unlist(agent_id)
+        for agent in listed.values():
+            self.put(agent)
+        self._moved, self._erased = moved, erased
+
     def remove(self, agent_id: AgentId) -> None:
         """Remove an agent and archive its identity files, in which a person describes it.
 

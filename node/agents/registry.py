@@ -26,6 +26,7 @@ from storage.local_node import LocalNode
 from storage.model import (
     AgentId,
     AgentProfile,
+    Handle,
     Hlc,
     Memory,
     MemoryId,
@@ -78,6 +79,18 @@ class AgentRegistry:
         self._forget = forget
         self._write_lock = trio.Lock()
         """Held from name lookup to row insert, so that each name gets one agent."""
+
+    async def read(self) -> None:
+        """Read all agents again without writing, for a process that is not the active one."""
+
+        async def rows(tx: Tx) -> tuple[Sequence[AgentProfile], set[Handle], set[Handle]]:
+            moves = (await scopes.moves(tx)).values()
+            moved = {
+                handle for each in moves for handle in (each.handle, each.name_handle) if handle
+            }
+            return await registry.agents(tx), moved, set(await scopes.erased_agents(tx))
+
+        self._agents.replace_all(*await self._db.read(rows))
 
     async def load(self) -> None:
         """Read all agents; creates `default` at the first start."""

@@ -21,8 +21,9 @@ from node.access.authority import OPEN, AccessTarget, Authority, Credential, Nee
 from node.access.refusals import AccessDenied
 from node.access.tokens import Permission
 from node.api.route import Reply, Route
+from node.runtime.roles import Role
 from node.runtime.services import Services
-from storage.errors import InvalidInput, MnemeshError, NotFound, NotHome, Unavailable
+from storage.errors import InvalidInput, MnemeshError, NotActive, NotFound, NotHome, Unavailable
 from storage.foreground import ANSWER_S, RECALL_S
 from storage.model import AgentId, AgentProfile, ProjectId, find_id, id_text, name_key
 from storage.postgres.pool import CALLER
@@ -93,6 +94,7 @@ class Operation(msgspec.Struct, Generic[I, R], frozen=True):
         return get_args(kind)[0] if get_origin(kind) is Reply else kind
 
 
+_ON_STANDBY: Final = ("status", "metrics", "reload")
 _WITHOUT_DATABASE: Final = (OPEN, Permission.DIAGNOSTICS)
 
 
@@ -172,21 +174,33 @@ class Call(msgspec.Struct, frozen=True):
         """
         # An OPEN operation needs no credential.
         if self.operation.need != OPEN and self.services.not_ready is not None:
-            raise Unavailable(self.services.not_ready)
-        # Diagnostics stay available, since they show why.
-        if self.services.db.is_locked_out and self.operation.need not in _WITHOUT_DATABASE:
-            raise Unavailable("the node has lost its database and serves nothing until it is back")
+            if self.services.role is not Role.STANDBY:
+                raise Unavailable(self.services.not_ready)
+            if self.operation.name not in _ON_STANDBY:
+                raise NotActive("this process is a standby; send the request to the active node")
+        self.check_lease()
         authorize(self.credential, self.operation)
         if self.operation.rate is not None:
             self.spend(self.operation.rate, calls, size)
+
+    def check_lease(self) -> None:
+        """Raise Unavailable without the database lock; diagnostics go on, since they show why."""
+        if self.services.db.is_locked_out and self.operation.need not in _WITHOUT_DATABASE:
+            raise Unavailable("the node has lost its database and serves nothing until it is back")
 
     async def run(self, given: Any) -> Any:
         """Run the handler and count the call. Raises what the handler raises."""
         self.set_database_caller()
         if not self.operation.counted:
-            return await self.operation.handler(self._for_input(given), given)
+            return await self._handle(given)
         with count_call(self.services, self.operation.name):
-            return await self.operation.handler(self._for_input(given), given)
+            return await self._handle(given)
+
+    async def _handle(self, given: Any) -> Any:
+        result = await self.operation.handler(self._for_input(given), given)
+        if self.operation.need == Permission.RECALL:  # the process may have been paused meanwhile
+            self.check_lease()
+        return result
 
     async def reply(self, given: Any) -> Reply[Any]:
         """Run the operation and return its public result."""

@@ -138,18 +138,26 @@ def token_create(
 
 
 def _sign_offline(path: str | None, ttl_s: int | None) -> dict[str, str | None]:
+    import trio
+
     from node.access.authority import Authority
     from node.access.tokens import ALL, TokenSecret
     from node.config.load import load_config
+    from node.runtime.cluster_keys import cluster_key, read_shared
+    from storage.identity.keyring import KeyStore
     from storage.model import iso_time
 
     if ttl_s is not None and ttl_s > OFFLINE_TTL_S:
         raise Failure("--ttl must be at most 24h with --offline")
     workspace = find_workspace(path)  # the node's data folder
-    settings = load_config(workspace.root, os.environ).config.auth
+    config = load_config(workspace.root, os.environ).config
     workspace.prepare()
+    shared = None
+    if KeyStore(workspace.keys).is_moved or (config.database.dsn and cluster_key(os.environ)):
+        shared = trio.run(read_shared, workspace, os.environ)
+    secret = TokenSecret(workspace.auth_secret, shared if shared and shared.names() else None)
     wall = partial(datetime.now, UTC)
-    authority = Authority(TokenSecret(workspace.auth_secret), lambda: settings, wall)
+    authority = Authority(secret, lambda: config.auth, wall)
     claims, text = authority.issue("admin", ALL, ttl_s or OFFLINE_TTL_S)
     expires = datetime.fromtimestamp(claims.exp, UTC)
     return {"token": text, "id": claims.id, "expiresAt": iso_time(expires)}

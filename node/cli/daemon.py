@@ -9,6 +9,7 @@ import signal
 import subprocess
 import sys
 import time
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -32,8 +33,8 @@ from node.runtime.workspace import Workspace
 PORT: Final = 3850
 STOP_S: Final = 30
 PAUSE_S: Final = 0.05
-READY: Final = "ready:"
-PROGRESS: Final = ("peers:", "http:", "agents:", READY)
+READY: Final = ("ready:", "standby:")
+PROGRESS: Final = ("peers:", "http:", "agents:", *READY)
 CONFIG: Final = (
     "# All keys are optional. `mnemesh reload` applies changes.\nversion: 1\nschema: "
     "mnemesh/v1\n\nnetwork:\n  port: {port}\n\n# Address that peers connect to. Without it, this "
@@ -84,10 +85,12 @@ def init(path: str | None, port: int | None, invitation: str | None, as_json: bo
     create_workspace(workspace, PORT if port is None else port)
     if not is_new and port is not None:
         _compare_port(workspace, config, port)
+    keys = KeyStore(workspace.keys)
+    node_id = (keys.is_moved and keys.known_id()) or keys.node().node_id
     made = {
         "workspace": str(workspace.root),
         "config": str(config),
-        "node_id": KeyStore(workspace.keys).node().node_id.hex(),
+        "node_id": node_id.hex(),
         "certificate": str(workspace.keys / "node.crt"),
     }
     if invitation is not None:
@@ -157,10 +160,21 @@ def _keep_invitation(workspace: Workspace, source: str) -> str:
 @click.option(
     "--detach", is_flag=True, help="Run in the background and return once the node is ready."
 )
+@click.option(
+    "--standby",
+    is_flag=True,
+    help="If another process is active on the database, wait and take over when it fails. Needs "
+    "database.dsn and the cluster key (MNEMESH_CLUSTER_KEY_FILE); the workspace may be missing.",
+)
 # For the child process of `up --detach`, and that of `mnemesh.open`.
 @click.option("--background", type=click.Choice(["detached", "on-demand"]), hidden=True)
 def up(
-    path: str | None, port: int | None, bind: str | None, detach: bool, background: str | None
+    path: str | None,
+    port: int | None,
+    bind: str | None,
+    detach: bool,
+    standby: bool,
+    background: str | None,
 ) -> None:
     """Run the node in the foreground until Ctrl-C or SIGTERM.
 
@@ -176,14 +190,17 @@ def up(
       mnemesh up
       mnemesh up --detach
       mnemesh up --path ~/mesh/node2 --port 3950
+      mnemesh up --standby
     """
+    if standby:
+        find_workspace(path).prepare()
     workspace = existing_workspace(path)
     if port is not None:
         os.environ["MNEMESH_PORT"] = str(port)
     if bind is not None:
         os.environ["MNEMESH_BIND"] = bind
     if detach:
-        click.get_current_context().exit(start_detached(workspace))
+        click.get_current_context().exit(start_detached(workspace, options=["--standby"] * standby))
     if background == "on-demand":
         stop_when_unused(workspace.root)
         if not (workspace.root / "agent.yaml").exists():
@@ -191,6 +208,7 @@ def up(
     # A node's matrix products are small, and idle OpenBLAS threads busy-wait after each one.
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
     gc.disable()  # saves a tenth of the import time
+    from node.runtime.roles import Role
     from node.runtime.run import run_node
 
     gc.freeze()  # modules are never garbage
@@ -203,17 +221,20 @@ def up(
         if background == "detached" and line.startswith(READY):
             _leave_terminal(workspace)
 
-    run_node(workspace, announce, None if background else sys.stderr)
+    role = Role.STANDBY if standby else Role.ACTIVE
+    run_node(workspace, announce, None if background else sys.stderr, role)
 
 
-def start_detached(workspace: Workspace, *, quiet: bool = False) -> int:
+def start_detached(
+    workspace: Workspace, *, quiet: bool = False, options: Sequence[str] = ()
+) -> int:
     """Start the node in a session of its own; returns 0 once it is ready, else its exit status.
 
     Until then its output is relayed; if `quiet`, only its warnings and errors, to standard error.
     """
     workspace.prepare()
     child = subprocess.Popen(
-        [*PROGRAM, "up", "--path", str(workspace.root), "--background", "detached"],
+        [*PROGRAM, "up", "--path", str(workspace.root), "--background", "detached", *options],
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,

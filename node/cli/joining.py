@@ -167,8 +167,7 @@ def join(
     ticket = parse_ticket(sys.stdin.read(2 * MAX_TICKET) if text == "-" else text)
     GossipSettings(name=name, listen=listen, advertise=advertise)  # raises for a bad value
     workspace = find_workspace(path)
-    has_key = (workspace.keys / "node.crt").exists()
-    trio.run(check_ticket, ticket, KeyStore(workspace.keys).node().node_id if has_key else b"")
+    trio.run(check_ticket, ticket, KeyStore(workspace.keys).known_id() or b"")
     if workspace.running_pid() is None:
         create_workspace(workspace, _default_port() if port is None else port)
         if code := start_detached(workspace, quiet=True):

@@ -70,7 +70,8 @@ def status(
     if as_json:
         print_json(answer)
     else:
-        members = node.get("/api/members")["members"] if answer["mesh"]["members"] else []
+        has_peers = answer["mesh"]["members"] and answer.get("role") != "standby"
+        members = node.get("/api/members")["members"] if has_peers else []
         _print_problems(problems, {one["node_id"]: one.get("name") for one in members})
         for one in answer.get("warnings", ()):
             click.echo(safe(f"warning: project {one['project']}: {one['text']}"))
@@ -140,6 +141,7 @@ def _print_state(answer: dict[str, Any], members: list[dict[str, Any]]) -> None:
         [
             ("Node", answer["node_id"]),
             ("Name", answer.get("name")),
+            ("Role", answer.get("role", "active")),
             ("Ready", answer["ready"]),
             ("Started", _time(answer["startedAt"])),
             ("Embedding model", answer["model"]),

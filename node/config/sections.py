@@ -129,6 +129,9 @@ class DatabaseSection(Section):
     """The PostgreSQL server."""
 
     dsn: Dsn | None = None  # `postgresql://...`; None: the embedded server
+    # With a cluster key: how long the active node serves without reaching the database, and so how
+    # long a standby waits before it takes over. Raise it if commits can stall for that long.
+    lease: Annotated[Duration, Field(ge=1_000, le=600_000)] = 3_000
 
 
 class EvictionSection(Section):

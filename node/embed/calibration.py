@@ -45,8 +45,10 @@ class Calibration(msgspec.Struct, frozen=True):
     tau_of_means: float | None = None  # the same for an interest that is a mean of memories
 
 
-async def stored_calibration(db: Database, embedder: Embedder) -> Calibration:
-    """The calibration of a model, measured and stored at its first use.
+async def stored_calibration(
+    db: Database, embedder: Embedder, *, stores: bool = True
+) -> Calibration:
+    """The calibration of a model, measured at its first use and kept if the process `stores`.
 
     Returns the defaults if the model fails or times out; the next start tries again.
     """
@@ -59,7 +61,8 @@ async def stored_calibration(db: Database, embedder: Embedder) -> Calibration:
     except (EmbeddingFailed, EmbeddingUnavailable, trio.TooSlowError) as error:
         log.warning("the model is calibrated at the next start: %s", error)
         return Calibration()
-    await db.transact(node_state.put, key, msgspec.json.encode(made))
+    if stores:
+        await db.transact(node_state.put, key, msgspec.json.encode(made))
     log.info("the model is calibrated", extra={"data": {"alpha": made.alpha, "tau": made.tau}})
     return made
 

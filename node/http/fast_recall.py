@@ -90,6 +90,7 @@ class FastRecalls:
         given = None if self._services.memory.residency.has_cold else read(raw)
         if given is None:
             return None
+        call.check_lease()  # the body may have taken long
         services = self._services
         limit = min(max(given.limit, 1), MAX_LIMIT)
         context = services.memory

@@ -58,7 +58,7 @@ def build_tiers(
     summary: SummaryFile,
     cold: ColdTier,
     rewrites: Callable[[], bool],
-    spool: ExternalTier,
+    *others: ExternalTier,
 ) -> TierRegistry:
     """Build the registry of these tiers, with the read paths that verification probes.
 
@@ -87,7 +87,7 @@ def build_tiers(
             _cold(cold, residency, rewrites),
             _agent_files(workspace.agents),
             _summary(summary),
-            spool,
+            *others,
         ),
         probes=(
             Probe("fetch by id", by_id),

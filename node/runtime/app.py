@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import logging
 import os
-import platform
 import secrets
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -27,9 +26,12 @@ from node.embed.calibration import Calibration, stored_calibration
 from node.embed.choose import for_stored, open_embedder
 from node.embed.embedder import Embedder
 from node.embed.reranker import load_reranker
+from node.runtime.cluster_keys import missing_key
+from node.runtime.cluster_start import Candidate, ClusterStart, note_active, place_of
 from node.runtime.composition import compose, memory_settings
-from node.runtime.failover import accept_rollback, open_failover
+from node.runtime.failover import accept_rollback, mark_if_behind, open_failover
 from node.runtime.future_stamps import replace_future_stamps
+from node.runtime.roles import Role
 from node.runtime.services import Services
 from node.runtime.workspace import Workspace
 from node.telemetry.durations import record_durations
@@ -44,11 +46,12 @@ from storage.postgres.asyncio_thread import open_asyncio_thread
 from storage.postgres.connector import Target
 from storage.postgres.database_errors import CommitUnknown
 from storage.postgres.embedded import open_embedded
-from storage.postgres.node_lock import hold_lock
+from storage.postgres.node_lock import NodeLock, hold_lock
 from storage.postgres.owner_role import migrate_as_owner
 from storage.postgres.pool import Database, Tx, open_database
-from storage.rows import full_text, issued_tokens, memories, node_state, providers
+from storage.rows import full_text, issued_tokens, memories, node_files, node_state, providers
 from storage.rows.knowledge import graphs
+from storage.rows.node_files import SealedFiles
 from storage.rows.node_state import ClockStart, read_reserve
 from storage.rows.registry import LiveAccess
 from storage.rows.scopes import Scopes
@@ -62,86 +65,137 @@ wall: Final = partial(datetime.now, UTC)
 
 @asynccontextmanager
 async def open_node(
-    workspace: Workspace, reloader: Reloader, nursery: trio.Nursery
+    workspace: Workspace,
+    reloader: Reloader,
+    nursery: trio.Nursery,
+    candidate: Candidate | None = None,
 ) -> AsyncIterator[Services]:
     """Yield a loaded node for a locked workspace (data folder); closes its parts in reverse order.
 
-    The monitor of the embedded database runs in `nursery`. Raises StartRefused with a one-line
-    cause.
+    The monitor of the embedded database runs in `nursery`. A `candidate` has a cluster key, and may
+    get a standby. Raises StartRefused with a one-line cause.
     """
     config = reloader.current
     keys = KeyStore(workspace.keys)
     keys.prepare()
+    if candidate is None and keys.is_moved:
+        raise missing_key(has_dsn=config.database.dsn is not None)
     reranker = await trio.to_thread.run_sync(
         load_reranker, config.reranker.settings(workspace.root)
     )
     async with AsyncExitStack() as stack:
         asyncio_thread = await stack.enter_async_context(open_asyncio_thread())
+        cluster = None
+        if candidate is not None and config.database.dsn is not None:
+            cluster = ClusterStart(candidate, workspace, asyncio_thread, config.database.dsn)
+            await cluster.read_keys()
         with ungrouped():
             async with trio.open_nursery() as starting:  # the model loads while PostgreSQL starts
                 models: list[Embedder] = []
                 starting.start_soon(_open_model, stack, config, workspace, models.append)
                 target = await _database(stack, config, workspace, nursery)
         (embedder,) = models
-        lock = await stack.enter_async_context(
-            hold_lock(asyncio_thread, target, lambda session: _check_owner(Tx(session), keys))
-        )
-        check = partial(_check_before_upgrade, keys=keys, embedder=embedder)
-        await migrate_as_owner(asyncio_thread, target, workspace.pg, check=check)
+        check = partial(_check_before_upgrade, keys=None if cluster else keys, embedder=embedder)
+        upgrade = partial(migrate_as_owner, asyncio_thread, target, workspace.pg, check=check)
+        lock: NodeLock | None
+        if cluster is not None:
+            lease_s = config.database.lease / 1000
+            lock = await stack.enter_async_context(cluster.lock(lease_s, upgrade))
+        else:
+            lock = await stack.enter_async_context(
+                hold_lock(asyncio_thread, target, lambda session: _check_owner(Tx(session), keys))
+            )
+            await upgrade()
         db = await stack.enter_async_context(
             open_database(asyncio_thread, target, DatabaseSettings(), lock)
         )
+        is_active = lock is None or not lock.is_waiting
+        if cluster is None and await db.read(node_files.is_shared):
+            raise missing_key(has_dsn=config.database.dsn is not None)
         if keys.has_lost_certificate:
             known = await LiveAccess(AccessList()).reload(db)
             keys.restore_certificate(each.certificate for each in known.nodes().values())
             log.warning("%s was missing and is restored", workspace.keys / "node.crt")
-        place = f"{platform.node()}:{workspace.root}"
-        await node_state.claim_database(db, keys.node().node_id, place)
+        shared = cluster.shared if cluster else None
+        if cluster is not None:
+            await cluster.attach(db)
+            keys = KeyStore(workspace.keys, shared)
+        if is_active:
+            await node_state.claim_database(db, keys.node().node_id, place_of(workspace))
         configured, embedder = embedder, await db.read(_check_model, embedder)
         if embedder is not configured:
             log.warning(
                 "embedding without the model's own pooling, token limit or weights hash, to match "
                 "the stored vectors; stop the node and run `mnemesh reembed` to correct them"
             )
-        await use_invitation(db, keys, keys.node().certificate_der)
-        await accept_rollback(workspace, db)
-        node, clock_start = await open_local_node(db, workspace, wall)
-        failover = await stack.enter_async_context(open_failover(workspace, db, node))
-        await agent_ids.replace_old(db, node, workspace.agents)
-        await _backfill_terms(db)
-        if config.embedding.provider == "remote":  # for erasure certificates
-            service = f"embedding model {config.embedding.model}"
-            await db.transact(providers.add, config.embedding.base_url or "", service)
+        if is_active:
+            await use_invitation(db, keys, keys.node().certificate_der)
+            if cluster is not None:
+                await mark_if_behind(workspace, db)
+                await note_active(workspace, db)
+            await accept_rollback(workspace, db)
+        node, clock_start = await open_local_node(db, workspace, wall, shared)
+        failover = None
+        if is_active:
+            failover = await stack.enter_async_context(open_failover(workspace, db, node))
+            await agent_ids.replace_old(db, node, workspace.agents)
+            await _backfill_terms(db)
+            await note_provider(db, config)
         hot = config.eviction.settings()  # limits of the in-memory vector index
         has_model = config.embedding.provider != "precomputed"
         # The calibration adapts similarity thresholds to the embedding model.
-        calibration = await stored_calibration(db, embedder) if has_model else Calibration()
+        calibration = Calibration()
+        if has_model:
+            calibration = await stored_calibration(db, embedder, stores=is_active)
         services = compose(
-            workspace, reloader, db, node, embedder, calibration, clock_start, hot, reranker
+            workspace,
+            reloader,
+            db,
+            node,
+            embedder,
+            calibration,
+            clock_start,
+            hot,
+            reranker,
+            shared=shared,
+            shared_tiers=(cluster.files.tier,) if cluster else (),
         )
         services.failover = failover
-        await load(services)
+        if is_active:
+            await load(services)
+        else:
+            services.set_role(Role.STANDBY)
+            services.not_ready = "a standby"
+            record_durations(services)
+            await load_state(services)
         reloader.add_check(services.retention.check_reload)
         reloader.on_change(partial(apply_config, services))
         yield services
 
 
 async def open_local_node(
-    db: Database, workspace: Workspace, wall: Callable[[], datetime]
+    db: Database,
+    workspace: Workspace,
+    wall: Callable[[], datetime],
+    shared: SealedFiles | None = None,
 ) -> tuple[LocalNode, ClockStart]:
     """This node's keys, clock and mesh (cluster of nodes), and when it last ran.
 
     The first node of a mesh generates the mesh's id and the key for handles (keyed hashes of ids).
+    A process that is not the active one writes nothing, and its clock is set when it takes over.
     Raises DatabaseRestored.
     """
-    keys = KeyStore(workspace.keys)
+    keys = KeyStore(workspace.keys, shared)
     keys.prepare()
-    clock_start = await read_reserve(db, workspace.ledger)
+    if shared is None or (db.lock is not None and not db.lock.is_waiting):
+        clock_start = await read_reserve(db, workspace.ledger)
+    else:
+        clock_start = ClockStart(await db.read(node_state.stored_reserve), None)
     node = LocalNode(
         identity=keys.node(),
         keys=keys,
         clock=HybridClock(partial(wall_ms, wall), clock_start.start),
-        scopes=Scopes(_handle_key(keys)),  # agents and projects as units of erasure
+        scopes=Scopes(keys.own_handle_key()),  # agents and projects as units of erasure
         mesh_id=await _mesh_id(db),
         wall=wall,
     )
@@ -151,11 +205,24 @@ async def open_local_node(
 async def load(services: Services) -> None:
     """Load revoked tokens, access lists, agents, the search indexes and clusters into memory."""
     record_durations(services)
+    await load_state(services)
+    await settle_state(services)
+    await load_indexes(services)
+
+
+async def load_state(services: Services) -> None:
+    """Read revoked tokens, access lists and agents; writes nothing, and may be repeated."""
     revoked = await services.db.read(issued_tokens.revoked, services.local.wall())
     services.authority.revoke(revoked)
     await services.access.reload(services.db)
-    await services.registry.load()
+    if services.role is not Role.ACTIVE:
+        await services.registry.read()
     services.memory.graph_owners |= await services.db.read(graphs.owners)
+
+
+async def settle_state(services: Services) -> None:
+    """Load the agents of an active node, and finish the changes that its last run left undone."""
+    await services.registry.load()
     # Stops hosting agents whose card (signed record of their host node) shows that they have moved.
     await follow_cards(services.memory)
     if await replace_future_stamps(services.memory):  # timestamps of a clock that ran ahead
@@ -163,6 +230,10 @@ async def load(services: Services) -> None:
     if not await sync_roster(services):  # such as a name whose interrupted erasure resumes first
         services.roster_due.set()
     await services.update_recipients()  # the local agents to which new memories are delivered
+
+
+async def load_indexes(services: Services) -> None:
+    """Load the search indexes and the clusters; writes nothing to the database."""
     with ungrouped():
         async with trio.open_nursery() as nursery:  # they wait for the database and for files
             model = services.memory.embedder.model_id
@@ -234,6 +305,13 @@ async def _open_model(
     opened(await stack.enter_async_context(open_embedder(config.embedding.settings(), environ)))
 
 
+async def note_provider(db: Database, config: Config) -> None:
+    """Record a remote embedding model, which erasure certificates name."""
+    if config.embedding.provider == "remote":
+        service = f"embedding model {config.embedding.model}"
+        await db.transact(providers.add, config.embedding.base_url or "", service)
+
+
 async def _backfill_terms(db: Database) -> None:
     """Backfill the search terms of rows from an earlier version; resumes after a crash."""
     done = 0
@@ -246,15 +324,17 @@ async def _check_owner(tx: Tx, keys: KeyStore) -> bool:
     """Whether a node has claimed the database. Raises DatabaseTaken if it is another one."""
     if not await node_state.is_claimed(tx):
         return False
+    if await node_files.is_shared(tx):
+        raise missing_key(has_dsn=True)
     if not keys.has_lost_certificate:
         await node_state.check_owner(tx, keys.node().node_id)
     return True
 
 
-async def _check_before_upgrade(tx: Tx, *, keys: KeyStore, embedder: Embedder) -> None:
+async def _check_before_upgrade(tx: Tx, *, keys: KeyStore | None, embedder: Embedder) -> None:
     """Refuse a start that would be refused later, while the previous version can still run."""
-    if not keys.has_lost_certificate:  # it is restored from the migrated database
-        await node_state.check_owner(tx, keys.node().node_id)
+    if keys is not None:  # else the owner is checked with the cluster key
+        await _check_owner(tx, keys)
     await _check_model(tx, embedder)
 
 
@@ -279,11 +359,3 @@ async def _mesh_id(db: Database) -> str:
     made = f"mesh-{secrets.token_hex(8)}"
     await db.transact(node_state.put, "mesh_id", made.encode("utf-8"))
     return made
-
-
-def _handle_key(keys: KeyStore) -> bytes:
-    key = keys.handle_key()
-    if key is None:
-        key = secrets.token_bytes(32)
-        keys.set_handle_key(key)
-    return key

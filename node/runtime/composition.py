@@ -9,6 +9,7 @@ from operator import attrgetter
 from erasure.erasure_context import ErasureContext, count_into
 from erasure.issue import SERVER_COPIES, SERVER_LOG
 from erasure.parts import Software
+from erasure.tier_registry import ExternalTier
 from gossip import service
 from gossip.cores.profile import KnownProfiles
 from gossip.drivers import membership
@@ -77,6 +78,7 @@ from storage.postgres import migrate
 from storage.postgres.pool import Database
 from storage.rows import issued_tokens
 from storage.rows.memories import StoredMemory
+from storage.rows.node_files import SealedFiles
 from storage.rows.node_state import ClockStart
 from storage.rows.registry import LiveAccess
 from storage.rows.scopes import OpenEpochs, ScopeKey
@@ -92,9 +94,14 @@ def compose(
     clock_start: ClockStart,
     hot: HotSettings,
     reranker: Reranker | None = None,
+    shared: SealedFiles | None = None,
+    shared_tiers: Sequence[ExternalTier] = (),
 ) -> Services:
     """Build all components of a node; reads nothing and starts nothing."""
     parts = _Parts(workspace, reloader, db, node, embedder, calibration, hot, reranker)
+    parts.shared, parts.shared_tiers = shared, shared_tiers
+    if shared is not None:
+        parts.mesh.links.may_serve = lambda: shared.is_active
     model = LanguageModel(parts.memory, lambda: reloader.current.language_model, workspace.secrets)
     model_worker = ModelWorker(model)
     feedback = partial(learn_from, parts.memory, lambda: reloader.current.knowledge.feedback)
@@ -146,6 +153,7 @@ def compose(
         calibration=calibration,  # of the embedding model's cosine scale
         clock_start=clock_start,
         started_at=node.wall(),
+        shared=shared,
     )
 
 
@@ -171,6 +179,8 @@ class _Parts:
         self.embedder = MonitoredEmbedder(embedder, node.health)
         self.query_embedder = MonitoredEmbedder(for_queries(embedder), node.health)
         self.reranker = reranker
+        self.shared: SealedFiles | None = None
+        self.shared_tiers: Sequence[ExternalTier] = ()
         self.calibration = calibration
         self.model = embedder.model_id
         self.schema = migrate.read_migrations()[-1].version
@@ -228,6 +238,7 @@ class _Parts:
                 self.cold,
                 lambda: self.erasure.settings.graph == "rebuild",
                 spool_tier(self.workspace.spool, self.agents, self._own_agent),
+                *self.shared_tiers,
             ),
             ledger_dir=self.workspace.ledger,  # the audit log of erasures
             software=Software(version=VERSION, commit=commit(), schema=self.schema),
@@ -249,7 +260,8 @@ class _Parts:
     @cached_property
     def authority(self) -> Authority:
         settings = partial(attrgetter("current.auth"), self.reloader)
-        return Authority(TokenSecret(self.workspace.auth_secret), settings, self.node.wall)
+        secret = TokenSecret(self.workspace.auth_secret, self.shared)
+        return Authority(secret, settings, self.node.wall)
 
     async def _drop_user(self) -> None:
         """Refuse the revoked tokens of a user whose erasure has begun, and recount their quota."""

@@ -43,17 +43,17 @@ PAGE: Final = 500
 
 async def replay(db: Database, node: LocalNode, log: DeletionLog) -> int:
     """Apply the entries that the database lacks, then log new ones; returns the number applied."""
-    position = await db.read(deletion_log.position)
+    position = await db.read(deletion_log.position, log.key)
     if position is None:
         position = 0
-        await db.transact(deletion_log.set_position, position)
+        await db.transact(deletion_log.set_position, position, log.key)
     recovered = await trio.to_thread.run_sync(_recoveries, log, position)
     applied = 0
     while entries := await trio.to_thread.run_sync(log.after, position, PAGE):
         if not applied:
             await db.transact(node_state.skip_deletion_numbers)
         for position, steps in entries:
-            await db.transact(_apply_entry, node, position, steps, recovered)
+            await db.transact(_apply_entry, node, log.key, position, steps, recovered)
         applied += len(entries)
     log.committed = position
     db.commit_deletions = log.commit
@@ -72,7 +72,12 @@ def _recoveries(log: DeletionLog, position: int) -> dict[MemoryId, int]:
 
 
 async def _apply_entry(
-    tx: Tx, node: LocalNode, number: int, steps: Sequence[Step], recovered: Mapping[MemoryId, int]
+    tx: Tx,
+    node: LocalNode,
+    key: str,
+    number: int,
+    steps: Sequence[Step],
+    recovered: Mapping[MemoryId, int],
 ) -> None:
     hidden: list[MemoryId] = []
     for kind, value in steps:
@@ -84,7 +89,7 @@ async def _apply_entry(
             hidden += await _soft_delete(tx, node, ids)
         else:
             await restrictions.restrict(tx, ids, hidden, node.wall())
-    await deletion_log.set_position(tx, number)
+    await deletion_log.set_position(tx, number, key)
 
 
 async def _apply(tx: Tx, node: LocalNode, kind: str, value: Any) -> None:

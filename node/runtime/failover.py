@@ -11,6 +11,7 @@ import logging
 import secrets
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
+from datetime import UTC, datetime
 from typing import Final
 
 import trio
@@ -24,9 +25,11 @@ from node.runtime.workspace import Workspace
 from storage.durable_files import write_file
 from storage.errors import Unavailable
 from storage.hot.graph import HotGraph
+from storage.identity.clock import millis
 from storage.local_node import LocalNode
 from storage.model import MemoryId
 from storage.postgres.database_errors import DatabaseError, DatabaseUnavailable
+from storage.postgres.node_lock import DatabaseInUse
 from storage.postgres.pool import Database, Tx
 from storage.rows import deletion_log, ledger, node_state
 from storage.rows.deletion_log import open_deletion_log
@@ -40,6 +43,8 @@ RUN: Final = "run"
 RETRY_S: Final = 0.25
 NEWEST: Final = 2_000
 """The number of most recently indexed memories whose rows are looked up after a reconnect."""
+MOST_LAG_MS: Final = 3_600_000
+"""A shared database that is further behind a workspace counts as restored from a backup."""
 
 
 class StartAgain(Unavailable):
@@ -55,8 +60,47 @@ async def accept_rollback(workspace: Workspace, db: Database) -> None:
     copied = await trio.to_thread.run_sync(journal.last_copied, workspace.ledger)
     if not await db.read(_has_entry, *copied):
         await ledger_check.recover(db, workspace.ledger)  # if it cannot, the start is refused
-    for snapshot in workspace.hot.iterdir():  # it may have versions that the database lost
-        snapshot.unlink()
+    for file in (*workspace.hot.iterdir(), *workspace.cold.iterdir()):
+        file.unlink()  # it may have versions that the database lost
+
+
+async def mark_if_behind(workspace: Workspace, db: Database) -> bool:
+    """Whether a shared database is older than the workspace; `accept_rollback` then accepts it.
+
+    Only the process that was active at a failover sees it happen, and it may have ended there.
+    """
+    folder = workspace.ledger
+    has_ledger = await set_forked_ledger_aside(workspace, db)
+    ahead = node_state.reserve_in_file(folder) - await db.read(node_state.stored_reserve)
+    if (ahead > 0 or not has_ledger) and millis(ahead) <= MOST_LAG_MS:
+        await trio.to_thread.run_sync(write_file, folder / WENT_BACK, b"")
+    return (folder / WENT_BACK).exists()
+
+
+async def set_forked_ledger_aside(workspace: Workspace, db: Database) -> bool:
+    """Rename a copy of the ledger that the database has continued differently since a failover.
+
+    Returns False if the copy merely has more entries than the database.
+    """
+    seq, leaf = await trio.to_thread.run_sync(journal.last_copied, workspace.ledger)
+    if await db.read(_has_entry, seq, leaf):
+        return True
+    if await db.read(ledger.entry, seq) is None and await ledger_check.continues(
+        db, workspace.ledger
+    ):
+        return False
+    copy = workspace.ledger / journal.FILE
+    kept = copy.rename(copy.with_name(f"ledger-until-{datetime.now(UTC):%Y%m%dT%H%M%SZ}.jsonl"))
+    log.error("the ledger in the database differs from this copy, which is kept as %s", kept.name)
+    return True
+
+
+async def check_index(services: Services) -> None:
+    """Raise StartAgain if the index of a standby has memories that the database has lost."""
+    newest = await trio.to_thread.run_sync(_newest_ids, services.memory.residency.graph)
+    if await services.db.read(node_state.lacks_memories, newest):
+        await trio.to_thread.run_sync(write_file, services.workspace.ledger / WENT_BACK, b"")
+        raise StartAgain("the database went back in time")
 
 
 @asynccontextmanager
@@ -67,7 +111,7 @@ async def open_failover(
     if db.lock is None:
         yield None
         return
-    with open_deletion_log(workspace.ledger) as deletions:
+    with open_deletion_log(workspace.ledger, is_shared=node.keys.is_shared) as deletions:
         applied = await replay(db, node, deletions)
         marker, rollback = workspace.ledger / WENT_BACK, None
         if applied or marker.exists():
@@ -92,6 +136,10 @@ async def watch(services: Services, failover: Failover) -> None:
         except DatabaseUnavailable:  # `lock.reason` has the cause, which `status` shows
             services.asyncio_thread.run_soon(lock.drop)
             await trio.sleep(RETRY_S)
+        except DatabaseInUse as error:
+            if services.shared is None:
+                raise
+            raise StartAgain(f"it steps down: {error}") from None
         except DatabaseError as error:
             raise StartAgain(f"the database does not belong to this node: {error}") from error
         else:
@@ -103,10 +151,12 @@ async def _compare(services: Services, failover: Failover, tx: Tx) -> None:
     call, folder = services.asyncio_thread.call, services.workspace.ledger
     deletions = failover.deletions
     await call(deletions.settle)
+    if services.shared is not None:
+        await call(services.shared.repair, tx)
     async with services.erasure.ledger_lock:
         copied = await trio.to_thread.run_sync(journal.last_copied, folder)
     newest = await trio.to_thread.run_sync(_newest_ids, services.memory.residency.graph)
-    position = await call(deletion_log.position, tx)
+    position = await call(deletion_log.position, tx, deletions.key)
     if position is None or not await trio.to_thread.run_sync(deletions.reaches_back_to, position):
         raise StartAgain("the database is older than the log of deletions")
     if (

@@ -15,6 +15,7 @@ import resource
 import sys
 import threading
 from collections.abc import Callable
+from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from functools import partial
 from typing import TextIO
@@ -31,10 +32,13 @@ from node.config.load import Config, load_config
 from node.config.reload import Reloader
 from node.http.server import serve
 from node.import_guard import check_imports
-from node.runtime import failover, service_manager
+from node.runtime import failover, service_manager, standby
 from node.runtime.app import open_node, sync_roster
+from node.runtime.cluster_keys import HOW, cluster_key, take_new_token_secret
+from node.runtime.cluster_start import Candidate
 from node.runtime.failover_state import Failover
 from node.runtime.ports import check_ports
+from node.runtime.roles import Role
 from node.runtime.services import Services
 from node.runtime.signals import Signals, receive_signals
 from node.runtime.workspace import Workspace
@@ -45,9 +49,12 @@ from node.workers.disk_space import check_free_space
 from node.workers.gauges import measure
 from node.workers.periodic import every
 from node.workers.settings import retention_settings
-from storage.errors import MnemeshError, first_error
+from storage.errors import MnemeshError, NotActive, StartRefused, first_error
 from storage.identity.clock import wall_ms
+from storage.postgres.connector import DatabaseUnreachable
+from storage.postgres.database_errors import CommitUnknown, DatabaseUnavailable
 from storage.postgres.install import SYSTEM_USER, add_system_user
+from storage.rows.node_files import ClusterKeyError, SealedFiles
 
 log = logging.getLogger(__name__)
 
@@ -79,6 +86,9 @@ MAPPED_BYTES = 1 << 19
 threshold to the largest freed block, so 1 MB texts fragment the heap: three writers of such texts
 retained 60 MB, against 25 MB with this setting."""
 
+OUTAGES = (DatabaseUnavailable, DatabaseUnreachable, CommitUnknown, NotActive)
+"""Errors of a start or a takeover after which a process of a cluster starts again."""
+
 Announce = Callable[[str], None]
 
 
@@ -90,7 +100,12 @@ class _HttpAccess:
     credential: str | None = None
 
 
-def run_node(workspace: Workspace, announce: Announce, console: TextIO | None = None) -> None:
+def run_node(
+    workspace: Workspace,
+    announce: Announce,
+    console: TextIO | None = None,
+    role: Role = Role.ACTIVE,
+) -> None:
     """Run a node in the foreground until a signal stops it.
 
     `announce` is called with one line for each service that is ready and for each warning about
@@ -106,6 +121,8 @@ def run_node(workspace: Workspace, announce: Announce, console: TextIO | None = 
         loaded = load_config(workspace.root, os.environ)
         for warning in loaded.warnings:
             announce(f"warning: {warning}")
+        report = partial(_report, announce)
+        candidate = _candidate(loaded.config, role, report)
         check_ports(loaded.config)
         announce_added_user(loaded.config, announce)
         reloader = Reloader(loaded.config, partial(load_config, workspace.root, os.environ))
@@ -113,7 +130,7 @@ def run_node(workspace: Workspace, announce: Announce, console: TextIO | None = 
         with open_logs(workspace.logs, settings):  # the caller prints the error that is raised
             try:
                 with open_logs(workspace.logs, settings, console=console):
-                    trio.run(_main, workspace, reloader, partial(_report, announce))
+                    trio.run(_main, workspace, reloader, report, candidate)
             except BaseExceptionGroup as group:
                 known, unknown = group.split(MnemeshError)
                 if known is None or unknown is not None:
@@ -122,6 +139,20 @@ def run_node(workspace: Workspace, announce: Announce, console: TextIO | None = 
                 error = first_error(known)
                 log.error("the node ended: %s", error, exc_info=known)
                 raise error from None
+
+
+def _candidate(config: Config, role: Role, announce: Announce) -> Candidate | None:
+    """None for a single node: one without a cluster key, or with the embedded database."""
+    key, is_standby = cluster_key(os.environ), role is Role.STANDBY
+    if is_standby and config.database.dsn is None:
+        raise StartRefused(
+            "--standby needs the active node's PostgreSQL: set database.dsn or MNEMESH_DSN"
+        )
+    if is_standby and key is None:
+        raise ClusterKeyError(f"--standby needs the key that the active node has: {HOW}")
+    if key is None or config.database.dsn is None:
+        return None
+    return Candidate(key, is_standby, announce)
 
 
 def announce_added_user(config: Config, announce: Announce) -> None:
@@ -151,7 +182,9 @@ def _report(announce: Announce, line: str) -> None:
     service_manager.notify(f"STATUS={line}")
 
 
-async def _main(workspace: Workspace, reloader: Reloader, announce: Announce) -> None:
+async def _main(
+    workspace: Workspace, reloader: Reloader, announce: Announce, candidate: Candidate | None
+) -> None:
     signals = Signals()
     async with trio.open_nursery() as outer:
         await outer.start(receive_signals, signals)
@@ -159,7 +192,7 @@ async def _main(workspace: Workspace, reloader: Reloader, announce: Announce) ->
             outer.start_soon(_limit_stop, signals, watchers.cancel_scope)
             http = _HttpAccess()
             while not signals.stop.is_set():
-                await _run(workspace, reloader, watchers, signals, announce, http)
+                await _run(workspace, reloader, watchers, signals, announce, http, candidate)
                 reloader = Reloader(reloader.current, reloader.load)
             watchers.cancel_scope.cancel()
         outer.cancel_scope.cancel()
@@ -172,17 +205,28 @@ async def _run(
     signals: Signals,
     announce: Announce,
     http: _HttpAccess,
+    candidate: Candidate | None,
 ) -> None:
     """Load the node and serve, until a signal stops it or it has to start again."""
     if http.port:  # free the hot graph of the previous run before loading the next
         gc.unfreeze()
         gc.collect()
     try:
-        async with open_node(workspace, reloader, watchers) as services:
-            await _serve(services, signals, announce, http)
-    except* failover.StartAgain as group:
-        log.warning("the node starts again: %s", first_error(group))
+        async with (
+            open_node(workspace, reloader, watchers, candidate) as services,
+            AsyncExitStack() as stack,
+        ):
+            await _serve(services, signals, announce, http, stack)
+    except BaseException as error:
+        causes = (failover.StartAgain, *(OUTAGES if candidate and candidate.has_joined else ()))
+        known, unknown = BaseExceptionGroup("", [error]).split(causes)
+        if known is None or unknown is not None:
+            raise
+        cause = first_error(known)
+        log.warning("the node starts again: %s", getattr(cause, "reason", cause))
         signals.serving = False
+        if not isinstance(cause, failover.StartAgain):
+            await trio.sleep(failover.RETRY_S)
 
 
 async def _limit_stop(signals: Signals, starting: trio.CancelScope) -> None:
@@ -207,10 +251,48 @@ def _end() -> None:
 
 
 async def _serve(
-    services: Services, signals: Signals, announce: Announce, http: _HttpAccess
+    services: Services,
+    signals: Signals,
+    announce: Announce,
+    http: _HttpAccess,
+    stack: AsyncExitStack,
 ) -> None:
+    """Serve until a signal; `stack` takes what must stay open until the workers have ended."""
     authority = services.authority
     http.credential = authority.local_credential = http.credential or authority.local_credential
+    was_standby = services.role is Role.STANDBY
+    async with trio.open_nursery() as workers:
+        async with trio.open_nursery() as listeners:
+            if was_standby:
+                await _start_http(listeners, services, announce, http)
+                if not await _stand_by(services, signals, announce):
+                    workers.cancel_scope.cancel()
+                    return
+                await stack.enter_async_context(standby.take_over(services))
+            down_ms = await _resume(services)
+            _start_workers(workers, services, signals)
+            bound = await listeners.start(partial(service.run, services.mesh, down_ms=down_ms))
+            for address in bound:
+                announce(f"peers: {address}")
+            await workers.start(driver.run, services.erasure)
+            if not was_standby:
+                await _start_http(listeners, services, announce, http)
+            if await restore.catch_up(services, signals.stop, announce):
+                port = services.reloader.current.agent_port.settings()
+                for address in await listeners.start(listener.serve, services, port):
+                    announce(f"agents: {address}")
+                _become_ready(services, signals, announce)
+            await signals.stop.wait()
+            _begin_stop(services, announce)
+            listeners.cancel_scope.cancel()
+        workers.cancel_scope.cancel()
+    if services.role is Role.ACTIVE:
+        await services.snapshots.last_write()
+        await _save_clock_reserve(services)
+
+
+async def _resume(services: Services) -> int:
+    """Go on with the deletions that the last run began; returns how long no node ran, in ms."""
     await services.extend_clock_reserve()  # the stored upper bound of issued timestamps
     await driver.resume(services.erasure)
     # A notice asks a peer to erase its copies.
@@ -222,29 +304,43 @@ async def _serve(
     # A clock that was set back hides how long the node was down.
     down_ms = abs(wall_ms(services.local.wall) - last_seen) if last_seen is not None else 0
     await restore.quarantine_content(services)  # after a restore: no content until deletions sync
-    async with trio.open_nursery() as workers:
-        _start_workers(workers, services, signals)
-        async with trio.open_nursery() as listeners:
-            bound = await listeners.start(partial(service.run, services.mesh, down_ms=down_ms))
-            for address in bound:
-                announce(f"peers: {address}")
-            await workers.start(driver.run, services.erasure)
-            url = await listeners.start(serve, services, http.port)
-            http.port = urlsplit(url).port or 0
-            announce(f"http: {url}")
-            if await restore.catch_up(services, signals.stop, announce):
-                port = services.reloader.current.agent_port.settings()
-                for address in await listeners.start(listener.serve, services, port):
-                    announce(f"agents: {address}")
-                _become_ready(services, signals, announce)
-            await signals.stop.wait()
-            services.not_ready = "stopping"
-            service_manager.notify("STOPPING=1")
-            announce("stopping")
-            listeners.cancel_scope.cancel()
-        workers.cancel_scope.cancel()
-    await services.snapshots.last_write()
-    await _save_clock_reserve(services)
+    return down_ms
+
+
+async def _start_http(
+    nursery: trio.Nursery, services: Services, announce: Announce, http: _HttpAccess
+) -> None:
+    url = await nursery.start(serve, services, http.port)
+    http.port = urlsplit(url).port or 0
+    announce(f"http: {url}")
+
+
+async def _stand_by(services: Services, signals: Signals, announce: Announce) -> bool:
+    """Wait until this process has the database lock; False if a signal stops it first."""
+
+    async def wait() -> None:
+        await standby.wait_for_lock(services)
+        nursery.cancel_scope.cancel()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(wait)
+        _start_supervision(nursery, services, signals)
+        gc.collect()
+        gc.freeze()  # so that a takeover has little to collect
+        services.workspace.write_pid()
+        service_manager.notify("READY=1")
+        announce(f"standby: node {services.local.node_id.hex()}, waiting for the database lock")
+        signals.serving = True
+        await signals.stop.wait()
+        _begin_stop(services, announce)
+        nursery.cancel_scope.cancel()
+    return not signals.stop.is_set()
+
+
+def _begin_stop(services: Services, announce: Announce) -> None:
+    services.not_ready = "stopping"
+    service_manager.notify("STOPPING=1")
+    announce("stopping")
 
 
 def _become_ready(services: Services, signals: Signals, announce: Announce) -> None:
@@ -306,12 +402,29 @@ def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) 
         nursery.start_soon(failover.watch, services, services.failover)
         prune = partial(_prune_deletions, services, services.failover)
         nursery.start_soon(partial(repeat, lambda: UNPURGED_S, prune, name="deletion log"))
+    if services.shared is not None:
+        share = partial(_share_files, services.workspace, services.shared)
+        nursery.start_soon(partial(repeat, lambda: 1.0, share, name="shared files"))
+    _start_supervision(nursery, services, signals)
+    nursery.start_soon(_follow_roster, services)
+    nursery.start_soon(_restart_when_due, services)
+
+
+def _start_supervision(nursery: trio.Nursery, services: Services, signals: Signals) -> None:
+    """Start what SIGHUP and the service manager's watchdog need."""
     nursery.start_soon(_reload_on_signal, services, signals)
     if (interval := service_manager.watchdog_s()) is not None:
         beat = partial(service_manager.beat, services.asyncio_thread)
+        repeat = partial(every, health=services.local.health)
         nursery.start_soon(partial(repeat, lambda: interval, beat, name="watchdog"))
-    nursery.start_soon(_follow_roster, services)
-    nursery.start_soon(_restart_when_due, services)
+
+
+async def _share_files(workspace: Workspace, shared: SealedFiles) -> None:
+    """Store the edits of identity files, secrets and the token secret in the database."""
+    await shared.refresh()
+    await trio.to_thread.run_sync(take_new_token_secret, workspace, shared)
+    if shared.on_change is not None:
+        await shared.on_change()
 
 
 async def _restart_when_due(services: Services) -> None:

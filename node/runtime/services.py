@@ -28,6 +28,7 @@ from node.memory.pipeline.judge_jobs import Pipeline
 from node.privacy.finder import SubjectFinder
 from node.runtime import service_manager
 from node.runtime.failover_state import Failover
+from node.runtime.roles import Role
 from node.runtime.workspace import Workspace
 from node.sessions.spool import Spool
 from node.sessions.store import Sessions
@@ -46,6 +47,7 @@ from storage.identity.clock import wall_ms
 from storage.local_node import LocalNode
 from storage.postgres.asyncio_thread import AsyncioThread
 from storage.postgres.pool import Database
+from storage.rows.node_files import SealedFiles
 from storage.rows.node_state import ClockReserve, ClockStart, extend_reserve, lower_reserve
 from storage.rows.registry import LiveAccess
 
@@ -105,6 +107,18 @@ class Services:
     failover: Failover | None = None
     """None with the embedded database."""
     call_clock: CallClock = field(default_factory=CallClock)
+    role: Role = Role.ACTIVE
+    shared: SealedFiles | None = None
+    """The keys and files in the database; None without a cluster key."""
+
+    def __post_init__(self) -> None:
+        self.set_role(self.role)
+
+    def set_role(self, role: Role) -> None:
+        """Change the role and its metric."""
+        self.role = role
+        for each in Role:
+            self.metrics.node.role.labels(each.value).set(each is role)
 
     async def reload(self) -> ReloadResult:
         """Apply the configuration file atomically; logs keys, never values."""

@@ -25,6 +25,7 @@ T = TypeVar("T")
 class NodeMetrics:
     """The node as a whole."""
 
+    role: Annotated[Gauge, "1 for the role of this process: active, standby or reader", "role"]
     problems: Annotated[Gauge, "Problems that `mnemesh status` lists", "code"]
     consecutive_failures: Annotated[
         Gauge,

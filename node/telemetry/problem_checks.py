@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final
 
+from node.runtime.roles import Role
 from node.runtime.services import Services
 from node.telemetry import embedder_health, mesh_problems, node_problems, server_problems
 from node.telemetry.metrics import set_counts
@@ -26,6 +27,8 @@ async def check_problems(services: Services) -> list[NodeProblem]:
 
 
 async def _find(services: Services) -> list[NodeProblem]:
+    if services.role is Role.STANDBY:
+        return await _find_on_standby(services)
     mesh = services.mesh
     found = [
         *node_problems.start_problems(services),
@@ -49,11 +52,30 @@ async def _find(services: Services) -> list[NodeProblem]:
         # the register of data subject requests and legal holds
         found += [each async for each in node_problems.register_problems(services)]
         found += [each async for each in mesh_problems.deletion_problems(services)]
-        dsn = services.reloader.current.database.dsn
-        found += await server_problems.setup_problems(services.db, dsn)
+        found += await _setup_problems(services)
     except MnemeshError as error:
         found.append(node_problems.unreadable(services, error))
     return sorted(found, key=lambda each: each.code not in ORDER)
+
+
+async def _find_on_standby(services: Services) -> list[NodeProblem]:
+    """The problems of this process and its database; the active one lists those of the node."""
+    found = [
+        *node_problems.disk_problems(services.workspace.root),
+        *node_problems.task_problems(services),
+        *node_problems.certificate_problems(services),
+        *node_problems.configuration_problems(services),
+    ]
+    try:
+        found += await _setup_problems(services)
+    except MnemeshError as error:
+        found.insert(0, node_problems.unreadable(services, error))
+    return found
+
+
+async def _setup_problems(services: Services) -> list[NodeProblem]:
+    dsn, is_shared = services.reloader.current.database.dsn, services.shared is not None
+    return await server_problems.setup_problems(services.db, dsn, is_shared=is_shared)
 
 
 def _measure_failures(services: Services) -> None:

@@ -11,6 +11,7 @@ from node.telemetry.problem_list import NodeProblem
 from storage.postgres.connector import servers
 from storage.postgres.pool import Database
 from storage.rows import server_setup
+from storage.rows.maintenance import rewrite
 
 ROLLBACK_SHOWN: Final = timedelta(days=1)
 SYNCHRONOUS: Final = (
@@ -19,8 +20,13 @@ SYNCHRONOUS: Final = (
 )
 
 
-async def setup_problems(db: Database, dsn: str | None) -> list[NodeProblem]:
-    """Other roles with access to the tables; several hosts without synchronous replication."""
+async def setup_problems(
+    db: Database, dsn: str | None, *, is_shared: bool = False
+) -> list[NodeProblem]:
+    """Other roles with access to the tables; replicas that commits do not wait for.
+
+    `is_shared` says that the node has a cluster key, and so may have standbys.
+    """
     if dsn is None:
         return []
     found = []
@@ -33,11 +39,18 @@ async def setup_problems(db: Database, dsn: str | None) -> list[NodeProblem]:
                 f"run in this database as an administrator: {' '.join(access.statements)}",
             )
         )
-    if len(set(servers(dsn))) > 1 and not await db.read(server_setup.waits_for_standby):
+    has_hosts = len(set(servers(dsn))) > 1
+    has_replicas = has_hosts or (is_shared and (await db.read(rewrite.server)).replicates)
+    if has_replicas and not await db.read(server_setup.waits_for_standby):
+        cause = "database.dsn names several hosts" if has_hosts else "the database has a replica"
         text = (
-            "database.dsn names several hosts, but replication is not synchronous: a failover can "
-            "lose acknowledged writes"
+            f"{cause}, but replication is not synchronous: a failover can lose acknowledged writes"
         )
+        if is_shared:
+            text += (
+                "; if the active node fails with the primary, deleted memories can come back until "
+                "it runs again, and a primary that is cut off can keep a second node active"
+            )
         found.append(NodeProblem("replication_async", text, SYNCHRONOUS))
     return found
 

@@ -126,6 +126,11 @@ class HybridClock:
             self._last = max(self._last + 1, from_millis(self._wall_ms()))
             return self._last
 
+    def advance_to(self, stamp: Hlc) -> None:
+        """Continue after `stamp`, the reserve of the process that this one takes over from."""
+        with self._lock:
+            self._last = max(self._last, stamp)
+
     def set_back(self, stamp: Hlc) -> None:
         """Set the clock back to `stamp`; no record may have a later timestamp."""
         with self._lock:

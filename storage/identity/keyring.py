@@ -1,17 +1,13 @@
-"""The key store: one folder with one file for each key, mode 0600.
+"""The key store: one file for each key, in a folder or encrypted in the database (`key_files`).
 
-Every read checks owner and mode. Writes go to a temporary file, which is synced and renamed, so
-that a crash leaves the old key or the new one. Keys are in no database or log, and only project
-keys ever travel on a link.
+Keys are in no log, and only project keys ever travel on a link.
 """
 
 from __future__ import annotations
 
 import hashlib
 import hmac
-import os
 import secrets
-import stat
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -27,8 +23,8 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import (
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.x509.oid import NameOID
 
-from storage.durable_files import sync_folder, write_file
 from storage.errors import KeyStoreError
+from storage.identity.key_files import FolderKeys, SealedKeys, SharedStore, check_mode
 from storage.model import ID_BYTES, AgentId, NodeId, ProjectId
 
 SECRET_BYTES = 32
@@ -36,7 +32,8 @@ NONCE_BYTES = 12
 AGENT_LABEL = b"mnemesh/agent/v1"
 NAME_LABEL = b"mnemesh/erasure/name/v1"
 CERTIFICATE_YEARS = 10
-MAX_KEY_FILE = 16 * 1024  # bytes
+MOVED = "in-database"
+"""The file that marks a folder whose keys were moved into the database."""
 MAX_INVITATION = 2 << 20  # bytes
 
 
@@ -121,20 +118,42 @@ class KeyStore:
     """The folder `keys/` of a workspace (a node's data directory).
 
     Raises KeyStoreError that names the file when a key is missing, damaged, owned by another user
-    or readable by others.
+    or readable by others. With `shared` the keys are in the database, and they sign only while this
+    process is the active one.
     """
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, shared: SharedStore | None = None) -> None:
         self.folder = folder
+        self.is_shared = shared is not None
+        self._files = FolderKeys() if shared is None else SealedKeys(folder, shared)
+
+    @property
+    def is_moved(self) -> bool:
+        """Whether the folder's keys were moved into the database."""
+        return (self.folder / MOVED).exists()
+
+    @property
+    def is_used(self) -> bool:
+        """Whether a node has run with these keys, or they were invited to a project."""
+        return self.handle_key() is not None or self.invitation() is not None
+
+    def known_id(self) -> NodeId | None:
+        """The node's id by the certificate in the folder, which stays there after a move."""
+        path = self.folder / "node.crt"
+        if not path.exists():
+            return None
+        return node_id_of(_certificate(path, FolderKeys().read(path)))
 
     def prepare(self) -> None:
         """Create the folder and its sub-folders with mode 0700, or check them."""
+        if self.is_moved:
+            return
         for part in (
             self.folder,
             *(self.folder / name for name in ("agents", "projects", "kcert")),
         ):
             part.mkdir(mode=0o700, exist_ok=True)
-            _check(part, 0o700)
+            check_mode(part, 0o700)
 
     def node(self) -> NodeIdentity:
         """The node's key and self-signed certificate, created on first use.
@@ -142,21 +161,22 @@ class KeyStore:
         A certificate that was lost is not made again, since peers know the node by the old one; see
         `restore_certificate`.
         """
-        is_new = not (self.folder / "node.key").exists()
+        if not self.is_shared and self.is_moved:
+            raise KeyStoreError(
+                f"the keys of {self.folder.parent} are in its database, which needs database.dsn "
+                "and the cluster key"
+            )
+        is_new = not self._files.exists(self.folder / "node.key")
         key = self._signing_key(self.folder / "node.key", create=True)
         path = self.folder / "node.crt"
         if is_new:
-            write_file(path, _self_signed(key).public_bytes(serialization.Encoding.PEM))
-        if not path.exists():
+            self._files.write(path, _self_signed(key).public_bytes(serialization.Encoding.PEM))
+        if not self._files.exists(path):
             raise KeyStoreError(
                 f"{path} is missing, and peers identify this node by it; `mnemesh up` restores it "
                 "from the database"
             )
-        try:
-            certificate = x509.load_pem_x509_certificate(_read(path))
-        except ValueError as error:
-            raise KeyStoreError(f"{path} is not a certificate") from error
-        der = certificate.public_bytes(serialization.Encoding.DER)
+        der = _certificate(path, self._files.read(path))
         try:
             matches = certificate_key(der) == public_bytes(key)
         except ValueError as error:
@@ -168,7 +188,9 @@ class KeyStore:
     @property
     def has_lost_certificate(self) -> bool:
         """Whether there is a key without its certificate."""
-        return (self.folder / "node.key").exists() and not (self.folder / "node.crt").exists()
+        return self._files.exists(self.folder / "node.key") and not self._files.exists(
+            self.folder / "node.crt"
+        )
 
     def restore_certificate(self, known: Iterable[bytes]) -> None:
         """Restore the node's lost certificate from `known`, the certificates (DER) that peers know.
@@ -183,12 +205,14 @@ class KeyStore:
         )
         valid = (each for each in own if each.not_valid_after_utc > now)
         certificate = next(valid, None) or _self_signed(key)
-        write_file(self.folder / "node.crt", certificate.public_bytes(serialization.Encoding.PEM))
+        self._files.write(
+            self.folder / "node.crt", certificate.public_bytes(serialization.Encoding.PEM)
+        )
 
     def check(self) -> None:
         """Raise KeyStoreError for a file with another owner or open to others."""
         for path in sorted(self.folder.rglob("*")):
-            _check(path, 0o700 if path.is_dir() else 0o600)
+            check_mode(path, 0o700 if path.is_dir() else 0o600)
 
     def erasure_key(self) -> Ed25519PrivateKey:
         """Signs erasure certificates and receipts (confirmations of a peer's erasure)."""
@@ -197,30 +221,32 @@ class KeyStore:
     def rotate_erasure_key(self) -> None:
         """Replace the erasure key; the old public key is kept, to verify earlier documents."""
         former = dict.fromkeys((*self.former_erasure_keys(), public_bytes(self.erasure_key())))
-        write_file(self.folder / "erasure.former", b"".join(former))
-        write_file(self.folder / "erasure.key", _pem(Ed25519PrivateKey.generate()))
+        self._files.write(self.folder / "erasure.former", b"".join(former))
+        self._files.write(self.folder / "erasure.key", _pem(Ed25519PrivateKey.generate()))
 
     def former_erasure_keys(self) -> list[bytes]:
         """The public keys of replaced erasure keys, oldest first."""
         path = self.folder / "erasure.former"
-        data = _read(path) if path.exists() else b""
+        data = self._files.read(path) if self._files.exists(path) else b""
         return [data[at : at + 32] for at in range(0, len(data), 32)]
 
     def rotated_node_key(self) -> tuple[Ed25519PrivateKey, tuple[bytes, ...]] | None:
         """The newest node key and the signed rotations that lead to it; None before the first."""
         path = self.folder / "node.rotated"
-        if not path.exists():
+        if not self._files.exists(path):
             return None
         try:
-            seed, wires = msgspec.msgpack.decode(_read(path), type=tuple[bytes, tuple[bytes, ...]])
-            return Ed25519PrivateKey.from_private_bytes(seed), wires
+            seed, wires = msgspec.msgpack.decode(
+                self._files.read(path), type=tuple[bytes, tuple[bytes, ...]]
+            )
+            return self._files.guard(Ed25519PrivateKey.from_private_bytes(seed)), wires
         except (msgspec.MsgspecError, ValueError) as error:
             raise KeyStoreError(f"{path} is damaged") from error
 
     def keep_rotated_node_key(self, key: Ed25519PrivateKey, rotations: Sequence[bytes]) -> None:
         """Store both in one file, so that a crash cannot part them."""
         data = msgspec.msgpack.encode((key.private_bytes_raw(), rotations))
-        write_file(self.folder / "node.rotated", data)
+        self._files.write(self.folder / "node.rotated", data)
 
     def ledger_key(self) -> Ed25519PrivateKey:
         """Signs tree heads of the ledger."""
@@ -241,8 +267,8 @@ class KeyStore:
     def keep_agent(self, key: Ed25519PrivateKey) -> AgentId:
         """Store the key of an agent; returns the agent's id. Idempotent."""
         agent_id = agent_id_of(public_bytes(key))
-        write_file(self._agent_path(agent_id), _pem(key))
-        _unlink(self._moving_path(agent_id))
+        self._files.write(self._agent_path(agent_id), _pem(key))
+        self._files.unlink(self._moving_path(agent_id))
         return agent_id
 
     def mark_agent_moving(self, agent_id: AgentId) -> None:
@@ -251,37 +277,40 @@ class KeyStore:
         Idempotent.
         """
         if self.has_agent(agent_id):
-            self._agent_path(agent_id).rename(self._moving_path(agent_id))
-            sync_folder(self.folder / "agents")
+            self._files.rename(self._agent_path(agent_id), self._moving_path(agent_id))
 
     def moving_agent_key(self, agent_id: AgentId) -> Ed25519PrivateKey | None:
         """The key of an agent that is moving; None after it has arrived."""
         path = self._moving_path(agent_id)
-        return self._signing_key(path, create=False) if path.exists() else None
+        return self._signing_key(path, create=False) if self._files.exists(path) else None
 
     def agent(self, agent_id: AgentId) -> Ed25519PrivateKey | None:
         """The key of an agent; None when another node hosts it."""
         path = self._agent_path(agent_id)
-        return self._signing_key(path, create=False) if path.exists() else None
+        return self._signing_key(path, create=False) if self._files.exists(path) else None
 
     def agent_ids(self) -> list[AgentId]:
         """Ids of the agents with a key here, read from the file names."""
-        return sorted(bytes.fromhex(path.stem) for path in (self.folder / "agents").glob("*.key"))
+        names = (name for name in self.agent_files() if name.endswith(".key"))
+        return sorted(bytes.fromhex(name.removesuffix(".key")) for name in names)
+
+    def agent_files(self) -> list[str]:
+        """The names of all files with keys of agents, including those that a crash left behind."""
+        return self._files.names(self.folder / "agents")
 
     def has_agent(self, agent_id: AgentId) -> bool:
         """Whether the agent's key is here."""
-        return self._agent_path(agent_id).exists()
+        return self._files.exists(self._agent_path(agent_id))
 
     def remove_agent(self, agent_id: AgentId) -> bool:
         """Delete an agent's key, as part of its erasure; False without one.
 
         Also deletes temporary files of the key that a crash left behind.
         """
-        files = list((self.folder / "agents").glob(f"*{agent_id.hex()}*"))
-        for file in files:
-            file.unlink(missing_ok=True)
-        sync_folder(self.folder / "agents")
-        return bool(files)
+        names = [name for name in self.agent_files() if agent_id.hex() in name]
+        for name in names:
+            self._files.unlink(self.folder / "agents" / name)
+        return bool(names)
 
     def create_project(self, project_id: ProjectId) -> Ed25519PrivateKey:
         """The key that signs a project's access list, created on first use."""
@@ -292,20 +321,28 @@ class KeyStore:
     ) -> Ed25519PrivateKey | None:
         """The first key of a project, or a later one by its `public` key; None without it."""
         path = self._project_path(project_id, public)
-        return self._signing_key(path, create=False) if path.exists() else None
+        return self._signing_key(path, create=False) if self._files.exists(path) else None
 
     def keep_project(
         self, project_id: ProjectId, first: Ed25519PrivateKey, newest: Ed25519PrivateKey
     ) -> None:
         """Store the first and the newest key of a project, which are equal until a rotation."""
-        write_file(self._project_path(project_id), _pem(first))
+        self._files.write(self._project_path(project_id), _pem(first))
         if public_bytes(newest) != public_bytes(first):
-            write_file(self._project_path(project_id, public_bytes(newest)), _pem(newest))
+            self._files.write(self._project_path(project_id, public_bytes(newest)), _pem(newest))
 
     def handle_key(self) -> bytes | None:
         """The mesh's HMAC key for scope handles; None before a mesh was created or joined."""
         path = self.folder / "handle.key"
-        return self._secret(path) if path.exists() else None
+        return self._secret(path) if self._files.exists(path) else None
+
+    def own_handle_key(self) -> bytes:
+        """The handle key; a node without one is the first of its mesh, and makes it."""
+        key = self.handle_key()
+        if key is None:
+            key = secrets.token_bytes(SECRET_BYTES)
+            self.set_handle_key(key)
+        return key
 
     def set_handle_key(self, key: bytes) -> None:
         """Store the mesh's handle key. Raises KeyStoreError when another one is stored."""
@@ -315,48 +352,50 @@ class KeyStore:
         if present is not None and present != key:
             raise KeyStoreError("this workspace belongs to another mesh")
         if present is None:
-            write_file(self.folder / "handle.key", key)
+            self._files.write(self.folder / "handle.key", key)
 
     def change_handle_key(self, key: bytes) -> None:
         """Replace the handle key on a move to another mesh; the caller has replaced all handles."""
         if len(key) != SECRET_BYTES:
             raise KeyStoreError("a handle key has 32 bytes")
-        write_file(self.folder / "handle.key", key)
+        self._files.write(self.folder / "handle.key", key)
 
     def invitation(self) -> bytes | None:
         """The invitation (the data needed to join a project) that the next start will use."""
         path = self.folder / "invitation.json"
-        return _read(path, MAX_INVITATION) if path.exists() else None
+        return self._files.read(path, MAX_INVITATION) if self._files.exists(path) else None
 
     def keep_invitation(self, data: bytes) -> None:
         """Store an invitation for the next start; it contains the mesh's handle key."""
-        write_file(self.folder / "invitation.json", data)
+        self._files.write(self.folder / "invitation.json", data)
 
     def drop_invitation(self) -> None:
         """Delete the invitation after its use."""
-        _unlink(self.folder / "invitation.json")
+        self._files.unlink(self.folder / "invitation.json")
 
     def create_leaf_key(self, erasure_id: str) -> bytes:
         """The key for the leaf hashes of an erasure, created before its request commits."""
         path = self._leaf_key_path(erasure_id)
-        if path.exists():
+        if self._files.exists(path):
             return self._secret(path)
         key = secrets.token_bytes(SECRET_BYTES)
-        write_file(path, key)
+        self._files.write(path, key)
         return key
 
     def leaf_key(self, erasure_id: str) -> bytes | None:
         """The leaf key of an erasure, None when it was destroyed or never created."""
         path = self._leaf_key_path(erasure_id)
-        return self._secret(path) if path.exists() else None
+        return self._secret(path) if self._files.exists(path) else None
 
     def leaf_key_ids(self) -> list[str]:
         """Erasures that have a leaf key here."""
-        return sorted(path.name for path in (self.folder / "kcert").glob("er_*"))
+        return sorted(
+            each for each in self._files.names(self.folder / "kcert") if each[:3] == "er_"
+        )
 
     def remove_leaf_key(self, erasure_id: str) -> bool:
         """Destroy a leaf key: its hashes can no longer be matched with record ids."""
-        return _unlink(self._leaf_key_path(erasure_id))
+        return self._files.unlink(self._leaf_key_path(erasure_id))
 
     def _agent_path(self, agent_id: AgentId) -> Path:
         return self.folder / "agents" / f"{agent_id.hex()}.key"
@@ -374,21 +413,28 @@ class KeyStore:
         return self.folder / "kcert" / erasure_id
 
     def _signing_key(self, path: Path, *, create: bool) -> Ed25519PrivateKey:
-        if create and not path.exists():
-            write_file(path, _pem(Ed25519PrivateKey.generate()))
+        if create and not self._files.exists(path):
+            self._files.write(path, _pem(Ed25519PrivateKey.generate()))
         try:
-            key = serialization.load_pem_private_key(_read(path), password=None)
+            key = serialization.load_pem_private_key(self._files.read(path), password=None)
         except (ValueError, TypeError) as error:
             raise KeyStoreError(f"{path} is damaged or not a private key") from error
         if not isinstance(key, Ed25519PrivateKey):
             raise KeyStoreError(f"{path} is not an Ed25519 key")
-        return key
+        return self._files.guard(key)
 
     def _secret(self, path: Path) -> bytes:
-        data = _read(path)
+        data = self._files.read(path)
         if len(data) != SECRET_BYTES:
             raise KeyStoreError(f"{path} has {len(data)} bytes, expected {SECRET_BYTES}")
         return data
+
+
+def _certificate(path: Path, pem: bytes) -> bytes:
+    try:
+        return x509.load_pem_x509_certificate(pem).public_bytes(serialization.Encoding.DER)
+    except ValueError as error:
+        raise KeyStoreError(f"{path} is not a certificate") from error
 
 
 def _pem(key: Ed25519PrivateKey) -> bytes:
@@ -439,36 +485,3 @@ def _self_signed(key: Ed25519PrivateKey) -> x509.Certificate:
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .sign(key, algorithm=None)
     )
-
-
-def _check(path: Path, mode: int) -> None:
-    info = path.lstat()
-    if stat.S_ISLNK(info.st_mode):
-        raise KeyStoreError(f"{path} is a symbolic link")
-    if info.st_uid != os.geteuid():
-        raise KeyStoreError(f"{path} belongs to user {info.st_uid}, not to this process")
-    if stat.S_IMODE(info.st_mode) & ~mode:
-        raise KeyStoreError(
-            f"{path} has mode {stat.S_IMODE(info.st_mode):04o}; it must not be accessible to other "
-            f"users: chmod {mode:04o} {path}"
-        )
-
-
-def _read(path: Path, limit: int = MAX_KEY_FILE) -> bytes:
-    try:
-        _check(path, 0o600)
-        with path.open("rb") as file:
-            return file.read(limit)
-    except FileNotFoundError as error:
-        raise KeyStoreError(f"{path} is missing") from error
-    except PermissionError as error:
-        raise KeyStoreError(f"{path} cannot be read") from error
-
-
-def _unlink(path: Path) -> bool:
-    try:
-        path.unlink()
-    except FileNotFoundError:
-        return False
-    sync_folder(path.parent)
-    return True

@@ -11,9 +11,10 @@ trio to the loop, but not back: pass what a trio function needs as arguments of 
 from __future__ import annotations
 
 import asyncio
+import concurrent.futures
 import contextlib
 import threading
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import asynccontextmanager
 from typing import Any, TypeVar, TypeVarTuple, Unpack
 
@@ -174,6 +175,20 @@ class AsyncioThread:
         if loop is not None:
             with contextlib.suppress(RuntimeError):
                 loop.call_soon_threadsafe(fn, *args)
+
+    def call_blocking(self, fn: Callable[[Unpack[Ts]], Coroutine[Any, Any, T]], *args: *Ts) -> T:
+        """As `call`, for code that cannot await; blocks the calling thread, any but the loop's."""
+        if threading.current_thread() is self._thread:
+            raise RuntimeError("the asyncio thread cannot wait for itself")
+        if self._loop is None or self._ended or self._closing:
+            raise AsyncioThreadClosed from self._error
+        future = asyncio.run_coroutine_threadsafe(fn(*args), self._loop)
+        while not concurrent.futures.wait([future], STOP_TIMEOUT).done:
+            if self._dead:
+                raise AsyncioThreadClosed from self._error
+        if future.cancelled():
+            raise AsyncioThreadClosed from self._error
+        return future.result()
 
     @trio.lowlevel.enable_ki_protection  # or the result would wake a later wait of the task
     async def call(self, fn: Callable[[Unpack[Ts]], Awaitable[T]], *args: *Ts) -> T:

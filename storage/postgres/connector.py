@@ -51,6 +51,10 @@ class NotConnected(DatabaseUnavailable):
         """Whether a server may be starting."""
 
 
+class DatabaseUnreachable(StartRefused):
+    """No server accepts the connection of a process that starts."""
+
+
 @dataclass(frozen=True, slots=True)
 class Server:
     """Where a server listens: a host name, an address, or the folder of a unix socket."""
@@ -267,7 +271,7 @@ async def connect(target: Target, settings: DatabaseSettings) -> asyncpg.Connect
         except NotConnected as error:
             refusal, is_over = error.reason, not error.is_transient or clock.time() >= deadline
         if is_over:
-            raise StartRefused(f"the database cannot be used: {refusal}")
+            raise DatabaseUnreachable(f"the database cannot be used: {refusal}")
         await asyncio.sleep(0.1)
 
 

@@ -38,6 +38,7 @@ LEASE_S: Final = 10.0
 EXPIRY_S: Final = 15
 POLL_S: Final = 0.1
 RELEASE_S: Final = 1.0
+_CLOCK: Final[int] = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)  # the same on macOS
 
 _HOLDER: Final = """
 SELECT l.pid, a.application_name, a.query_start
@@ -61,6 +62,40 @@ class DatabaseInUse(StartRefused):
     code = "database_in_use"
 
 
+def in_use(name: str, remedy: str) -> DatabaseInUse:
+    """The refusal of a start, which names the other process."""
+    return DatabaseInUse(
+        f"the database is in use by another process ({name}): {remedy}. A database has one active "
+        "process at a time, and each node needs a database of its own"
+    )
+
+
+def elapsed() -> float:
+    """Seconds on a clock that is never set, and that runs on while the machine is suspended."""
+    return time.clock_gettime(_CLOCK)
+
+
+def process_name() -> str:
+    """This process, for the messages of others."""
+    return f"mnemesh pid {os.getpid()} on {platform.node()}"
+
+
+async def name_session(session: asyncpg.Connection, expiry_s: int) -> None:
+    """Name a session that will hold the lock; the server ends it after `expiry_s` of silence."""
+    await session.execute(_SESSION, process_name(), f"{expiry_s}s")
+
+
+async def try_lock(session: asyncpg.Connection, key: int) -> bool:
+    """Take the advisory lock with this second key, if it is free."""
+    return bool(await session.fetchval(_TRY, LOCK_CLASS, key))
+
+
+async def holder_name(session: asyncpg.Connection) -> str:
+    """The name of the session that has the lock."""
+    holder = await session.fetchrow(_HOLDER, LOCK_CLASS, 0)
+    return str((holder and holder["application_name"]) or "unknown")
+
+
 class NodeLock:
     """The lock of this process. Coroutines run in the asyncio thread, properties in any."""
 
@@ -70,6 +105,8 @@ class NodeLock:
         """Why the lock is not held, for the operator."""
         self.term = 0
         """How often the lock has been taken."""
+        self.is_waiting = False
+        """True for a standby, which may read without the lock."""
         self.on_loss: Callable[[], None] = lambda: None
         """Called in the asyncio thread as soon as the lock is lost."""
         self._settings = settings
@@ -83,11 +120,16 @@ class NodeLock:
     @property
     def is_held(self) -> bool:
         """Whether this process may use the database and answer from its memory."""
-        return self._is_confirmed and time.monotonic() < self._until
+        return self._is_confirmed and elapsed() < self._until
+
+    @property
+    def allows_queries(self) -> bool:
+        """Whether this process may use its connections."""
+        return self.is_waiting or self.is_held
 
     def check(self) -> None:
-        """Raise NotConnected unless the lock is held."""
-        if not self.is_held:
+        """Raise NotConnected unless this process may use its connections."""
+        if not self.allows_queries:
             raise NotConnected(self.reason, is_transient=True)
 
     async def take_first(self, check_owner: CheckOwner | None) -> None:
@@ -129,6 +171,9 @@ class NodeLock:
 
         If only other servers accept writes, the primary has changed and the lock is lost.
         """
+        return await self._dial_holder(self._settings, **session)
+
+    async def _dial_holder(self, settings: DatabaseSettings, **session: Any) -> asyncpg.Connection:
         mark, is_elsewhere = self._mark, False
 
         async def has_session(connection: asyncpg.Connection) -> bool:
@@ -138,7 +183,7 @@ class NodeLock:
             return found
 
         try:
-            return await dial(self.target, self._settings, has_session, **session)
+            return await dial(self.target, settings, has_session, **session)
         except NotConnected:
             if is_elsewhere and mark == self._mark:
                 self.drop()
@@ -171,21 +216,23 @@ class NodeLock:
     async def _take(
         self, session: asyncpg.Connection, check_owner: CheckOwner | None = None
     ) -> None:
-        mark = secrets.randbelow(2**31 - 1) + 1
-        name = f"mnemesh pid {os.getpid()} on {platform.node()}"
         try:
             async with asyncio.timeout(EXPIRY_S + LEASE_S):
-                await session.execute(_SESSION, name, f"{EXPIRY_S}s")
+                await name_session(session, EXPIRY_S)
                 await _wait_for_lock(session, check_owner)
-                asked = time.monotonic()
-                await session.execute(_TRY, LOCK_CLASS, mark)
+                await self._adopt(session, elapsed() + LEASE_S)
         except BaseException as error:
             session.terminate()
             if isinstance(error, DRIVER_ERRORS):
                 reason = f"{place_of(self.target)} cannot be locked: {translate(error)}"
                 raise NotConnected(reason, is_transient=True) from None
             raise
-        self._session, self._mark, self._until = session, mark, asked + LEASE_S
+
+    async def _adopt(self, session: asyncpg.Connection, until: float) -> None:
+        """Mark a session that has the lock, so that connections can find its server."""
+        mark = secrets.randbelow(2**31 - 1) + 1
+        await try_lock(session, mark)
+        self._session, self._mark, self._until = session, mark, until
         self.term += 1
         self._lost.clear()
         session.add_termination_listener(self._session_ended)
@@ -198,7 +245,7 @@ class NodeLock:
         """Renew the lease until the server stops answering or accepting writes."""
         with suppress(*DRIVER_ERRORS):  # `take_again` reports the cause
             while True:
-                asked = time.monotonic()
+                asked = elapsed()
                 if not await session.fetchval(_HEARTBEAT, timeout=LEASE_S):
                     break
                 self._until = asked + LEASE_S
@@ -213,16 +260,12 @@ async def _wait_for_lock(session: asyncpg.Connection, check_owner: CheckOwner | 
     """
     deadline = time.monotonic() + EXPIRY_S + 2 * HEARTBEAT_S
     first = None
-    while not await session.fetchval(_TRY, LOCK_CLASS, 0):
+    while not await try_lock(session, 0):
         holder = await session.fetchrow(_HOLDER, LOCK_CLASS, 0)
         first = first or holder
         is_alive = holder != first and (check_owner is None or await check_owner(session))
         if holder is not None and (is_alive or time.monotonic() > deadline):
-            raise DatabaseInUse(
-                f"the database is in use by another process ({holder['application_name']}): stop "
-                "that one first. A database serves one process at a time, and each node needs a "
-                "database of its own"
-            )
+            raise in_use(holder["application_name"], "stop that one first")
         await asyncio.sleep(POLL_S)
 
 

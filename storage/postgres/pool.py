@@ -249,7 +249,7 @@ class Database:
     @property
     def is_locked_out(self) -> bool:
         """Whether the lock is lost, so that what this process has in memory may be outdated."""
-        return self.lock is not None and not self.lock.is_held
+        return self.lock is not None and not self.lock.allows_queries
 
     def _abort_transactions(self) -> None:
         for connection in [*self._in_use]:
@@ -314,6 +314,10 @@ class Database:
         return await self.asyncio_thread.call(
             self._retry, partial(self._attempt, True, lambda tx: work(tx, *args, **kwargs))
         )
+
+    async def on_loop(self, work: Callable[[Tx], Awaitable[T]], *, readonly: bool = False) -> T:
+        """As `transact` or `read`, for a caller in the asyncio thread; not counted in `writes`."""
+        return await self._retry(partial(self._attempt, readonly, work))
 
     async def autocommit(self, query: Query, **params: Any) -> list[Record]:
         """The rows of one statement that is its own transaction: one round trip. Called from trio.
@@ -431,7 +435,7 @@ class Database:
             await self._pool.expire_connections()
         term = self._term
         connection = await acquire()
-        if self.lock.is_held and term == self.lock.term:
+        if self.lock.allows_queries and term == self.lock.term:
             return connection
         _terminate(connection)
         raise NotConnected(self.lock.reason, is_transient=True)

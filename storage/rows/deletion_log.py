@@ -11,6 +11,7 @@ Entries hold ids, timestamps and signed tombstones, never the text of a memory, 
 from __future__ import annotations
 
 import asyncio
+import secrets
 import sqlite3
 import threading
 import time
@@ -28,7 +29,10 @@ from storage.rows import node_state
 
 FILE_NAME: Final = "deletions.sqlite"
 KEY: Final = "last_deletion"
-"""The key in `node_state` with the number of the newest entry that the database has applied."""
+"""The key in `node_state` with the number of the newest entry that the database has applied.
+
+The workspaces of a node with standbys number their entries separately, under a key with a suffix.
+"""
 
 _SETUP: Final = """
 PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA secure_delete = ON;
@@ -39,21 +43,22 @@ Step = tuple[str, Any]
 """The arguments of one call of `Tx.log_deletion`."""
 
 
-async def position(tx: Tx) -> int | None:
+async def position(tx: Tx, key: str = KEY) -> int | None:
     """The number of the newest entry that the database has; None if it predates the log."""
-    value = await node_state.get(tx, KEY)
+    value = await node_state.get(tx, key)
     return None if value is None else int.from_bytes(value, "big")
 
 
-async def set_position(tx: Tx, number: int) -> None:
+async def set_position(tx: Tx, number: int, key: str = KEY) -> None:
     """Record that the database has all entries up to `number`."""
-    await node_state.put(tx, KEY, number.to_bytes(8, "big"))
+    await node_state.put(tx, key, number.to_bytes(8, "big"))
 
 
 class DeletionLog:
     """The entries of one workspace. Methods that are no coroutines block; all raise Unavailable."""
 
-    def __init__(self, path: Path, file: sqlite3.Connection) -> None:
+    def __init__(self, path: Path, file: sqlite3.Connection, key: str = KEY) -> None:
+        self.key = key
         self.committed = 0
         """The number of the newest entry whose transaction is known to have committed."""
         self._path = path
@@ -69,7 +74,7 @@ class DeletionLog:
         async with self._committing:
             number = await asyncio.to_thread(self._append, msgspec.msgpack.encode(tx.deletions))
             try:
-                await set_position(tx, number)
+                await set_position(tx, number, self.key)
                 await commit()
             except DatabaseError as error:
                 if not isinstance(error, CommitUnknown):
@@ -113,16 +118,22 @@ class DeletionLog:
 
 
 @contextmanager
-def open_deletion_log(folder: Path) -> Iterator[DeletionLog]:
-    """The log in `folder`, which is created if it is missing. Raises Unavailable."""
+def open_deletion_log(folder: Path, *, is_shared: bool = False) -> Iterator[DeletionLog]:
+    """The log in `folder`, which is created if it is missing. Raises Unavailable.
+
+    `is_shared` says that other workspaces use the database, too.
+    """
     path = folder / FILE_NAME
     with _named_errors(path):
         path.touch(mode=0o600)
         file = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
     with closing(file):
         with _named_errors(path):
+            if is_shared and not file.execute("SELECT 1 FROM sqlite_master").fetchall():
+                file.execute(f"PRAGMA user_version = {secrets.randbelow(2**31 - 1) + 1}")
             file.executescript(_SETUP)
-        yield DeletionLog(path, file)
+            ((suffix,),) = file.execute("PRAGMA user_version").fetchall()
+        yield DeletionLog(path, file, f"{KEY}:{suffix}" if suffix else KEY)
 
 
 @contextmanager

@@ -187,8 +187,13 @@ async def claim_database(db: Database, node_id: NodeId, place: str) -> None:
     `place` describes where the node runs, for error messages. Raises DatabaseTaken when another
     node is the owner.
     """
-    await db.transact(_take, f"{node_id.hex()} {place}")
-    await db.read(check_owner, node_id)
+    await db.transact(claim, node_id, place)
+
+
+async def claim(tx: Tx, node_id: NodeId, place: str) -> None:
+    """`claim_database` within a transaction."""
+    await tx.execute(SQL.put_new, key="owner", value=f"{node_id.hex()} {place}".encode())
+    await check_owner(tx, node_id)
 
 
 async def is_claimed(tx: Tx) -> bool:
@@ -203,10 +208,6 @@ async def check_owner(tx: Tx, node_id: NodeId) -> None:
         raise DatabaseTaken(
             f"the database belongs to node {owner} ({where}): each node needs a database of its own"
         )
-
-
-async def _take(tx: Tx, owner: str) -> None:
-    await tx.execute(SQL.put_new, key="owner", value=owner.encode())
 
 
 async def read_reserve(db: Database, folder: Path) -> ClockStart:

@@ -10,6 +10,7 @@ from node.admin.doctor.local_checks import CheckResult
 from node.admin.doctor.ram import check_ceiling, machine_bytes
 from node.runtime.workspace import Workspace
 from node.telemetry.node_problems import ASK_DOCTOR
+from storage.identity.keyring import KeyStore
 
 FAULTS: Final = frozenset(
     {"not_ready", "database", "no_space", "disk_full", "not_listening", "revoked"}
@@ -27,7 +28,10 @@ async def examine(
     results = [local_checks.check_workspace(workspace)]
     if not workspace.root.exists():
         return results
-    identity, keys = local_checks.check_keys(workspace)
+    if KeyStore(workspace.keys).is_moved:  # only the active node may present them to peers
+        identity, keys = None, await local_checks.check_shared_keys(workspace)
+    else:
+        identity, keys = local_checks.check_keys(workspace)
     results.append(keys)
     config, found = local_checks.check_configuration(workspace)
     pid, process = local_checks.check_process(workspace)

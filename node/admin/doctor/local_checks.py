@@ -15,6 +15,7 @@ from node.config.secret_store import with_secret
 from node.embed.choose import open_embedder
 from node.embed.embedder import Embedder
 from node.embed.reranker import load_reranker
+from node.runtime import cluster_keys
 from node.runtime.ports import listen_addresses, owner, try_listen
 from node.runtime.workspace import Workspace
 from node.telemetry.log_lines import reason
@@ -69,6 +70,15 @@ def check_keys(workspace: Workspace) -> tuple[NodeIdentity | None, CheckResult]:
         )
     text = f"the files in {workspace.keys} are readable only by this user"
     return identity, CheckResult("keys", "ok", text)
+
+
+async def check_shared_keys(workspace: Workspace) -> CheckResult:
+    """Check the cluster key of a workspace whose keys are in the database."""
+    try:
+        await cluster_keys.read_shared(workspace, os.environ)
+    except MnemeshError as error:
+        return CheckResult("keys", "fault", reason(error), "follow the instructions above")
+    return CheckResult("keys", "ok", "the cluster key decrypts the keys in the database")
 
 
 def check_configuration(workspace: Workspace) -> tuple[Config | None, list[CheckResult]]:

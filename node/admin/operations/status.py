@@ -19,10 +19,11 @@ from node.api.inputs import Input, Names, Nothing
 from node.api.operation import Call, Operation
 from node.api.results import CamelResult, Omittable, Result, Time
 from node.api.route import Reply, Route
+from node.runtime.roles import Role
 from node.telemetry.mesh_problems import key_warnings
 from node.telemetry.problem_checks import check_problems
 from node.telemetry.problem_list import NodeProblem
-from storage.errors import MnemeshError
+from storage.errors import InvalidInput, MnemeshError, NotActive
 from storage.model import iso_time
 from storage.rows import node_state
 
@@ -35,6 +36,13 @@ class MetricsInput(Input):
     """The names of the samples to return; by default all, which takes ten times as long."""
 
     name: Names = ()
+
+
+@dataclass(slots=True, kw_only=True)
+class ReadyInput(Input):
+    """The roles in which the process counts as ready; by default `active` and `reader`."""
+
+    role: Names = ()
 
 
 class Health(CamelResult):
@@ -50,6 +58,7 @@ class Readiness(Result):
     ready: bool
     error: Omittable[str] = UNSET
     code: Omittable[str] = UNSET
+    role: Omittable[Role] = UNSET  # of a process with a cluster key
 
 
 class Access(Result):
@@ -145,6 +154,7 @@ class NodeStatus(Result, rename={"started_at": "startedAt"}):
     problems: list[ProblemInfo]
     name: str
     warnings: list[ProblemInfo]  # risks that do not affect the node yet
+    role: Role
 
 
 async def health(call: Call, given: Nothing) -> Health:
@@ -153,19 +163,29 @@ async def health(call: Call, given: Nothing) -> Health:
     return Health("ok", round(uptime.total_seconds(), 3))
 
 
-async def ready(call: Call, given: Nothing) -> str | None:
-    """Readiness: None, or the reason why the node does not serve."""
-    return call.services.not_ready or await _database_fault(call)
+async def ready(call: Call, given: ReadyInput) -> str | None:
+    """Readiness: None, or the reason why the process does not serve in one of the roles."""
+    services = call.services
+    if not {*given.role} <= {*Role}:
+        raise InvalidInput(f"role must be one or more of {', '.join(Role)}")
+    if services.role not in (given.role or (Role.ACTIVE, Role.READER)):
+        return f"its role is {services.role}"
+    if services.role is Role.STANDBY:
+        return await _database_fault(call, writes=False)
+    return services.not_ready or await _database_fault(call)
 
 
-def _readiness(call: Call, given: Nothing, reason: str | None) -> Reply[Readiness]:
+def _readiness(call: Call, given: ReadyInput, reason: str | None) -> Reply[Readiness]:
+    services = call.services
+    role = UNSET if services.shared is None and services.role is Role.ACTIVE else services.role
     if reason is None:
-        return Reply(Readiness(ready=True))
-    body = Readiness(ready=False, error=reason, code="unavailable")
+        return Reply(Readiness(ready=True, role=role))
+    code = NotActive.code if role is Role.STANDBY else "unavailable"
+    body = Readiness(ready=False, error=reason, code=code, role=role)
     return Reply(body, status=503, headers={"Retry-After": "1"})
 
 
-async def _database_fault(call: Call) -> str | None:
+async def _database_fault(call: Call, *, writes: bool = True) -> str | None:
     """Why the database does not accept writes, or None; never includes host names."""
     db = call.services.db
     with trio.move_on_after(PROBE_S):
@@ -175,7 +195,7 @@ async def _database_fault(call: Call) -> str | None:
             return f"database: {error.code}"
         if db.fault is not None:
             return f"database: {db.fault.code}"
-        return None if is_writable else "database: read-only"
+        return None if is_writable or not writes else "database: read-only"
     return "database: no answer"
 
 
@@ -222,6 +242,7 @@ async def status(call: Call, given: Nothing) -> NodeStatus:
         problems=[*map(_problem, await check_problems(services))],
         name=own_name(services.mesh),
         warnings=[*map(_problem, key_warnings(services.mesh))],
+        role=services.role,
     )
 
 
@@ -241,7 +262,7 @@ HEALTH: Final = Operation(
     "health", OPEN, Nothing, health, immediate=True, route=Route("GET", "/health")
 )
 READY: Final = Operation(
-    "ready", OPEN, Nothing, ready, route=Route("GET", "/ready"), view=_readiness
+    "ready", OPEN, ReadyInput, ready, route=Route("GET", "/ready"), view=_readiness
 )
 WHOAMI: Final = Operation(
     "whoami", OPEN, Nothing, whoami, immediate=True, route=Route("GET", "/api/auth/whoami")

@@ -1621,6 +1621,23 @@ CREATE TABLE public.model_usage (
     tokens bigint NOT NULL
 );
 
+CREATE TABLE public.node_files (
+    id bytea NOT NULL,
+    sealed bytea NOT NULL,
+    version bigint NOT NULL
+);
+
+CREATE TABLE public.node_lease (
+    is_single boolean DEFAULT true NOT NULL,
+    term bigint DEFAULT 0 NOT NULL,
+    holder text DEFAULT ''::text NOT NULL,
+    heir text DEFAULT ''::text NOT NULL,
+    name text DEFAULT ''::text NOT NULL,
+    seconds double precision DEFAULT 0 NOT NULL,
+    renewals bigint DEFAULT 0 NOT NULL,
+    CONSTRAINT node_lease_is_single_check CHECK (is_single)
+);
+
 CREATE TABLE public.node_state (
     key text NOT NULL,
     value bytea NOT NULL
@@ -2050,6 +2067,12 @@ ALTER TABLE ONLY public.memory_jobs
 ALTER TABLE ONLY public.model_usage
     ADD CONSTRAINT model_usage_pkey PRIMARY KEY (day);
 
+ALTER TABLE ONLY public.node_files
+    ADD CONSTRAINT node_files_pkey PRIMARY KEY (id);
+
+ALTER TABLE ONLY public.node_lease
+    ADD CONSTRAINT node_lease_pkey PRIMARY KEY (is_single);
+
 ALTER TABLE ONLY public.node_state
     ADD CONSTRAINT node_state_pkey PRIMARY KEY (key);
 
@@ -2356,6 +2379,8 @@ CREATE UNIQUE INDEX memory_jobs_memory ON public.memory_jobs USING btree (memory
 CREATE INDEX memory_jobs_status ON public.memory_jobs USING btree (status, created_at);
 
 CREATE INDEX memory_jobs_target ON public.memory_jobs USING btree (target_id) WHERE (target_id IS NOT NULL);
+
+CREATE INDEX node_files_version ON public.node_files USING btree (version);
 
 CREATE INDEX ontology_contradictions_graph ON public.ontology_contradictions USING btree (graph_id);
 

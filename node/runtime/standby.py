@@ -1,0 +1,127 @@
+"""A process that waits for the database lock, and takes the node over when it gets it.
+
+It is a loaded node that only reads. A takeover therefore consists of a last look at the rows and
+the start of the workers. Whenever the process's memory or files disagree with the database, it
+starts again instead, and the ordinary start sorts that out.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from functools import partial
+from typing import Final
+
+import trio
+
+from erasure import journal
+from node.runtime import app, failover
+from node.runtime.cluster_start import note_active, was_active_on
+from node.runtime.failover import StartAgain
+from node.runtime.roles import Role
+from node.runtime.services import Services
+from node.workers.periodic import every
+from storage.errors import ungrouped
+from storage.postgres import migrate
+from storage.postgres.cluster_lock import ClusterLock
+from storage.postgres.database_errors import DatabaseUnavailable
+from storage.rows import deletion_log, memories, node_files, node_state
+from storage.rows.deletion_log import open_deletion_log
+
+log = logging.getLogger(__name__)
+
+CHECK_S: Final = 1.0
+
+
+async def wait_for_lock(services: Services) -> None:
+    """Follow the database until this process has its lock."""
+    lock = _lock(services)
+    check = partial(_check_files, services)
+    repeat = partial(every, health=services.local.health, first_after=0.0)
+    with ungrouped():
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(_follow, services)
+            nursery.start_soon(partial(repeat, lambda: CHECK_S, check, name="standby"))
+            await services.asyncio_thread.call(lock.take_when_free)
+            nursery.cancel_scope.cancel()
+
+
+@asynccontextmanager
+async def take_over(services: Services) -> AsyncIterator[None]:
+    """Make a standby that has the lock the active node, for the body. Raises StartAgain."""
+    db, node, workspace, shared = services.db, services.local, services.workspace, services.shared
+    assert shared is not None
+    log.warning("this standby takes over")
+    services.set_role(Role.ACTIVE)
+    services.not_ready = "taking over"
+    await shared.refresh(anew=True)
+    await _check_same_node(services)
+    if await failover.mark_if_behind(workspace, db) or await _has_lost_deletions(services):
+        raise StartAgain("the database went back in time")
+    await _catch_up(services)
+    await services.registry.read()
+    await failover.check_index(services)
+    services.clock_start = await node_state.read_reserve(db, workspace.ledger)
+    node.clock.advance_to(services.clock_start.start)
+    await note_active(workspace, db)
+    await app.note_provider(db, services.reloader.current)
+    async with failover.open_failover(workspace, db, node) as state:
+        services.failover = state
+        await app.load_state(services)
+        await app.settle_state(services)
+        yield
+
+
+async def _follow(services: Services) -> None:
+    assert services.shared is not None
+    await every(lambda: CHECK_S, services.shared.refresh, name="keys", health=services.local.health)
+
+
+async def _catch_up(services: Services) -> None:
+    await app.load_state(services)
+    await app.load_indexes(services)
+
+
+def _lock(services: Services) -> ClusterLock:
+    lock = services.db.lock
+    assert isinstance(lock, ClusterLock)
+    return lock
+
+
+async def _check_same_node(services: Services) -> None:
+    """Raise StartAgain if something has changed that a node reads only when it starts."""
+    db, node = services.db, services.local
+    await migrate.pending(db.asyncio_thread, _lock(services).target)  # refuses a newer schema
+    if node.keys.invitation() is not None or node.keys.handle_key() != node.scopes.handle_key:
+        raise StartAgain("it has joined a mesh")
+    if await db.read(memories.stored_model) not in (None, services.memory.embedder.model_id):
+        raise StartAgain("the memories were embedded with another model")
+
+
+async def _check_files(services: Services) -> None:
+    """Keep a copy of the ledger, and take over if the database lacks deletions of this process."""
+    db, workspace = services.db, services.workspace
+    if await failover.set_forked_ledger_aside(workspace, db):
+        await journal.extend_file(services.erasure)
+    db.clear_fault(DatabaseUnavailable.code)  # elsewhere a write does
+    if await _has_lost_deletions(services):
+        log.warning("the database has lost deletions; this standby takes over to apply them again")
+        await services.asyncio_thread.call(_lock(services).depose)
+
+
+async def _has_lost_deletions(services: Services) -> bool:
+    """Whether a failover has lost deletions from the time when this workspace was active."""
+    db, workspace = services.db, services.workspace
+    timeline = was_active_on(workspace)
+    if timeline is None:
+        return False
+    with open_deletion_log(workspace.ledger, is_shared=True) as deletions:
+        position = await db.read(deletion_log.position, deletions.key) or 0
+        if not await trio.to_thread.run_sync(deletions.after, position, 1):
+            return False
+        if await db.read(node_files.timeline) != timeline:
+            return True
+        # Without a failover, the process ended before it could commit them.
+        await trio.to_thread.run_sync(deletions.discard_after, position)
+        return False

@@ -1973,6 +1973,7 @@ class NodeStatus(Record, frozen=True, kw_only=True):
     problems: list[ProblemInfo]
     name: str
     warnings: list[ProblemInfo]
+    role: str
 
 
 class OwnFilters(TypedDict, total=False):
@@ -2180,6 +2181,7 @@ class Readiness(Record, frozen=True, kw_only=True):
     ready: bool
     error: str | None = None
     code: str | None = None
+    role: str | None = None
 
 
 class RecallLogPage(Record, frozen=True, kw_only=True):

@@ -2987,12 +2987,12 @@ class BlockingApi:
             is_read=False,
         )
 
-    def ready(self) -> types.Readiness:
-        """Readiness: None, or the reason why the node does not serve.
+    def ready(self, *, role: Sequence[str] | None = None) -> types.Readiness:
+        """Readiness: None, or the reason why the process does not serve in one of the roles.
 
         HTTP: `GET /ready`. Access: open.
         """
-        return self._invoke("ready", mnemesh.types.Readiness, {}, is_read=True)
+        return self._invoke("ready", mnemesh.types.Readiness, {"role": role}, is_read=True)
 
     def recall(
         self,

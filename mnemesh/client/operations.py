@@ -3003,12 +3003,12 @@ class Api:
             is_read=False,
         )
 
-    async def ready(self) -> types.Readiness:
-        """Readiness: None, or the reason why the node does not serve.
+    async def ready(self, *, role: Sequence[str] | None = None) -> types.Readiness:
+        """Readiness: None, or the reason why the process does not serve in one of the roles.
 
         HTTP: `GET /ready`. Access: open.
         """
-        return await self._invoke("ready", mnemesh.types.Readiness, {}, is_read=True)
+        return await self._invoke("ready", mnemesh.types.Readiness, {"role": role}, is_read=True)
 
     async def recall(
         self,

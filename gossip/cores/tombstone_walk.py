@@ -8,7 +8,7 @@ origin instead names a key: the id of the nearest interest that another member h
 node looks that id up in the profiles it has. The key is not part of the signed record, so nothing
 about the memory's subject is stored with the tombstone.
 
-A send costs one unit of energy, and the budget is below the number of members. The energy is not
+A send costs one unit of energy, and the budget is at most half of the members. The energy is not
 signed. A node forwards a tombstone only once, which bounds what a member gains by inflating it.
 """
 
@@ -109,14 +109,13 @@ def start(
     direction = around.directions.get(key) if key else None
     others = [peer for peer in around.profiles if peer != around.node_id]
     interested = [peer for peer in others if around.wants(peer, direction)]
+    keys = (key,) if key else ()
+    if len(around.linked) >= around.members:  # no other node needs to pass it on
+        direct = [peer for peer in interested if peer in around.linked and peer not in holders]
+        return [(peer, Step(keys, 0, 0, ())) for peer in direct]
     estimate = len(interested) * around.members // max(1, len(others))
-    budget = min(max(MIN_BUDGET, UNITS_PER_INTERESTED * estimate), around.members)
-    step = Step((key,) if key else (), budget, 0, ())
-    if len(around.linked) < around.members:
-        return forward(around, step, around.node_id, rng)
-    # With a link to every member, no other node needs to pass it on.
-    direct = [peer for peer in interested if peer in around.linked and peer not in holders]
-    return [(peer, Step(step.keys, 0, 0, ())) for peer in direct[:budget]]
+    budget = min(max(MIN_BUDGET, UNITS_PER_INTERESTED * estimate), around.members // 2)
+    return forward(around, Step(keys, budget, 0, ()), around.node_id, rng)
 
 
 def forward(around: Surroundings, step: Step, sender: NodeId, rng: random.Random) -> Sends:

@@ -64,7 +64,6 @@ class RepairSession:
         fetch: Callable[[Sequence[bytes]], Awaitable[int]],
     ) -> None:
         self._mesh, self._channel, self._post, self._enqueue = mesh, channel, post, enqueue
-        self._apply = partial(outbox_sync.apply_records, mesh, channel.peer_id)
         self._tombstones = TombstonePuller(mesh.tombstone_repair, channel, self._apply)
         self._diffs = DiffPuller(mesh.diff_repair, channel, fetch)
         revise = partial(repair.send_revision, mesh, channel)
@@ -164,6 +163,10 @@ class RepairSession:
                 await self._diffs.pages.put(message)
             case _:
                 return
+
+    async def _apply(self, wires: Sequence[bytes]) -> dict[bytes, str]:
+        self._mesh.hooks.count("repair_items_total", "deletions", len(wires))
+        return await outbox_sync.apply_records(self._mesh, self._channel.peer_id, wires)
 
     async def _take_pushed(self, message: Tombs) -> None:
         refused = await self._apply(message.records)

@@ -341,7 +341,6 @@ class Consolidation:
             return False
         await cluster_rows.set_summary(tx, cluster.id, memory.id)
         if memory.kind is MemoryKind.L1:  # summary of a cluster of memories, not of a parent
-            # Lets retention delete the delivery records of the members' diffs (signed versions).
             await cluster_rows.mark_diffs(tx, inputs, "consolidated")
         return True
 

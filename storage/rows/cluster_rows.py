@@ -249,7 +249,7 @@ async def mark_diffs(tx: Tx, ids: Sequence[int], mark: str) -> int:
     """Mark the diffs of all members as `promoted` or `consolidated`; returns how many are new.
 
     `consolidated`: their cluster got an l1 summary; `promoted`: its parent's summary became a
-    beacon. The records of where a diff was sent expire only when it has a mark.
+    beacon.
     """
     return await tx.execute(SQL.mark_diffs, ids=list(ids), mark=mark)
 

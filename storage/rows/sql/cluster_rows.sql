@@ -167,7 +167,7 @@ WITH raised AS (UPDATE clusters SET level = 3 WHERE cluster_id = ANY (:ids::bigi
 UPDATE memories m SET kind = 'beacon', updated_at = :now FROM raised WHERE m.id = raised.aggregate_id;
 
 -- name: mark_diffs
--- Mark the diffs of all members of clusters, so that retention may delete their deliveries.
+-- Mark the diffs of all members of clusters as summarised.
 INSERT INTO diff_marks (diff_id, mark)
 SELECT d.diff_id, :mark FROM embeddings e JOIN diffs d ON d.memory_id = e.memory_id
 WHERE e.cluster_id = ANY (:ids::bigint[])

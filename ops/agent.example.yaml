@@ -33,6 +33,8 @@ database:                           # [cold]
   dsn: null                         # null: embedded PostgreSQL; else postgresql://user@host/name.
                                     # host1,host2: uses the writable one; poolers must run in
                                     # session mode
+  lease: 3s                         # with a cluster key: how long a standby waits for a silent node; 1s to 10m.
+                                    # Raise it if commits or the node can stall for that long
 
 eviction:                           # [hot]
   ceiling: 1000000                  # memories in RAM, 1 to 100000000, or a size such as 4GiB; 2.5 KB each at 256 dimensions

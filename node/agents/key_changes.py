@@ -156,7 +156,7 @@ async def rotate_node_key(mesh: GossipContext, *, allow_outdated: bool) -> KeyCh
         chain = chain.rotated(old, Rotation(subject=node.node_id, key=public_bytes(new), hlc=stamp))
         node.keys.rotate_erasure_key()
         node.keys.keep_rotated_node_key(new, chain.wires)
-        roster.rotated_key = new
+        roster.rotated_key = node.keys.guard(new)
         roster.follow(node.node_id, chain)
         # New links prove the new key, and present the new erasure key before any document.
         mesh.links.disconnect(mesh.links.pinned.nodes, "key_rotated")

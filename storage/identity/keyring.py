@@ -248,6 +248,10 @@ class KeyStore:
         data = msgspec.msgpack.encode((key.private_bytes_raw(), rotations))
         self._files.write(self.folder / "node.rotated", data)
 
+    def guard(self, key: Ed25519PrivateKey) -> Ed25519PrivateKey:
+        """A key that signs only when the stored ones do."""
+        return self._files.guard(key)
+
     def ledger_key(self) -> Ed25519PrivateKey:
         """Signs tree heads of the ledger."""
         return self._signing_key(self.folder / "ledger.key", create=True)

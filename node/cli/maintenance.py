@@ -130,6 +130,8 @@ def backup(folder: Path, path: str | None, as_json: bool) -> None:
     """
     import msgspec
 
+    from storage.identity.keyring import MOVED
+
     with _progress_line() as say:
         manifest = _run(_backup, existing_workspace(path), folder.absolute(), say)
     if as_json:
@@ -144,9 +146,11 @@ def backup(folder: Path, path: str | None, as_json: bool) -> None:
             ("delete by", manifest.delete_by or "not declared, see erasure.backup_window"),
         ]
     )
-    click.echo(
-        "The backup contains the keys and all memories unencrypted; keep it secret.", err=True
-    )
+    if f"workspace/keys/{MOVED}" in manifest.files:
+        note = "all memories unencrypted, and the keys under the cluster key"
+    else:
+        note = "the keys and all memories unencrypted"
+    click.echo(f"The backup contains {note}; keep it secret.", err=True)
 
 
 async def _backup(workspace: Workspace, folder: Path, say: Callable[[str], None]) -> Manifest:

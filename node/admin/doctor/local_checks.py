@@ -121,6 +121,8 @@ def check_ports(config: Config, pid: int | None) -> Iterator[CheckResult]:
                 yield CheckResult("port", "ok", f"{address.key}: {address} is free")
             elif fault is None:
                 todo = f"restart the node if {address.key} was changed"
+                if address.key != "network.port" and config.database.dsn is not None:
+                    todo += "; a standby listens there only once it is active"
                 text = f"{address.key}: the node is not listening on {address}"
                 yield CheckResult("port", "warning", text, todo)
             elif pid is not None and owner(address.port).startswith(f"pid {pid} "):

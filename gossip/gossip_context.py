@@ -6,9 +6,8 @@ The modules of `gossip` share this object. One trio run owns it; no method block
 from __future__ import annotations
 
 import random
-import time
 from collections import defaultdict
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 from erasure.erasure_context import ErasureContext
 from gossip.cores import energy
@@ -20,9 +19,10 @@ from gossip.cores.limits import (
     PeerScores,
     QuestionRates,
 )
-from gossip.cores.liveness import Liveness, PeerState
+from gossip.cores.liveness import Liveness
 from gossip.cores.moment import Moment
-from gossip.cores.profile import REFRESH_MS, KnownProfiles, Profile, View
+from gossip.cores.profile import KnownProfiles, Profile, View
+from gossip.cores.profile_spread import ProfileSpread
 from gossip.cores.quarantine import Quarantines
 from gossip.cores.roster import Roster
 from gossip.cores.round_trip import RoundTrips
@@ -41,6 +41,8 @@ from gossip.drivers.tls import PinnedCertificates
 from gossip.drivers.tombstone_repair import TombstoneRepair
 from gossip.drivers.tombstone_walks import TombstoneWalks
 from gossip.hooks import MeshHooks
+from gossip.members import Members, mono_ms
+from gossip.own_profiles import OwnProfiles
 from gossip.peer import Peer
 from gossip.questions.digest_pull import MemberDigests
 from gossip.questions.own_digests import OwnDigests
@@ -49,33 +51,17 @@ from gossip.wire.field_limits import MAX_PROJECTS
 from gossip.wire.hello import (
     ANSWERS_OFFICERS,
     FEATURES,
-    KNOWS_USERS,
-    LARGE_PROFILES,
     PROTOCOL_VERSION,
     ROTATED_KEY,
     shares_deltas,
 )
-from gossip.wire.messages import Hello, Message, ProfileMsg
+from gossip.wire.messages import Hello, Message
 from storage.local_node import LocalNode, Notifier
 from storage.model import NodeId, ProjectId
 from storage.postgres.cached_read import CachedRead
 from storage.postgres.pool import Database
 from storage.rows import repair
 from storage.rows.registry import LiveAccess
-
-
-@dataclass(frozen=True, slots=True)
-class PublishedProfile:
-    """The newest profile of this node, as peers receive it."""
-
-    profile: Profile
-    message: ProfileMsg
-    small_message: ProfileMsg  # with the entries that fit in 16 KiB
-    sent_ms: int  # monotonic
-
-    def message_for(self, peer: Hello) -> ProfileMsg:
-        """The largest form that the peer accepts."""
-        return self.message if LARGE_PROFILES in peer.features else self.small_message
 
 
 @dataclass(slots=True, kw_only=True)
@@ -108,7 +94,9 @@ class GossipContext:
 
     links: Links = field(init=False)
     relays: Relays = field(init=False)
-    liveness: Liveness = field(init=False)
+    members: Members = field(init=False)
+    peers: defaultdict[NodeId, Peer] = field(init=False)  # those of `members`
+    liveness: Liveness = field(init=False)  # that of `members`
     scores: PeerScores = field(init=False)
     agent_limits: AgentLimits = field(init=False)
     walk: Walk = field(init=False)
@@ -117,21 +105,17 @@ class GossipContext:
     tombstone_walks: TombstoneWalks = field(init=False)
     tombstone_repair: TombstoneRepair = field(init=False)
     diff_repair: DiffRepair = field(init=False)
-    published: dict[ProjectId, PublishedProfile] = field(default_factory=dict, init=False)
+    published: OwnProfiles = field(default_factory=OwnProfiles, init=False)
+    profile_spread: ProfileSpread = field(init=False)
     bound: tuple[str, ...] = field(default=(), init=False)  # host:port of each listener
-    peers: defaultdict[NodeId, Peer] = field(default_factory=lambda: defaultdict(Peer), init=False)
     diffs_due: Notifier = field(default_factory=Notifier, init=False)  # own diffs were committed
-    dial_due: Notifier = field(default_factory=Notifier, init=False)  # members or addresses changed
     repair_due: Notifier = field(default_factory=Notifier, init=False)  # repair is due early
     peer_synced: Notifier = field(default_factory=Notifier, init=False)  # a tombstone pull ended
-    unsaved_states: dict[NodeId, PeerState] = field(default_factory=dict, init=False)
     # hash of the access list that was last sent to the peers
     announced_acls: dict[ProjectId, bytes] = field(default_factory=dict, init=False)
     announced_hlc: int = field(default=0, init=False)  # of the newest agent key sent to peers
     ask_trips: RoundTrips = field(default_factory=RoundTrips, init=False)  # of questions
     question_rates: QuestionRates = field(default_factory=QuestionRates, init=False)
-    # why the last dial of an address failed; removed when a link to it opens
-    dial_faults: dict[str, str] = field(default_factory=dict, init=False)
 
     def __post_init__(self) -> None:
         self.links = Links(
@@ -143,7 +127,11 @@ class GossipContext:
             wall=self.node.wall,
         )
         self.relays = Relays(self.links, lambda: self.settings.limits)
-        self.liveness = Liveness(self.settings.membership)
+        self.members = Members(
+            self.node, self.access, self.links, self.settings.membership, self.hooks.count, self.rng
+        )
+        self.peers, self.liveness = self.members.peers, self.members.liveness
+        self.profile_spread = ProfileSpread(self.profiles.version_of)
         self.scores = PeerScores(self.settings.limits)
         self.agent_limits = AgentLimits(self.settings.limits)
         self.walk = Walk(self.node.node_id, self.settings, self.rng)
@@ -186,8 +174,7 @@ class GossipContext:
         A changed threshold is published with the next profiles, within 5 s.
         """
         if (settings.tau, settings.tau_floor) != (self.settings.tau, self.settings.tau_floor):
-            for project, sent in self.published.items():
-                self.published[project] = replace(sent, sent_ms=sent.sent_ms - REFRESH_MS)
+            self.published.make_due()
         self.settings = self.walk.settings = settings
         self.outbox.settings = settings.outbox
         self.diff_grace_h = self.diff_repair.diff_grace_h = diff_grace_h
@@ -204,7 +191,7 @@ class GossipContext:
 
     def mono_ms(self) -> int:
         """The monotonic clock in milliseconds."""
-        return time.monotonic_ns() // 1_000_000
+        return mono_ms()
 
     def now(self) -> Moment:
         """The wall clock and the monotonic clock, in milliseconds."""
@@ -279,21 +266,16 @@ class GossipContext:
             self.repair_due.notify()
 
     def post(self, peer: NodeId, item: Message | SendCopy) -> bool:
-        """Queue a message for a peer; False when it has no link or a full queue. Never blocks."""
-        queue = self.peers[peer].queue
-        if queue is None:
-            self.hooks.count("send_failed_total", "no_link")
-            return False
-        return queue.post(item)
+        """See `Members.post`."""
+        return self.members.post(peer, item)
 
     def want_link(self, peer: NodeId) -> None:
-        """Open a link to a member soon, or keep the open one for a while. Never blocks."""
-        if not self.links.live(peer):
-            self.dial_due.notify()
+        """See `Members.want_link`."""
+        self.members.want_link(peer)
 
     def is_standing(self, peer: NodeId) -> bool:
         """Whether this node keeps a link to a member even when it is idle; it may be down now."""
-        return peer in self.liveness
+        return self.members.overlay.is_standing(peer)
 
     def record(self, peer: NodeId, event: PeerEvent) -> None:
         """Add an event to a peer's score."""
@@ -307,13 +289,11 @@ class GossipContext:
 
     def channel(self, peer: NodeId) -> PeerChannel | None:
         """An open link to a peer."""
-        live = self.links.live(peer)
-        return live[0] if live else None
+        return self.members.channel(peer)
 
     def peers_of(self, project: ProjectId) -> frozenset[NodeId]:
         """Members of a project without this node."""
-        access = self.access.current.projects.get(project)
-        return frozenset(access.nodes) - {self.node.node_id} if access else frozenset()
+        return self.members.of(project)
 
     def _neighbours(self, project: ProjectId) -> list[NodeId]:
         return [*filter(self.is_standing, self.peers_of(project) & self.liveness.live())]
@@ -334,9 +314,8 @@ class GossipContext:
         return 1 + len(self.peers_of(project) & self.liveness.live())
 
     def knows_users(self, peer: NodeId) -> bool:
-        """Whether a peer is linked and keeps users apart, so that it may be sent their data."""
-        channel = self.channel(peer)
-        return channel is not None and KNOWS_USERS in channel.hello.features
+        """Whether a peer keeps users apart, so that it may be sent their data."""
+        return self.members.knows_users(peer)
 
     def view(self, project: ProjectId, *, of_user: bool = False) -> View:
         """The peers that a walk in a project may choose from now, for a memory `of_user` or not."""

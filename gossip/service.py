@@ -8,38 +8,37 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Awaitable, Callable, Collection
-from dataclasses import dataclass, replace
-from datetime import timedelta
+from dataclasses import dataclass
 from functools import partial
 
 import trio
 
-from gossip.cores import profile
-from gossip.cores.affinity import measure_tau, tau_range
 from gossip.cores.limits import PeerGrade
-from gossip.cores.liveness import LivenessTick, PeerState
+from gossip.cores.liveness import PeerState, Unreachable
 from gossip.cores.moment import Moment
-from gossip.cores.profile import Profile, ProfileCandidate
 from gossip.cores.quarantine import ClockJump, QuarantineCause, QuarantineTick, Started
-from gossip.drivers import dialer, diff_signing, membership, peer_session, roster_exchange
+from gossip.drivers import (
+    dialer,
+    diff_signing,
+    membership,
+    peer_session,
+    profile_exchange,
+    roster_exchange,
+)
+from gossip.drivers.overlay_driver import OverlayDriver
 from gossip.drivers.relay_dialer import RelayDialer
 from gossip.drivers.strangers import FirstContacts
 from gossip.drivers.transport import serve
 from gossip.drivers.walk_driver import WalkDriver
-from gossip.gossip_context import GossipContext, PublishedProfile
-from gossip.settings import PPM
-from gossip.wire.messages import Ping, ProfileMsg
-from storage.identity import clock
-from storage.model import MemoryKind, ProjectId, Scope, ScopeKind
+from gossip.gossip_context import GossipContext
+from storage.model import ProjectId, Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import node_state, peers, tombstones
+from storage.rows import node_state, tombstones
 
 log = logging.getLogger(__name__)
 
 TICK_S = 0.25
 PROFILE_S = 5.0
-RENEWAL = timedelta(seconds=3 * PROFILE_S)
-"""How long a peer's profile is kept after a deletion on that peer, which resends it within 5 s."""
 REAPPLY_S = 1.0
 SWEEP_S = 1.0
 SWEEP_PAGE = 1_000
@@ -62,14 +61,19 @@ async def run(
     walks = WalkDriver(mesh)
     await membership.admit_members(mesh)
     await roster_exchange.load(mesh)
-    await _load_profiles(mesh)
-    await publish_profiles(mesh)
+    await profile_exchange.load_profiles(mesh)
+    await profile_exchange.publish_profiles(mesh)
     await start_quarantines(mesh, down_ms)
     sweep = RelaySweep(mesh, await mesh.db.read(tombstones.last_seq))
     ticks = Ticks(mesh, walks, mesh.now())
     handler = partial(peer_session.handle, mesh, walks)
     relayed = RelayDialer(
-        mesh.relays, handler, lambda peer: mesh.grade(peer) is not PeerGrade.DISCONNECT, mesh.rng
+        mesh.members,
+        mesh.relays,
+        handler,
+        lambda peer: mesh.grade(peer) is PeerGrade.DISCONNECT,
+        lambda peer: membership.update_liveness(mesh, Unreachable(peer)),
+        mesh.rng,
     )
     strangers, contacts = FirstContacts(mesh), roster_exchange.Contacts(mesh)
     async with trio.open_nursery() as nursery:
@@ -77,6 +81,8 @@ async def run(
         async def listen(address: str) -> None:
             mesh.bound = await nursery.start(serve, address, mesh.links, handler)
 
+        overlay = OverlayDriver(mesh, nursery)
+        await overlay.tick()  # chooses the links before the first one opens
         mesh.links.first_contact, mesh.links.listen = strangers.serve, listen
         if mesh.settings.listen is not None:
             await listen(mesh.settings.listen)
@@ -85,7 +91,8 @@ async def run(
         nursery.start_soon(_every, mesh, "contacts", PROFILE_S, contacts.save_if_due)
         nursery.start_soon(contacts.save_at_stop)
         nursery.start_soon(_every, mesh, "tick", TICK_S, ticks.run)
-        nursery.start_soon(_every, mesh, "profile", PROFILE_S, partial(_refresh, mesh))
+        nursery.start_soon(_every, mesh, "links", TICK_S, overlay.tick)
+        nursery.start_soon(_every, mesh, "profile", PROFILE_S, Refresh(mesh).run)
         nursery.start_soon(_every, mesh, "sweep", SWEEP_S, sweep.run)
         nursery.start_soon(_every, mesh, "access", REAPPLY_S, partial(reapply_access, mesh))
         nursery.start_soon(dialer.run, mesh, handler)
@@ -126,75 +133,6 @@ async def _start_quarantines(
     await membership.save_quarantines(mesh)
 
 
-async def publish_profiles(mesh: GossipContext) -> None:
-    """Send this node's profile of each project to its members, when it is due."""
-    published = [await _publish(mesh, each) for each in sorted(mesh.access.current.projects)]
-    if any(published):
-        mesh.repair_due.notify()  # repair: anti-entropy
-
-
-async def _publish(mesh: GossipContext, project: ProjectId) -> bool:
-    """Send a profile when it is new, changed enough or 10 min old, and after a deletion."""
-    interests = await mesh.hooks.interests(project)
-    if interests is None:
-        mesh.published.pop(project, None)
-        return False
-    # Interests: embeddings of agents' descriptions (kind AGENT), and centroids of memory clusters.
-    entries = profile.select_entries(
-        [
-            *(
-                ProfileCandidate(
-                    each, MemoryKind.AGENT, vector, is_description=each not in interests.means
-                )
-                for each, vector in interests.agent_vectors
-            ),
-            *interests.summaries,
-        ],
-        mesh.mean_margin_ppm(),
-    )
-    mono, own = mesh.mono_ms(), mesh.node.node_id
-    sent, old = mesh.published.get(project), mesh.own_profile(project)
-    if sent is None and not entries:
-        return False
-    if (
-        sent is not None
-        and old is not None
-        and not profile.should_publish(old, entries, mono - sent.sent_ms)
-        and not await mesh.db.read(tombstones.newer, project, own, old.version)
-    ):
-        return False
-    # tau: the similarity to an interest at which this node wants a memory.
-    threshold, highest = tau_range(mesh.settings, mesh.model_tau)
-    if threshold < highest:
-        vectors = await mesh.hooks.sample(project)
-        threshold = min(measure_tau(vectors, threshold, mesh.rng), highest)
-    fresh = Profile(
-        node_id=own,
-        entries=entries,
-        tau_ppm=round(threshold * PPM),
-        model=mesh.model,
-        version=mesh.node.clock.now(),
-        project=project,
-    )
-    agents = {each for each, _ in interests.agent_vectors} & {each.memory_id for each in entries}
-    if old is not None and agents - {each.memory_id for each in old.entries}:
-        mesh.diff_repair.want_older(project)
-    small = replace(fresh, entries=profile.fitting(entries, profile.SMALL_PROFILE))
-    published = PublishedProfile(fresh, _signed(mesh, fresh), _signed(mesh, small), mono)
-    mesh.published[project] = published
-    mesh.profiles.accept(fresh, mono)
-    # `tombstones_only`: the peer does not check memories against deletions, so it gets no content.
-    for channel in mesh.links.live():
-        if project in channel.shared_projects and not channel.tombstones_only:
-            mesh.post(channel.peer_id, published.message_for(channel.hello))
-    return True
-
-
-def _signed(mesh: GossipContext, own: Profile) -> ProfileMsg:
-    body = profile.encode(own)
-    return ProfileMsg(body, profile.sign(mesh.node.identity.private_key, body))
-
-
 async def projects_changed(mesh: GossipContext) -> None:
     """Apply the access lists after this node created, joined or changed a project.
 
@@ -228,7 +166,7 @@ class Ticks:
     last: Moment
 
     async def run(self) -> None:
-        """Check clocks, liveness, quarantines and invalid digests, then run the timers of walks."""
+        """Check clocks, quarantines and invalid digests, then run the timers of walks."""
         mesh, now = self.mesh, self.mesh.now()
         waited = now.mono_ms - self.last.mono_ms
         jump = now.wall_ms - self.last.wall_ms - waited
@@ -237,10 +175,8 @@ class Ticks:
         if waited > mesh.settings.quarantine.down_s * 1000:
             log.warning("the process was suspended for %d s", waited // 1000)
             await start_quarantines(mesh, waited)
+            mesh.members.overlay.visit_all()
             mesh.repair_due.notify()
-        for peer in membership.update_liveness(mesh, LivenessTick()):
-            if mesh.peers[peer].queue is not None:
-                mesh.post(peer, Ping(now.mono_ms))
         linked = frozenset(channel.peer_id for channel in mesh.links.live())
         mesh.quarantines.handle_all(QuarantineTick(linked), now)
         mesh.own_digests.send_invalidations(mesh)
@@ -259,11 +195,11 @@ class RelaySweep:
 
     mesh: GossipContext
     seq: int  # sequence number of the last tombstone that was applied
-    writes: int = -1  # the database's write counter before the last run
+    writes: int = -1  # the version of the table before the last run
 
     async def run(self) -> None:
         """Apply all tombstones since the last run."""
-        mesh, writes = self.mesh, self.mesh.db.writes
+        mesh, writes = self.mesh, self.mesh.db.changes.version("tombstones")
         if writes == self.writes:
             return
         while page := await mesh.db.read_committed(tombstones.after, self.seq, SWEEP_PAGE):
@@ -277,33 +213,25 @@ class RelaySweep:
         self.writes = writes
 
 
-async def _refresh(mesh: GossipContext) -> None:
-    await roster_exchange.publish(mesh)
-    await publish_profiles(mesh)
-    await drop_profiles(mesh)
-    for channel in mesh.links.live():
-        await membership.close_outdated(mesh, channel)
-    if membership.retired(mesh):  # nodes that were removed from their last project
-        await membership.release_retired(mesh)
+class Refresh:
+    """Keeps this node's records, profiles and links current; every 5 s."""
 
+    def __init__(self, mesh: GossipContext) -> None:
+        self._mesh = mesh
+        self._profiles = profile_exchange.ProfileChecks(mesh)
+        self._released_for = -1
 
-async def _load_profiles(mesh: GossipContext) -> None:
-    """Load saved profiles of peers, so that the first walks after a restart can choose peers."""
-    await drop_profiles(mesh)
-    for body in await mesh.db.read(peers.profiles):
-        saved = profile.decode(body)
-        member = saved.node_id in mesh.peers_of(saved.project)
-        if member and saved.model == mesh.model:
-            mesh.profiles.accept(saved, mesh.mono_ms())
-
-
-async def drop_profiles(mesh: GossipContext) -> None:
-    """Drop peers' profiles that were not renewed for 21 min, or since a deletion on that peer."""
-    now = mesh.node.wall()
-    oldest = clock.from_millis(int(now.timestamp() * 1000) - profile.CURRENT_MS)
-    for project in mesh.access.current.projects:
-        for node_id in await mesh.db.transact(peers.drop_profiles, project, oldest, now - RENEWAL):
-            mesh.profiles.forget(node_id, project)
+    async def run(self) -> None:
+        """Runs no query while nothing has changed."""
+        mesh = self._mesh
+        await roster_exchange.publish(mesh)
+        await self._profiles.run()
+        for channel in mesh.links.live():
+            await membership.close_outdated(mesh, channel)
+        version = mesh.db.changes.version("outbox", "erasure_recipients")
+        if version != self._released_for and membership.retired(mesh):
+            await membership.release_retired(mesh)
+            self._released_for = version + 1  # releasing is a write, too
 
 
 async def _start_walks(mesh: GossipContext, walks: WalkDriver) -> None:

@@ -136,13 +136,14 @@ class HlcSettings(_Checked):
 
 @dataclass(frozen=True, slots=True)
 class MembershipSettings(_Checked):
-    """When a silent peer becomes suspect and dead."""
+    """How many members have a standing link, and when a silent one becomes suspect and dead."""
 
     SECTION: ClassVar[str] = "gossip.membership"
     preset: Literal["lan", "wan"] = _cold("lan")  # names the defaults of the other fields
-    ping_s: float = _cold(1.0, above=0, high=60)  # seconds between pings to a linked peer
+    ping_s: float = _cold(1.0, above=0, high=60)  # seconds between pings, each to one silent link
     suspect_s: float = _cold(3.0, above=0, high=600)  # seconds of silence until suspect
     dead_s: float = _cold(12.0, above=0, high=3_600)  # seconds from suspect to dead
+    links: int = _cold(16, 2, 1_000)  # standing links in a project; others open on demand
 
     def __post_init__(self) -> None:
         _Checked.__post_init__(self)

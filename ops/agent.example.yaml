@@ -86,9 +86,10 @@ gossip:                             # a new memory is sent from peer to peer (a 
     drift_s: 5.0                    # clock skew allowance added to a diff's expiry, at most 60
   membership:                       # [cold]
     preset: lan                     # lan or wan; wan sets the values below to 5, 15 and 45 s
-    ping_s: 1.0                     # silence after which a peer is pinged
-    suspect_s: 3.0                  # silence after which a peer is suspect
-    dead_s: 12.0                    # silence after which a peer is dead
+    ping_s: 1.0                     # interval between pings, each to the link that has been silent longest
+    suspect_s: 3.0                  # silence, despite a ping, after which a peer is suspect
+    dead_s: 12.0                    # time after which a suspect that cannot be reached is dead
+    links: 16                       # standing links in a project, 2 to 1000; other members are dialled on demand
 
 erasure:                            # a running erasure keeps the values it started with
   batch_rows: 500                   # [hot] rows per transaction, 1 to 10000

@@ -8,7 +8,7 @@ newest version of each peer. Every live member of a project is a candidate of th
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from math import log
 from typing import Annotated, Literal
 
@@ -47,9 +47,9 @@ MOVED_PPM = 50_000
 MIN_PERIOD_MS = 60_000
 """Minimum interval before a profile is republished because an interest vector changed."""
 REFRESH_MS = 600_000
-"""The time after which an unchanged profile is sent again."""
+"""The time after which a small change is sent, and an unchanged profile to earlier versions."""
 CURRENT_MS = 2 * REFRESH_MS + MIN_PERIOD_MS
-"""Maximum age of a received profile; an older one missed two refreshes and is ignored."""
+"""How long a profile is used if its node is dead, or must refresh it."""
 
 # L1 summarises a cluster of memories, L2 a cluster of L1s; a beacon is an L2 stable for 24 h.
 _RANK = {MemoryKind.AGENT: 0, MemoryKind.BEACON: 1, MemoryKind.L2: 2, MemoryKind.L1: 3}
@@ -99,6 +99,7 @@ class Profile:
     model: str
     version: Hlc  # HLC timestamp
     project: ProjectId  # only its members get the profile
+    signature: bytes = field(default=b"", repr=False, compare=False)  # to pass it on, if known
     interests: Directions = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
@@ -194,7 +195,7 @@ def decode_signed(body: bytes, signature: bytes, node_id: NodeId, public: bytes)
     profile = decode(body)
     if profile.node_id != node_id:
         raise records.BadSignature("the profile names another node")
-    return profile
+    return replace(profile, signature=signature)
 
 
 def decode(body: bytes) -> Profile:
@@ -266,6 +267,7 @@ class KnownProfiles:
     def __init__(self) -> None:
         # (profile, monotonic ms) by node and project
         self.known: dict[tuple[NodeId, ProjectId], tuple[Profile, int]] = {}
+        self._confirmed: frozenset[NodeId] = frozenset()
 
     def get(self, peer: NodeId, project: ProjectId) -> Profile | None:
         """The newest profile of a peer."""
@@ -280,6 +282,15 @@ class KnownProfiles:
             return False
         self.known[key] = (profile, mono_ms)
         return True
+
+    def version_of(self, peer: NodeId, project: ProjectId) -> Hlc:
+        """The version of a profile that can be passed on; 0 if it or its signature is unknown."""
+        held = self.get(peer, project)
+        return held.version if held and held.signature else 0
+
+    def confirm(self, peers: Iterable[NodeId]) -> None:
+        """Let the profiles of exactly these peers not age, since they would send any change."""
+        self._confirmed = frozenset(peers)
 
     def forget(self, peer: NodeId, project: ProjectId | None = None) -> None:
         """Remove a peer's profile of a project, or all of its profiles."""
@@ -303,7 +314,9 @@ class KnownProfiles:
         current: dict[NodeId, Profile] = {}
         for peer in live:
             held = self.known.get((peer, project))
-            if held and held[0].model == model and mono_ms - held[1] <= CURRENT_MS:
+            if held is None or held[0].model != model:
+                continue
+            if peer in self._confirmed or mono_ms - held[1] <= CURRENT_MS:
                 current[peer] = held[0]
         candidates = tuple(Candidate(p, current.get(p)) for p in sorted(live) if p not in barred)
         return View(candidates, len(current) == len(live))

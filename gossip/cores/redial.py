@@ -10,6 +10,7 @@ from gossip.cores.limits import TokenBucket
 from storage.model import NodeId
 
 DIALS_PER_S = 5
+DEMAND_DIALS_PER_S = 20
 FIRST_WAIT_MS = 1_000
 MAX_WAIT_MS = 60_000
 STABLE_MS = 60_000
@@ -27,6 +28,9 @@ class Redials:
     # (monotonic ms of the next dial, milliseconds waited) by target
     _waits: dict[NodeId | str, tuple[int, int]] = field(default_factory=dict)
     _budget: TokenBucket = field(default_factory=lambda: TokenBucket(DIALS_PER_S, DIALS_PER_S, 0))
+    _demand_budget: TokenBucket = field(
+        default_factory=lambda: TokenBucket(DEMAND_DIALS_PER_S, DEMAND_DIALS_PER_S, 0)
+    )
 
     def due(self, targets: Collection[NodeId | str], mono_ms: int) -> bool:
         """Whether the back-off has expired for all targets (id, address) of a peer."""
@@ -36,9 +40,13 @@ class Redials:
         """A target's last back-off, 0 without one; shorter back-offs are dialled first."""
         return self._waits.get(target, (0, 0))[1]
 
-    def take(self, mono_ms: int) -> bool:
-        """Count a dial; False, and none counted, after 5 within a second."""
-        return self._budget.take(1, mono_ms)
+    def take(self, mono_ms: int, *, on_demand: bool = False) -> bool:
+        """Count a dial; False, and none counted, after 5 within a second, or 20 on demand."""
+        return (self._demand_budget if on_demand else self._budget).take(1, mono_ms)
+
+    def forget(self, target: NodeId | str) -> None:
+        """Make one target due."""
+        self._waits.pop(target, None)
 
     def reset(self) -> None:
         """Make every target due."""

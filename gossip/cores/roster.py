@@ -81,6 +81,10 @@ class Roster:
         """A node's record in a project."""
         return self._listed.get(node, {}).get(project)
 
+    def wires(self) -> set[bytes]:
+        """The bytes of all known records, which need no second verification."""
+        return {each.wire for listed in self._listed.values() for each in listed.values()}
+
     def is_news(self, listed: Listed) -> bool:
         """Whether a record is newer than the known one, and not signed by a replaced key."""
         record = listed.record

@@ -151,6 +151,11 @@ class PeerChannel:
         return self._end_reason is not None
 
     @property
+    def end_reason(self) -> str | None:
+        """Why either side closed the link; None while it is open."""
+        return self._end_reason and (self.closed_for or self._end_reason)
+
+    @property
     def shared_projects(self) -> frozenset[ProjectId]:
         """Projects in both hellos whose access list names the peer now."""
         return shared_projects(self.hello, self.own, self._allowed())

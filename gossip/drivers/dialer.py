@@ -1,7 +1,8 @@
-"""Keeps a connection (link) to each member with a known address and each configured address.
+"""Dials the members that should have a link (see `cores/overlay.py`), and configured addresses.
 
-Dead members are dialled too, after the others. A configured address is dialled until its node id is
-known, afterwards only while there is no link to that node. A relayed link does not count.
+Dead members are dialled after the others. A configured address is dialled until its node id is
+known, afterwards only while there is no link to that node. A standing link that is relayed is
+dialled too, to replace it.
 """
 
 from __future__ import annotations
@@ -13,9 +14,10 @@ from typing import TypeAlias
 import trio
 
 from gossip.cores.limits import PeerGrade
-from gossip.cores.liveness import PeerState
+from gossip.cores.liveness import PeerState, Unreachable
+from gossip.cores.overlay import DECLINED, IDLE
 from gossip.cores.redial import Redials
-from gossip.drivers.membership import REDIAL_REASON
+from gossip.drivers.membership import REDIAL_REASON, update_liveness
 from gossip.drivers.transport import Handler, dial
 from gossip.gossip_context import GossipContext
 from storage.errors import MnemeshError, system_reason
@@ -41,27 +43,26 @@ class Dialer:
     tried_ms: dict[tuple[NodeId, str], int] = field(default_factory=dict)  # last dial of an address
 
     def __post_init__(self) -> None:
-        self.redials = Redials(self.mesh.rng)
+        self.redials = self.mesh.members.dials
 
     def targets(self) -> list[Target]:
         """The links that are missing and due: live members first, then the shortest back-offs."""
         mesh = self.mesh
         found: list[Target] = []
-        known: set[str] = set()
+        members, nodes = mesh.members, mesh.access.current.nodes()
         tried, self.tried_ms = self.tried_ms, {}
-        for node_id in sorted(mesh.access.current.nodes()):
-            addresses = mesh.roster.addresses_of(node_id, mesh.access.current)
-            known.update(addresses)
-            if addresses and node_id != mesh.node.node_id:
+        for node_id in sorted(members.overlay.wanted(mesh.mono_ms()) & nodes.keys()):
+            if addresses := members.addresses(node_id):
                 # One that has not failed, else each in turn.
                 turns = {
-                    at: tried.get((node_id, at), 0) if at in mesh.dial_faults else -1
+                    at: tried.get((node_id, at), 0) if at in members.dial_faults else -1
                     for at in addresses
                 }
                 found.append((node_id, min(turns, key=turns.__getitem__), node_id))
                 keys = tried.keys() & {(node_id, at) for at in addresses}
                 self.tried_ms |= {key: tried[key] for key in keys}
         if mesh.access.current.projects and mesh.settings.peers:
+            known = {address for node_id in nodes for address in members.addresses(node_id)}
             own = {mesh.address(), *mesh.bound}  # `bound`: the listening addresses
             found += [
                 (address, address, self.node_at.get(address))
@@ -78,9 +79,9 @@ class Dialer:
             return False
         if peer is None:
             return True
-        return not self.mesh.links.is_direct(peer) and (
-            self.mesh.grade(peer) is not PeerGrade.DISCONNECT  # banned for its low score
-        )
+        links = self.mesh.links
+        has_link = links.is_direct(peer) if self.mesh.is_standing(peer) else links.live(peer)
+        return not has_link and self.mesh.grade(peer) is not PeerGrade.DISCONNECT  # banned
 
     def _urgency(self, target: Target) -> tuple[bool, int, float]:
         key, _, peer = target
@@ -97,18 +98,22 @@ class Dialer:
         try:
             channel = await dial(address, self.mesh.links, peer)
             opened, peer = trio.current_time(), channel.peer_id
-            self.mesh.dial_faults.pop(address, None)
+            self.mesh.members.dial_faults.pop(address, None)
             if isinstance(key, str):
                 self.node_at[key] = peer
+                self.mesh.members.configured.add(peer)
             try:
                 await handler(channel)
             finally:
                 await channel.aclose()
             if channel.closed_for == REDIAL_REASON:
                 return
+            if channel.end_reason in (IDLE, DECLINED):
+                self.redials.forget(peer)
+                return
         except (MnemeshError, OSError) as error:
             reason = system_reason(error) or getattr(error, "reason", None) or type(error).__name__
-            self.mesh.dial_faults[address] = str(reason)
+            self.mesh.members.dial_faults[address] = str(reason)
             data = {"peer": peer, "address": address}
             log.info("a peer cannot be reached: %s", error, extra={"data": data})
         except Exception:
@@ -117,21 +122,25 @@ class Dialer:
             self.active.discard(key)
         if opened is None and isinstance(key, str):
             self.node_at.pop(key, None)
+        elif opened is None and peer is not None:
+            members = self.mesh.members
+            if not members.working_addresses(peer) and members.route_failed(peer, relayed=False):
+                update_liveness(self.mesh, Unreachable(peer))
         lasted = 0.0 if opened is None else trio.current_time() - opened
         self.redials.ended(_redial_keys(key, peer), round(lasted * 1000), self.mesh.mono_ms())
 
 
 async def run(mesh: GossipContext, handler: Handler) -> None:
-    """Dial missing links each second, and at once when members changed, until cancelled."""
+    """Dial missing links each second, and at once when one is wanted, until cancelled."""
     dialer = Dialer(mesh)
     async with trio.open_nursery() as nursery:
         while True:
-            due = mesh.dial_due.event
+            due = mesh.members.dial_due.event
             for key, address, peer in dialer.targets():
-                if not dialer.redials.take(mesh.mono_ms()):
-                    break
-                dialer.active.add(key)
-                nursery.start_soon(dialer.run_link, key, address, peer, handler)
+                on_demand = peer is not None and not mesh.is_standing(peer)
+                if dialer.redials.take(mesh.mono_ms(), on_demand=on_demand):
+                    dialer.active.add(key)
+                    nursery.start_soon(dialer.run_link, key, address, peer, handler)
             with trio.move_on_after(DIAL_INTERVAL_S):
                 await due.wait()
 

@@ -1,7 +1,7 @@
-"""Exchanges access lists (project members), cards and profiles with peers, and tracks liveness.
+"""Exchanges access lists and cards with peers, and applies the verdicts of the failure detector.
 
 These signed records are sent when a link opens and when they change; invalid ones are counted and
-ignored. Each node determines liveness itself and does not gossip it.
+ignored.
 """
 
 from __future__ import annotations
@@ -13,17 +13,16 @@ import trio
 
 from erasure import receipts
 from erasure.tombstone import purge_with_derived
-from gossip.cores import profile
 from gossip.cores.limits import PeerEvent
-from gossip.cores.liveness import LivenessEvent, PeerState, SendPing
-from gossip.cores.profile import Profile
+from gossip.cores.liveness import DropLink, LivenessEvent, PeerState, Probe, SendPing, StateChanged
 from gossip.cores.quarantine import MemberChanged, MemberRemoved, Synced
 from gossip.drivers.channel import LinkClosed, LinkError, PeerChannel
 from gossip.gossip_context import GossipContext
+from gossip.members import speaks_overlay
 from gossip.wire.codec import paginate
 from gossip.wire.field_limits import CARDS_PER_PAGE
 from gossip.wire.hello import KNOWS_USERS, PROVES_KEYS, shares_roster
-from gossip.wire.messages import Acl, Cards, ProfileMsg, Removed
+from gossip.wire.messages import Acl, Cards, Ping, ProfileMsg, Removed
 from storage import agent_cards, peer_keys
 from storage.errors import InvalidInput
 from storage.identity import clock, records
@@ -61,6 +60,7 @@ async def record_hello(mesh: GossipContext, channel: PeerChannel) -> None:
     await mesh.db.transact(_record_contact, mesh, channel)
     peer = mesh.peers[channel.peer_id]
     peer.last_contact, peer.features = mesh.node.wall(), channel.hello.features
+    peer.quarantined = channel.hello.quarantined
     mesh.outbox_due.notify()
 
 
@@ -83,15 +83,29 @@ def profile_message(
 
 
 def card_messages(mesh: GossipContext, channel: PeerChannel) -> list[Cards]:
-    """This node's own card, the proof of its keys, and all agent cards of the shared projects."""
+    """This node's own card, the proof of its keys, and the agent cards that a new link gets."""
     wires = [node_card(mesh)]
     if PROVES_KEYS in channel.hello.features:
         node = mesh.node
         proof = peer_keys.prove(node.node_id, node.keys)
         wires.insert(0, records.sign_record(node.identity.private_key, records.DOMAIN_CARD, proof))
-    for project_id in sorted(channel.shared_projects):
-        wires += [card.wire for card in mesh.access.current.projects[project_id].cards.values()]
+    wires += [
+        card.wire
+        for card in _cards(mesh, channel.shared_projects)
+        if mesh.peers[channel.peer_id].has_records or card.home_node == mesh.node.node_id
+    ]
     return [Cards(page) for page in paginate(wires, CARDS_PER_PAGE)]
+
+
+def agent_card_messages(mesh: GossipContext, projects: Collection[ProjectId]) -> list[Cards]:
+    """All agent cards of these projects."""
+    wires = [card.wire for card in _cards(mesh, projects)]
+    return [Cards(page) for page in paginate(wires, CARDS_PER_PAGE)]
+
+
+def _cards(mesh: GossipContext, projects: Collection[ProjectId]) -> list[Card]:
+    known = mesh.access.current.projects
+    return [card for project in sorted(projects) for card in known[project].cards.values()]
 
 
 def cards_of_removed_homes(mesh: GossipContext, project_id: ProjectId) -> list[Cards]:
@@ -113,7 +127,7 @@ def announce_acls(mesh: GossipContext) -> None:
             mesh.announced_acls[project.project_id] = project.digest
             for channel in mesh.links.live():
                 if channel.peer_id in project.nodes:
-                    mesh.post(channel.peer_id, announcement(project))
+                    mesh.members.tell(channel.peer_id, announcement(project))
 
 
 async def issue_missing_cards(
@@ -148,7 +162,7 @@ def announce_cards(mesh: GossipContext) -> None:
     for channel in mesh.links.live():
         wires = [card.wire for card in own if card.project_id in channel.shared_projects]
         for page in paginate(wires, CARDS_PER_PAGE):
-            mesh.post(channel.peer_id, Cards(page))
+            mesh.members.tell(channel.peer_id, Cards(page))
 
 
 def node_card(mesh: GossipContext) -> bytes:
@@ -166,40 +180,6 @@ def node_card(mesh: GossipContext) -> bytes:
     )
 
 
-async def handle_profile(mesh: GossipContext, channel: PeerChannel, message: ProfileMsg) -> None:
-    """Store a peer's profile if it is valid, newer, and for a shared project that is not erased."""
-    entry = mesh.access.current.nodes().get(channel.peer_id)
-    if entry is None:
-        return
-    try:
-        received = profile.decode_signed(
-            message.body, message.sig, channel.peer_id, entry.public_key
-        )
-    except InvalidInput:
-        mesh.hooks.count("refused_total", "profile")
-        mesh.record(channel.peer_id, PeerEvent.MALFORMED)
-        return
-    is_shared = received.project in channel.shared_projects
-    if not is_shared or mesh.node.clock.observe(received.version) is ObserveResult.REFUSED:
-        mesh.hooks.count("refused_total", "profile")
-        return
-    if await mesh.db.transact(_keep_profile, mesh, received, message.body):
-        mesh.profiles.accept(received, mesh.mono_ms())
-
-
-async def _keep_profile(tx: Tx, mesh: GossipContext, received: Profile, body: bytes) -> bool:
-    """Save a profile; False if its project is erased, or an agent of the peer was erased since."""
-    scope = Scope(ScopeKind.PROJECT, received.project)
-    row = await scopes.by_handle(tx, scope.kind, mesh.node.handle(scope))  # by pseudonym
-    if row is not None and row.open_epoch is None:  # erased, and not reopened
-        return False
-    about = received.project, received.node_id, received.version
-    if await tombstones.fenced_after(tx, *about):  # an agent of the peer was erased since
-        return False
-    await peers.set_profile(tx, *about, body)
-    return True
-
-
 async def handle_cards(mesh: GossipContext, channel: PeerChannel, message: Cards) -> None:
     """Store the valid agent cards of a message, and process the peer's own node card."""
     with mesh.access.changing():
@@ -207,8 +187,10 @@ async def handle_cards(mesh: GossipContext, channel: PeerChannel, message: Cards
 
 
 async def _take_cards(mesh: GossipContext, channel: PeerChannel, message: Cards) -> None:
-    keys, changed, taken = mesh.node.keys, False, False
-    for wire in message.cards:
+    keys, taken = mesh.node.keys, False
+    held = {card.wire for card in _cards(mesh, channel.shared_projects)}
+    news: list[Card] = []
+    for wire in (each for each in message.cards if each not in held):
         try:
             if await _take_node_card(mesh, channel, wire):
                 continue
@@ -225,16 +207,27 @@ async def _take_cards(mesh: GossipContext, channel: PeerChannel, message: Cards)
             mesh.hooks.count("refused_total", "card")  # its timestamp would override later moves
             continue
         if await mesh.db.transact(_keep_card, mesh, card):
-            changed = True
+            news.append(card)
             taken |= (
                 keys.has_agent(card.agent_id) or keys.moving_agent_key(card.agent_id) is not None
             )
-    if changed:
+    if news:
         await mesh.access.reload(mesh.db)
+        _pass_on(mesh, news, channel.peer_id)
         await _purge_agents_without_home(mesh)
         mesh.retry_unverified()
     if taken:
         await mesh.hooks.agents_taken()  # agents of this node may have moved to another
+
+
+def _pass_on(mesh: GossipContext, cards: Collection[Card], sender: NodeId) -> None:
+    """Flood new cards of sparse projects, whose homes have no link to most members."""
+    for channel in mesh.links.live():
+        if channel.peer_id != sender and speaks_overlay(channel):
+            sparse = channel.shared_projects & mesh.members.overlay.sparse
+            wires = [card.wire for card in cards if card.project_id in sparse]
+            for page in paginate(wires, CARDS_PER_PAGE):
+                mesh.members.tell(channel.peer_id, Cards(page))
 
 
 async def _keep_card(tx: Tx, mesh: GossipContext, card: Card) -> bool:
@@ -264,11 +257,10 @@ async def admit_members(mesh: GossipContext) -> None:
     await _tell_removed(mesh)
     now = mesh.now()
     for node_id in mesh.links.replace_pinned(pinned):
-        mesh.liveness.remove(node_id)
+        mesh.members.forget(node_id)
         mesh.profiles.forget(node_id)
         mesh.scores.forget(node_id)
         mesh.walk.round_trips.forget(node_id)  # walk: the forwarding of new memories
-        mesh.peers.pop(node_id, None)
         mesh.tombstone_repair.forget(node_id)
         mesh.diff_repair.forget(node_id)
         mesh.outbox.refused.pop(node_id, None)
@@ -289,7 +281,7 @@ async def admit_members(mesh: GossipContext) -> None:
     announce_cards(mesh)
     for channel in mesh.links.live():
         await close_outdated(mesh, channel)
-    mesh.dial_due.notify()
+    mesh.members.dial_due.notify()
 
 
 async def _tell_removed(mesh: GossipContext) -> None:
@@ -389,30 +381,38 @@ async def release_retired(mesh: GossipContext) -> None:
             await receipts.release_recipient(mesh.erasure, node_id)
 
 
-def update_liveness(mesh: GossipContext, event: LivenessEvent) -> list[NodeId]:
-    """Pass an event to the failure detector and the quarantines; returns the peers to ping."""
-    pings: list[NodeId] = []
-    for effect in mesh.liveness.handle(event, mesh.now()):
-        if isinstance(effect, SendPing):
-            pings.append(effect.peer)
-            continue
-        mesh.unsaved_states[effect.peer] = effect.after
-        if effect.after is PeerState.DEAD:
-            mesh.links.disconnect([effect.peer], "silent")
-            mesh.tombstone_repair.unsettle(effect.peer)
-            mesh.diff_repair.mark_absent(effect.peer)
-        if PeerState.DEAD in (effect.before, effect.after):
-            alive = effect.after is not PeerState.DEAD
-            _notify_quarantine(mesh, effect.peer, MemberChanged(effect.peer, alive))
-    return pings
+def update_liveness(mesh: GossipContext, event: LivenessEvent) -> None:
+    """Pass an event to the failure detector, and carry out what follows from it."""
+    now = mesh.now()
+    for effect in mesh.liveness.handle(event, now):
+        match effect:
+            case SendPing():
+                mesh.members.tell(effect.peer, Ping(now.mono_ms))
+            case Probe():
+                mesh.members.probe(effect.peer, is_news=effect.is_news)
+            case DropLink():
+                mesh.links.disconnect([effect.peer], "silent")
+            case StateChanged():
+                _apply_state(mesh, effect)
+
+
+def _apply_state(mesh: GossipContext, effect: StateChanged) -> None:
+    mesh.members.unsaved_states[effect.peer] = effect.after
+    mesh.members.dial_ended.notify()
+    if effect.after is PeerState.DEAD:
+        mesh.tombstone_repair.unsettle(effect.peer)
+        mesh.diff_repair.mark_absent(effect.peer)
+    if PeerState.DEAD in (effect.before, effect.after):
+        alive = effect.after is not PeerState.DEAD
+        _notify_quarantine(mesh, effect.peer, MemberChanged(effect.peer, alive))
 
 
 async def save_states(mesh: GossipContext) -> None:
     """Commit changed member states; after a failure they stay unsaved."""
-    for node_id, state in [*mesh.unsaved_states.items()]:
+    for node_id, state in [*mesh.members.unsaved_states.items()]:
         await mesh.db.transact(peers.set_status, node_id, state.value)
-        if mesh.unsaved_states.get(node_id) is state:
-            del mesh.unsaved_states[node_id]
+        if mesh.members.unsaved_states.get(node_id) is state:
+            del mesh.members.unsaved_states[node_id]
 
 
 async def save_quarantines(mesh: GossipContext) -> None:

@@ -40,7 +40,9 @@ log = logging.getLogger(__name__)
 
 OfficerAsk: TypeAlias = SubjectAsk | SelectionAsk
 """A search for a person's data, or a request for consent to erase a list of memories."""
-NO_LINK: Final = "it is not connected; see `mnemesh members`"
+KEEP_MS: Final = 20_000
+"""Interval at which a waiting call renews its claim on the link."""
+NO_LINK: Final = "it cannot be reached; see `mnemesh members`"
 
 
 class NotAnswered(Unavailable):
@@ -54,7 +56,7 @@ async def ask_member(mesh: GossipContext, member: NodeId, question: OfficerAsk) 
 
     Raises NotAnswered, and InvalidInput for search criteria that are too long to be sent.
     """
-    channel = mesh.channel(member)
+    channel = await mesh.members.connect(member)
     if channel is None:
         raise NotAnswered(NO_LINK)
     if ANSWERS_OFFICERS not in channel.hello.features:
@@ -82,7 +84,8 @@ async def _await_answer(mesh: GossipContext, running: RunningCall) -> bytes:
             case Unanswered(why):
                 raise NotAnswered(why)
             case WakeAt(mono_ms):
-                with trio.move_on_after(max(0, mono_ms - mesh.mono_ms()) / 1_000):
+                mesh.want_link(running.member)
+                with trio.move_on_after(min(max(0, mono_ms - mesh.mono_ms()), KEEP_MS) / 1_000):
                     await changed.wait()
                 running.call.handle(Wake(), mesh.now())
 

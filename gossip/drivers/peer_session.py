@@ -19,7 +19,14 @@ import trio
 from gossip.cores.limits import Admission, PeerGrade, TokenBucket
 from gossip.cores.liveness import FrameReceived, LinkDown, LinkUp
 from gossip.cores.walk_events import PENALTIES, RecvAck, Refusal
-from gossip.drivers import membership, project_keys, repair, roster_exchange
+from gossip.drivers import (
+    membership,
+    overlay_driver,
+    profile_exchange,
+    project_keys,
+    repair,
+    roster_exchange,
+)
 from gossip.drivers.access_exchange import AccessExchange
 from gossip.drivers.channel import LinkError, PeerChannel, error_codes
 from gossip.drivers.content_fetch import FETCH_S, ContentFetcher, serve_content
@@ -30,9 +37,10 @@ from gossip.drivers.pending_replies import FetchTracker, PendingReplies
 from gossip.drivers.relay_cache import RelayedDiff
 from gossip.drivers.repair_session import RepairSession
 from gossip.drivers.send_queue import SendQueue
-from gossip.drivers.traffic import cost_of
+from gossip.drivers.traffic import cost_of, is_use
 from gossip.drivers.walk_driver import WalkDriver
 from gossip.gossip_context import GossipContext
+from gossip.members import speaks_overlay
 from gossip.questions.question_exchange import QuestionExchange
 from gossip.wire.codec import WireError
 from gossip.wire.hello import KNOWS_USERS, shares_roster
@@ -55,13 +63,18 @@ from gossip.wire.messages import (
     DigestPull,
     Fetch,
     FetchDone,
+    ForwardedProfile,
     KeyHandover,
+    LinkState,
     MemberRecords,
     Message,
     OfficerTell,
     Ping,
     Pong,
+    Presences,
     ProfileMsg,
+    ProfilePull,
+    ProfileVersions,
     ProjectKeys,
     Removed,
     SelectionAsk,
@@ -140,8 +153,8 @@ class PeerSession:
             mesh.hooks.count("old_peer_refused_total")
         if self.channel.closed:  # replaced by another link, whose send queue must stay
             return
-        mesh.peers[peer].queue = self.queue
-        membership.update_liveness(mesh, LinkUp(peer))
+        mesh.members.link_up(self.channel, self.queue)
+        membership.update_liveness(mesh, LinkUp(peer, polled=not speaks_overlay(self.channel)))
         data = {"peer": peer, "address": self.channel.address}
         log.info("linked to a peer", extra={"data": data})
         try:
@@ -157,9 +170,10 @@ class PeerSession:
                 await self._read(nursery)
         finally:
             if mesh.peers[peer].queue is self.queue:
-                mesh.peers[peer].queue = None
+                is_agreed = mesh.members.link_down(self.channel)
+                mesh.profile_spread.link_down(peer)
                 self.repairs.close()
-                membership.update_liveness(mesh, LinkDown(peer))
+                membership.update_liveness(mesh, LinkDown(peer, is_agreed))
                 self.questions.close()
                 end_calls(mesh, peer)
 
@@ -235,6 +249,11 @@ class PeerSession:
         if has_roster:  # those of the list's new members could not be verified before
             for message in roster_exchange.record_messages(mesh, project):
                 self.queue.post(message)
+        if speaks_overlay(self.channel):  # nor could their presences, cards and profiles
+            if page.project in mesh.members.overlay.sparse:
+                for cards in membership.agent_card_messages(mesh, [page.project]):
+                    self.queue.post(cards)
+            overlay_driver.send_gossip(mesh, self.channel)
 
     # Reading
 
@@ -244,6 +263,8 @@ class PeerSession:
             message = await channel.receive()
             mesh.peers[channel.peer_id].last_contact = mesh.node.wall()
             membership.update_liveness(mesh, FrameReceived(channel.peer_id))
+            if is_use(message):
+                mesh.want_link(channel.peer_id)
             admission = self._admit(message)
             await self._handle(message, admission, nursery)
             if mesh.grade(channel.peer_id) is PeerGrade.DISCONNECT:
@@ -259,26 +280,13 @@ class PeerSession:
         mono = self.mesh.mono_ms()
         return self.mesh.scores.of(self.channel.peer_id, mono).admit(traffic, size, n, mono)
 
-    def _record_pong(self, pong: Pong) -> None:
-        """Record the peer's clock offset, corrected by half a round trip, and quarantine state.
-
-        A quarantined node sends no content, since it may have missed a deletion.
-        """
-        now = self.mesh.now()
-        trip = max(0, min(now.mono_ms - pong.seq, MINUTE * 1_000))
-        ahead_ms = pong.wall_ms - now.wall_ms + trip // 2
-        peer = self.mesh.peers[self.channel.peer_id]
-        peer.clock_ahead_s, peer.quarantined = round(ahead_ms / 1_000), pong.quarantined
-
     async def _handle(self, message: Message, admission: Admission, nursery: trio.Nursery) -> None:
         mesh, channel = self.mesh, self.channel
         match message:
             case CircuitData() | CircuitCredit() | CircuitOpen() | CircuitClose():
                 mesh.relays.take(channel, message)
-            case Ping():
-                self.queue.post(Pong(message.seq, mesh.now().wall_ms, mesh.quarantined()))
-            case Pong():
-                self._record_pong(message)
+            case Ping() | Pong() | LinkState() | Presences():
+                overlay_driver.take(mesh, channel, message)
             case Copy():
                 await self._handle_copy(message, admission, nursery)
             case Ack():
@@ -293,7 +301,13 @@ class PeerSession:
                 await self.content.put(message)
             case ProfileMsg():
                 if self.profiles.take(MINUTE, mesh.mono_ms()):
-                    await membership.handle_profile(mesh, channel, message)
+                    await profile_exchange.take_profile(mesh, channel, message)
+            case ForwardedProfile():
+                await profile_exchange.take_profile(mesh, channel, message)
+            case ProfileVersions():
+                profile_exchange.take_versions(mesh, channel, message)
+            case ProfilePull():
+                profile_exchange.serve_pull(mesh, channel, message)
             case Cards():
                 await membership.handle_cards(mesh, channel, message)
             case MemberRecords() | ProjectKeys() | KeyHandover() | Removed():

@@ -47,7 +47,7 @@ def announce_history(mesh: GossipContext, project: ProjectAccess) -> None:
     if (message := history_message(mesh, project)) is not None:
         for channel in mesh.links.live():
             if shares_roster(channel.own, channel.hello) and channel.peer_id in project.nodes:
-                mesh.post(channel.peer_id, message)
+                mesh.members.tell(channel.peer_id, message)
 
 
 async def take_history(mesh: GossipContext, channel: PeerChannel, message: ProjectKeys) -> None:

@@ -2,8 +2,8 @@
 
 The relay joins a circuit of each of its two direct links and copies bytes between them. The two
 ends run the ordinary TLS handshake through it, so the relay can neither read nor change what it
-carries, and the rest of gossip treats the result as any other link. Nothing is announced: a node
-asks a neighbour for a circuit when it needs one, and asks another if that is refused.
+carries, and the rest of gossip treats the result as any other link. A node asks a neighbour for a
+circuit when it needs one, and asks another if that is refused.
 """
 
 from __future__ import annotations
@@ -55,6 +55,10 @@ class Relays:
     def neighbours(self) -> list[PeerChannel]:
         """The links that can carry circuits, oldest first."""
         return [each for each in self._neighbours if not each.closed]
+
+    def in_use(self) -> list[NodeId]:
+        """The neighbours whose links carry circuits now."""
+        return [link.peer_id for link, each in self._neighbours.items() if each.circuits.open]
 
     def candidates(self, target: NodeId) -> list[PeerChannel]:
         """The links to members that may be able to relay to `target`, oldest first."""

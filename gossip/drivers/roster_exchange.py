@@ -49,7 +49,7 @@ log = logging.getLogger(__name__)
 RECORDS: Final = "member:"
 REMOVED: Final = "removed:"
 CONTACTS: Final = "last_contacts"
-CONTACTS_MS: Final = 60_000
+CONTACTS_MS: Final = 3_600_000
 """Interval between saves of the contact times while no link opens or closes."""
 
 
@@ -96,6 +96,7 @@ async def publish(mesh: GossipContext) -> None:
         waiting = set(project.chain.last.holders if project.chain.last else ())
         if waiting and (waiting := waiting - {*mesh.roster.key_holders(project)}):
             for peer in waiting & project.nodes.keys():
+                mesh.want_link(peer)
                 hand_over(mesh, project, peer)
 
 
@@ -136,9 +137,12 @@ def _renewed(
     return open_record(records.sign_record(key, DOMAIN_MEMBER, record), mesh.access.current)
 
 
-def record_messages(mesh: GossipContext, project: ProjectAccess) -> list[MemberRecords]:
-    """The records of all members of a project."""
-    found = (mesh.roster.get(project.project_id, node) for node in project.nodes)
+def record_messages(
+    mesh: GossipContext, project: ProjectAccess, *, of_all: bool = True
+) -> list[MemberRecords]:
+    """The records of all members of a project, or else this node's own."""
+    nodes = [*project.nodes] if of_all else [mesh.node.node_id]
+    found = (mesh.roster.get(project.project_id, node) for node in nodes)
     wires = [each.wire for each in found if each is not None]
     return [MemberRecords(page) for page in paginate(wires, CARDS_PER_PAGE)]
 
@@ -157,7 +161,8 @@ async def greet(mesh: GossipContext, channel: PeerChannel) -> None:
             messages.append(Removed(project_id))
         elif project is not None and project_id in channel.shared_projects:
             messages += [project_keys.history_message(mesh, project)]
-            messages += record_messages(mesh, project)
+            of_all = mesh.peers[channel.peer_id].has_records
+            messages += record_messages(mesh, project, of_all=of_all)
     for message in messages:
         if message is not None:
             await channel.send(message)
@@ -184,7 +189,8 @@ async def handle(
 async def take_records(mesh: GossipContext, wires: Sequence[bytes], sender: NodeId) -> None:
     """Store and pass on the valid records that are new."""
     news: list[Listed] = []
-    for wire in wires:
+    held = mesh.roster.wires()
+    for wire in (each for each in wires if each not in held):
         try:
             listed = open_record(wire, mesh.access.current)
         except Unverifiable:  # it is sent again after the access list that names its node
@@ -212,9 +218,9 @@ async def _keep(mesh: GossipContext, news: Sequence[Listed], sender: NodeId | No
             shared = channel.shared_projects
             wires = [each.wire for each in news if each.record.project in shared]
             for page in paginate(wires, CARDS_PER_PAGE):
-                mesh.post(channel.peer_id, MemberRecords(page))
+                mesh.members.tell(channel.peer_id, MemberRecords(page))
     mesh.links.disconnect(rotated, "key_rotated")  # the next link must prove the new key
-    mesh.dial_due.notify()
+    mesh.members.dial_due.notify()
 
 
 async def save_records(tx: Tx, news: Sequence[Listed]) -> None:
@@ -244,7 +250,7 @@ class Contacts:
     _saved_ms: int = 0
 
     async def save_if_due(self) -> None:
-        """Save after a link opened or closed, and once a minute."""
+        """Save after a link opened or closed, and once an hour."""
         linked = frozenset(channel.peer_id for channel in self.mesh.links.live())
         if linked != self._linked or self.mesh.mono_ms() - self._saved_ms >= CONTACTS_MS:
             await self._save()

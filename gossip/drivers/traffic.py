@@ -11,17 +11,22 @@ from gossip.wire.messages import (
     Cards,
     CircuitOpen,
     Content,
+    Copies,
     Copy,
     Deliver,
     DigestMsg,
     DigestPull,
     Fetch,
+    ForwardedProfile,
     KeyHandover,
     MemberRecords,
     Message,
     OfficerTell,
     Ping,
+    Presences,
     ProfileMsg,
+    ProfilePull,
+    ProfileVersions,
     ProjectKeys,
     Pull,
     PullSince,
@@ -36,12 +41,22 @@ from gossip.wire.messages import (
     TombRecords,
     Tombs,
     TombWalk,
+    WantContent,
 )
 
 SMALL_BYTES = 64
 """Bytes charged for a message without content."""
+PRESENCE_BYTES = 1_024
+"""Bytes charged for a presence, whose signature costs more than its size."""
 TOMB_PULL_COST = 4
 """Requests charged for a pull of tombstones, since its answer can be long."""
+
+
+def is_use(message: Message) -> bool:
+    """Whether a message shows work in progress, which keeps an on-demand link open."""
+    return isinstance(
+        message, Copy | Copies | Fetch | Content | WantContent | Deliver | OfficerTell
+    )
 
 
 def cost_of(message: Message) -> tuple[Traffic, int, int]:
@@ -79,6 +94,14 @@ def cost_of(message: Message) -> tuple[Traffic, int, int]:
             size = 16 * len(message.order) + sum(len(m.certificate) for m in message.members)
         case AclPull():
             traffic, size = Traffic.REQUEST, 16 * len(message.known)
+        case ForwardedProfile():
+            size = len(message.body)
+        case Presences():
+            size = PRESENCE_BYTES * len(message.items)
+        case ProfileVersions():
+            size = max(SMALL_BYTES, 32 * len(message.versions))
+        case ProfilePull():
+            traffic, n = Traffic.REQUEST, 1 + len(message.nodes) // 4
         case Acl() | Ping() | Pull() | Fetch() | DigestPull() | Ask() | CircuitOpen():
             traffic = Traffic.REQUEST
         case SubjectAsk() | SelectionAsk():  # find a person's data; consent to erase memories

@@ -17,6 +17,7 @@ from typing import Final
 import trio
 from msgspec import structs
 
+from gossip.cores.affinity import quantise
 from gossip.cores.ask import (
     AskEvent,
     AskWave,
@@ -34,6 +35,7 @@ from gossip.cores.merge_hits import MemberReply
 from gossip.drivers.pending_replies import RunningQuestion
 from gossip.gossip_context import GossipContext
 from gossip.questions.remote_hits import MeshQuestion, decode_hits, run_inline_or_in_thread
+from gossip.settings import PPM
 from gossip.wire.codec import encode
 from gossip.wire.hello import ANSWERS_QUESTIONS, READS_QUESTIONS
 from gossip.wire.messages import Ask, AskInWords, TellStatus
@@ -43,6 +45,10 @@ DIGESTS_SHARE: Final = 0.5
 """Fraction of the deadline that may be spent waiting for peer links and missing digests."""
 LINKS_SHARE: Final = 0.8
 """Fraction of the deadline that may be spent waiting while no member can be queried at all."""
+CALLS_SHARE: Final = 0.3
+"""Fraction of the deadline that may be spent waiting for links that are opened on demand."""
+MAX_CALLS: Final = 16
+"""Members without a link that one question dials, for their digests. Later questions dial more."""
 RENEWED_MS: Final = 500
 """Age, times the number of members, at which digests are pulled again if none predicts a good hit.
 
@@ -64,8 +70,8 @@ class MeshAnswer:
     members: int
     """Members of the project other than this node."""
     partial: bool = False
-    """Whether hits may be missing: a member did not answer, could not be asked, or had more than
-    fit in a frame."""
+    """Whether hits may be missing: a member did not answer, had no link, or had more than fit in a
+    frame."""
     choice: MemberChoice | None = None
     finish: Finish | None = None
     """None when no member was asked."""
@@ -102,7 +108,9 @@ async def _await_links(mesh: GossipContext, project: ProjectId, until: float) ->
     while True:
         synced, now = mesh.peer_synced.event, trio.current_time()
         live = mesh.peers_of(project) & mesh.liveness.live()
-        new = {each for each in live if mesh.peers[each].features is None}
+        new = {
+            each for each in live if mesh.peers[each].features is None and mesh.is_standing(each)
+        }
         has_all = mesh.quarantines.may_take_content(
             project
         ) and new <= mesh.liveness.suspect_too_long(mesh.now())
@@ -111,6 +119,38 @@ async def _await_links(mesh: GossipContext, project: ProjectId, until: float) ->
             return members
         with trio.move_on_at(until if now < until else math.inf):
             await synced.wait()
+
+
+def _on_call(mesh: GossipContext, project: ProjectId) -> list[NodeId]:
+    """The members that have no link only because none was needed."""
+    return [
+        each
+        for each in sorted(mesh.peers_of(project))
+        if mesh.peers[each].queue is None
+        and not mesh.is_standing(each)
+        and mesh.members.is_expected(each)
+    ]
+
+
+async def _call_members(mesh: GossipContext, question: MeshQuestion, until: float) -> None:
+    """In a sparse project, keep the open links and dial the members with the nearest profiles."""
+    project = question.project
+    if project not in mesh.members.overlay.sparse:
+        return
+    vector = quantise(question.vector) if question.vector.any() else None
+
+    def distance(member: NodeId) -> int:
+        profile = mesh.profiles.get(member, project)
+        if vector is None or profile is None or not profile.entries or profile.model != mesh.model:
+            return PPM
+        return -profile.affinity(vector)
+
+    called = sorted(_on_call(mesh, project), key=distance)[:MAX_CALLS]
+    for member in (*called, *members_to_ask(mesh, project)):
+        mesh.want_link(member)
+    with trio.move_on_at(until):
+        for member in called:
+            await mesh.members.connect(member)
 
 
 async def ask(
@@ -128,6 +168,7 @@ async def ask(
     project = question.project
     digests_until = started + DIGESTS_SHARE * deadline_s
     members: list[NodeId] = []
+    await _call_members(mesh, question, started + CALLS_SHARE * deadline_s)
     with trio.move_on_at(started + LINKS_SHARE * deadline_s):
         members = await _await_links(mesh, project, digests_until)
     total = len(mesh.peers_of(project))
@@ -147,7 +188,8 @@ async def ask(
     ):
         choice = _choose(mesh, question, members)
     missing = max(0, total - len(members))
-    answer = MeshAnswer(total, missing > 0, choice, unreachable=missing)
+    unreachable = max(0, missing - len(_on_call(mesh, project)))
+    answer = MeshAnswer(total, missing > 0, choice, unreachable=unreachable)
     if not choice.order:
         who = f"reachable member ({len(members)} of {total})" if missing else "member"
         return replace(answer, reason=f"no {who} has similar memories")

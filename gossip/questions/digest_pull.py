@@ -7,13 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import trio
 
 from gossip.cores.digest import decode_signed
 from gossip.cores.member_choice import KnownDigests
 from gossip.drivers.channel import PeerChannel
+from gossip.questions.host import DigestHost
 from gossip.wire.messages import DigestMsg, DigestPull
 from storage.errors import InvalidInput
 from storage.identity import clock
@@ -22,9 +23,6 @@ from storage.identity.record_verification import fence_home
 from storage.identity.records import FenceBody, SelectionFence, TombstoneBody, UserFence
 from storage.local_node import Notifier
 from storage.model import Hlc, NodeId, ProjectId
-
-if TYPE_CHECKING:
-    from gossip.gossip_context import GossipContext
 
 AGAIN_MS: Final = 60_000
 """Age at which a cached digest is pulled again."""
@@ -44,7 +42,7 @@ class MemberDigests:
 
     async def refresh(
         self,
-        mesh: GossipContext,
+        mesh: DigestHost,
         project: ProjectId,
         members: Collection[NodeId],
         until: float,
@@ -77,7 +75,7 @@ class MemberDigests:
                 await self._arrived.event.wait()
         return asked
 
-    def receive(self, mesh: GossipContext, channel: PeerChannel, message: DigestMsg) -> None:
+    def receive(self, mesh: DigestHost, channel: PeerChannel, message: DigestMsg) -> None:
         """Handle the reply to a pull, or the invalidation of a digest."""
         key = peer, project = channel.peer_id, message.project
         entry = mesh.access.current.nodes().get(peer)
@@ -104,9 +102,7 @@ class MemberDigests:
         self._unanswered.discard(key)
         self._arrived.notify()
 
-    def after_fence(
-        self, mesh: GossipContext, fence: FenceBody | SelectionFence | UserFence
-    ) -> None:
+    def after_fence(self, mesh: DigestHost, fence: FenceBody | SelectionFence | UserFence) -> None:
         """Drop the digests outdated by a verified fence, the signed record of an erasure.
 
         It erases selected memories, a project, or an agent, whose `home` is the node that hosts it.
@@ -123,7 +119,7 @@ class MemberDigests:
         elif (home := fence_home(fence, mesh.access.current)) is not None:
             self.forget_older(mesh, home, stamp)
 
-    def after_tombstone(self, mesh: GossipContext, body: TombstoneBody) -> None:
+    def after_tombstone(self, mesh: DigestHost, body: TombstoneBody) -> None:
         """Drop the older digests of the node that wrote the memory of a verified tombstone.
 
         The agent's signed identity record (card) must name that node as its host.
@@ -133,7 +129,7 @@ class MemberDigests:
         if card is not None and card.home_node == body.home:
             self.forget_older(mesh, body.home, clock.from_bytes(body.hlc))
 
-    def forget_older(self, mesh: GossipContext, home: NodeId, stamp: Hlc) -> None:
+    def forget_older(self, mesh: DigestHost, home: NodeId, stamp: Hlc) -> None:
         """Drop digests of node `home` that predate its deletion at `stamp`, to be pulled again."""
         if self.known.forget_older(home, clock.bounded(stamp, clock.wall_ms(mesh.node.wall))):
             for key in self.pulled_ms:
@@ -148,7 +144,7 @@ class MemberDigests:
                 self.pulled_ms.pop(key, None)
                 self._unanswered.discard(key)
 
-    def drop_non_members(self, mesh: GossipContext) -> None:
+    def drop_non_members(self, mesh: DigestHost) -> None:
         """Drop the digests of nodes that left a project, and of projects that this node left."""
         for peer, project in [*self.pulled_ms]:
             if peer not in mesh.peers_of(project):

@@ -11,18 +11,16 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import trio
 
 from gossip.cores import digest
 from gossip.cores.digest import DigestHead, DigestRow
+from gossip.questions.host import DigestHost
 from gossip.wire.messages import DigestMsg
 from storage.model import Hlc, Memory, MemoryId, NodeId, ProjectId, Visibility
 from storage.rows.mesh import shared_rows
-
-if TYPE_CHECKING:
-    from gossip.gossip_context import GossipContext
 
 NEW_SHARE: Final = 0.05
 """Fraction of new memories that triggers a rebuild of the digest."""
@@ -122,7 +120,7 @@ class OwnDigests:
 
     # Messages to peers
 
-    def send_invalidations(self, mesh: GossipContext) -> None:
+    def send_invalidations(self, mesh: DigestHost) -> None:
         """Invalidate digests with expired memories, and notify peers that have an invalid one.
 
         Called four times a second. A peer whose link ended has dropped the digest.
@@ -137,7 +135,7 @@ class OwnDigests:
                 self._unnotified.discard((project, peer))
 
     async def pull(
-        self, mesh: GossipContext, peer: NodeId, project: ProjectId, known: Hlc
+        self, mesh: DigestHost, peer: NodeId, project: ProjectId, known: Hlc
     ) -> DigestMsg:
         """The answer to a peer of the project that has the version `known`, 0 for none.
 
@@ -156,7 +154,7 @@ class OwnDigests:
             return DigestMsg(project, known, b"", b"")
         return built.message
 
-    async def _build(self, mesh: GossipContext, project: ProjectId) -> _Built | None:
+    async def _build(self, mesh: DigestHost, project: ProjectId) -> _Built | None:
         """A new digest; None when a memory in it changed meanwhile."""
         started, drops = mesh.mono_ms(), self._drops
         self.in_use = True

@@ -101,6 +101,7 @@ FEATURES = (
     RELAYS,
     ROSTER,
     DELTAS,
+    OVERLAY,
 )
 """What this version advertises to every peer."""
 

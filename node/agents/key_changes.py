@@ -62,7 +62,7 @@ async def add_holder(
             return
         if len(holders) >= MAX_HOLDERS:
             raise Conflict(f"a project can have at most {MAX_HOLDERS} key holders")
-        _check_linked(mesh, node_id, "start it and try again")
+        await _check_linked(mesh, node_id, "start it and try again")
         roster_exchange.hand_over(mesh, project, node_id)
     if await _unconfirmed(mesh, project, [node_id]):
         raise Unavailable(
@@ -97,7 +97,9 @@ async def rotate_project_key(
             raise NotFound("the node does not hold the project key")
         staying = sorted(each for each in holders if each != without)[:MAX_HOLDERS]
         for holder in set(staying) - {node.node_id}:
-            _check_linked(mesh, holder, "start it, or use `mnemesh project holder remove` on it")
+            await _check_linked(
+                mesh, holder, "start it, or use `mnemesh project holder remove` on it"
+            )
         if not allow_outdated:
             effect = "stay in the mesh, but also accept the old key until they are upgraded"
             check_outdated(mesh, mesh.roster.without_record(project), effect)
@@ -172,8 +174,8 @@ async def _has_documents_under_way(tx: Tx) -> bool:
     ) or any(n and not reached(state, State.CERTIFIED) for state, n, _ in await erasures.counts(tx))
 
 
-def _check_linked(mesh: GossipContext, node_id: NodeId, remedy: str) -> None:
-    channel, label = mesh.channel(node_id), mesh.roster.label(node_id)
+async def _check_linked(mesh: GossipContext, node_id: NodeId, remedy: str) -> None:
+    channel, label = await mesh.members.connect(node_id), mesh.roster.label(node_id)
     if channel is None:
         raise Conflict(f"{label} is not connected, so it cannot receive the key; {remedy}")
     if not shares_roster(channel.own, channel.hello):
@@ -186,7 +188,7 @@ async def _unconfirmed(
     """Wait for the nodes to prove that they hold the project key; returns those that did not."""
     with trio.move_on_after(CONFIRM_S):
         while True:
-            changed = mesh.dial_due.event  # follows every new member record
+            changed = mesh.members.dial_due.event  # follows every new member record
             if not set(nodes) - {*mesh.roster.key_holders(project)}:
                 return set()
             await changed.wait()

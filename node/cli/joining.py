@@ -212,7 +212,7 @@ def _when_ready(workspace: Workspace) -> Node:
 
 
 def _when_linked(workspace: Workspace, joined: dict[str, Any]) -> Node:
-    """Wait until the node has a link to its inviter and has left the quarantine of a newcomer."""
+    """Wait until the node has heard from its inviter and has left the quarantine of a newcomer."""
     deadline, is_linked = time.monotonic() + LINK_S, False
     while time.monotonic() < deadline:
         try:
@@ -224,7 +224,7 @@ def _when_linked(workspace: Workspace, joined: dict[str, Any]) -> Node:
         else:
             is_linked = any(
                 one["node_id"] == joined["inviter_id"]
-                and one["linked"]
+                and one["status"] == "alive"  # in a large project, it may have no link
                 and joined["project"] in one["projects"]
                 for one in seen["members"]
             )

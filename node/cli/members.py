@@ -61,16 +61,19 @@ def _route(member: Mapping[str, Any], members: Sequence[Mapping[str, Any]]) -> s
     relays = [
         one["name"] or one["node_id"] for one in members if one["node_id"] == member.get("relay")
     ]
+    if member["status"] == "alive" and not member["linked"]:
+        return "on demand"
     return f"via {relays[0]}" if relays else member.get("route")
 
 
 def summary(member: Mapping[str, Any], members: Sequence[Mapping[str, Any]], model: str) -> str:
     """One line on a member, for `status`; its model is named if it is not `model`."""
     contact = member["last_contact"]
+    never = None if member["status"] == "alive" else "never reached"
     parts = (
         member["status"],
         _route(member, members),
-        f"last contact {age(contact)} ago" if contact else "never reached",
+        f"last contact {age(contact)} ago" if contact else never,
         f"backlog {member.get('backlog', 0):,}",
         None if member.get("model") in (None, model, model[:64]) else f"model {member['model']}",
     )
@@ -83,14 +86,14 @@ def summary(member: Mapping[str, Any], members: Sequence[Mapping[str, Any]], mod
 def members(node: Node, as_json: bool) -> None:
     """List the other nodes in the mesh and their status as seen from this node.
 
-    Commands accept a member's name, its id or the first 8 digits of the id. `route` is direct or
-    through a relay. `contact` is the time since its last message. `backlog` counts the deletions,
-    changes and copies that wait for it. `link` is the connection in use, and `address` where it can
-    be dialled. `key of` lists the projects whose key it holds. `skipped` counts, by reason, the
-    member's deletions, unshares and erasures that this node could not apply. `clock` is how many
-    seconds the member's clock is ahead; above 5, its new memories are rejected. `score` is its
-    reputation with this node (at most 50). Misbehaviour lowers it, and below -100 the member is
-    disconnected for 10 minutes.
+    Commands accept a member's name, its id or the first 8 digits of the id. `route` is direct,
+    through a relay, or on demand for a member that needs no link now. `contact` is the time since
+    its last message to this node. `backlog` counts the deletions, changes and copies that wait for
+    it. `link` is the connection in use, and `address` where it can be dialled. `key of` lists the
+    projects whose key it holds. `skipped` counts, by reason, the member's deletions, unshares and
+    erasures that this node could not apply. `clock` is how many seconds the member's clock is
+    ahead; above 5, its new memories are rejected. `score` is its reputation with this node (at most
+    50). Misbehaviour lowers it, and below -100 the member is disconnected for 10 minutes.
 
     \b
     Example:

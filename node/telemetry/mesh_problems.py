@@ -86,7 +86,7 @@ def membership_problems(mesh: GossipContext) -> Iterator[NodeProblem]:
             "to rejoin, get a new ticket and run `mnemesh join` with a new --path",
             project=access.projects[project_id].name,
         )
-    refusing = {at for at, why in mesh.dial_faults.items() if why == "key_replaced"}
+    refusing = {at for at, why in mesh.members.dial_faults.items() if why == "key_replaced"}
     for peer in [*access.nodes()] if refusing else []:
         if refusing.intersection(mesh.roster.addresses_of(peer, access)) and not mesh.channel(peer):
             yield NodeProblem(
@@ -179,7 +179,7 @@ def link_problems(services: Services) -> Iterator[NodeProblem]:
 def _unreachable(services: Services, member: MemberView) -> NodeProblem:
     mesh, seen = services.mesh, member.last_contact
     text = "is not responding" if seen else "has never been reached"
-    reason = mesh.dial_faults.get(member.address)
+    reason = mesh.members.dial_faults.get(member.address)
     if member.address:
         text += f", at {member.address}{f': {reason}' if reason else ''}"
     else:
@@ -212,7 +212,7 @@ def address_problems(services: Services) -> Iterator[NodeProblem]:
         if not address and not mesh.settings.peers and is_alone:
             has_target = any(mesh.roster.addresses_of(peer, access) for peer in peers)
             was_linked = any(mesh.peers[each].features is not None for each in peers)
-            if not has_target or (listed and not was_linked and mesh.dial_faults):
+            if not has_target or (listed and not was_linked and mesh.members.dial_faults):
                 yield NodeProblem(
                     "not_listening",
                     "this node does not listen for peers, and "

@@ -95,7 +95,8 @@ export function MeshDrawing({ mesh, title, marks }) {
   const [width, height] = [Math.max(...places.map((each) => each.x)) + WIDTH + 2 * MARGIN, rows * ROW + 2 * MARGIN];
   const boxOf = ({ node_id: id, status, route, backlog }) => {
     if (marks) return { note: marks[id]?.note || "", kind: marks[id]?.tone || "aside" };
-    return { note: route ? `${status}, ${D.routes[route]}` : status, kind: status, backlog };
+    const way = route || (status === "alive" && "onDemand");
+    return { note: way ? `${status}, ${D.routes[way]}` : status, kind: status, backlog };
   };
   const ownId = mesh.own.node_id;
   return html`<figure class="mesh" aria-label=${title}>

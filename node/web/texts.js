@@ -243,9 +243,9 @@ export const T = {
     drawing: {
       title: "Links of this node",
       own: "this node",
-      routes: { direct: "direct", relayed: "relayed" },
+      routes: { direct: "direct", relayed: "relayed", onDemand: "on demand" },
       waiting: (count) => `${count} waiting`,
-      legend: "Solid lines are direct links, dashed ones run through a relay, and dotted ones are down.",
+      legend: "Solid lines are direct links, dashed ones run through a relay, and dotted ones are not open: the member is down, or is dialled on demand.",
       pathLegend: "Thick lines show the path over the current links. A relay on the way cannot read what it carries.",
       some: (shown, all) => `${shown} of ${all} members are shown.`,
     },

@@ -37,14 +37,17 @@ async def profiles(tx: Tx) -> list[bytes]:
 
 
 async def drop_profiles(
-    tx: Tx, project_id: ProjectId, oldest: Hlc, before: datetime
+    tx: Tx, project_id: ProjectId, oldest: Hlc, kept: Collection[NodeId], before: datetime
 ) -> list[NodeId]:
     """Delete a project's profiles older than `oldest` or than a deletion; returns their nodes.
 
-    A deletion of a memory of the profile's node counts when its tombstone arrived before `before`,
-    so that the node has had time to send a new profile.
+    `oldest` does not apply to the nodes in `kept`. A deletion of a memory of the profile's node
+    counts when its tombstone arrived before `before`, so that the node has had time to send a new
+    profile.
     """
-    rows = await tx.fetch(SQL.drop_profiles, project_id=project_id, oldest=oldest, before=before)
+    rows = await tx.fetch(
+        SQL.drop_profiles, project_id=project_id, oldest=oldest, kept=[*kept], before=before
+    )
     return [row["node_id"] for row in rows]
 
 

@@ -20,7 +20,7 @@ import pytest
 import trio
 
 from gossip import service
-from gossip.drivers import membership
+from gossip.drivers import membership, profile_exchange
 from gossip.drivers.channel import PeerChannel
 from gossip.drivers.diff_repair import DiffPuller, Pulled
 from gossip.drivers.transport import dial
@@ -238,7 +238,7 @@ class MeshNode(Opened):
         )
         if (published := self.mesh.published.get(project)) is not None:
             self.mesh.published[project] = replace(published, sent_ms=published.sent_ms - 60_000)
-        await service.publish_profiles(self.mesh)
+        await profile_exchange.publish_profiles(self.mesh)
         return made
 
     async def remember(self, agent: AgentProfile, content: str, **options: Any) -> Memory:

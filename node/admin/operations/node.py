@@ -119,7 +119,7 @@ class Member(Result):
     address: str
     status: str
     projects: list[str]
-    linked: bool  # whether a connection to it is open
+    linked: bool  # whether a connection is open; in a large project, live members often have none
     connection: str | None
     route: str | None  # direct or relayed; null without a link
     relay: str | None  # the member through which the link runs

@@ -120,7 +120,7 @@ def _delivery(
             "the memory is not similar enough to its agents' interests; `recall --reach mesh` "
             "there still finds it, and a lower gossip.tau there would copy it"
         )
-    elif channel is None:
+    elif channel is None and not mesh.members.is_expected(peer):
         verdict, reason = "offline", "it is not connected; it fetches what it wants when it returns"
     elif similarity is None:
         verdict = "no_interests"

@@ -11,16 +11,17 @@ ON CONFLICT (project_id, node_id) DO UPDATE SET version = excluded.version, body
 SELECT body FROM profiles ORDER BY project_id, node_id;
 
 -- name: drop_profiles
--- Delete profiles in a project that are older than `oldest`, or than the deletion of a memory that
--- their node wrote.
+-- Delete profiles in a project that are older than the deletion of a memory that their node wrote, or
+-- than `oldest` unless their node is in `kept`.
 WITH deletions AS MATERIALIZED (
     SELECT home_node, max(hlc) AS hlc FROM tombstones
     WHERE project_id = :project_id AND created_at < :before
       AND hlc > (SELECT min(version) FROM profiles WHERE project_id = :project_id)
     GROUP BY home_node
 )
-DELETE FROM profiles p WHERE p.project_id = :project_id AND (p.version < :oldest OR EXISTS (
-    SELECT FROM deletions d WHERE d.home_node = p.node_id AND d.hlc > p.version))
+DELETE FROM profiles p WHERE p.project_id = :project_id AND (
+    p.version < :oldest AND p.node_id <> ALL (:kept::bytea[])
+    OR EXISTS (SELECT FROM deletions d WHERE d.home_node = p.node_id AND d.hlc > p.version))
 RETURNING p.node_id;
 
 -- name: upsert_keys

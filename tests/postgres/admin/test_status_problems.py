@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from erasure.erasure_context import RefusedRecord
-from gossip.cores.liveness import LivenessTick
+from gossip.cores.liveness import LivenessTick, Unreachable
 from gossip.cores.moment import Moment
 from gossip.cores.quarantine import QuarantineCause, Started
 from gossip.cores.skipped import SkippedRecords
@@ -190,7 +190,8 @@ async def test_a_peer_that_was_never_reached_and_a_changed_port_come_with_the_co
     body = {"certificate_pem": pem, "address": "127.0.0.1:3951"}
     assert (await edge.post("/api/projects/team/admit", body)).status_code == 200
     mesh = edge.services.mesh
-    mesh.dial_faults["127.0.0.1:3951"] = "Connection refused (ECONNREFUSED)"
+    mesh.members.dial_faults["127.0.0.1:3951"] = "Connection refused (ECONNREFUSED)"
+    mesh.liveness.handle(Unreachable(other.node_id), mesh.now())
     mesh.liveness.handle(LivenessTick(), Moment(0, mesh.mono_ms() + 60_000))
     edge.world.pass_time(seconds=FIRST_CONTACT.total_seconds() + 1)
     mesh.settings = replace(mesh.settings, advertise="127.0.0.1:4851")

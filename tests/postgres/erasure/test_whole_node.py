@@ -21,8 +21,7 @@ import trio
 
 from erasure import driver, requests
 from erasure.erasure_context import ErasureContext, ErasureRun
-from gossip import service
-from gossip.drivers import repair
+from gossip.drivers import profile_exchange, repair
 from gossip.drivers.channel import PeerChannel
 from gossip.wire.messages import Message
 from node.agents import interests
@@ -97,7 +96,7 @@ async def test_nothing_sent_or_stored_has_a_centroid_from_before_and_after_an_er
 ) -> None:
     """Their difference is the erased vector. Peers get centroids in interest profiles."""
     sent: list[bytes] = []
-    send, publish_profiles = PeerChannel.send, service.publish_profiles
+    send, publish_profiles = PeerChannel.send, profile_exchange.publish_profiles
 
     async def record(channel: PeerChannel, message: Message) -> None:
         sent.append(msgspec.msgpack.encode(message))
@@ -105,7 +104,9 @@ async def test_nothing_sent_or_stored_has_a_centroid_from_before_and_after_an_er
 
     caplog.set_level("DEBUG")
     monkeypatch.setattr(PeerChannel, "send", record)
-    monkeypatch.setattr(service, "publish_profiles", AsyncMock())  # only the test publishes
+    monkeypatch.setattr(
+        profile_exchange, "publish_profiles", AsyncMock()
+    )  # only the test publishes
     monkeypatch.setattr(interests, "SUMMARY_AGE", -timedelta(hours=1))
     a, b = [await town.node(name) for name in "ab"]
     team, ctx = await town.join("p", a, b), a.services.erasure

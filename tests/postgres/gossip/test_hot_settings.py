@@ -7,6 +7,7 @@ from dataclasses import fields, is_dataclass, replace
 from typing import Any
 
 from gossip import service
+from gossip.drivers import profile_exchange
 from gossip.gossip_context import GossipContext
 from gossip.settings import GossipSettings, RepairSettings
 from tests.support.memory import World
@@ -78,7 +79,7 @@ async def test_another_threshold_is_published_at_once(town: Town) -> None:
     await a.agent("gardener", "roses garden soil", project)
     await a.linked(b)
     a.mesh.configure(replace(a.mesh.settings, tau=0.6), 24)
-    await service.publish_profiles(a.mesh)
+    await profile_exchange.publish_profiles(a.mesh)
 
     async def known() -> bool:
         profile = b.mesh.profiles.get(a.id, project)

@@ -206,12 +206,12 @@ async def test_rows_follow_who_lives_and_a_silent_link_is_cut(town: Town) -> Non
 async def test_a_member_state_stays_unsaved_until_its_commit() -> None:
     states = {bytes(16): PeerState.DEAD}
     transact = AsyncMock(side_effect=[DatabaseUnavailable(), None])
-    mesh = Mock(unsaved_states=dict(states), db=Mock(transact=transact))
+    mesh = Mock(members=Mock(unsaved_states=dict(states)), db=Mock(transact=transact))
     with pytest.raises(DatabaseUnavailable):
         await membership.save_states(mesh)
-    assert states == mesh.unsaved_states
+    assert states == mesh.members.unsaved_states
     await membership.save_states(mesh)
-    assert mesh.unsaved_states == {}
+    assert mesh.members.unsaved_states == {}
 
 
 async def test_a_jump_of_the_clock_starts_a_quarantine_that_ends_again(town: Town) -> None:

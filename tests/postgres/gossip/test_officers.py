@@ -152,7 +152,7 @@ async def test_a_member_cannot_name_memories_of_others(town: Town) -> None:
     with pytest.raises(NotAnswered, match="does not allow searches"):
         await search(office, port)  # the link is from before the change
     assert len(asked) == 1
-    await service._refresh(port.mesh)
+    await service.Refresh(port.mesh).run()
     await office.linked(port)
     assert ANSWERS_OFFICERS not in office.mesh.links.live(port.id)[0].hello.features
 

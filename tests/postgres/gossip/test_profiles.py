@@ -6,8 +6,8 @@ from datetime import timedelta
 
 import pytest
 
-from gossip import service
 from gossip.cores.profile import CURRENT_MS
+from gossip.drivers import profile_exchange
 from storage.model import ProjectId
 from tests.support.mesh import MeshNode, Town, until
 
@@ -30,7 +30,7 @@ async def test_a_profile_goes_to_the_members_of_its_project_alone(town: Town) ->
 async def test_a_profile_older_than_a_deletion_at_its_home_is_dropped(
     town: Town, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(service, "RENEWAL", timedelta())
+    monkeypatch.setattr(profile_exchange, "RENEWAL", timedelta())
     a, b = [await town.node(name) for name in "ab"]
     project = await town.join("p", a, b)
     gardener = await a.agent("gardener", ROSES, project)
@@ -38,7 +38,9 @@ async def test_a_profile_older_than_a_deletion_at_its_home_is_dropped(
     memory = await a.remember(gardener, WORDS)
     await until(lambda: b.has(memory.id), "b has it")
     await a.linked(b)
-    monkeypatch.setattr(service, "publish_profiles", _nothing)  # the home does not speak again
+    monkeypatch.setattr(
+        profile_exchange, "publish_profiles", _nothing
+    )  # the home does not speak again
     await a.forget(gardener, memory.id)
     await until(lambda: b.tombstoned(memory.id), "b forgets it")
     await until(lambda: _dropped(b, a, project), "b drops the profile")
@@ -47,7 +49,7 @@ async def test_a_profile_older_than_a_deletion_at_its_home_is_dropped(
 async def test_a_deletion_by_a_wrong_clock_drops_no_later_profile(
     town: Town, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(service, "RENEWAL", timedelta())
+    monkeypatch.setattr(profile_exchange, "RENEWAL", timedelta())
     a, b = [await town.node(name) for name in "ab"]
     project = await town.join("p", a, b)
     gardener = await a.agent("gardener", ROSES, project)
@@ -64,7 +66,7 @@ async def test_a_deletion_by_a_wrong_clock_drops_no_later_profile(
     a.skew = timedelta()
     await a.start()
     await a.linked(b)
-    await service.drop_profiles(b.mesh)
+    await profile_exchange.drop_profiles(b.mesh)
     assert b.mesh.profiles.get(a.id, project) is not None
 
 
@@ -77,20 +79,22 @@ async def test_a_node_sends_another_profile_after_a_deletion(town: Town) -> None
     before = a.mesh.own_profile(project)
     assert before is not None
     await a.forget(gardener, memory.id)
-    await service.publish_profiles(a.mesh)
+    await profile_exchange.publish_profiles(a.mesh)
     after = a.mesh.own_profile(project)
     assert after is not None
     assert after.version > before.version
     await a.linked(b)
 
 
-async def test_a_profile_that_its_home_does_not_renew_is_dropped(town: Town) -> None:
+async def test_an_old_profile_is_dropped_once_its_node_is_dead(town: Town) -> None:
     a, b = [await town.node(name) for name in "ab"]
     project = await town.join("p", a, b)
     await a.agent("gardener", ROSES, project)
     await a.linked(b)
-    await a.stop()
     b.skew = timedelta(milliseconds=CURRENT_MS + 60_000)
+    assert not await _dropped(b, a, project)
+    await a.stop()
+    b.mesh.liveness._dead_ms = 0
     await until(lambda: _dropped(b, a, project), "b drops the profile")
 
 
@@ -99,6 +103,6 @@ async def _nothing(*_: object) -> None:
 
 
 async def _dropped(at: MeshNode, of: MeshNode, project: ProjectId) -> bool:
-    await service.drop_profiles(at.mesh)
+    await profile_exchange.drop_profiles(at.mesh)
     stored = await at.value(f"SELECT count(*) FROM profiles WHERE node_id = '\\x{of.id.hex()}'")
     return stored == 0 and at.mesh.profiles.get(of.id, project) is None

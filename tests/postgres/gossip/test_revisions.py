@@ -10,8 +10,7 @@ from typing import Any
 import pytest
 import trio
 
-from gossip import service
-from gossip.drivers import outbox_sync, repair
+from gossip.drivers import outbox_sync, profile_exchange, repair
 from gossip.drivers.inbound import verify_copy
 from node.memory import forget as ending
 from node.memory import modify as modifying
@@ -293,7 +292,7 @@ async def test_any_order_repetition_and_loss_of_changes_ends_equal_after_repair(
     for node in (a, b, c):
         await node.stop()
         await node.start(gossiping=False)
-        await service.publish_profiles(node.mesh)
+        await profile_exchange.publish_profiles(node.mesh)
 
     for seed in SEEDS:
         rng = random.Random(seed)

@@ -1,0 +1,205 @@
+"""The other members: whether they live, whether they have a link, and how to reach them."""
+
+from __future__ import annotations
+
+import random
+import time
+from collections import defaultdict
+from functools import partial
+from typing import Final
+
+import trio
+
+from erasure.erasure_context import Count
+from gossip.cores.liveness import DOMAIN_PRESENCE, Liveness, PeerState
+from gossip.cores.overlay import Overlay
+from gossip.cores.redial import Redials
+from gossip.drivers.channel import PeerChannel
+from gossip.drivers.links import Links
+from gossip.drivers.send_queue import MAX_WAITING, SendQueue
+from gossip.peer import Peer
+from gossip.settings import MembershipSettings
+from gossip.wire.hello import KNOWS_USERS, OVERLAY
+from gossip.wire.messages import Message
+from storage.identity import records
+from storage.local_node import LocalNode, Notifier
+from storage.model import NodeId, ProjectId
+from storage.rows.registry import LiveAccess
+
+CONNECT_MS: Final = 10_000
+"""How long a message or a caller waits for a link that is opened on demand."""
+
+
+def mono_ms() -> int:
+    """The monotonic clock in milliseconds."""
+    return time.monotonic_ns() // 1_000_000
+
+
+class Members:
+    """A record of each member, and the cores that judge them and choose their links."""
+
+    def __init__(
+        self,
+        node: LocalNode,
+        access: LiveAccess,
+        links: Links,
+        settings: MembershipSettings,
+        count: Count,
+        rng: random.Random,
+    ) -> None:
+        self._own, self._access, self._links, self._count = node.node_id, access, links, count
+        sign = partial(records.sign, node.identity.private_key, DOMAIN_PRESENCE)
+        self.peers: defaultdict[NodeId, Peer] = defaultdict(Peer)
+        self.liveness = Liveness(node.node_id, settings, sign)
+        self.overlay = Overlay(node.node_id, settings.links, rng)
+        self.unsaved_states: dict[NodeId, PeerState] = {}
+        self.configured: set[NodeId] = set()  # found at the addresses in `gossip.peers`
+        self.dials, self.relay_dials = Redials(rng), Redials(rng)
+        # why the last dial of an address failed; removed when a link to it opens
+        self.dial_faults: dict[str, str] = {}
+        self.dial_due = Notifier()  # members, addresses or the wanted links changed
+        self.dial_ended = Notifier()  # a link opened, or a member proved unreachable
+
+    def of(self, project: ProjectId) -> frozenset[NodeId]:
+        """Members of a project without this node."""
+        access = self._access.current.projects.get(project)
+        return frozenset(access.nodes) - {self._own} if access else frozenset()
+
+    def forget(self, peer: NodeId) -> None:
+        """Drop what is known about a node that is no longer a member."""
+        self.peers.pop(peer, None)
+        self.liveness.remove(peer)
+        self.configured.discard(peer)
+
+    def addresses(self, peer: NodeId) -> list[str]:
+        """Where to dial a member."""
+        return self._links.roster.addresses_of(peer, self._access.current)
+
+    def working_addresses(self, peer: NodeId) -> list[str]:
+        """The addresses of a member whose last dial did not fail."""
+        return [each for each in self.addresses(peer) if each not in self.dial_faults]
+
+    def has_overlay(self, peer: NodeId) -> bool:
+        """Whether a member can do without a link; False for one that has never been online."""
+        if (features := self.peers[peer].features) is not None:
+            return OVERLAY in features
+        return self._links.roster.newest(peer) is not None
+
+    def knows_users(self, peer: NodeId) -> bool:
+        """Whether a member keeps users apart. The link's hello decides when data is sent."""
+        if (channel := self.channel(peer)) is not None:
+            return KNOWS_USERS in channel.hello.features
+        features = self.peers[peer].features
+        return self.is_on_call(peer) and (features is None or KNOWS_USERS in features)
+
+    # Links
+
+    def channel(self, peer: NodeId) -> PeerChannel | None:
+        """An open link to a member."""
+        live = self._links.live(peer)
+        return live[0] if live else None
+
+    def is_on_call(self, peer: NodeId) -> bool:
+        """Whether a dial on demand is promising; not if a standing link has just failed."""
+        state = self.liveness.state(peer)
+        return state is PeerState.ALIVE or (
+            state is PeerState.SUSPECT and not self.overlay.is_standing(peer)
+        )
+
+    def want_link(self, peer: NodeId) -> None:
+        """Open a link to a live member, or keep the open one for a minute. Never blocks."""
+        if peer in self.liveness.live() and self.overlay.want(peer, mono_ms()):
+            self.dial_due.notify()
+
+    def probe(self, peer: NodeId, *, is_news: bool) -> None:
+        """Find out soon whether a member can be reached; `is_news` voids earlier failures."""
+        self.overlay.probe(peer, mono_ms())
+        if is_news:
+            self.peers[peer].failed_routes.clear()
+            self.dials.forget(peer)
+            self.relay_dials.forget(peer)
+
+    async def connect(self, peer: NodeId) -> PeerChannel | None:
+        """A link to a member, opened if need be; None if there is none within 10 s."""
+        self.want_link(peer)
+        with trio.move_on_after(CONNECT_MS / 1_000):
+            while self.peers[peer].queue is None and self.is_expected(peer):
+                await self.dial_ended.event.wait()
+        return self.channel(peer)
+
+    def is_expected(self, peer: NodeId) -> bool:
+        """Whether a member is on call, and no dial has failed since its last link."""
+        return self.is_on_call(peer) and not self.peers[peer].is_unreachable
+
+    def post(self, peer: NodeId, message: Message) -> bool:
+        """Queue a message for a member, and open a link if it has none. Never blocks.
+
+        False if the member cannot be reached or its queue is full. A message that has found no link
+        after 10 s is dropped.
+        """
+        known = self.peers[peer]
+        self.want_link(peer)
+        if known.queue is not None:
+            return known.queue.post(message)
+        if not self.is_on_call(peer) or len(known.held) >= MAX_WAITING:
+            self._count("send_failed_total", "no_link")
+            return False
+        known.held.append((message, mono_ms() + CONNECT_MS))
+        return True
+
+    def tell(self, peer: NodeId, message: Message) -> bool:
+        """Queue a message on an open link, without counting that as a use of the link."""
+        queue = self.peers[peer].queue
+        return queue is not None and queue.post(message)
+
+    def drop_overdue(self) -> None:
+        """Drop the messages that have waited too long for a link."""
+        mono = mono_ms()
+        for known in self.peers.values():
+            while known.held and known.held[0][1] < mono:
+                known.held.popleft()
+                self._count("send_failed_total", "no_link")
+
+    def link_up(self, channel: PeerChannel, queue: SendQueue) -> None:
+        """Send through the queue of a new session from now on."""
+        known = self.peers[channel.peer_id]
+        known.queue, known.told, known.is_unreachable = queue, None, False
+        known.has_gossip = False
+        known.has_records = (
+            self.overlay.is_standing(channel.peer_id)
+            or channel.hello.quarantined  # it needs all cards to verify the tombstones it pulls
+            or not speaks_overlay(channel)
+            or not channel.shared_projects <= self.overlay.sparse
+        )
+        known.failed_routes.clear()
+        self.overlay.link_up(channel.peer_id)
+        while known.held:
+            queue.post(known.held.popleft()[0])
+        self.dial_ended.notify()
+
+    def link_down(self, channel: PeerChannel) -> bool:
+        """End the use of a link; True if it was closed because it was no longer needed."""
+        known = self.peers[channel.peer_id]
+        known.queue, known.quarantined = None, False
+        return self.overlay.link_down(channel.peer_id, channel.end_reason, mono_ms())
+
+    def route_failed(self, peer: NodeId, *, relayed: bool) -> bool:
+        """Note a failed dial; True once dials and relays have both failed."""
+        known = self.peers[peer]
+        if self._links.live(peer):
+            return False
+        known.failed_routes.add("relayed" if relayed else "direct")
+        if not self.addresses(peer):
+            known.failed_routes.add("direct")
+        if len(known.failed_routes) < 2:
+            self.dial_due.notify()  # the other route need not wait any longer
+            return False
+        known.failed_routes.clear()
+        known.is_unreachable = True
+        self.dial_ended.notify()
+        return True
+
+
+def speaks_overlay(channel: PeerChannel) -> bool:
+    """Whether both ends of a link have the feature `overlay`."""
+    return OVERLAY in channel.hello.features and OVERLAY in channel.own.features

@@ -1,0 +1,137 @@
+"""A project with more members than links: a ring of four, whose opposite nodes have no link."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from erasure import driver, requests
+from erasure.requests import EraseRequest
+from gossip import views
+from gossip.cores import overlay
+from gossip.cores.liveness import PeerState
+from gossip.drivers import dialer, overlay_driver, transport
+from gossip.drivers.channel import PeerChannel
+from gossip.drivers.links import PeerUnreachable
+from gossip.wire.messages import Presence, Presences
+from node.api.results import as_json
+from node.memory.mesh.recall import recall_mesh
+from node.memory.recall_query import RecallQuery
+from node.privacy.operations.results import erasure_info
+from node.telemetry.mesh_problems import link_problems
+from storage.model import ProjectId, ReadPolicy, Scope, ScopeKind
+from tests.support.mesh import FAST, MeshNode, Town, until
+
+TWO_LINKS = replace(FAST, membership=replace(FAST.membership, links=2, suspect_s=60, dead_s=60))
+ROSES = "roses garden soil"
+SHIPS = "ships harbour crane"
+
+
+async def ring(town: Town) -> tuple[list[MeshNode], ProjectId]:
+    """The nodes, in their order around the ring."""
+    nodes = [await town.node(name, settings=TWO_LINKS) for name in "abcd"]
+    for node in nodes:
+        node.mesh.members.overlay._next_visit_ms = 2**62  # a visit would open the link, too
+    project = await town.join("p", *nodes)
+    return sorted(nodes, key=lambda node: overlay._position(0, node.id)), project
+
+
+async def unlinked(nodes: list[MeshNode]) -> None:
+    """Skip the minute for which unused links stay open."""
+
+    async def is_ring() -> bool:
+        for node in nodes:
+            node.mesh.members.overlay._wanted.clear()
+        return all(
+            {each.peer_id for each in node.mesh.links.live()} == {nodes[n - 1].id, nodes[n - 3].id}
+            and {each.status for each in views.members(node.mesh)} == {"alive"}
+            and not node.mesh.members.overlay.surplus(node.mesh.mono_ms())
+            and not node.mesh.quarantined()
+            for n, node in enumerate(nodes)
+        )
+
+    await until(is_ring, "only the ring is linked")
+
+
+async def test_everything_reaches_a_member_without_a_link(
+    town: Town, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    nodes, project = await ring(town)
+    here, between, far, _ = nodes
+    await unlinked(nodes)
+    assert [*link_problems(here.services)] == []
+
+    writer = await here.agent("writer", "anything at all", project, ReadPolicy.SHARED)
+    await far.agent("gardener", ROSES, project)
+    docker = await far.agent("docker", SHIPS, project)
+
+    async def is_known() -> bool:
+        has_card = docker.id in here.access.current.projects[project].cards
+        return has_card and here.mesh.profiles.get(far.id, project) == far.mesh.own_profile(project)
+
+    await until(is_known, "a card and a profile are passed on")
+
+    memory = await here.remember(writer, "the garden soil for roses is dry")
+    await until(lambda: far.has(memory.id), "a memory")
+
+    answer = await far.remember(docker, "the crane of the harbour lifts forty tons")
+    await unlinked(nodes)
+    here.mesh.ask = replace(here.mesh.ask, deadline_ms=60_000)
+    query = RecallQuery(query="how much does the crane lift", agent=writer)
+    found = await recall_mesh(here.context, here.mesh, query, auto=False)
+    assert answer.id in [hit.memory.id for hit in found.hits]
+
+    async def is_acknowledged() -> bool:
+        return (await here.outbox(memory.id)).get(far.id) == "done"
+
+    await unlinked(nodes)
+    await here.forget(writer, memory.id)
+    await until(is_acknowledged, "a forget")
+    assert not await far.has(memory.id)
+
+    async def firewalled(address: str, *rest: Any) -> PeerChannel:
+        if (address, rest[0]) in blocked:
+            raise PeerUnreachable("connect")
+        return await transport.dial(address, *rest)
+
+    blocked = [(far.mesh.address(), here.mesh.links), (here.mesh.address(), far.mesh.links)]
+    monkeypatch.setattr(dialer, "dial", firewalled)
+    await unlinked(nodes)
+    for node in nodes:
+        await node.tasks.start(driver.run, node.mesh.erasure)
+    scope = Scope(ScopeKind.AGENT, writer.id)
+    request = EraseRequest(scope=scope, basis="contract", request_id="r-1", requester=None)
+    erasure_id = (await requests.erase(here.mesh.erasure, request)).erasure_id
+
+    async def receipts() -> list[str]:
+        status = as_json(erasure_info(await requests.status(here.mesh.erasure, erasure_id)))
+        is_closed = status["state"] == "closed"
+        return [each["status"] for each in status["recipients"] if is_closed]
+
+    assert await until(receipts, "an erasure, through a relay") == ["acked"] * 3
+    assert not here.mesh.links.is_direct(far.id)
+
+    await unlinked(nodes)
+    await _refutes_a_lie(here, between, far)
+
+
+async def _refutes_a_lie(here: MeshNode, liar: MeshNode, accused: MeshNode) -> None:
+    known, channel = here.mesh.liveness.presence(accused.id), here.mesh.channel(liar.id)
+    assert known is not None
+    assert channel is not None
+    forged = Presence(accused.id, known.incarnation + 10**6, known.relays, known.sig, True)
+    overlay_driver.take(here.mesh, channel, Presences((forged,)))
+    assert here.mesh.liveness.presence(accused.id) == known
+
+    doubt = Presence(accused.id, known.incarnation, known.relays, known.sig, True)
+    overlay_driver.take(here.mesh, channel, Presences((doubt,)))
+    assert here.mesh.liveness.state(accused.id) is PeerState.SUSPECT
+
+    async def is_refuted() -> bool:
+        newest = here.mesh.liveness.presence(accused.id)
+        is_alive = here.mesh.liveness.state(accused.id) is PeerState.ALIVE
+        return is_alive and newest is not None and newest.incarnation > known.incarnation
+
+    await until(is_refuted, "the accused refutes")

@@ -21,6 +21,7 @@ from gossip.wire.first_contact import (
     PREAMBLE,
     Reply,
     Request,
+    decode_reply,
 )
 from gossip.wire.frames import FrameReader, write_frame
 from storage.errors import InvalidInput, Unavailable, system_reason
@@ -65,8 +66,8 @@ async def call(addresses: Sequence[str], node_id: NodeId, request: Request) -> R
             raise NoContact("; ".join(f"{address}: {why}" for address, why in faults.items()))
         await write_frame(streams[0], msgspec.msgpack.encode(request), CONNECT_S)
         frame = await FrameReader(streams[0], MAX_REPLY).read(frame_s=REPLY_S, idle_s=REPLY_S)
-        reply: Reply = msgspec.msgpack.decode(frame, type=Reply)
-    except (WireError, msgspec.MsgspecError, UnicodeDecodeError) as error:
+        reply = decode_reply(frame)
+    except WireError as error:
         raise NoContact("it closed the connection without a valid reply") from error
     finally:
         for stream in streams:

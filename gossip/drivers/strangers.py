@@ -28,6 +28,7 @@ from gossip.wire.first_contact import (
     RemovedFrom,
     Reply,
     Request,
+    decode_request,
 )
 from gossip.wire.frames import FrameReader, write_frame
 from storage.errors import InvalidInput
@@ -63,15 +64,9 @@ class FirstContacts:
                 reader = FrameReader(stream, MAX_REQUEST)
                 frame = await reader.read(frame_s=CONNECT_S, idle_s=CONNECT_S)
             with trio.fail_after(REPLY_S):
-                reply = await self._answer(msgspec.msgpack.decode(frame, type=Request))
+                reply = await self._answer(decode_request(frame))
             await write_frame(stream, msgspec.msgpack.encode(reply), REPLY_S, MAX_REPLY)
-        except (
-            WireError,
-            msgspec.MsgspecError,
-            UnicodeDecodeError,
-            trio.TooSlowError,
-            trio.BrokenResourceError,
-        ) as error:
+        except (WireError, trio.TooSlowError, trio.BrokenResourceError) as error:
             log.debug("a first contact ended early: %s", error)
 
     async def _answer(self, request: Request) -> Reply:
@@ -95,7 +90,7 @@ class FirstContacts:
         """Ask one peer that rejects this node's certificate whether the node was revoked."""
         mesh, mono = self.mesh, self.mesh.mono_ms()
         rejecting = {
-            at for at, why in mesh.dial_faults.items() if why == "certificate_not_admitted"
+            at for at, why in mesh.members.dial_faults.items() if why == "certificate_not_admitted"
         }
         access = mesh.access.current
         for peer in access.nodes() if rejecting else ():

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import base64
 import hashlib
-from typing import Annotated, Final, Literal, TypeAlias
+from typing import Annotated, Any, Final, Literal, TypeAlias
 
 import msgspec
 from msgspec import Meta, Struct
 
+from gossip.wire.codec import Malformed
 from gossip.wire.field_limits import MAX_CERTIFICATE, MAX_PROJECTS, Address, Id16, Signature
 from storage.errors import InvalidInput
 
@@ -129,3 +130,22 @@ class Refused(_Fields, frozen=True, tag=14):
 
 Request: TypeAlias = Check | Redeem | AskRemoved
 Reply: TypeAlias = Offer | Welcome | RemovedFrom | Refused
+
+
+def decode_request(frame: bytes) -> Request:
+    """The request in a frame. Raises Malformed."""
+    request: Request = _decode(frame, Request)
+    return request
+
+
+def decode_reply(frame: bytes) -> Reply:
+    """The reply in a frame. Raises Malformed."""
+    reply: Reply = _decode(frame, Reply)
+    return reply
+
+
+def _decode(frame: bytes, kind: Any) -> Any:
+    try:
+        return msgspec.msgpack.decode(frame, type=kind)
+    except (msgspec.MsgspecError, ValueError, RecursionError, OverflowError):
+        raise Malformed() from None

@@ -15,6 +15,7 @@ from typing import Final
 
 TARGETS: Final = {
     "readers": ("the file formats of `mnemesh import`", ["node"]),
+    "wire": ("the frames and signed records of gossip", ["gossip", "erasure", "storage"]),
 }
 """What each target tests, and the packages whose coverage guides it."""
 FOLDER: Final = Path(__file__).parents[2] / ".venv" / "fuzz"

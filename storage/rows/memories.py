@@ -37,6 +37,7 @@ from storage.users import UserId
 from storage.words.terms import INLINE_CHARACTERS, full_text_part, lexemes
 
 SQL = load("memories")
+LOAD_ORDER_PAGE = 20_000
 MERGE_CANDIDATES: Final = 100
 """Memories with the same text whose metadata a new one is compared with, besides an equal one."""
 MAX_COUNTED: Final = 5_000
@@ -382,8 +383,24 @@ async def unannounced(
 
 
 async def load_order(tx: Tx, model: str, now: datetime, limit: int) -> list[MemoryId]:
-    """Ids of unexpired live rows with vectors in the order in which the hot graph loads them."""
-    return split_ids(await tx.fetchval(SQL.load_order, model=model, now=now, limit=limit))
+    """Ids of unexpired live rows with vectors in the order in which the hot graph loads them.
+
+    Those that are never evicted come first, then the most recalled, then the newest. Reads about
+    `limit` rows, in statements of bounded length.
+    """
+    await tx.execute(SQL.plan_for_values)
+    ids = dict.fromkeys(
+        split_ids(await tx.fetchval(SQL.loaded_first, model=model, now=now, limit=limit))
+    )
+    before = {"created_at": None, "first_hlc": 0, "id": b""}
+    while len(ids) < limit:
+        size = min(limit, LOAD_ORDER_PAGE)
+        last = await tx.fetchrow(SQL.loaded_next, model=model, now=now, limit=size, **before)
+        if last is None:
+            break
+        ids.update(dict.fromkeys(split_ids(last["ids"])))
+        before = {name: last[name] for name in before}
+    return list(ids)[:limit]
 
 
 async def has_other_vectors(tx: Tx, model: str, now: datetime) -> bool:

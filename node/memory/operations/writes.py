@@ -412,7 +412,9 @@ async def remember_items(call: Call, given: BatchInput) -> list[Outcome]:
 
     def draft(item: MemoryInput) -> Draft:
         agent_id, project = item.agent_id or given.agent_id, item.project or given.project
-        return make_draft(call, replace(item, agent_id=agent_id, project=project))
+        if (agent_id, project) != (item.agent_id, item.project):
+            item = replace(item, agent_id=agent_id, project=project)
+        return make_draft(call, item)
 
     return await store_items(call, given.memories, draft)
 

@@ -159,15 +159,36 @@ WHERE memory_shared(m, :project_id, :now) AND m.origin_node = :node_id AND m.ann
                   WHERE h.memory_id = m.id AND h.peer_id = :peer_id AND h.state = 'stored')
 ORDER BY m.id LIMIT :limit;
 
--- name: load_order
--- Ids of unexpired live rows with vectors, concatenated, in the order in which they are loaded:
--- kinds that are never evicted, then by recalls, then newest.
+-- name: loaded_first
+-- Ids of unexpired live rows with vectors, concatenated: kinds that are never evicted, then the
+-- rows that were recalled, by how often.
 SELECT coalesce(string_agg(f.id, ''::bytea), ''::bytea) FROM (
-    SELECT m.id::bytea FROM live_rows m JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
-    WHERE (m.expires_at IS NULL OR m.expires_at > :now)
+    SELECT m.id::bytea FROM (
+        SELECT id FROM memories WHERE kind <> 'cell' AND kind IN ('beacon', 'l2', 'agent')
+        UNION SELECT memory_id FROM memory_accesses WHERE n > 0
+    ) c JOIN live_rows m ON m.id = c.id JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
+    WHERE m.expires_at IS NULL OR m.expires_at > :now
     ORDER BY (m.kind IN ('beacon', 'l2', 'agent')) DESC, m.access_count DESC, m.created_at DESC, m.id
     LIMIT :limit
 ) f;
+
+-- name: loaded_next
+-- The last of the `limit` newest rows before a position, with the ids of those that are unexpired
+-- and live and have a vector, concatenated.
+WITH page AS MATERIALIZED (
+    SELECT id, created_at, first_hlc FROM memories
+    WHERE (created_at, first_hlc) <= (coalesce(:created_at::timestamptz, 'infinity'), :first_hlc::bigint)
+      AND (created_at, first_hlc, id::bytea)
+          < (coalesce(:created_at::timestamptz, 'infinity'), :first_hlc::bigint, :id::bytea)
+    ORDER BY created_at DESC, first_hlc DESC, id DESC LIMIT :limit
+)
+SELECT l.created_at, l.first_hlc, l.id, (
+    SELECT coalesce(string_agg(p.id, ''::bytea), ''::bytea) FROM page p CROSS JOIN LATERAL (
+        SELECT FROM live_rows m JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
+        WHERE m.id = p.id AND (m.expires_at IS NULL OR m.expires_at > :now) OFFSET 0
+    ) m
+) AS ids
+FROM page l ORDER BY l.created_at, l.first_hlc, l.id LIMIT 1;
 
 -- name: has_other_vectors
 -- Whether an unexpired live row has a vector of another model and none of this one.
@@ -272,9 +293,10 @@ SELECT count(*) AS memories,
 FROM memories m WHERE m.project_id = :id AND m.kind = 'cell' AND m.origin_node = :node_id;
 
 -- name: stored_model
--- The model of the stored vectors; during a re-embedding the old one.
+-- The model of the stored vectors, by a sample; during a re-embedding the old one.
 SELECT coalesce((SELECT old_model FROM reembeddings),
-                (SELECT model FROM embeddings GROUP BY model ORDER BY count(*) DESC LIMIT 1));
+                (SELECT model FROM (SELECT model FROM embeddings LIMIT 10000) sample
+                 GROUP BY model ORDER BY count(*) DESC LIMIT 1));
 
 -- name: vector_of
 -- The vector of a memory.

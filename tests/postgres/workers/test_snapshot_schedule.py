@@ -109,6 +109,22 @@ async def test_what_becomes_cold_while_the_graph_is_filled_stays_known(
     assert residency.has_cold
 
 
+async def test_the_most_recalled_rows_are_loaded_first_and_then_the_newest(
+    saved: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(memories, "LOAD_ORDER_PAGE", 4)
+    await saved.change("UPDATE memories SET first_hlc = 1, created_at = '2020-01-01'")  # all ties
+    ids = sorted(await some(saved, 30), reverse=True)
+    await saved.change(f"UPDATE memories SET created_at = now() WHERE id = {lit(ids[20])}")
+    await saved.change(f"UPDATE memories SET deleted_at = now() WHERE id = {lit(ids[0])}")
+    await saved.db.transact(memories.count_access, {ids[9]: 1, ids[15]: 2})
+    model = saved.context.residency.model
+    found = await saved.db.read(memories.load_order, model, saved.now[0], 100)
+    expected = [*dict.fromkeys([ids[15], ids[9], ids[20], *ids[1:]])]
+    assert [each for each in found if each in ids] == expected
+    assert await saved.db.read(memories.load_order, model, saved.now[0], 9) == found[:9]
+
+
 async def test_what_was_evicted_stays_cold(saved: World) -> None:
     residency, idle = saved.context.residency, await some(saved, 3)
     residency.evict(idle)

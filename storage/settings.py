@@ -16,11 +16,11 @@ class EmbeddedSettings:
 
     shared_buffers_mb: int = 256
     """PostgreSQL's page cache, MB; a smaller database takes only its own size."""
-    max_wal_mb: int = 1_024
+    max_wal_mb: int = 2_048
     """`max_wal_size`. The first change of a page after a checkpoint writes the whole page to the
-    WAL: with 64 MB a busy node checkpointed each second, and a new memory wrote 18 to 46 kB of WAL
-    instead of 4 to 5; with 256 MB batches made it checkpoint every 3 to 8 s. A larger value makes
-    crash recovery longer.
+    WAL. Inserts change index pages at random, so the WAL between two checkpoints, about half of
+    this, must exceed those indexes: 450 MB for a million memories. Else a new memory writes 20 kB
+    of WAL instead of 4. A larger value makes crash recovery longer.
     """
     max_connections: int = 20
     """Connections that the server accepts."""

@@ -298,11 +298,12 @@ class Snapshots:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(trio.to_thread.run_sync, residency.restore, image)
                 read = self._db.read
-                gone, written = await read(resident_rows.compare, ids, model, now, stamp.xid)
+                gone, written = await read(resident_rows.compare, ids, now, stamp.xid)
                 new = await read(resident_rows.written_since, model, now, stamp.xid, limit)
                 changed = list(dict.fromkeys((*written, *new)))
                 known = len(ids) - len(gone) + len(changed) - len(written)
-                has_others = await self._has_more_rows(known)
+                sample = set(await read(resident_rows.live_sample, model, now))  # mostly enough
+                has_others = bool(sample.difference(ids, new)) or await self._has_more_rows(known)
         await trio.to_thread.run_sync(residency.forget_now, gone)
         done, until = 0, time.monotonic() + RELOAD_S
         while done < min(len(changed), MAX_RELOADED) and time.monotonic() < until:

@@ -44,12 +44,17 @@ async def live_count(tx: Tx, model: str, now: datetime, limit: int) -> int:
     return int(await tx.fetchval(SQL.live_count, model=model, now=now, limit=limit))
 
 
+async def live_sample(tx: Tx, model: str, now: datetime) -> list[MemoryId]:
+    """The ids of up to 1,000 of the rows that `live_count` counts."""
+    return memories.split_ids(await tx.fetchval(SQL.live_sample, model=model, now=now) or b"")
+
+
 async def compare(
-    tx: Tx, ids: Sequence[MemoryId], model: str, now: datetime, xid: int
+    tx: Tx, ids: Sequence[MemoryId], now: datetime, xid: int
 ) -> tuple[list[MemoryId], list[MemoryId]]:
     """Those of the ids without an unexpired live row, and the others written since `xid`."""
     await tx.execute(memories.SQL.plan_for_values)
-    row = await tx.fetchrow(SQL.compared, ids=list(ids), model=model, now=now, xid=xid)
+    row = await tx.fetchrow(SQL.compared, ids=list(ids), now=now, xid=xid)
     assert row is not None  # a row of aggregates
     live = set(memories.split_ids(row["live"] or b""))
     return [each for each in ids if each not in live], memories.split_ids(row["written"] or b"")

@@ -173,22 +173,19 @@ SELECT coalesce(string_agg(f.id, ''::bytea), ''::bytea) FROM (
 ) f;
 
 -- name: loaded_next
--- The last of the `limit` newest rows before a position, with the ids of those that are unexpired
--- and live and have a vector, concatenated.
+-- The ids of the `limit` newest unexpired live rows with vectors before a position, concatenated,
+-- and the position of the last.
 WITH page AS MATERIALIZED (
-    SELECT id, created_at, first_hlc FROM memories
-    WHERE (created_at, first_hlc) <= (coalesce(:created_at::timestamptz, 'infinity'), :first_hlc::bigint)
-      AND (created_at, first_hlc, id::bytea)
-          < (coalesce(:created_at::timestamptz, 'infinity'), :first_hlc::bigint, :id::bytea)
-    ORDER BY created_at DESC, first_hlc DESC, id DESC LIMIT :limit
+    SELECT m.id, m.created_at, m.first_hlc FROM live_rows m
+    WHERE (m.created_at, m.first_hlc) <= (coalesce(:created_at::timestamptz, 'infinity'), :first_hlc::bigint)
+      AND NOT coalesce((m.created_at, m.first_hlc) = (:created_at::timestamptz, :first_hlc::bigint)
+                       AND m.id::bytea >= :id::bytea, false)
+      AND (m.expires_at IS NULL OR m.expires_at > :now)
+      AND EXISTS (SELECT FROM embeddings e WHERE e.memory_id = m.id AND e.model = :model OFFSET 0)
+    ORDER BY m.created_at DESC, m.first_hlc DESC, m.id DESC LIMIT :limit
 )
-SELECT l.created_at, l.first_hlc, l.id, (
-    SELECT coalesce(string_agg(p.id, ''::bytea), ''::bytea) FROM page p CROSS JOIN LATERAL (
-        SELECT FROM live_rows m JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
-        WHERE m.id = p.id AND (m.expires_at IS NULL OR m.expires_at > :now) OFFSET 0
-    ) m
-) AS ids
-FROM page l ORDER BY l.created_at, l.first_hlc, l.id LIMIT 1;
+SELECT created_at, first_hlc, id, (SELECT string_agg(id, ''::bytea) FROM page) AS ids
+FROM page ORDER BY created_at, first_hlc, id LIMIT 1;
 
 -- name: has_other_vectors
 -- Whether an unexpired live row has a vector of another model and none of this one.

@@ -17,16 +17,28 @@ SELECT count(*) FROM (
 ) f;
 
 -- name: compared
--- Those of the ids that have an unexpired live row with a vector, concatenated, and those among them
--- that were written by a transaction that had not ended at `xid`. Only the memory's row is checked:
--- a vector changes only with its memory, while its own row also changes with its cluster. Beyond
--- 2 * 10^9 transactions the comparison would wrap around, so all rows count as written.
+-- Those of the ids that have an unexpired live row, concatenated, and those among them that were
+-- written by a transaction that had not ended at `xid`. Only the memory's row is checked: a vector
+-- changes only with its memory, while its own row also changes with its cluster. Beyond 2 * 10^9
+-- transactions the comparison would wrap around, so all rows count as written. The conditions are
+-- those of `live_rows`, which lacks `xmin`; a join would read each row twice.
 SELECT string_agg(m.id, ''::bytea) AS live, string_agg(m.id, ''::bytea) FILTER (
-    WHERE pg_snapshot_xmax(pg_current_snapshot())::text::bigint - :xid::bigint > 2000000000
-       OR age(w.xmin) <= age((:xid::bigint & 4294967295)::text::xid)) AS written
-FROM unnest(:ids::bytea[]) AS a (id) JOIN memories w ON w.id = a.id JOIN live_rows m ON m.id = w.id
-JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
-WHERE m.expires_at IS NULL OR m.expires_at > :now;
+    WHERE (SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint - :xid::bigint > 2000000000)
+       OR age(m.xmin) <= (SELECT age((:xid::bigint & 4294967295)::text::xid))) AS written
+FROM memories m
+WHERE m.id = ANY (:ids::bytea[]) AND m.deleted_at IS NULL AND (m.expires_at IS NULL OR m.expires_at > :now)
+  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id)
+  AND NOT EXISTS (SELECT FROM scopes s
+                  WHERE s.kind = 'agent' AND s.ext_id = m.agent_id AND s.closed_epoch >= m.agent_epoch)
+  AND NOT EXISTS (SELECT FROM scopes s
+                  WHERE s.kind = 'project' AND s.ext_id = m.project_id AND s.closed_epoch >= m.project_epoch);
+
+-- name: live_sample
+-- The first ids of unexpired live rows with a vector, concatenated; ids are random.
+SELECT string_agg(f.id, ''::bytea) FROM (
+    SELECT m.id::bytea FROM live_rows m JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
+    WHERE m.expires_at IS NULL OR m.expires_at > :now ORDER BY m.id LIMIT 1000
+) f;
 
 -- name: written_since
 -- The last unexpired live rows with a vector that were written since a transaction, concatenated.

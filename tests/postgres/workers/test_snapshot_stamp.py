@@ -12,8 +12,7 @@ pytestmark = pytest.mark.postgres
 
 async def changed(world: World, xid: int) -> set[bytes]:
     ids = [row["id"] for row in await world.rows("SELECT id FROM live_rows")]
-    model = world.context.residency.model
-    _, written = await world.db.read(resident_rows.compare, ids, model, world.now[0], xid)
+    _, written = await world.db.read(resident_rows.compare, ids, world.now[0], xid)
     return set(written)
 
 

@@ -18,7 +18,8 @@ async def store(workspace: str, vectors_file: str) -> None:
     """Reads the texts, the size of a batch and the batches in flight as JSON."""
     library = import_module("node.client")
     texts, size, writers = json.load(sys.stdin)
-    vectors, starts, seconds = np.load(vectors_file), iter(range(0, len(texts), size)), []
+    vectors, starts = np.load(vectors_file), iter(range(0, len(texts), size))
+    seconds: list[float] = []
 
     async def write() -> None:
         for start in starts:
@@ -39,4 +40,4 @@ async def store(workspace: str, vectors_file: str) -> None:
 
 
 if __name__ == "__main__":
-    trio.run(store, *sys.argv[1:])
+    trio.run(store, sys.argv[1], sys.argv[2])

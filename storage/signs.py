@@ -4,15 +4,18 @@ One bit per component says whether it is above that component's median. The Hamm
 two such codes estimates their angle (Charikar, "Similarity estimation techniques from rounding
 algorithms", STOC 2002) well enough to pick a short list, which the caller then compares exactly.
 
-The bits are stored as one array per 64 components, so that NumPy's XOR and population count run
-over contiguous words. At 256 and 384 dimensions that is as fast as the kernels of faiss and faster
-than SimSIMD's; at 1,536 it takes 1.6 times as long as faiss.
+Only the components in which the query is far from the median are counted. The others are mostly
+noise: on real text, leaving them out finds as many neighbours with half the short list.
+
+The bits are stored as one array per 64 components, so that NumPy's bit operations run over
+contiguous words. The kernels of faiss and SimSIMD cannot leave out components, and SimSIMD's is
+slower.
 """
 
 from __future__ import annotations
 
 import math
-from typing import Final
+from typing import Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -24,11 +27,24 @@ BLOCK: Final = 1 << 15
 """Rows compared at a time, so that the intermediate arrays stay in the CPU's cache."""
 CENTRE_ROWS: Final = 1_024
 """Vectors from which the medians are estimated."""
-SHORT_LIST: Final = 3.0
+COUNTED: Final = 5 / 8
+"""The share of the components that a distance counts."""
+SHORT_LIST: Final = 1.4
 """The short list has this many rows times the square root of the number of rows scanned."""
-MIN_SHORT_LIST: Final = 512
+MIN_SHORT_LIST: Final = 400
 SAMPLED: Final = 48
 """Rows of the short list that are expected in the sample from which its bound is estimated."""
+
+
+Distances = NDArray[np.unsignedinteger]
+
+
+class Probe(NamedTuple):
+    """A query's sign bits, and a mask of those that count; both of shape (words, 1)."""
+
+    bits: NDArray[np.uint64]
+    mask: NDArray[np.uint64]
+    counted: int
 
 
 def words_of(dimension: int) -> int:
@@ -49,24 +65,34 @@ def encode(vectors: NDArray[np.float32], centre: NDArray[np.float32]) -> NDArray
     return np.packbits(bits, axis=1).view(np.uint64).T
 
 
-def distances(signs: NDArray[np.uint64], query: NDArray[np.uint64]) -> NDArray[np.uint16]:
-    """The Hamming distances of codes of shape (words, n) to one of shape (words, 1)."""
-    words, count = signs.shape
-    found = np.zeros(count, np.uint16)
+def probe(unit: NDArray[np.float32], centre: NDArray[np.float32]) -> Probe:
+    """The probe for a query of shape (dim,)."""
+    offsets = unit - centre
+    counted = round(COUNTED * len(offsets))
+    bits = np.zeros((2, WORD * words_of(len(centre))), np.bool_)
+    np.greater(offsets, 0, out=bits[0, : len(centre)])
+    bits[1, np.abs(offsets).argsort()[-counted:]] = True
+    packed = np.packbits(bits, axis=1).view(np.uint64)[:, :, np.newaxis]
+    return Probe(packed[0], packed[1], counted)
+
+
+def distances(signs: NDArray[np.uint64], query: Probe) -> Distances:
+    """In how many counted bits each code, of shape (words, n), differs from the query."""
+    count = signs.shape[1]
+    kind = np.dtype(np.uint8) if query.counted < 256 else np.dtype(np.uint16)  # bytes add fastest
+    found: Distances = np.zeros(count, kind)
     differing = np.empty(min(count, BLOCK), np.uint64)
-    total, ones = np.empty((2, len(differing)), np.uint8)
+    ones = np.empty(len(differing), np.uint8)
     for start in range(0, count, BLOCK):
         part = found[start : start + BLOCK]
         if len(part) < len(differing):
-            differing, total, ones = differing[: len(part)], total[: len(part)], ones[: len(part)]
-        for word in range(words):  # a byte holds the sum of three words, and bytes add fastest
-            np.bitwise_xor(signs[word, start : start + BLOCK], query[word], out=differing)
-            if word % 3:
-                total += np.bitwise_count(differing, out=ones)
-            else:
-                np.bitwise_count(differing, out=total)
-            if word % 3 == 2 or word == words - 1:
-                part += total
+            differing, ones = differing[: len(part)], ones[: len(part)]
+        for word, bits, mask in zip(
+            signs[:, start : start + BLOCK], query.bits, query.mask, strict=True
+        ):
+            np.bitwise_xor(word, bits, differing)
+            differing &= mask
+            part += np.bitwise_count(differing, ones)
     return found
 
 
@@ -75,13 +101,13 @@ def short_list_size(rows: int, wanted: int) -> int:
     return max(MIN_SHORT_LIST, 4 * wanted, round(SHORT_LIST * math.sqrt(rows)))
 
 
-def nearest(found: NDArray[np.uint16], count: int) -> NDArray[np.intp]:
+def nearest(found: Distances, count: int) -> NDArray[np.intp]:
     """The positions of at least the `count` smallest distances, in ascending position."""
     step = max(count // SAMPLED, 1)
     sample = found[::step]
     if count // step >= len(sample):
         return np.arange(len(found))
-    near = np.flatnonzero(found <= np.partition(sample, count // step)[count // step])
-    if len(near) < count:
-        near = np.flatnonzero(found <= np.partition(found, count - 1)[count - 1])
-    return near
+    bound = int(np.bincount(sample).cumsum().searchsorted(count // step))
+    while np.count_nonzero(is_near := found <= bound) < count:
+        bound += 1
+    return is_near.nonzero()[0]

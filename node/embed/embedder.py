@@ -239,9 +239,8 @@ class BundledEmbedder:
         """See `Embedder`. Takes about 50 microseconds for a short text."""
         characters = sum(map(len, texts))
         if texts and characters <= INLINE_CHARACTERS:
-            given = check_texts(texts)
             await trio.lowlevel.checkpoint()
-            return unit_rows(self._encode(given), (len(given), self.dimension))
+            return self.embed_now(texts)
         return await embed_in_threads(
             self._encode,
             texts,
@@ -249,6 +248,10 @@ class BundledEmbedder:
             batch_size=self._batch_size,
             limiter=self._long_limiter if characters > LONG_CHARACTERS else self._limiter,
         )
+
+    def embed_now(self, texts: Sequence[str]) -> Vectors:
+        """`embed` for any thread, for up to INLINE_CHARACTERS in at least one text."""
+        return unit_rows(self._encode(check_texts(texts)), (len(texts), self.dimension))
 
     def _encode(self, texts: list[str]) -> npt.NDArray[np.floating]:
         shortened = [sample(text) for text in texts]

@@ -1,8 +1,8 @@
-"""Fast recalls by vector over HTTP, answered on the asyncio loop without a trio call.
+"""Fast recalls over HTTP, answered on the asyncio loop without a trio call.
 
 They search only the in-memory vector index (hot graph), which is thread-safe. Concurrent requests
 share one search, and the JSON of each hit (a `Resident` of the index) is cached. Invalid bodies,
-and those with other fields, fall back to the normal operation.
+those with other fields, and texts that take long to embed fall back to the normal operation.
 """
 
 from __future__ import annotations
@@ -14,11 +14,13 @@ from typing import Annotated, Final
 import msgspec
 import numpy as np
 from msgspec import Meta
+from numpy.typing import NDArray
 
 from node.api.inputs import MAX_NAME
 from node.api.operation import Call, count_call
 from node.api.results import encode
 from node.api.route import Reply
+from node.embed.embedder import INLINE_CHARACTERS
 from node.memory.encoded_records import EncodedAnswer, EncodedRecords
 from node.memory.operations.recall_results import recall_meta
 from node.memory.operations.results import hit_record
@@ -33,6 +35,9 @@ from node.memory.recall_query import (
 )
 from node.memory.searches import Stage
 from node.runtime.services import Services
+from storage.content import collapse_space, normal_label
+from storage.errors import MnemeshError
+from storage.foreground import ANSWER_S
 from storage.model import Resident
 
 MAX_QUERIES: Final = 64
@@ -40,10 +45,10 @@ MAX_QUERIES: Final = 64
 
 
 class FastBody(msgspec.Struct, forbid_unknown_fields=True):
-    """The supported fields of `RecallInput`: a vector, and no filters."""
+    """The supported fields of `RecallInput`: a vector or a text, and no filters."""
 
-    vector: Annotated[list[float], Meta(min_length=1, max_length=8192)]
-    fast: bool
+    vector: Annotated[list[float], Meta(min_length=1, max_length=8192)] = []
+    fast: bool = False
     query: str = ""
     agent_id: Annotated[str, Meta(min_length=1, max_length=MAX_NAME)] | None = None
     limit: int = 10
@@ -69,7 +74,7 @@ def read(raw: bytes) -> FastBody | None:
         body = _bodies.decode(raw)
     except (msgspec.MsgspecError, ValueError, RecursionError):
         return None
-    return body if body.fast else None
+    return body if body.fast and (body.vector or body.query.strip()) else None
 
 
 class FastRecalls:
@@ -83,7 +88,7 @@ class FastRecalls:
         self._waiting: list[tuple[PreparedQuery, asyncio.Future[EncodedAnswer]]] = []
 
     async def answer(self, call: Call, raw: bytes) -> Reply[bytes] | None:
-        """The reply to a fast recall by vector, None for any other body. Raises as `recall`.
+        """The reply to a fast recall, None for any other body. Raises as `recall`.
 
         Also None while some memories are cold, since they need the database.
         """
@@ -96,8 +101,13 @@ class FastRecalls:
         context = services.memory
         if services.mesh.quarantines.any_catching_up():  # cached records cannot mark copies
             return None
+        vector = (
+            np.asarray(given.vector, np.float32) if given.vector else self._embedded(given.query)
+        )
+        if vector is None:
+            return None
+        services.local.foreground.until = time.perf_counter() + ANSWER_S  # pauses background work
         with count_call(services, call.operation.name):
-            vector = np.asarray(given.vector, np.float32)
             question = RecallQuery(
                 query=given.query,
                 agent=call.reader(given.agent_id),
@@ -113,6 +123,19 @@ class FastRecalls:
             seconds = time.perf_counter() - started
         services.metrics.memory.recall_hits.observe(len(found.records))
         return Reply(raw=self.encode(found, limit, seconds))
+
+    def _embedded(self, query: str) -> NDArray[np.float32] | None:
+        """The vector of a short text; None if the normal operation must embed or log it."""
+        services = self._services
+        if len(query) > INLINE_CHARACTERS or services.recall_log.is_on():
+            return None
+        try:
+            text = normal_label(query, "query")
+            if services.memory.settings.collapse_storage_whitespace:
+                text = collapse_space(text)
+            return services.embedders[1].embed_now(text)
+        except MnemeshError:  # the normal operation reports it
+            return None
 
     async def _found(self, search: PreparedQuery) -> EncodedAnswer:
         loop = asyncio.get_running_loop()

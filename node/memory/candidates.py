@@ -1,13 +1,18 @@
-"""The candidate stage of a recall: from the results of the searches to a pool to score."""
+"""The candidate stage of a recall: from the results of the searches to a pool to score.
+
+The same steps run on the hot graph and on the cold index, so the hits do not depend on which
+memories are resident.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import Final
+from typing import Final, Protocol
 
 import numpy as np
+from numpy.typing import NDArray
 
 from node.memory.context import MemoryContext
 from node.memory.prepared_query import PreparedQuery
@@ -15,11 +20,23 @@ from node.memory.ranking import RecallHit, scored_hit
 from node.memory.recall_query import has_words
 from node.memory.resident_search import Labels, Matches, Near, passing
 from node.ranking.context import CONTEXT, REACH, Floats, context_signals, is_ordered
+from node.ranking.dates import Period
 from node.ranking.recency import SAME_TEXT
-from node.ranking.scoring import Pool, best_and_dated, in_period, is_spoken, said_by, score
+from node.ranking.scoring import (
+    Pool,
+    Shortlist,
+    best_and_dated,
+    finish,
+    in_period,
+    is_spoken,
+    note_weights,
+    said_by,
+    score,
+    shortlist,
+)
 from storage.filters import Filters
 from storage.hot.lookup import in_rows_of
-from storage.model import EPOCH, MemoryId, Resident
+from storage.model import EPOCH, Resident
 from storage.rows.memories import FoundRow
 
 SEEDS: Final = 40
@@ -31,32 +48,159 @@ MOST_COMPARED: Final = 4_000
 many. Where there are more, the ordinary searches find enough of them."""
 RARE: Final = 5
 """A name or identifier in at most this many memories is worth the signal `exact`."""
+SPARE: Final = 4
+"""Candidates beyond the wanted ones, since cosines from int8 codes are rounded."""
+
+
+class Origin(Protocol):
+    """Where the candidates of one query come from; it knows each by a label other than 0."""
+
+    def records(self, labels: Labels) -> Sequence[Resident | None]:
+        """None for one that is gone. They may be outlines, without the text."""
+
+    def whole(self, label: int, record: Resident) -> Resident:
+        """The full record for one of `records`."""
+
+    def any_ordered(self, labels: Labels) -> bool:
+        """Whether any has a position in a sequence."""
+
+    def near_cosines(self, labels: Labels) -> Floats:
+        """Within 0.01."""
+
+    def cosines(self, labels: Sequence[int]) -> Mapping[int, float]:
+        """The exact cosines of those for which they are known."""
+
+    def term_scores(self, labels: Labels, records: Sequence[Resident]) -> Floats:
+        """What each term of the query adds to each BM25 score, of shape (n, terms)."""
+
+    def created_in(self, period: Period) -> Labels:
+        """A superset of those from a period that pass."""
+
+    def said_by(self, speakers: Collection[str]) -> Labels:
+        """A superset of those of these speakers that pass."""
+
+    def around(self, labels: Sequence[int], records: Sequence[Resident]) -> Labels:
+        """A superset of the neighbours in sequences that pass."""
+
+    def passing(self, labels: Labels) -> NDArray[np.bool_]:
+        """Which may be hits."""
+
+
+class InGraph:
+    """The `Origin` of residents. The label 0 stands for a memory that was read from its row."""
+
+    def __init__(self, context: MemoryContext, search: PreparedQuery, matches: Matches) -> None:
+        self._context, self._search, self._matches = context, search, matches
+        self._lookup = context.residency.graph.lookup
+
+    def records(self, labels: Labels) -> Sequence[Resident | None]:
+        return self._lookup.records(labels)
+
+    def whole(self, label: int, record: Resident) -> Resident:
+        return record
+
+    def any_ordered(self, labels: Labels) -> bool:
+        lookup = self._lookup
+        return lookup.has_sequences and any(map(is_ordered, filter(None, lookup.records(labels))))
+
+    def near_cosines(self, labels: Labels) -> Floats:
+        return self._lookup.near_cosines(labels, self._search.vector)
+
+    def cosines(self, labels: Sequence[int]) -> Mapping[int, float]:
+        return dict(self._lookup.cosines(labels, self._search.vector))
+
+    def term_scores(self, labels: Labels, records: Sequence[Resident]) -> Floats:
+        matches, words = self._matches, self._context.residency.words
+        by_term = matches.by_term.of(labels)
+        unindexed = (
+            np.flatnonzero(labels == 0).tolist()
+            if has_words(self._context, self._search)
+            else range(len(labels))
+        )
+        if unindexed:
+            terms = [term for forms in matches.words for term in forms]
+            for at in unindexed:
+                found = words.term_scores(records[at].content, matches.weights)
+                by_term[at] = [found.get(term, 0.0) for term in terms]
+        return by_term
+
+    def created_in(self, period: Period) -> Labels:
+        mask = self._context.masks.of(self._search)
+        return self._readable(self._lookup.created_between(*period, mask))
+
+    def said_by(self, speakers: Collection[str]) -> Labels:
+        return self._readable(self._lookup.said_by(speakers, self._context.masks.of(self._search)))
+
+    def around(self, labels: Sequence[int], records: Sequence[Resident]) -> Labels:
+        return self._lookup.around(records, REACH)
+
+    def passing(self, labels: Labels) -> NDArray[np.bool_]:
+        return passing(self._context, self._search, labels)
+
+    def _readable(self, labels: Labels) -> Labels:
+        mask = self._context.masks.of(self._search)
+        if (chosen := self._lookup.selected(self._search.filters, mask)) is not None:
+            labels = labels[in_rows_of(chosen)(labels)]
+        return labels[self._lookup.readable(labels, mask)]
 
 
 class Candidates:
-    """The distinct memories that the searches of one recall found, in parallel columns."""
+    """The distinct memories that the searches of one recall found, in parallel columns.
+
+    With a `limit`, notes for a plain question are cut to about so many before any record is read.
+    """
 
     def __init__(
-        self, context: MemoryContext, search: PreparedQuery, near: Near, matches: Matches
+        self,
+        context: MemoryContext,
+        search: PreparedQuery,
+        near: Near,
+        matches: Matches,
+        limit: int | None = None,
+        origin: Origin | None = None,
     ) -> None:
         self._context, self._search, self._matches = context, search, matches
-        self._lookup = context.residency.graph.lookup
+        self._origin = origin or InGraph(context, search, matches)
         self.alpha = context.settings.alpha if search.has_vector else 0.0
-        self.memories: list[Resident] = []
-        self._labels: list[int] = []
-        """0 for a memory that was read from its row."""
-        self._cosines: list[float] = []
-        self._words: list[float] = []
-        self._exact = 0
-        """The leading candidates whose cosines are not estimates."""
-        self._best_words: float | None = None
-        self._add_residents(near.labels, near.cosines)
-        self._exact = 0 if near.is_rough else len(self.memories)
-        self._add_residents(self._new(matches.labels))
-        ranks = dict(zip(matches.labels.tolist(), matches.ranks.tolist(), strict=True))
-        self._words = [ranks.get(label, 0.0) for label in self._labels]
-        self._has_context = False
         self.question = search.question
+        self.memories: list[Resident] = []
+        self.labels: list[int] = near.labels.tolist()
+        self._cosines: list[float] = near.cosines.tolist()
+        self._exact = frozenset(() if near.is_rough else self.labels)
+        """The labels of those whose cosines are no estimates."""
+        self._has_context = self._is_narrowed = False
+        self._best_words = 0.0
+        self._chosen: tuple[Pool, Shortlist] | None = None
+        if len(others := self._new(matches.labels)):
+            self.labels += others.tolist()
+            self._cosines += self._origin.near_cosines(others).tolist()
+        ranks = dict(zip(matches.labels.tolist(), matches.ranks.tolist(), strict=True))
+        self._words = [ranks.get(label, 0.0) for label in self.labels]
+        if limit is not None and self.question.is_plain and len(self.labels) > limit + SPARE:
+            self._cut(limit + SPARE)
+        records = self._origin.records(np.array(self.labels, np.int64))
+        if not all(records):  # some have left the graph since the search
+            self._keep([at for at, each in enumerate(records) if each])
+        self.memories = [*filter(None, records)]
+
+    def _cut(self, count: int) -> None:
+        if self.question.words and self._origin.any_ordered(np.array(self.labels, np.int64)):
+            return
+        cosines, words = self._columns()
+        by_meaning, by_words = note_weights(self.alpha, self._context.settings.weights)
+        self._best_words = max(self._words)
+        best = (-by_meaning * cosines - by_words * words).argsort(kind="stable")[:count]
+        self._keep(sorted(best.tolist()))
+
+    def _keep(self, places: Sequence[int]) -> None:
+        self.memories = self.memories and [self.memories[at] for at in places]
+        self.labels = [self.labels[at] for at in places]
+        self._cosines = [self._cosines[at] for at in places]
+        self._words = [self._words[at] for at in places]
+
+    def drop(self, labels: Collection[int]) -> None:
+        """Remove these candidates."""
+        self._keep([at for at, label in enumerate(self.labels) if label not in labels])
 
     def add_rows(self, rows: Iterable[FoundRow]) -> None:
         """Add what searches in PostgreSQL found."""
@@ -66,12 +210,10 @@ class Candidates:
             at = places.setdefault(row.memory.id, len(self.memories))
             if at == len(self.memories):
                 self.memories.append(Resident.of(row.memory, context.node.node_id))
-                self._labels.append(0)
+                self.labels.append(0)
                 self._cosines.append(row.cosine or 0.0)
                 self._words.append(0.0)
-            if self._matches.by_id is not None:
-                self._words[at] = self._words[at] or row.words
-            elif not self._words[at]:
+            if not self._words[at]:
                 self._words[at] = context.residency.words.score(row.memory.searched_text, weights)
 
     def lacking(self, limit: int) -> list[Filters]:
@@ -95,7 +237,7 @@ class Candidates:
 
         First adds what the named period or speaker holds. Returns the best that are in a sequence.
         """
-        question, lookup = self.question, self._lookup
+        question = self.question
         if not question.words:  # a search by vector alone
             return []
         if question.periods:
@@ -105,9 +247,7 @@ class Candidates:
                 question = self.question
                 self._add_periods()
         if question.speakers and said_by(self.memories, question).sum() < limit:
-            self._add_nearest(
-                lookup.said_by(question.speakers, self._context.masks.of(self._search))
-            )
+            self._add_nearest(self._origin.said_by(question.speakers))
         if question.is_plain and not any(map(is_ordered, self.memories)):
             return []
         if question.aside or question.periods:
@@ -117,90 +257,93 @@ class Candidates:
         first = self.alpha * cosines + (1 - self.alpha) * words
         fits = in_period(self.memories, question)
         first += SEED_BONUS * (said_by(self.memories, question) + fits)
-        kept = best_and_dated(first, fits, max(SEEDS, limit)).tolist()
-        self.memories = [self.memories[at] for at in kept]
-        self._labels = [self._labels[at] for at in kept]
-        self._cosines = [self._cosines[at] for at in kept]
-        self._words = [self._words[at] for at in kept]
-        self._exact = len(kept)
-        seeds = [each for each in self.memories if is_ordered(each)]
-        self._has_context = bool(seeds)
+        self._keep(best_and_dated(first, fits, max(SEEDS, limit)).tolist())
+        turns = [at for at, each in enumerate(self.memories) if is_ordered(each)]
+        seeds = [self.memories[at] for at in turns]
+        self._has_context, self._is_narrowed = bool(seeds), True
         if seeds:
-            around = self._new(lookup.around(seeds, REACH))
-            self._add_residents(around[passing(self._context, self._search, around)])
+            around = self._new(self._origin.around([self.labels[at] for at in turns], seeds))
+            self._add(around[self._origin.passing(around)])
         return seeds
+
+    @property
+    def needs_cosines(self) -> bool:
+        """Whether `rank` asks for exact cosines; beside further signals, estimates are enough."""
+        return not self._is_narrowed and self._search.has_vector
+
+    def finalists(self, limit: int) -> list[int]:
+        """The labels of those whose whole records `rank` needs, for this or a lower limit."""
+        if not (self._is_narrowed and self.memories):
+            return self.labels
+        return [self.labels[at] for at in self._shortlist(limit)[1].places.tolist()]
 
     def rank(self, limit: int) -> list[RecallHit]:
         """The best `limit` candidates by descending score, after `narrow`."""
         if not self.memories:
             return []
         residency, question = self._context.residency, self.question
-        weights = self._context.settings.weights
-        pool = self._pool()
-        scored = score(pool, question, self.alpha, limit, weights)
-        if self._best_words is None and self._search.has_vector:
-            labels = self._labels
-            rough = {labels[at]: at for at, _, _ in scored if at >= self._exact and labels[at]}
-            if rough:  # their cosines come from the int8 codes
-                for label, cosine in self._lookup.cosines(list(rough), self._search.vector):
-                    pool.cosines[rough[label]] = max(cosine, 0.0)
-                scored = score(pool, question, self.alpha, limit, weights)
-        return [
-            scored_hit(pool, each, "hot" if self._is_hot(each.place, memory.id) else "cold")
-            for each in scored
-            if not residency.was_removed((memory := self.memories[each.place]).id)
-        ]
+        memories = [*map(self._origin.whole, self.labels, self.memories)]
+        if self._is_narrowed:
+            pool, chosen = self._shortlist(limit)
+            scored = finish(memories, chosen, question, limit)
+            pool = pool._replace(memories=memories)
+        else:
+            rough = [label for label in self.labels if label and label not in self._exact]
+            if rough and self.needs_cosines:
+                exact = self._origin.cosines(rough)
+                self._cosines = [*map(exact.get, self.labels, self._cosines)]
+            pool = Pool(memories, *self._columns())
+            scored = score(pool, question, self.alpha, limit, self._context.settings.weights)
+        in_graph = isinstance(self._origin, InGraph)
+        hits = []
+        for each in scored:
+            if not residency.was_removed(memory_id := memories[each.place].id):
+                is_hot = (in_graph and self.labels[each.place]) or memory_id in residency.graph
+                hits.append(scored_hit(pool, each, "hot" if is_hot else "cold"))
+        return hits
 
-    def _is_hot(self, at: int, memory_id: MemoryId) -> bool:
-        return bool(self._labels[at]) or memory_id in self._context.residency.graph
+    def _shortlist(self, limit: int) -> tuple[Pool, Shortlist]:
+        if self._chosen is None:
+            pool, weights = self._pool(), self._context.settings.weights
+            self._chosen = pool, shortlist(pool, self.question, self.alpha, limit, weights)
+        return self._chosen
 
     def _new(self, labels: Labels) -> Labels:
-        known = set(self._labels)
+        known = set(self.labels)
         return np.array([each for each in labels.tolist() if each not in known], np.int64)
 
-    def _add_residents(self, labels: Labels, cosines: Floats | None = None) -> None:
+    def _add(self, labels: Labels) -> None:
         if not len(labels):
             return
-        if cosines is None:
-            cosines = self._lookup.near_cosines(labels, self._search.vector)
-        records = self._lookup.records(labels)
-        added = labels.tolist(), cosines.tolist()
-        if 0 in self._labels or not all(records):
+        cosines, records = self._origin.near_cosines(labels), self._origin.records(labels)
+        if 0 in self.labels or not all(records):
             # Some have left the graph since the search, or entered it after their rows were read.
-            known = {each.id for each in self.memories}
-            new = [at for at, each in enumerate(records) if each and each.id not in known]
-            records = [records[at] for at in new]
-            added = labels[new].tolist(), cosines[new].tolist()
+            rows = {x.id for x, label in zip(self.memories, self.labels, strict=True) if not label}
+            new = [at for at, each in enumerate(records) if each and each.id not in rows]
+            labels, cosines, records = labels[new], cosines[new], [records[at] for at in new]
         self.memories += filter(None, records)
-        self._labels += added[0]
-        self._cosines += added[1]
+        self.labels += labels.tolist()
+        self._cosines += cosines.tolist()
         self._words += [0.0] * len(records)
 
     def _add_periods(self) -> None:
-        mask = self._context.masks.of(self._search)
         for period in self.question.periods:
-            self._add_nearest(self._lookup.created_between(*period, mask))
+            self._add_nearest(self._origin.created_in(period))
 
     def _add_nearest(self, labels: Labels) -> None:
-        """Add those of these residents that the reader may see and that are nearest the query."""
-        mask = self._context.masks.of(self._search)
-        if (chosen := self._lookup.selected(self._search.filters, mask)) is not None:
-            labels = labels[in_rows_of(chosen)(labels)]
-        labels = labels[self._lookup.readable(labels, mask)]
+        """Add those of these that may be hits and that are nearest the query."""
         if not 0 < len(labels) <= MOST_COMPARED:
             return
-        cosines = self._lookup.near_cosines(labels, self._search.vector)
+        labels = labels[np.argsort(-self._origin.near_cosines(labels))]
         if not self._search.filters.has_other_filters:
-            labels = labels[np.argsort(-cosines)[:SEEDS]]
-        else:
-            labels = labels[np.argsort(-cosines)]
-        self._add_residents(self._new(labels[passing(self._context, self._search, labels)][:SEEDS]))
+            labels = labels[:SEEDS]
+        self._add(self._new(labels[self._origin.passing(labels)][:SEEDS]))
 
     def _columns(self) -> tuple[Floats, Floats]:
         """Cosines and word scores, both from 0 to 1."""
         cosines = np.maximum(np.array(self._cosines, np.float32), 0.0)
         words = np.array(self._words, np.float32)
-        best = max(float(words.max(initial=0.0)), self._best_words or 0.0)
+        best = max(float(words.max(initial=0.0)), self._best_words)
         # BM25 prefers shorter texts, so it may miss the one that equals the query.
         words[cosines >= SAME_TEXT] = best
         return cosines, words / best if best > 0 else words
@@ -213,30 +356,12 @@ class Candidates:
         matches, question = self._matches, self.question
         if not matches.words:
             return np.zeros((len(self.memories), 0), np.float32)
-        by_term = self._term_scores()
+        by_term = self._origin.term_scores(np.array(self.labels, np.int64), self.memories)
         by_word: Floats = np.add.reduceat(by_term, _starts(matches.words), axis=1)
         if question.names:
             is_name = [forms[0] in question.names for forms in matches.words]
             by_word[np.ix_([is_spoken(each) for each in self.memories], is_name)] = 0.0
         return by_word
-
-    def _term_scores(self) -> Floats:
-        matches = self._matches
-        if matches.by_id is not None:
-            return matches.by_id([each.id for each in self.memories])
-        residency, labels = self._context.residency, np.array(self._labels, np.int64)
-        by_term = matches.by_term.of(labels)
-        unindexed = (
-            np.flatnonzero(labels == 0).tolist()
-            if has_words(self._context, self._search)
-            else range(len(labels))
-        )
-        if unindexed:
-            terms = [term for forms in matches.words for term in forms]
-            for at in unindexed:
-                found = residency.words.term_scores(self.memories[at].content, matches.weights)
-                by_term[at] = [found.get(term, 0.0) for term in terms]
-        return by_term
 
     def _pool(self) -> Pool:
         if not self._has_context:

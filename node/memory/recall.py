@@ -43,11 +43,11 @@ from node.memory.searches import (
     search_lacking,
 )
 from node.ranking.context import is_ordered
-from node.ranking.question import Question
+from node.ranking.question import USERS, Question
 from node.ranking.recency import COMPARED
 from storage.errors import MnemeshError, Unavailable
 from storage.hot.reports import HotHit
-from storage.model import Resident
+from storage.hot.timeline import name_words
 from storage.rows import memory_lists
 from storage.rows.knowledge.graph_walk import WalkedClaim
 
@@ -103,7 +103,11 @@ async def recall(
     deadline = trio.current_time() + deadline_s
     search = _widened(context, search)
     walk = walk_of(context, query)
-    found = await run_searches(context, search, query.limit, deadline, walk)
+    reranker = context.reranker if with_reranker and search.text else None
+    limit = query.limit if reranker is None else max(query.limit, reranker.candidates)
+    # Rank extra hits: claims can replace the best ones, and a share is reserved for search hits.
+    depth = limit if walk is None else 2 * limit
+    found = await run_searches(context, search, query.limit, deadline, walk, depth)
     if walk is not None:
         found.graph = walk.claims  # also those of a walk that was cut short
         if walk.timed_out and GRAPH_DEADLINE not in found.degraded:
@@ -114,14 +118,11 @@ async def recall(
         (again,) = await prepare_queries(context, [query], speakers)
         if isinstance(again, PreparedQuery):
             again = _widened(context, again)
-            better = await run_searches(context, again, query.limit, deadline)
+            better = await run_searches(context, again, query.limit, deadline, depth=depth)
             if not better.degraded:
                 search, found = again, replace(found, **better.results())
     ranking = trio.current_time()
-    reranker = context.reranker if with_reranker and search.text else None
-    limit = query.limit if reranker is None else max(query.limit, reranker.candidates)
-    # Rank extra hits: claims can replace the best ones, and a share is reserved for search hits.
-    hits = await _ranked(context, search, 2 * limit if found.graph else limit, found, deadline)
+    hits = await _ranked(context, search, depth if found.graph else limit, found, deadline)
     if found.graph:
         hits = with_claims(context, search, limit, hits, found.graph, found.words.weights)
         hits = current_first(hits, search.question, context.settings.weights)
@@ -167,8 +168,11 @@ def _cold_speakers(
     context: MemoryContext, search: PreparedQuery, now: datetime | None, found: Found
 ) -> set[str]:
     """The speakers of the rows found, if the question names one of whom no memory is resident."""
-    speakers = {row.memory.who for row in (*found.cold, *found.text) if row.memory.who}
-    if not (speakers and search.text):
+    speakers = found.speakers
+    if not (speakers - search.question.speakers and search.text):
+        return set()
+    words = {*name_words(search.text), *USERS}
+    if all(words.isdisjoint(name_words(who)) for who in speakers - search.question.speakers):
         return set()
     question = read_question(context, search, search.text, now, speakers).question
     return set() if question.speakers == search.question.speakers else speakers
@@ -240,13 +244,11 @@ async def recall_fast(
 
 
 async def _fast_in_index(context: MemoryContext, search: PreparedQuery) -> RecallResult:
-    settings, residency, node_id = context.settings, context.residency, context.node.node_id
-    hot, rows = await cold_search.nearest(context, search, search.filters, search.wanted)
-    hits = [_vector_hit(settings.alpha, hit) for hit in hot]
-    for row in rows:
-        near = HotHit(Resident.of(row.memory, node_id), row.cosine or 0.0)
-        hits.append(_vector_hit(settings.alpha, near, "cold"))
-    hits = [hit for hit in hits if not residency.was_removed(hit.memory.id)]
+    settings, residency = context.settings, context.residency
+    hits = [
+        _vector_hit(settings.alpha, hit, "hot" if hit.resident.id in residency.graph else "cold")
+        for hit in await cold_search.nearest(context, search)
+    ]
     hits.sort(key=lambda hit: -hit.cosine)
     good = tuple(hit for hit in hits[: search.wanted] if hit.score >= settings.min_score)
     residency.want(hit.memory.id for hit in good if hit.tier == "cold")
@@ -264,9 +266,10 @@ def recall_residents(
     widened = [_widened(context, search) for search in searches]
     nearest = search_vectors_blocking(context, widened)
     for search, wide, near in zip(searches, widened, nearest, strict=True):
-        candidates = Candidates(context, wide, near, search_words_blocking(context, wide))
+        depth = max(search.wanted, COMPARED)
+        candidates = Candidates(context, wide, near, search_words_blocking(context, wide), depth)
         candidates.narrow(search.wanted)
-        ranked = candidates.rank(max(search.wanted, COMPARED))
+        ranked = candidates.rank(depth)
         hits = tuple(good_hits(context, candidates.question, ranked, search.wanted))
         yield RecallResult(hits, search.degraded, weak=bool(ranked) and not hits)
 
@@ -300,7 +303,11 @@ async def _ranked(
     context: MemoryContext, search: PreparedQuery, limit: int, found: Found, deadline: float
 ) -> Sequence[RecallHit]:
     """The best `limit` of what the searches found, and of the neighbours of that."""
-    candidates = Candidates(context, search, found.hot, found.words)
+    depth = max(limit, COMPARED)
+    if (candidates := found.indexed) is not None:
+        return good_hits(context, candidates.question, candidates.rank(depth), limit)
+    is_whole = context.residency.is_complete and not (found.cold or found.text)
+    candidates = Candidates(context, search, found.hot, found.words, depth if is_whole else None)
     if found.cold or found.text:
         candidates.add_rows((*found.cold, *found.text))
     if context.residency.has_cold and (wanted := candidates.lacking(limit)):
@@ -311,7 +318,7 @@ async def _ranked(
         known = [each.id for each in candidates.memories]
         await search_around(context, search, seeds, known, found, deadline)
         candidates.add_rows(found.around)
-    return good_hits(context, candidates.question, candidates.rank(max(limit, COMPARED)), limit)
+    return good_hits(context, candidates.question, candidates.rank(depth), limit)
 
 
 def good_hits(

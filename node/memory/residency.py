@@ -148,7 +148,8 @@ class Residency:
         marks, ceiling = self._cold_marks, self.graph.stats().ceiling
         ids = await db.read(memories.load_order, self.model, self._node.wall(), ceiling + 1)
         cold = [memory_id for memory_id in ids if memory_id not in self.graph]
-        chosen = cold[: max(ceiling - len(self.graph), 0)]
+        # In the order of their random ids: BM25 weighs a text by the mean length of those before.
+        chosen = sorted(cold[: max(ceiling - len(self.graph), 0)])
         with self.graph.growing_to(len(self.graph) + len(chosen)):
             for start in range(0, len(chosen), LOAD_PAGE):
                 if self.is_importing:

@@ -6,7 +6,7 @@ filters that need it.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from itertools import groupby
 from typing import Final, NamedTuple
@@ -19,9 +19,10 @@ from node.memory.context import MemoryContext
 from node.memory.prepared_query import PreparedQuery, ResidentFilter, rights_of
 from node.memory.ranking import best_matches, word_pool
 from node.memory.recall_query import is_inline, now_ms, search_hot, selected, vector_query
+from storage.cold.search import MOSTLY
 from storage.hot.lookup import ResidentLookup, in_rows_of
 from storage.hot.reports import HotHit
-from storage.model import MemoryId
+from storage.hot.state import ALMOST_SAME
 from storage.words.user_words import UserWords
 from storage.words.word_index import TermScores, term_weights, word_frequencies
 
@@ -29,7 +30,6 @@ GROWTH: Final = 8
 """Factor by which a search increases its candidates when too few pass the filters."""
 SCANNED: Final = 2_000
 """A reader that sees at most this many residents, and under half of all, scans them."""
-ALMOST_SAME: Final = 0.98
 IN_SEQUENCES: Final = 2
 """Candidate multiplier if the best match is in a sequence, where the speaker and the date decide
 among weak matches."""
@@ -60,8 +60,6 @@ class Matches(NamedTuple):
     frequencies: Sequence[int] = ()
     """For each word, the number of the reader's memories that contain it."""
     by_term: TermScores = TermScores()
-    by_id: Callable[[Sequence[MemoryId]], Scores] | None = None
-    """Replaces `by_term` after a search of the cold index; it covers cold memories, too."""
 
 
 async def search_vectors(context: MemoryContext, search: PreparedQuery) -> Near:
@@ -99,7 +97,7 @@ def _nearest_by_mask(context: MemoryContext, alike: Sequence[PreparedQuery]) -> 
         return [None] * len(alike)
     units = np.array([each.vector for each in alike])
     found = lookup.nearest(units, first.wanted, context.masks.of(first), now_ms(context))
-    return [each and Near(*each) for each in found]
+    return [each and Near(*each, is_rough=True) for each in found]
 
 
 def _scan(lookup: ResidentLookup, labels: Labels, search: PreparedQuery) -> Near:
@@ -148,8 +146,8 @@ def search_words_blocking(
     residency, lookup = context.residency, context.residency.graph.lookup
     mask = context.masks.of(search)
     visible = lookup.count_visible(mask)
-    # Pre-filter only if the reader sees under half of the indexed ones; `passing` post-filters.
-    allowed = None if 2 * visible >= lookup.general else partial(lookup.readable, mask=mask)
+    # Pre-filter only if the reader sees too few of the indexed ones; `passing` post-filters.
+    allowed = None if visible >= MOSTLY * lookup.general else partial(lookup.readable, mask=mask)
     own = None
     if search.reader.user_id is not None:
         labels = lookup.of_user(search.reader.user_id, mask)

@@ -18,7 +18,7 @@ import trio
 
 from node.knowledge.traversal import GraphWalk
 from node.memory import cold_search
-from node.memory.candidates import SEEDS
+from node.memory.candidates import SEEDS, Candidates
 from node.memory.context import MemoryContext
 from node.memory.prepared_query import PreparedQuery, ResidentFilter
 from node.memory.ranking import word_pool
@@ -54,9 +54,9 @@ class Stage(msgspec.Struct, frozen=True):
 
     name: str
     """`embed`; `hot` and `words`, searches in memory by vector and by words; `scan`, both in the
-    cold index, and `cold`, the fetch of its rows; without the index `cold` and `text`, searches in
-    PostgreSQL; `period` and `around`, rows of the named period or speaker and next to good
-    candidates; `fuse`; `rerank`."""
+    cold index, and `cold`, the fetch of its finalists; without the index `cold` and `text`,
+    searches in PostgreSQL, then `period` and `around`, rows of the named period or speaker and next
+    to good candidates; `fuse`; `rerank`."""
     seconds: float
     count: int
     """Number of candidates found."""
@@ -74,23 +74,34 @@ class Found:
     around: Sequence[FoundRow] = ()
     graph: Sequence[WalkedClaim] = ()
     scan: cold_search.Scan | None = None
-    is_indexed: bool = False
-    """Whether the results come from the cold index."""
+    indexed: Candidates | None = None
+    """The candidates, if they come from the cold index."""
     degraded: tuple[str, ...] = ()
     stages: list[Stage] = field(default_factory=list)
 
     @property
     def has_any(self) -> bool:
+        if self.indexed is not None:
+            return bool(self.indexed.memories)
         return any(map(self.count, ("hot", "words", "cold", "text")))
+
+    @property
+    def speakers(self) -> set[str]:
+        """The speakers of the memories that were read."""
+        if self.indexed is not None and self.scan is not None:
+            return self.scan.origin.speakers
+        return {row.memory.who for row in (*self.cold, *self.text) if row.memory.who}
 
     def results(self) -> dict[str, Any]:
         """The fields that depend on the question."""
-        names = ("hot", "words", "cold", "text", "is_indexed")
+        names = ("hot", "words", "cold", "text", "scan", "indexed")
         return {name: getattr(self, name) for name in names}
 
     def count(self, search: str) -> int:
         if search == "scan":
-            return len(self.scan.cosines) if self.scan else 0
+            return len({*self.scan.labels.tolist()}) if self.scan else 0
+        if search == "cold" and self.indexed is not None and self.scan is not None:
+            return self.scan.origin.read_count
         found = {"hot": self.hot.labels, "words": self.words.labels}
         return len(found[search] if search in found else getattr(self, search))
 
@@ -119,15 +130,15 @@ class _Searches:
         return in_memory, in_sql
 
     async def scan(self) -> None:
-        self.found.scan = await cold_search.scan(self.context, self.search, self.search.wanted)
+        self.found.scan = await cold_search.scan(self.context, self.search)
 
-    async def fetch(self) -> None:
+    async def fetch(self, depth: int) -> None:
         found = self.found
         if found.scan is None:
             return
         with suppress(cold_search.TooFew):
-            scanned = await cold_search.fetch(self.context, self.search, self.limit, found.scan)
-            (found.hot, found.words, found.cold), found.is_indexed = scanned, True
+            found.indexed = await cold_search.choose(self.context, self.search, depth, found.scan)
+            found.words = found.scan.matches
 
     async def hot(self) -> None:
         self.found.hot = await search_vectors(self.context, self.search)
@@ -146,12 +157,6 @@ class _Searches:
     async def period(self, wanted: Sequence[Filters]) -> None:
         rows: list[FoundRow] = []
         for filters in wanted:
-            if self.found.is_indexed:
-                with suppress(cold_search.TooFew):
-                    rows += (await cold_search.nearest(self.context, self.search, filters, SEEDS))[
-                        1
-                    ]
-                    continue
             rows += await self._nearest_rows(filters, self.limit)
         self.found.period = rows
 
@@ -253,19 +258,21 @@ async def run_searches(
     limit: int,
     deadline: float,
     walk: GraphWalk | None = None,
+    depth: int | None = None,
 ) -> Found:
     """Run all searches that can find anything, and a walk over the knowledge graph beside them.
 
-    Raises the first error that is not retryable.
+    `depth` is the most hits that will be ranked, if more than `limit`. Raises the first error that
+    is not retryable.
     """
     found = Found()
     searches = _Searches(context, search, limit, found)
     in_memory, in_sql = searches.needed()
     walks: dict[str, _Work] = {} if walk is None else {"graph": partial(searches.graph, walk)}
     if in_sql and await context.cold.try_catch_up((deadline - trio.current_time()) / 2):
-        scan, fetch = {"scan": searches.scan}, {"cold": searches.fetch}
+        scan, fetch = {"scan": searches.scan}, {"cold": partial(searches.fetch, depth or limit)}
         await _run(found, deadline, scan, fetch, walks, metadata_lock(context, search))
-        if found.is_indexed:
+        if found.indexed is not None:
             return found
         walks = {}
         if not context.cold.is_built:  # damaged, and the rows can still answer in full
@@ -328,14 +335,22 @@ async def _run(
         finally:
             found.stages.append(Stage(name, trio.current_time() - started, found.count(name)))
 
-    with trio.move_on_at(until) as deadline:
-        async with lock, trio.open_nursery() as nursery:
+    async def run_together() -> None:
+        async with trio.open_nursery() as nursery:
             for name, work in walks.items():
                 nursery.start_soon(run, name, work)
             for name, work in in_memory.items():
                 await run(name, work)
             for name, work in in_sql.items():
                 nursery.start_soon(run, name, work)
+
+    with trio.move_on_at(until) as deadline:
+        async with lock:
+            if not walks and len(in_sql) <= 1:  # tasks would only cost time
+                for name, work in (*in_memory.items(), *in_sql.items()):
+                    await run(name, work)
+            else:
+                await run_together()
     if errors:
         raise errors[0]
     found.degraded += tuple(f"{name}: {reason}" for name, reason in missing.items())

@@ -89,15 +89,38 @@ class Scored(NamedTuple):
     signals: dict[str, float]
 
 
+class Shortlist(NamedTuple):
+    """The indexes of the candidates whose texts decide, with their signals so far."""
+
+    places: NDArray[np.intp]
+    values: NDArray[np.float64]
+    weights: NDArray[np.float64]
+    is_turn: NDArray[np.bool_]
+
+
 def score(
     pool: Pool, question: Question, alpha: float, limit: int, weights: Mapping[str, float] = WEIGHTS
 ) -> list[Scored]:
     """The best `limit` candidates by descending score, from 0 to 1; see `best_and_dated`."""
+    if pool.context is None and question.is_plain:
+        return _best_notes(pool, *note_weights(alpha, weights), limit)
+    return finish(pool.memories, shortlist(pool, question, alpha, limit, weights), question, limit)
+
+
+def note_weights(alpha: float, weights: Mapping[str, float]) -> tuple[float, float]:
+    """The weights of cosine and words in the score of a note for a plain question."""
+    meaning, words = alpha * weights["meaning"], (1 - alpha) * weights["words"]
+    own = max(meaning + words, 1e-9)
+    return meaning / own, words / own
+
+
+def shortlist(
+    pool: Pool, question: Question, alpha: float, limit: int, weights: Mapping[str, float]
+) -> Shortlist:
+    """The first step of `score`, which reads no text."""
     weight = np.array([weights[name] for name in SUMMED])
     weight[:2] *= alpha, 1 - alpha
     own = max(weight[0] + weight[1], 1e-9)
-    if pool.context is None and question.is_plain:
-        return _best_notes(pool, weight[0] / own, weight[1] / own, limit)
     full = own + weight[2:5].sum() + _USUAL_BONUS * weight[5:7].sum()
     is_dated = bool(question.periods)
     weight[_ASKED] *= bool(question.speakers), is_dated, is_dated, question.asks_when
@@ -121,9 +144,16 @@ def score(
     places = best_and_dated(
         (values * scale) @ weight, values[:, 9], max(SHORTLIST, limit + limit // 2)
     )
-    values, is_turn = values[places], is_turn[places]
-    _read_texts([pool.memories[at] for at in places.tolist()], question, values)
-    shares = values * scale[places] * (weight / unit)
+    return Shortlist(places, values[places], scale[places] * (weight / unit), is_turn[places])
+
+
+def finish(
+    memories: Sequence[Resident], chosen: Shortlist, question: Question, limit: int
+) -> list[Scored]:
+    """The second step of `score`; it reads only the chosen ones of the pool's memories."""
+    places, values, is_turn = chosen.places, chosen.values.copy(), chosen.is_turn
+    _read_texts([memories[at] for at in places.tolist()], question, values)
+    shares = values * chosen.weights
     totals = shares.sum(axis=1)
     if (high := is_turn & (totals > _KNEE)).any():
         above = (totals[high] - _KNEE) / (1 - _KNEE)

@@ -79,12 +79,15 @@ each system call."""
 
 OPEN_FILES = 8_192
 """The wanted limit of open file descriptors; many systems default to 1,024."""
-M_MMAP_THRESHOLD = -3
-"""An option of glibc's mallopt."""
+M_TRIM_THRESHOLD, M_MMAP_THRESHOLD = -1, -3
+"""Options of glibc's mallopt."""
 MAPPED_BYTES = 1 << 19
 """Allocations of at least this size are returned to the OS when freed. By default glibc raises the
 threshold to the largest freed block, so 1 MB texts fragment the heap: three writers of such texts
 retained 60 MB, against 25 MB with this setting."""
+KEPT_BYTES = 4 << 20
+"""Free bytes that may stay at the top of a heap. With glibc's default, a search returns its arrays
+to the OS, and the next one takes a page fault for every 4 KiB of them."""
 
 OUTAGES = (DatabaseUnavailable, DatabaseUnreachable, CommitUnknown, NotActive)
 """Errors of a start or a takeover after which a process of a cluster starts again."""
@@ -166,6 +169,7 @@ def return_large_allocations() -> None:
     mallopt = getattr(ctypes.CDLL(None), "mallopt", None)  # missing from other C libraries
     if mallopt is not None:
         mallopt(M_MMAP_THRESHOLD, MAPPED_BYTES)
+        mallopt(M_TRIM_THRESHOLD, KEPT_BYTES)
 
 
 def allow_many_files() -> None:

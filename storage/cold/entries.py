@@ -24,8 +24,8 @@ from storage.model import AgentId, MemoryId, MemoryKind, ProjectId
 from storage.words import terms
 from storage.words.segment import MAX_WEIGHT, impacts
 
-GLOBAL, SUPERSEDED, EXPIRES, PERSONAL, ORDERED = 1, 2, 4, 8, 16
-"""The flags of an access class; PERSONAL is for users' memories, ORDERED for parts of sequences."""
+GLOBAL, SUPERSEDED, EXPIRES, PERSONAL = 1, 2, 4, 8
+"""The flags of an access class; PERSONAL is for users' memories."""
 NO_PROJECT: Final = 0
 MAX_CODE: Final = 127
 
@@ -54,7 +54,7 @@ class Entry(msgspec.Struct, frozen=True, gc=False):
     sequence: str | None = None
     metadata: str | None = None
     user_id: str | None = None
-    is_ordered: bool = False
+    position: int | None = None
 
 
 @dataclass(slots=True)
@@ -72,6 +72,18 @@ _TEXT_FIELDS: Final = ("scope_label", "source_type", "source_id", "sequence")
 def user_label(user_id: str) -> int:
     """The label of a user's memories. All others have their agent's key as a label instead."""
     return terms.key_of(f"user {user_id}")
+
+
+def speaker_label(who: str) -> int:
+    """The label of what a speaker said."""
+    return _label("who", who)
+
+
+def _sequence_label(entry: Entry) -> int:
+    """The label of the parts of one sequence, whose name others may use, too; 0 for a note."""
+    if entry.sequence is None or entry.position is None:
+        return 0
+    return _label("part of", repr((entry.agent_id, entry.user_id, entry.sequence)))
 
 
 def required_labels(filters: Filters) -> list[list[int]]:
@@ -94,6 +106,8 @@ def _labels(entry: Entry) -> set[int]:
     found.update(_label(*pair) for pair in _given(entry, ("type", "who", *_TEXT_FIELDS)))
     if entry.kind != MemoryKind.CELL:
         found.add(_label("kind", entry.kind))
+    if sequence := _sequence_label(entry):
+        found.add(sequence)
     if entry.pinned:
         found.add(_label("pinned", ""))
     if entry.metadata is not None:
@@ -137,6 +151,10 @@ def segment_of(entries: Sequence[Entry], dimension: int, totals: TextTotals) -> 
     segment.created[:] = [each.created_ms for each in entries]
     segment.expires[:] = [NEVER if each.expires_ms is None else each.expires_ms for each in entries]
     segment.importance[:] = [each.importance for each in entries]
+    segment.speakers[:] = [0 if x.who is None else speaker_label(x.who) for x in entries]
+    segment.sequences[:] = [*map(_sequence_label, entries)]
+    segment.positions[:] = [each.position or 0 for each in entries]
+    segment.asks[:] = [each.position is not None and "?" in each.text for each in entries]
     _put_vectors(segment, entries)
     segment.starts[:] = np.cumsum([1, *lengths])
     segment.places[1:][by_term] = np.arange(1, sizes.postings)
@@ -151,7 +169,7 @@ def segment_of(entries: Sequence[Entry], dimension: int, totals: TextTotals) -> 
 def _owner(entry: Entry) -> tuple[AgentId, ProjectId | None, int]:
     flags = GLOBAL * entry.is_global + SUPERSEDED * entry.is_superseded
     flags += EXPIRES * (entry.expires_ms is not None) + PERSONAL * (entry.user_id is not None)
-    return entry.agent_id, entry.project_id, flags + ORDERED * entry.is_ordered
+    return entry.agent_id, entry.project_id, flags
 
 
 def _postings(

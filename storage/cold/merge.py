@@ -12,7 +12,7 @@ from typing import TypeVar
 import numpy as np
 from numpy.typing import NDArray
 
-from storage.cold.segment import LOWEST, Rows, Segment, Sizes, blocks
+from storage.cold.segment import COLUMNS, LOWEST, Rows, Segment, Sizes, blocks
 
 S = TypeVar("S", bound=Segment)
 
@@ -119,7 +119,7 @@ def _copy(
     for part in blocks(len(rows), row_bytes):
         check()
         old, new = rows[part], targets[part]
-        for name in ("ids", "created", "expires", "importance", "scales", "codes"):
+        for name in ("ids", "codes", *COLUMNS):
             getattr(made, name)[new] = getattr(source, name).take(old, axis=0)
         at, lengths = source.forward(old)
         old_places = source.places[at].astype(np.intp)

@@ -7,9 +7,9 @@ nearly always hits. They remain candidates: the caller checks each against its r
 from __future__ import annotations
 
 import random
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from datetime import datetime
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -19,25 +19,32 @@ from storage.cold.entries import (
     EXPIRES,
     GLOBAL,
     NO_PROJECT,
-    ORDERED,
     PERSONAL,
     SUPERSEDED,
     required_labels,
+    speaker_label,
     user_label,
 )
-from storage.cold.segment import Keys, Rows, Segment, key_of_id, keys_of_ids
+from storage.cold.segment import Keys, Rows, Segment, key_of_id
 from storage.filters import Filters, readable_agents
 from storage.model import MemoryId, ProjectId, Reader, Visibility, to_ms
+from storage.words.best import descending, largest, summed
 from storage.words.segment import SCALE
 from storage.words.terms import cached_key
 from storage.words.word_index import term_weights
 
 Scores = NDArray[np.float32]
+Places = NDArray[np.int64]
+"""Rows as one `Searcher` knows them: the number of the part, from 1, above ROW_BITS."""
 
+ROW_BITS: Final = 32
+ROW_MASK: Final = (1 << ROW_BITS) - 1
 MOSTLY: Final = 0.75
 """If at least this share of a segment's rows can pass, all are scanned and the best are checked."""
 SPARSE: Final = 8
 """Rows that are fewer than a segment's divided by this are picked out rather than masked."""
+FORWARD_COST: Final = 4
+"""Reading a posting by its row takes this many times as long as by its term."""
 EXACT_ROWS: Final = 2_048
 """Up to this many rows of a segment are compared by their int8 codes, without the sign bits."""
 
@@ -137,26 +144,39 @@ class Part(NamedTuple):
         passed: NDArray[np.bool_] = self.allowed.take(self.segment.classes[rows])
         return passed & self.selection.passes(self.segment, rows) if self.selection else passed
 
+    def among(self, rows: Rows) -> Rows:
+        """Those of these rows that belong to the part."""
+        if self.rows is None:
+            return rows[self.passes(rows)]
+        own: Rows = rows[self.rows.take(self.rows.searchsorted(rows), mode="clip") == rows]
+        return own
+
 
 class Hits(NamedTuple):
-    """Rows by descending score: the index of each one's part, its row there, and the score."""
+    """Rows by descending score."""
 
-    parts: Rows = np.empty(0, np.intp)
-    rows: Rows = np.empty(0, np.intp)
+    places: Places = np.empty(0, np.int64)
     scores: Scores = np.empty(0, np.float32)
 
-    def at(self, places: Rows | slice) -> Hits:
-        """Some of the hits."""
-        return Hits(self.parts[places], self.rows[places], self.scores[places])
+
+class _Postings(NamedTuple):
+    """Postings of several terms, each with the index of its term."""
+
+    rows: Rows
+    terms: Rows
+    impacts: NDArray[np.uint8]
 
 
 class Terms(NamedTuple):
     """The terms of a query's words, with their document frequencies and weights."""
 
     names: list[str]
-    keys: Keys
     frequencies: list[int]
     weights: Scores
+    keys: Keys
+    """Distinct and ascending."""
+    key_of: Rows
+    """The index in `keys` of each term."""
 
 
 class Searcher:
@@ -173,6 +193,7 @@ class Searcher:
         """About how many rows can pass."""
         self.compared = 0
         """Rows that `nearest` compared by their int8 codes."""
+        self._postings: dict[tuple[int, bytes], _Postings] = {}
 
     def nearest(self, unit: NDArray[np.float32], count: int, *, exact: bool = False) -> Hits:
         """The `count` rows with the largest cosines, which are within 0.01.
@@ -194,67 +215,117 @@ class Searcher:
     def terms(self, words: Sequence[tuple[str, ...]]) -> Terms:
         """Weigh the words of `query_words` by their frequency among the rows that can pass."""
         names = [term for word in words for term in word]
-        keys = np.array([cached_key(term) for term in names], np.int64)
-        counts = np.zeros(len(keys), np.int64)
-        for part in self._parts:
+        asked = [*map(cached_key, names)]
+        keys = np.array(sorted({*asked}), np.int64)
+        key_of, counts = keys.searchsorted(asked), np.zeros(len(keys), np.int64)
+        for at, part in enumerate(self._parts):
             if part.rows is None:
                 starts, stops = part.segment.spans(keys)
                 counts += stops - starts
             else:
-                counts += [len(rows) for rows, _ in _postings(part.segment, part.rows, keys)]
-        frequencies = counts.tolist()
-        return Terms(names, keys, frequencies, term_weights(words, frequencies, self.visible))
+                counts += np.bincount(self._selected(at, keys).terms, minlength=len(keys))
+        frequencies = counts[key_of].tolist()
+        weights = term_weights(words, frequencies, self.visible)
+        return Terms(names, frequencies, weights, keys, key_of)
 
     def matches(self, terms: Terms, count: int) -> Hits:
         """The `count` rows with the largest BM25 scores."""
-        counted = terms.weights.nonzero()[0]
-        weights, found = (terms.weights[counted] / np.float32(SCALE)).tolist(), []
-        for part in self._parts if weights else ():
-            lists = _postings(part.segment, part.rows, terms.keys[counted])
-            rows, scores = _summed(part.segment.size, lists, weights)
-            if part.rows is None:
-                if len(rows) > 2 * count:
-                    best = _largest(scores, 2 * count)
-                    best = best[part.passes(rows[best])]
-                    if len(best) >= count:
-                        found.append((rows[best], scores[best]))
-                        continue
-                passed = part.passes(rows)
-                rows, scores = rows[passed], scores[passed]
-            found.append((rows, scores))
+        weights = (np.bincount(terms.key_of, terms.weights) / SCALE).astype(np.float32)
+        counted, found = weights.nonzero()[0], []
+        for at, part in enumerate(self._parts if len(counted) else ()):
+            size = part.segment.size
+            if part.rows is not None:
+                rows, owners, impacts = self._selected(at, terms.keys)
+                found.append(summed(size, rows, weights[owners] * impacts))
+                continue
+            rows, lengths, impacts = _lists(part.segment, terms.keys[counted])
+            rows, scores = summed(size, rows, weights[counted].repeat(lengths) * impacts)
+            best = largest(scores, count)
+            if not part.passes(rows[best]).all():
+                best = part.passes(rows).nonzero()[0]
+            found.append((rows[best], scores[best]))
         return _best(found, count)
 
-    def cosines(self, hits: Hits, unit: NDArray[np.float32]) -> Scores:
-        """The cosine of each hit, within 0.01."""
-        unit, found = _padded(unit), np.zeros(len(hits.rows), np.float32)
-        for at, part in enumerate(self._parts):
-            if len(places := np.flatnonzero(hits.parts == at)):
-                found[places] = part.segment.cosines(hits.rows[places], unit)
+    def cosines(self, places: Places, unit: NDArray[np.float32]) -> Scores:
+        """The cosine of each row, within 0.01."""
+        unit, found = _padded(unit), np.zeros(len(places), np.float32)
+        for part, own, rows in self._by_part(places):
+            found[own] = part.segment.cosines(rows, unit)
         return found
 
-    def is_ordered(self, hits: Hits) -> bool:
-        """Whether any hit has a position in a sequence."""
-        segments = [self._parts[at].segment for at in hits.parts.tolist()]
-        pairs = zip(segments, hits.rows.tolist(), strict=True)
-        return any(each.owners[each.classes[row], 2] & ORDERED for each, row in pairs)
+    def term_scores(self, places: Places, terms: Terms) -> Scores:
+        """What each term adds to the BM25 score of each row, of shape (rows, terms)."""
+        impacts = np.zeros((len(places), len(terms.keys)), np.float32)
+        for part, own, rows in self._by_part(places):
+            found = _forward(part.segment, rows, terms.keys)
+            impacts[own[found.rows], found.terms] = found.impacts
+        return impacts[:, terms.key_of] * (terms.weights / np.float32(SCALE))
 
-    def ids(self, hits: Hits) -> list[MemoryId]:
-        """The memory id of each hit."""
+    def columns(self, places: Places, *names: str) -> list[NDArray[np.int64]]:
+        """The values of these rows in integer columns of `Segment`."""
+        found = np.zeros((len(names), len(places)), np.int64)
+        for part, own, rows in self._by_part(places):
+            found[:, own] = [getattr(part.segment, name).take(rows) for name in names]
+        return [*found]
+
+    def ids(self, places: Places) -> list[MemoryId]:
+        """The memory id of each row."""
         columns = [part.segment.ids for part in self._parts]
-        pairs = zip(hits.parts.tolist(), hits.rows.tolist(), strict=True)
-        return [columns[part][row].tobytes() for part, row in pairs]
+        return [columns[(x >> ROW_BITS) - 1][x & ROW_MASK].tobytes() for x in places.tolist()]
 
+    def created_between(self, start_ms: int, end_ms: int) -> Places:
+        """The rows created from `start_ms` up to, but not at, `end_ms`."""
+        return self._where("created", lambda times: (times >= start_ms) & (times < end_ms))
 
-def term_scores(segments: Iterable[Segment], terms: Terms, ids: Sequence[MemoryId]) -> Scores:
-    """What each term adds to the BM25 score of each memory, of shape (ids, terms)."""
-    keys, scores = keys_of_ids(ids), np.zeros((len(ids), len(terms.keys)), np.float32)
-    for segment in segments:
-        found, rows = segment.find(keys)
-        if len(rows):
-            for term, (owners, impacts) in enumerate(_forward(segment, rows, terms.keys)):
-                scores[found[owners], term] = impacts
-    scores *= terms.weights / np.float32(SCALE)
-    return scores
+    def said_by(self, speakers: Collection[str]) -> Places:
+        """The rows of these speakers, who are at least one."""
+        labels = [*map(speaker_label, speakers)]
+        return self._where("speakers", lambda keys: np.any([keys == x for x in labels], axis=0))
+
+    def around(self, places: Places, reach: int) -> Places:
+        """The rows up to `reach` positions from these, which are in sequences; these included."""
+        sequences, positions = self.columns(places, "sequences", "positions")
+        # A label is a hash, so adding a position to it gives a key for that position.
+        wanted = np.sort((sequences + positions + np.arange(-reach, reach + 1)[:, None]).ravel())
+        labels, found = np.array([*{*sequences.tolist()}], np.int64), []
+        for part in self._parts:
+            segment, rows = part.segment, part.rows
+            if is_listed := rows is None or len(rows) > EXACT_ROWS:
+                rows, _, impacts = _lists(segment, labels)
+                rows = rows[impacts > 0]
+            assert rows is not None
+            keys = segment.sequences.take(rows) + segment.positions.take(rows)
+            rows = rows[wanted.take(wanted.searchsorted(keys), mode="clip") == keys]
+            found.append(part.among(rows) if is_listed else rows)
+        return _places(found)
+
+    def _where(self, column: str, test: Callable[[NDArray[Any]], NDArray[np.bool_]]) -> Places:
+        found = []
+        for part in self._parts:
+            values = getattr(part.segment, column)
+            if part.rows is None:
+                found.append(part.among(test(values).nonzero()[0]))
+            else:
+                found.append(part.rows[test(values.take(part.rows))])
+        return _places(found)
+
+    def _by_part(self, places: Places) -> list[tuple[Part, Rows, Rows]]:
+        """The parts with some of these rows, each with their indexes in `places` and in it."""
+        numbers, rows = places >> ROW_BITS, places & ROW_MASK
+        return [
+            (part, own, rows[own])
+            for number, part in enumerate(self._parts, 1)
+            if len(own := (numbers == number).nonzero()[0])
+        ]
+
+    def _selected(self, at: int, keys: Keys) -> _Postings:
+        """The postings of ascending terms in a part with listed rows."""
+        found = self._postings.get((at, keys.tobytes()))
+        if found is None:
+            segment, rows = self._parts[at].segment, self._parts[at].rows
+            assert rows is not None
+            found = self._postings[at, keys.tobytes()] = _postings(segment, rows, keys)
+        return found
 
 
 def measure(segments: Sequence[Segment], rng: random.Random) -> tuple[float, int] | None:
@@ -282,7 +353,7 @@ def measure(segments: Sequence[Segment], rng: random.Random) -> tuple[float, int
 def _short_list(part: Part, unit: NDArray[np.float32], count: int) -> Rows:
     """The passing rows whose sign bits are nearest to those of a vector."""
     segment, rows = part.segment, part.rows
-    query = signs.encode(unit[np.newaxis, :], segment.centre)
+    query = signs.probe(unit, segment.centre)
     size = signs.short_list_size(part.visible, count)
     if rows is not None and SPARSE * len(rows) < segment.size:
         return rows[signs.nearest(signs.distances(segment.signs.take(rows, axis=1), query), size)]
@@ -298,84 +369,65 @@ def _short_list(part: Part, unit: NDArray[np.float32], count: int) -> Rows:
 
 def _with_labels(segment: Segment, groups: Sequence[Sequence[int]]) -> Rows:
     """The ascending rows that have a label of each group."""
-    keys = [np.array(group, np.int64) for group in groups]
-    keys.sort(key=lambda group: int(np.diff(segment.spans(group), axis=0).sum()))
-    rows: Rows | None = None
-    for group in keys:
-        lists = _postings(segment, rows, group)
-        found = np.concatenate([np.empty(0, np.intp), *(x[impacts > 0] for x, impacts in lists)])
-        rows, _ = np.unique(found, return_counts=True)
-        if not len(rows):
-            break
-    assert rows is not None
+    keys = [np.array(sorted({*group}), np.int64) for group in groups]
+    if len(keys) > 1:
+        keys.sort(key=lambda group: int(np.diff(segment.spans(group), axis=0).sum()))
+    rows, _, impacts = _lists(segment, keys[0])
+    rows = np.sort(rows[impacts > 0])  # a row has at most one label of a group
+    for group in keys[1:]:
+        if len(rows):
+            rows = np.sort(_postings(segment, rows, group).rows)
     return rows
 
 
-_List = tuple[NDArray[np.integer], NDArray[np.uint8]]
-
-
-def _postings(segment: Segment, rows: Rows | None, terms: Keys) -> list[_List]:
-    """The rows and impacts of each term: those among `rows`, or all, wiped ones included."""
+def _lists(segment: Segment, terms: Keys) -> tuple[Rows, NDArray[np.int64], NDArray[np.uint8]]:
+    """The rows with each term, how many they are, and their impacts, which are 0 if wiped."""
     starts, stops = segment.spans(terms)
-    spans = list(map(slice, starts.tolist(), stops.tolist()))
-    if rows is None:
-        return [(segment.documents[span], segment.impacts[span]) for span in spans]
-    if len(rows) * len(segment.places) // segment.size < (stops - starts).sum():
-        return [(rows[owners], impacts) for owners, impacts in _forward(segment, rows, terms)]
+    spans = [slice(0), *map(slice, starts.tolist(), stops.tolist())]
+    rows = np.concatenate([segment.documents[span] for span in spans], dtype=np.intp)
+    return rows, stops - starts, np.concatenate([segment.impacts[span] for span in spans])
+
+
+def _postings(segment: Segment, rows: Rows, terms: Keys) -> _Postings:
+    """The postings of ascending terms among these rows."""
+    starts, stops = segment.spans(terms)
+    if FORWARD_COST * len(rows) * len(segment.places) // segment.size < (stops - starts).sum():
+        found = _forward(segment, rows, terms)
+        return found._replace(rows=rows[found.rows])
     is_chosen = np.zeros(segment.size, np.bool_)
     is_chosen[rows] = True
-    lists: list[_List] = []
-    for span in spans:
-        documents, impacts = segment.documents[span], segment.impacts[span]
-        passed = is_chosen.take(documents) & (impacts > 0)
-        lists.append((documents[passed], impacts[passed]))
-    return lists
+    documents, lengths, impacts = _lists(segment, terms)
+    passed = (is_chosen.take(documents) & (impacts > 0)).nonzero()[0]
+    owners = lengths.cumsum().searchsorted(passed, "right")
+    return _Postings(documents[passed], owners, impacts[passed])
 
 
-def _forward(segment: Segment, rows: Rows, terms: Keys) -> list[_List]:
+def _forward(segment: Segment, rows: Rows, terms: Keys) -> _Postings:
     """As `_postings` with positions in `rows`, by reading the postings of these rows."""
+    starts, stops = segment.spans(terms)
+    known = (stops > starts).nonzero()[0]
     at, lengths = segment.forward(rows)
-    places = segment.places[at]
-    order = places.argsort()
-    places, owners = places[order], np.repeat(np.arange(len(rows)), lengths)[order]
-    starts, stops = (places.searchsorted(each).tolist() for each in segment.spans(terms))
-    return [(owners[span], segment.impacts[places[span]]) for span in map(slice, starts, stops)]
+    places = segment.places.take(at)
+    bounds = np.array([starts[known], stops[known]], np.int32).ravel("F")
+    slots = bounds.searchsorted(places, "right")  # odd within the postings of a term
+    found = (slots & 1 > 0).nonzero()[0]
+    owners = lengths.cumsum().searchsorted(found, "right")
+    return _Postings(owners, known[slots[found] >> 1], segment.impacts.take(places[found]))
 
 
-def _summed(size: int, lists: Sequence[_List], weights: Sequence[float]) -> tuple[Rows, Scores]:
-    """The distinct rows of posting lists, and their weighted sums of impacts, all above 0."""
-    documents = np.concatenate([rows for rows, _ in lists], dtype=np.intp)
-    addends = np.concatenate([impacts for _, impacts in lists], dtype=np.float32)
-    addends *= np.array(weights, np.float32).repeat([len(rows) for rows, _ in lists])
-    if 4 * SPARSE * len(documents) < size:
-        rows, places = np.unique(documents, return_inverse=True)
-        sums = np.bincount(places, addends).astype(np.float32)
-        return rows[sums > 0], sums[sums > 0]
-    sums = np.zeros(size, np.float32)
-    np.add.at(sums, documents, addends)
-    rows = np.flatnonzero(sums > 0)
-    return rows, sums[rows]
+def _places(rows: Sequence[Rows]) -> Places:
+    """The places of some rows of each part."""
+    numbered = (each | number << ROW_BITS for number, each in enumerate(rows, 1))
+    return np.concatenate([np.empty(0, np.int64), *numbered])
 
 
 def _best(found: Sequence[tuple[Rows, Scores]], count: int) -> Hits:
     """The `count` best of the scored rows of each part."""
     if not found:
         return Hits()
-    hits = Hits(
-        np.arange(len(found)).repeat([len(rows) for rows, _ in found]),
-        np.concatenate([rows for rows, _ in found]),
-        np.concatenate([scores for _, scores in found]),
-    )
-    best = _largest(hits.scores, count)
-    return hits.at(best[np.argsort(-hits.scores[best], kind="stable")])
-
-
-def _largest(scores: Scores, count: int) -> Rows:
-    if len(scores) <= count:
-        return np.arange(len(scores))
-    least = np.partition(scores, len(scores) - count)[len(scores) - count]
-    above = np.flatnonzero(scores > least)
-    return np.append(above, np.flatnonzero(scores == least)[: count - len(above)])
+    scores = np.concatenate([scores for _, scores in found])
+    best = descending(scores, count)
+    return Hits(_places([rows for rows, _ in found])[best], scores[best])
 
 
 def _is_in(keys: Keys, wanted: set[int]) -> NDArray[np.bool_]:

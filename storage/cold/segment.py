@@ -19,6 +19,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from storage import signs
+from storage.hot.columns import products
 
 Rows = NDArray[np.intp]
 Keys = NDArray[np.int64]
@@ -31,6 +32,11 @@ HIDDEN: Final = np.uint64(0xDEADDEADDEADDEAE)
 """The checksum of a removed row. Real ones are odd, and a zeroed page has neither."""
 BLOCK_BYTES: Final = 480 << 10
 """Size of the temporary arrays of a step; larger ones need fresh pages from the system."""
+COLUMNS: Final = (
+    *("created", "expires", "importance", "scales"),
+    *("speakers", "sequences", "positions", "asks"),
+)
+"""The arrays with one value of each memory, which merges copy and removals zero."""
 _MIX: Final = 0x9E3779B97F4A7C15
 
 
@@ -61,6 +67,10 @@ class Sizes(NamedTuple):
             "expires": ("<i8", (rows,)),
             "importance": ("<f4", (rows,)),
             "scales": ("<f4", (rows,)),
+            "speakers": ("<i8", (rows,)),
+            "sequences": ("<i8", (rows,)),
+            "positions": ("<i4", (rows,)),
+            "asks": ("u1", (rows,)),
             "signs": ("<u8", (words, rows)),
             "codes": ("i1", (rows, signs.WORD * words)),
             "starts": ("<i8", (rows + 1,)),
@@ -103,6 +113,13 @@ class Segment:
         self.importance: NDArray[np.float32] = arrays["importance"]
         self.scales: NDArray[np.float32] = arrays["scales"]
         """A vector is its int8 code times its scale; 0 for a row without a vector."""
+        self.speakers: Keys = arrays["speakers"]
+        """The label of the speaker; 0 without one."""
+        self.sequences: Keys = arrays["sequences"]
+        """The label that the parts of one sequence share; 0 for a row without a position in one."""
+        self.positions: NDArray[np.int32] = arrays["positions"]
+        self.asks: NDArray[np.uint8] = arrays["asks"]
+        """1 for a part of a sequence whose text has a question mark."""
         self.signs: NDArray[np.uint64] = arrays["signs"]
         self.codes: NDArray[np.int8] = arrays["codes"]
         self.starts: NDArray[np.int64] = arrays["starts"]
@@ -153,8 +170,8 @@ class Segment:
     def cosines(self, rows: Rows, unit: NDArray[np.float32]) -> NDArray[np.float32]:
         """Cosines, within 0.01, to a unit vector that is padded like the codes."""
         found = np.empty(len(rows), np.float32)
-        for part in blocks(len(rows), 4 * len(unit)):
-            np.matmul(self.codes.take(rows[part], axis=0).astype(np.float32), unit, out=found[part])
+        for part in blocks(len(rows), len(unit)):
+            found[part] = products(self.codes.take(rows[part], axis=0), unit)
         found *= self.scales[rows]
         return found
 
@@ -203,8 +220,8 @@ class Segment:
             _blank(self.terms, self._unused(terms[terms > 0]))
             self.places[at] = 0
         self.signs[:, rows] = 0
-        for column in (self.codes, self.scales, self.created, self.expires, self.importance):
-            column[rows] = 0
+        for name in ("codes", *COLUMNS):
+            getattr(self, name)[rows] = 0
         self.owners[np.flatnonzero((self.counts == 0) & self.owners.any(axis=1))] = 0
         self.ids[rows] = 0
         _blank(self.keys, rows)
@@ -223,6 +240,8 @@ class Segment:
             before = np.where(hidden > 0, self.keys[hidden - 1], LOWEST)
             is_left = (self.keys[hidden] != before) | (sums[hidden] != 0)
             is_left |= self.ids[hidden].any(axis=1) | self.signs[:, hidden].any(axis=0)
+            for name in COLUMNS:
+                is_left |= getattr(self, name)[hidden] != 0
             for part in blocks(len(hidden), self.codes.shape[1]):
                 is_left[part] |= self.codes[hidden[part]].any(axis=1)
             self.unwiped = [hidden[is_left]] if is_left.any() else []
@@ -266,9 +285,9 @@ class Segment:
     def _checksums(self, posting_sums: NDArray[np.uint64]) -> NDArray[np.uint64]:
         sums = posting_sums + _hashed(self.centre.view(np.uint64)[np.newaxis, :])
         owners = _hashed(self.owners.view(np.uint64)).take(self.classes, mode="clip")
+        values = (self.keys, self.classes, *(getattr(self, name) for name in COLUMNS))
         columns = (
-            *(each.view(np.uint64) for each in (self.keys, self.created, self.expires)),
-            *(each.view(np.uint32) for each in (self.classes, self.importance, self.scales)),
+            *(each.view(f"u{each.itemsize}") for each in values),
             *self.ids.T,
             *self.signs,
             owners,

@@ -27,6 +27,7 @@ from numpy.typing import NDArray
 
 from storage import signs
 from storage.hot.settings import MAX_CEILING
+from storage.words.best import descending
 
 ROW_BITS: Final = (MAX_CEILING - 1).bit_length()  # ceiling: the limit on residents
 ROW_MASK: Final = (1 << ROW_BITS) - 1
@@ -40,6 +41,12 @@ BLOCK_BYTES: Final = 480 << 10
 A larger array needs a new mmap each time (MAPPED_BYTES in `run.py`), which takes longer than
 the search.
 """
+PRODUCT_BYTES: Final = 128 << 10
+"""Size of the float32 codes that are multiplied at a time."""
+CENTRE_GROWTH: Final = 3
+LAST_CENTRE: Final = 50_000
+"""The medians of the sign bits are estimated again whenever the rows have tripled, up to this
+many: the first memories may all be about one subject."""
 SIGMAS: Final = 6.0
 """Standard deviations of a cosine's rounding error that `max_error` covers. The errors of the
 components are uniform and independent, so their sum is nearly normal."""
@@ -151,20 +158,27 @@ class Rows:
         cosines, errors = self.codes.cosines(query, rows)
         return labels[used], cosines[used], errors[used]
 
-    def scan(self, query: NDArray[np.float32], count: int) -> NDArray[np.int64]:
-        """The labels of up to `count` residents near a unit vector, by sign bits and int8 codes."""
+    def prepare_scan(self) -> None:
+        """Compute the sign bits, unless they are current."""
         codes = self.codes
-        if codes.signs is None:
+        if codes.signs is None or CENTRE_GROWTH * codes.centred <= min(
+            self.used - len(self._free), LAST_CENTRE
+        ):
             codes.add_signs(self.live_labels() & ROW_MASK)
+
+    def scan(
+        self, query: NDArray[np.float32], count: int
+    ) -> tuple[NDArray[np.int64], NDArray[np.float32]]:
+        """Labels and int8 cosines of up to `count` residents near a unit vector, nearest first."""
+        codes = self.codes
+        self.prepare_scan()
         assert codes.signs is not None
-        bits = signs.encode(query[np.newaxis, :], codes.centre)
-        distances = signs.distances(codes.signs[:, : self.used], bits)
+        distances = signs.distances(codes.signs[:, : self.used], signs.probe(query, codes.centre))
         near = signs.nearest(distances, signs.short_list_size(self.used, count))
-        step = max(1, BLOCK_BYTES // (4 * len(query)))
-        parts = [self.compare(query, near[at : at + step]) for at in range(0, len(near), step)]
-        labels, cosines, _ = map(np.concatenate, zip(*parts, strict=True))
-        best: NDArray[np.int64] = labels[np.argsort(-cosines)[:count]]
-        return best
+        near = near[codes.scales.take(near) > 0]  # not the free rows
+        cosines = codes.estimates(query, near)
+        best = descending(cosines, count)
+        return self.labels[near[best]], cosines[best]
 
     def grow(self, capacity: int) -> None:
         """Make room for `capacity` rows, within a millisecond."""
@@ -206,6 +220,8 @@ class Int8Codes:
         self.signs: NDArray[np.uint64] | None = None
         """The sign bits of each row, of shape (words, capacity); None before `add_signs`."""
         self.centre = np.zeros(dim, np.float32)
+        self.centred = 0
+        """The number of rows when `centre` was estimated."""
 
     @property
     def nbytes(self) -> int:
@@ -215,6 +231,7 @@ class Int8Codes:
 
     def add_signs(self, rows: NDArray[np.int64]) -> None:
         """Compute the sign bits of all used rows, and keep them current from now on."""
+        self.centred = len(rows)
         sample = rows[:: -(-len(rows) // signs.CENTRE_ROWS)]
         self.centre = signs.centre_of(self.codes[sample] * self.scales[sample, np.newaxis])
         self.signs = np.zeros((signs.words_of(self._dim), len(self.scales)), np.uint64)
@@ -252,7 +269,8 @@ class Int8Codes:
         self, query: NDArray[np.float32], rows: slice | NDArray[np.intp]
     ) -> NDArray[np.float32]:
         """`cosines` without the errors."""
-        found: NDArray[np.float32] = self.codes[rows].astype(np.float32) @ query
+        codes = self.codes[rows] if isinstance(rows, slice) else self.codes.take(rows, axis=0)
+        found = products(codes, query)
         found *= self.scales[rows]
         return found
 
@@ -311,6 +329,15 @@ class LazyPages:
 
 def _mapped(size: int) -> mmap.mmap:
     return mmap.mmap(-1, size, mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS)
+
+
+def products(codes: NDArray[np.int8], query: NDArray[np.float32]) -> NDArray[np.float32]:
+    """The inner products of codes of shape (n, dim) with a vector, in blocks that fit the cache."""
+    found, step = np.empty(len(codes), np.float32), max(1, PRODUCT_BYTES // query.nbytes)
+    for start in range(0, len(codes), step):
+        part = slice(start, start + step)
+        np.dot(codes[part].astype(np.float32), query, out=found[part])
+    return found
 
 
 def max_error(query: NDArray[np.float32]) -> float:

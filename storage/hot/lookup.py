@@ -212,14 +212,14 @@ class ResidentLookup:
     ) -> list[tuple[Labels, NDArray[np.float32]] | None]:
         """Labels and cosines of the visible neighbours of each unit vector, of shape (n, dim).
 
-        None for a vector with less than half of its `count` neighbours visible, which needs the
-        wider or exact search of `Searcher`.
+        The cosines are within 0.01. None for a vector with less than half of its `count` neighbours
+        visible, which needs the wider or exact search of `Searcher`.
         """
         state = self._state
         with state.lock:
             few = len(state.residents) <= state.settings.exact_limit
             ef = FEW_CANDIDATES if few else round(EF_FACTOR * state.ef)
-            found = state.nearest(units, count, ef, state.settings.threads)
+            found = state.nearest(units, count, ef, state.settings.threads, rough=True)
             if found is None:
                 return [None] * len(units)
             state.searches += len(units)
@@ -244,6 +244,11 @@ class ResidentLookup:
                 own = residents.timeline.speakers_of(mask.user_id, words)
                 found.update(who for who, number in own if seen[number] != HIDDEN)
             return found
+
+    @property
+    def has_sequences(self) -> bool:
+        """Whether any resident has a position in a sequence."""
+        return self._state.residents.timeline.has_sequences
 
     def around(self, memories: Iterable[Resident], reach: int) -> Labels:
         """The residents up to `reach` positions from these memories in their sequences."""

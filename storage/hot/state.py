@@ -20,7 +20,7 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from storage.hot.columns import ROW_MASK, Rows, label_of
+from storage.hot.columns import Rows, label_of
 from storage.hot.flat_index import FlatIndex
 from storage.hot.index import LabelIndex, clipped
 from storage.hot.residents import Residents
@@ -41,9 +41,11 @@ EF_RESIDENTS: Final = 40_000
 """Number of residents up to which a search uses `settings.ef` unscaled."""
 EF_POWER: Final = 2 / 3
 """Exponent of that scaling. With 1/2, recall@10 in a million was 0.957 to 0.970 across builds."""
-SCAN_RESIDENTS: Final = 30_000
+SCAN_RESIDENTS: Final = 4_000
 """Residents from which a scan of sign bits is faster than a graph search that finds 98 % of the
 neighbours in real text."""
+ALMOST_SAME: Final = 0.98
+"""Above this int8 cosine a vector may equal the query, which only floats can tell."""
 SPARE_SCANNED: Final = 4
 """Further neighbours whose vectors a scan compares, since int8 codes are rounded."""
 MAX_LONG_CHARACTERS: Final = 8 << 20
@@ -112,12 +114,21 @@ class GraphState:
         self.on_rebuild: Callable[[float], None] | None = None
 
     def nearest(
-        self, units: NDArray[np.float32], count: int, ef: int, threads: int = 1
+        self,
+        units: NDArray[np.float32],
+        count: int,
+        ef: int,
+        threads: int = 1,
+        *,
+        rough: bool = False,
     ) -> tuple[NDArray[np.int64], NDArray[np.float32]] | None:
-        """`LabelIndex.nearest`, timed; among many residents by a scan instead."""
+        """`LabelIndex.nearest`, timed; among many residents by a scan instead.
+
+        With `rough`, cosines within 0.01 are enough.
+        """
         begun = time.perf_counter()
         if self.scans(self._weighed(self.index.live)):
-            found = self._scan(units, count)
+            found = self._scan(units, count, rough)
         else:
             found = self.index.nearest(units, count, ef, threads)
         if self.on_search is not None:
@@ -143,14 +154,17 @@ class GraphState:
         return residents + residents // 4 * self.index.is_flat
 
     def _scan(
-        self, units: NDArray[np.float32], count: int
+        self, units: NDArray[np.float32], count: int, rough: bool
     ) -> tuple[NDArray[np.int64], NDArray[np.float32]] | None:
         labels = np.empty((len(units), count), np.int64)
         cosines = np.empty((len(units), count), np.float32)
         for at, unit in enumerate(units):
-            near = self.rows.scan(unit, count + SPARE_SCANNED)
+            near, estimates = self.rows.scan(unit, count + SPARE_SCANNED)
             if len(near) < count:
                 return None
+            if rough and estimates[0] <= ALMOST_SAME:
+                labels[at], cosines[at] = near[:count], estimates[:count]
+                continue
             exact = clipped(self.index.vectors(near.tolist()) @ unit)
             best = np.argsort(-exact, kind="stable")[:count]
             labels[at], cosines[at] = near[best], exact[best]
@@ -184,8 +198,8 @@ class GraphState:
         if len(linked) < len(labels):
             self.index.unlinked.add([*compress(labels, ~is_general)], units[~is_general])
         self.residents.add(residents, labels, units, heats, now_ms)
-        if self.rows.codes.signs is None and self.scans(self.index.live):  # not in a search
-            self.rows.codes.add_signs(self.rows.live_labels() & ROW_MASK)
+        if self.scans(self.index.live):  # not in a search
+            self.rows.prepare_scan()
         if self.shadow is not None:
             self.shadow.note_added(linked)
         return labels

@@ -98,6 +98,11 @@ class Timeline:
                     if not self._by_word[word]:
                         del self._by_word[word]
 
+    @property
+    def has_sequences(self) -> bool:
+        """Whether any resident has a position in a sequence."""
+        return bool(self._sequences)
+
     def speakers(self, words: Iterable[str]) -> Iterator[tuple[str, Iterable[int]]]:
         """The speakers with one of these words in their name, each with its access classes."""
         for word in words:

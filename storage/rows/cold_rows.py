@@ -7,14 +7,24 @@ process can keep a copy current, whichever code or process made the changes.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
 from storage.cold.entries import Entry
-from storage.model import AgentId, MemoryId
-from storage.postgres.pool import Tx
+from storage.model import (
+    NO_DETAILS,
+    AgentId,
+    Details,
+    MemoryId,
+    MemoryKind,
+    NodeId,
+    Resident,
+    Visibility,
+    to_ms,
+)
+from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
 from storage.rows import memories
 from storage.rows.memories import FoundRow, from_row, split_ids
@@ -68,6 +78,45 @@ async def candidates(
         FoundRow(from_row(row), None if row["score"] is None else max(min(row["score"], 1.0), -1.0))
         for row in rows
     ]
+
+
+async def records(
+    tx: Tx,
+    ids: Sequence[MemoryId],
+    node_id: NodeId,
+    vector: NDArray[np.float32],
+    model: str,
+    *,
+    scored: bool,
+) -> list[tuple[Resident, float | None]]:
+    """As `candidates`, several times as fast: only the records, and cosines only if `scored`."""
+    rows = await tx.fetch(SQL.records, ids=ids, vector=vector, model=model, scored=scored)
+    return [(_record(row, node_id), row["score"]) for row in rows]
+
+
+def _record(row: Record, node_id: NodeId) -> Resident:
+    """`Resident.of(from_row(row))`."""
+    fields = tuple(row)
+    memory_id, kind, agent_id, project_id, visibility, content, created = fields[:7]
+    type_name, tags, importance, origin, version, updated = fields[7:13]
+    rare: list[Any] = [*fields[13:22], *(x and to_ms(x) for x in fields[22:25]), fields[25]]
+    details = Details(*rare)
+    return Resident(
+        memory_id,
+        MemoryKind(kind),
+        agent_id,
+        project_id,
+        Visibility(visibility),
+        content,
+        to_ms(created),
+        type_name,
+        tuple(tags),
+        importance,
+        origin != node_id,
+        version,
+        to_ms(updated),
+        None if details == NO_DETAILS else details,
+    )
 
 
 async def nearest(

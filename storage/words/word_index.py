@@ -29,6 +29,7 @@ from storage.foreground import pause
 from storage.hot.lookup import ResidentLookup
 from storage.model import ID_BYTES
 from storage.words import segment, terms
+from storage.words.best import descending, largest, summed
 from storage.words.saved_words import SavedWords
 from storage.words.segment import MAX_WEIGHT, SCALE, IndexPart, Postings, Segment
 from storage.words.user_words import UserWords
@@ -226,8 +227,6 @@ class WordIndex:
         """The ids erased since the running merge began; None while no merge runs."""
         self._words = self._documents = 0
         self._languages: Counter[str] = Counter()
-        self._sums = np.zeros(BUFFER_ROWS + 1, np.float32)
-        """Scores by document while a part is searched, else zeros."""
 
     def __len__(self) -> int:
         """The number of documents, including those whose memory left the graph."""
@@ -307,14 +306,18 @@ class WordIndex:
                 )
                 if has_any or check  # with `allowed` the counts are estimates
             ]
-            found = [self._best(*each, count) for each in matched]
+            found = [_best(*each, count) for each in matched]
         labels = np.concatenate([np.empty(0, np.int64), *(each[0] for each in found)])
         scores = np.concatenate([np.empty(0, np.float32), *(each[1] for each in found)])
-        labels, first = np.unique(labels, return_index=True)
-        order = _largest(scores[first], count)
+        by_label = labels.argsort()
+        labels, scores = labels[by_label], scores[by_label]
+        if (is_repeated := labels[1:] == labels[:-1]).any():  # indexed twice, by a restore
+            is_first = np.append(True, ~is_repeated)
+            labels, scores = labels[is_first], scores[is_first]
+        order = descending(scores, count)
         by_term = dict(zip(every, weights.tolist(), strict=True))
         addends = TermScores(len(every), counted, [each for _, each in matched])
-        return WordHits(labels[order], scores[first[order]], by_term, rows, addends)
+        return WordHits(labels[order], scores[order], by_term, rows, addends)
 
     def score(self, text: str, weights: Mapping[str, float]) -> float:
         """The score of a text that is not in the index, with the weights of a search."""
@@ -458,28 +461,12 @@ class WordIndex:
                 segments.append(part.as_segment())
         return segment.merge(segments, [self._residents.are_live(each.labels) for each in segments])
 
-    def _best(
-        self, part: _Searched, matched: _Matched, count: int
-    ) -> tuple[Labels, NDArray[np.float32]]:
-        """Labels and scores of at least the `count` best documents, unordered and repeated."""
-        _, documents, addends, ends = matched
-        if len(self._sums) <= part.size:
-            self._sums = np.zeros(2 * part.size + 1, np.float32)
-        sums = self._sums
-        np.add.at(sums, documents, addends)
-        sums[part.size] = 0.0  # erased postings
-        if len(documents) > part.size:  # common words: reading every sum once is faster
-            documents, scores, most = np.arange(part.size), sums[: part.size].copy(), count
-            sums[: part.size] = 0.0
-        else:
-            scores = sums[documents]
-            sums[documents] = 0.0
-            most = count * len(ends)  # a document is there once for each of its terms
-        if len(scores) > most:
-            best = np.argpartition(scores, len(scores) - most)[-most:]
-            documents, scores = documents[best], scores[best]
-        is_left = scores > 0
-        return part.labels[documents[is_left]], scores[is_left]
+
+def _best(part: _Searched, matched: _Matched, count: int) -> tuple[Labels, NDArray[np.float32]]:
+    """Labels and scores of the `count` best documents of a part, unordered."""
+    documents, scores = summed(part.size, matched.documents, matched.addends)
+    best = largest(scores, count)
+    return part.labels.take(documents[best]), scores[best]
 
 
 def _matched(
@@ -537,9 +524,3 @@ def term_weights(
 def idf(frequency: int, total: int) -> float:
     """The inverse document frequency of BM25 (Robertson and Zaragoza, 2009)."""
     return math.log(1 + (max(total, frequency) - frequency + 0.5) / (frequency + 0.5))
-
-
-def _largest(scores: NDArray[np.float32], count: int) -> NDArray[np.intp]:
-    """Positions of the `count` largest scores above 0, largest first."""
-    order = np.argsort(-scores, kind="stable")[:count]
-    return order[scores[order] > 0]

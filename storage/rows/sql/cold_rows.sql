@@ -53,7 +53,7 @@ SELECT id, agent_id, project_id, left(content, indexed_chars),
        visibility = 'global', superseded_by IS NOT NULL,
        floor(extract(epoch FROM created_at) * 1000)::bigint, ceil(extract(epoch FROM expires_at) * 1000)::bigint,
        importance, kind, type, tags, who, pinned, scope_label, source_type, source_id, sequence,
-       metadata::text, user_id, position IS NOT NULL
+       metadata::text, user_id, position
 FROM asked
 WHERE place < coalesce((SELECT min(place) FROM asked WHERE before >= :characters::bigint), 2147483647)
 ORDER BY place;
@@ -65,6 +65,20 @@ SELECT m.*, (
 ) AS score
 FROM unnest((SELECT :ids::bytea[])) AS a (id) CROSS JOIN LATERAL (
     SELECT m.* FROM live_rows m WHERE m.id = a.id OFFSET 0
+) m;
+
+-- name: records
+-- Those of the given memories that are live, with the fields of a hit; with cosines if `scored`.
+SELECT m.*, (
+    SELECT -(e.vector <#> :vector) FROM embeddings e
+    WHERE :scored::boolean AND e.memory_id = m.id AND e.model = :model
+) AS score
+FROM unnest((SELECT :ids::bytea[])) AS a (id) CROSS JOIN LATERAL (
+    SELECT m.id, m.kind, m.agent_id, m.project_id, m.visibility, m.content, m.created_at, m.type, m.tags,
+           m.importance, m.origin_node, m.hlc, m.updated_at,
+           m.source_type, m.source_id, m.sequence, m.position, m.metadata, m.scope_label, m.who, m.pinned,
+           m.superseded_by IS NOT NULL AS superseded, m.expires_at, m.superseded_at, m.restated_at, m.user_id
+    FROM live_rows m WHERE m.id = a.id OFFSET 0
 ) m;
 
 -- name: drop_deletions

@@ -448,7 +448,7 @@ async def test_a_search_that_fails_or_hangs_is_named_and_residents_answer(
     cold = await world.store(agent, "another text")
     world.context.residency.evict([cold.id])
     assert await world.context.cold.catch_up()
-    searches = (full_text.search, cold_rows.nearest, cold_rows.candidates)
+    searches = (full_text.search, cold_rows.nearest, cold_rows.records)
     world.context.db = Stalled(world.db, failure, *searches)  # type: ignore[assignment]
     answer = await world.recall(agent, TEXT)
     assert answer.degraded == (f"cold: {reason}",)

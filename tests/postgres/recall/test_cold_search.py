@@ -10,10 +10,10 @@ from numpy.typing import NDArray
 
 from storage.cold.search import Searcher, Selection
 from storage.filters import NO_FILTERS, arguments
-from storage.model import Memory, MemoryId, Reader, ReadPolicy
+from storage.model import Memory, MemoryId, Reader, ReadPolicy, Resident
 from storage.postgres.pool import Tx
 from storage.postgres.queries import Query
-from storage.rows import memories, memory_lists
+from storage.rows import cold_rows, memories, memory_lists
 from tests.postgres.memory.test_memory_visibility import a_reader, a_row
 from tests.support.memory import START, World
 
@@ -49,7 +49,7 @@ async def scanned(world: World, vector: NDArray[np.float32], reader: Reader) -> 
     assert await world.context.cold.catch_up()
     selection = Selection(reader, NO_FILTERS, False, world.ms())
     searcher = Searcher(world.context.cold.index.segments, selection)
-    return searcher.ids(searcher.nearest(vector, ROWS))
+    return searcher.ids(searcher.nearest(vector, ROWS).places)
 
 
 async def compared(world: World, vector: NDArray[np.float32], reader: Reader) -> list[MemoryId]:
@@ -79,6 +79,22 @@ async def test_the_index_finds_what_the_rows_show_to_any_reader(world: World, se
         assert set(expected[:1]) <= set(found[:3])
         seen += len(found)
     assert seen > 100
+
+
+async def test_a_record_from_the_database_equals_that_of_its_row(world: World) -> None:
+    ids, node_id = [each.id for each in await fill(world, 0)], world.node.node_id
+    await world.change(
+        "UPDATE memories SET who = 'Ann', sequence = 'talk', position = 3, "
+        "metadata = '{\"a\": 1}', source_type = 'mail', scope_label = 'home', restated_at = now(), "
+        "tags = '{x}' WHERE get_byte(id, 15) % 2 = 0"
+    )
+    asked = (
+        direction(np.random.default_rng(9), world.context.embedder.dimension),
+        world.context.embedder.model_id,
+    )
+    rows = await world.db.read(cold_rows.candidates, ids, *asked)
+    found = await world.db.read(cold_rows.records, ids, node_id, *asked, scored=True)
+    assert found == [(Resident.of(row.memory, node_id), row.cosine) for row in rows] != []
 
 
 @pytest.mark.parametrize("query", [memories.SQL.search_vectors, memory_lists.SQL.page])

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Callable
+from datetime import timedelta
 from pathlib import Path
 
 import numpy as np
@@ -16,6 +17,7 @@ from node.memory import cold_tier, forget, residency, writer
 from node.memory.drafts import Draft
 from node.memory.modify import Changes, modify
 from node.memory.remember import remember_batch
+from node.ranking.scoring import SHORTLIST
 from storage.cold.files import MANIFEST
 from storage.cold.segment import key_of_id, keys_of_ids
 from storage.filters import Filters
@@ -25,7 +27,7 @@ from storage.postgres.pool import Tx
 from storage.words.terms import key_of
 from tests.support.erasure_nodes import agent as erased_agent
 from tests.support.erasure_nodes import predicate, request
-from tests.support.memory import World, lit, statement
+from tests.support.memory import START, World, lit, statement
 
 
 async def notes(world: World, agent: AgentProfile, count: int = 30) -> list[Memory]:
@@ -68,6 +70,39 @@ async def test_hits_and_scores_are_the_same_hot_and_cold(world: World) -> None:
     assert "scan" in [each.name for each in cold.stages]
     assert [hit.memory.id for hit in cold.hits] == [hit.memory.id for hit in hot.hits]
     assert [x.score for x in cold.hits] == pytest.approx([x.score for x in hot.hits], abs=0.005)
+
+
+@pytest.mark.parametrize("filters", [Filters(), Filters(pinned=False)], ids=["all", "filtered"])
+async def test_conversations_rank_the_same_hot_and_cold(world: World, filters: Filters) -> None:
+    agent, other = await world.agent("a1"), await world.agent("a2")
+    said = ("do you like the {}?", "I saw the {} twice", "Thanks, Ann! A {}!", "the {} is mine")
+    things = ("lake", "violin", "garden", "museum", "puppy", "oven", "bridge", "novel", "tent")
+    drafts = [
+        Draft(
+            said[n % 4].format(f"{things[n // 3 % 9]} n{n}"),
+            owner.id,
+            who=("Ann Lee", "Bob")[n % 2],
+            sequence=f"talk {n // 30}",
+            position=n % 30,
+            created_at=START - timedelta(days=n // 30),
+            pinned=n % 11 == 0,
+        )
+        for owner in (agent, other)
+        for n in range(90)
+    ]
+    await remember_batch(world.context, drafts)
+    questions = ("who saw the violin?", "what does Ann say of the lake?", "the oven yesterday")
+    hot = [await world.recall(agent, each, filters=filters) for each in questions]
+    evict_all(world)
+    for question, expected in zip(questions, hot, strict=True):
+        cold = await world.recall(agent, question, filters=filters)
+        assert {hit.tier for hit in cold.hits} == {"cold"}
+        assert [x.score for x in cold.hits] == pytest.approx(
+            [x.score for x in expected.hits], abs=0.005
+        )
+        assert cold.hits[0].memory == expected.hits[0].memory
+        read = {stage.name: stage.count for stage in cold.stages}["cold"]
+        assert filters.has_other_filters or read <= SHORTLIST + 4
 
 
 async def test_the_index_follows_every_change_of_the_rows(world: World) -> None:

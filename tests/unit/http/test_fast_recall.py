@@ -36,8 +36,9 @@ def test_what_is_read_is_what_the_plain_way_reads(raw: bytes) -> None:
     plain = parse(RecallInput, parse_json(raw))
     assert plain.filters == HitFilters()
     assert (swift.fast, min(max(swift.limit, 1), MAX_LIMIT)) == (plain.fast, plain.limit)
-    assert plain.vector is not None
-    assert np.array_equal(plain.vector, np.asarray(swift.vector, np.float32))
+    assert np.array_equal(
+        [] if plain.vector is None else plain.vector, np.asarray(swift.vector, np.float32)
+    )
     for name in ("query", "agent_id", "include_superseded", "deadline_ms"):
         assert getattr(swift, name) == getattr(plain, name), name
 
@@ -54,6 +55,7 @@ def test_a_usual_question_is_read() -> None:
         b'{"vector":[1],"fast":true,"vect\\u006fr":[2]}',
         b'{"vector":[1],"fast":false}',
         b'{"vector":[1]}',
+        b'{"query":" ","fast":true}',
         b'{"vector":[],"fast":true}',
         b'{"vector":[NaN],"fast":true}',
         b'{"vector":[1e999],"fast":true}',

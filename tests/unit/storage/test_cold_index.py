@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from threading import Thread
 
+import msgspec
 import numpy as np
 import pytest
 from numpy.typing import NDArray
@@ -17,7 +18,7 @@ from storage.cold import segment as segments
 from storage.cold.entries import Entry, user_label
 from storage.cold.files import MANIFEST, Progress, count_keys
 from storage.cold.index import ColdIndex
-from storage.cold.search import Searcher, Selection, measure, term_scores
+from storage.cold.search import Searcher, Selection, measure
 from storage.cold.segment import Damaged, key_of_id, keys_of_ids
 from storage.filters import NO_FILTERS, Filters
 from storage.hot.graph import HotGraph
@@ -63,7 +64,7 @@ def searcher(
 def by_words(index: ColdIndex, text: str, users: UserView = GENERAL) -> dict[bytes, float]:
     search = searcher(index, users)
     hits = search.matches(search.terms(query_words(text)), 1_000)
-    return dict(zip(search.ids(hits), hits.scores.tolist(), strict=True))
+    return dict(zip(search.ids(hits.places), hits.scores.tolist(), strict=True))
 
 
 def traces(index: ColdIndex, number: int) -> list[str]:
@@ -86,11 +87,16 @@ def index(tmp_path: Path) -> ColdIndex:
 
 
 @pytest.mark.parametrize("dimension", [128, 200, 384, 1_536])
-def test_distances_count_the_differing_signs(dimension: int) -> None:
-    vectors = np.random.default_rng(1).standard_normal((300, dimension)).astype(np.float32)
-    codes = signs.encode(vectors, np.zeros(dimension, np.float32))
-    expected = ((vectors > 0) != (vectors[0] > 0)).sum(axis=1)
-    assert signs.distances(codes, codes[:, :1]).tolist() == expected.tolist()
+def test_distances_count_the_differing_signs_of_the_strong_components(dimension: int) -> None:
+    vectors = np.random.default_rng(1).standard_normal((3_000, dimension)).astype(np.float32)
+    centre = np.zeros(dimension, np.float32)
+    strong = np.argsort(-np.abs(vectors[0]))[: 5 * dimension // 8]
+    expected = ((vectors > 0) != (vectors[0] > 0))[:, strong].sum(axis=1)
+    found = signs.distances(signs.encode(vectors, centre), signs.probe(vectors[0], centre))
+    assert found.tolist() == expected.tolist()
+    near = signs.nearest(found, 500)
+    assert 500 <= len(near) < 1_000
+    assert found[near].max() < np.delete(found, near).min()
 
 
 def test_the_scan_finds_the_nearest_and_compares_a_user_exactly(tmp_path: Path) -> None:
@@ -100,7 +106,7 @@ def test_the_scan_finds_the_nearest_and_compares_a_user_exactly(tmp_path: Path) 
     for query in map(vector, range(9_000, 9_020)):
         search = searcher(index, EVERYONE)
         best = {entries[at].id for at in np.argsort(-(vectors @ query))[:10]}
-        found += len(best.intersection(search.ids(search.nearest(query, 14))))
+        found += len(best.intersection(search.ids(search.nearest(query, 14).places)))
         assert search.compared < 1_000
     assert found >= 196
     search = searcher(index, UserView("ann", general=False))
@@ -150,10 +156,8 @@ def test_merged_and_reopened_files_answer_alike(index: ColdIndex) -> None:
     assert by_words(again, "topic3 unique10").keys() == before.keys()
     search = searcher(again)
     terms = search.terms(query_words("topic3 unique10"))
-    summed = term_scores(again.segments, terms, [*before]).sum(axis=1)
-    assert dict(zip(before, summed, strict=True)) == pytest.approx(
-        by_words(again, "topic3 unique10")
-    )
+    hits = search.matches(terms, 100)
+    assert search.term_scores(hits.places, terms).sum(axis=1) == pytest.approx(hits.scores)
 
 
 def test_a_wiped_memory_is_in_no_file_and_the_others_stay(index: ColdIndex) -> None:
@@ -166,6 +170,18 @@ def test_a_wiped_memory_is_in_no_file_and_the_others_stay(index: ColdIndex) -> N
         assert by_words(opened(index.folder.path), "note").keys() == {entry(n).id for n in left}
         assert all(by_words(index, f"unique{n}").keys() == {entry(n).id} for n in left[:20])
     assert [count_keys(each.path, [], key_of_id(AGENT)) for each in index.files] == [0, 0]
+
+
+def test_speaker_and_sequence_go_with_their_memory(tmp_path: Path) -> None:
+    turn = msgspec.structs.replace(entry(0), who="Ann", sequence="talk", position=77, text="why?")
+    index = opened(tmp_path, [turn, *map(entry, range(1, 30))])
+    (file,) = index.files
+    columns = (file.speakers, file.sequences, file.positions, file.asks)
+    assert all(each.any() for each in columns)
+    labels = [each[each != 0].tobytes() for each in columns[:2]]
+    index.wipe([turn.id])
+    assert not any(each.any() for each in columns)
+    assert not any(label in file.path.read_bytes() for label in labels)
 
 
 def test_the_label_of_a_user_goes_with_the_last_memory(tmp_path: Path) -> None:

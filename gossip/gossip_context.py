@@ -13,7 +13,6 @@ from erasure.erasure_context import ErasureContext
 from gossip.cores import energy
 from gossip.cores.affinity import from_q8, tau_range
 from gossip.cores.limits import (
-    AgentLimits,
     PeerEvent,
     PeerGrade,
     PeerScores,
@@ -27,8 +26,6 @@ from gossip.cores.quarantine import Quarantines
 from gossip.cores.roster import Roster
 from gossip.cores.round_trip import RoundTrips
 from gossip.cores.tombstone_walk import Surroundings
-from gossip.cores.walk import Walk
-from gossip.cores.walk_events import SendCopy
 from gossip.drivers.channel import PeerChannel
 from gossip.drivers.diff_repair import DiffRepair
 from gossip.drivers.links import Links
@@ -40,6 +37,8 @@ from gossip.drivers.relays import Relays
 from gossip.drivers.tls import PinnedCertificates
 from gossip.drivers.tombstone_repair import TombstoneRepair
 from gossip.drivers.tombstone_walks import TombstoneWalks
+from gossip.drivers.walk_driver import WalkDriver
+from gossip.drivers.walk_starts import WalkStarts
 from gossip.hooks import MeshHooks
 from gossip.members import Members, mono_ms
 from gossip.own_profiles import OwnProfiles
@@ -98,8 +97,8 @@ class GossipContext:
     peers: defaultdict[NodeId, Peer] = field(init=False)  # those of `members`
     liveness: Liveness = field(init=False)  # that of `members`
     scores: PeerScores = field(init=False)
-    agent_limits: AgentLimits = field(init=False)
-    walk: Walk = field(init=False)
+    walks: WalkDriver = field(init=False)
+    walk_starts: WalkStarts = field(init=False)
     quarantines: Quarantines = field(init=False)
     outbox: Outbox = field(init=False)
     tombstone_walks: TombstoneWalks = field(init=False)
@@ -108,7 +107,6 @@ class GossipContext:
     published: OwnProfiles = field(default_factory=OwnProfiles, init=False)
     profile_spread: ProfileSpread = field(init=False)
     bound: tuple[str, ...] = field(default=(), init=False)  # host:port of each listener
-    diffs_due: Notifier = field(default_factory=Notifier, init=False)  # own diffs were committed
     repair_due: Notifier = field(default_factory=Notifier, init=False)  # repair is due early
     peer_synced: Notifier = field(default_factory=Notifier, init=False)  # a tombstone pull ended
     # hash of the access list that was last sent to the peers
@@ -133,8 +131,8 @@ class GossipContext:
         self.peers, self.liveness = self.members.peers, self.members.liveness
         self.profile_spread = ProfileSpread(self.profiles.version_of)
         self.scores = PeerScores(self.settings.limits)
-        self.agent_limits = AgentLimits(self.settings.limits)
-        self.walk = Walk(self.node.node_id, self.settings, self.rng)
+        self.walks = WalkDriver(self, self.settings, self.rng)
+        self.walk_starts = WalkStarts(self, self.walks, self.settings.limits, self.mono_ms)
         self.quarantines = Quarantines(self.settings.quarantine)
         self.outbox = Outbox(
             db=self.db,
@@ -158,7 +156,7 @@ class GossipContext:
             quarantines=self.quarantines,
             wall=self.node.wall,
             mono_ms=self.mono_ms,
-            expects_copies=lambda: False,
+            expects_copies=self.walks.expects_copies,
         )
         self.configure(self.settings, self.diff_grace_h, self.tombstones_kept_d, self.ask)
 
@@ -175,12 +173,12 @@ class GossipContext:
         """
         if (settings.tau, settings.tau_floor) != (self.settings.tau, self.settings.tau_floor):
             self.published.make_due()
-        self.settings = self.walk.settings = settings
+        self.settings = self.walks.core.settings = settings
         self.outbox.settings = settings.outbox
         self.diff_grace_h = self.diff_repair.diff_grace_h = diff_grace_h
         self.tombstones_kept_d = self.diff_repair.tombstones_kept_d = tombstones_kept_d
         self.scores.set_rates(settings.limits)
-        self.agent_limits.set_rates(settings.limits)
+        self.walk_starts.limits.set_rates(settings.limits)
         self.quarantines.configure(settings.quarantine)
         if ask is not None and ask != self.ask:
             self.ask = ask
@@ -246,7 +244,7 @@ class GossipContext:
 
     def wake(self) -> None:
         """Start walks and send outbox rows now; call it after their commit."""
-        self.diffs_due.notify()
+        self.walk_starts.wake()
         self.outbox_due.notify()
 
     # Peers
@@ -265,7 +263,7 @@ class GossipContext:
         if self.tombstone_repair.retry_unverified():
             self.repair_due.notify()
 
-    def post(self, peer: NodeId, item: Message | SendCopy) -> bool:
+    def post(self, peer: NodeId, item: Message) -> bool:
         """See `Members.post`."""
         return self.members.post(peer, item)
 

@@ -20,12 +20,24 @@ from storage.rows.memories import StoredMemory
 
 StoredHook: TypeAlias = Callable[[Sequence[StoredMemory]], Awaitable[None]]
 ForgottenHook: TypeAlias = Callable[[Sequence[MemoryId]], Awaitable[None]]
-DeliverHook: TypeAlias = Callable[[Tx, Memory, bytes, bytes, bool], Awaitable[None]]
+DeliverHook: TypeAlias = Callable[[Tx, Sequence["Announced"]], Awaitable[object]]
 InterestSource: TypeAlias = Callable[[ProjectId], Awaitable["LocalInterests | None"]]
 SampleSource: TypeAlias = Callable[[ProjectId], Awaitable[Sequence[NDArray[np.float32]]]]
 SharedSearch: TypeAlias = Callable[[Ask], Awaitable[Mapping[MemoryId, Sequence[float]]]]
 """Returns the hits, best first, each with what its neighbours add to its score."""
 SubjectSearch: TypeAlias = Callable[[SubjectAsk, Collection[ProjectId | None]], Awaitable[bytes]]
+
+
+class Announced(msgspec.Struct, frozen=True, eq=False):
+    """A stored memory, the id of its announcement to peers, and its int8 vector.
+
+    A new text of a known memory is delivered again.
+    """
+
+    memory: Memory
+    diff_id: bytes  # of the announcement (diff), a signed version of the memory
+    q8: bytes
+    has_new_text: bool = False
 
 
 class LocalInterests(msgspec.Struct, frozen=True, eq=False):
@@ -46,8 +58,8 @@ class MeshHooks:
     sample: SampleSource  # vectors of a project, for the threshold of a new profile; reads only
     count: Count  # a metric by name; must not block
     agents_taken: Callable[[], Awaitable[None]]  # agents have moved to another node
-    # adds a peer's memory to the feeds of interested local agents; in the transaction that stores
-    # it, in the asyncio thread; may run again
+    # adds a peer's memories to the feeds of interested local agents; in the transaction that stores
+    # them, in the asyncio thread; may run again
     deliver: DeliverHook
     # searches the project's shared memories for a peer's question, best first; reads only
     search: SharedSearch

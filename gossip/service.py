@@ -29,7 +29,6 @@ from gossip.drivers.overlay_driver import OverlayDriver
 from gossip.drivers.relay_dialer import RelayDialer
 from gossip.drivers.strangers import FirstContacts
 from gossip.drivers.transport import serve
-from gossip.drivers.walk_driver import WalkDriver
 from gossip.gossip_context import GossipContext
 from storage.model import ProjectId, Scope, ScopeKind
 from storage.postgres.pool import Tx
@@ -43,9 +42,6 @@ REAPPLY_S = 1.0
 SWEEP_S = 1.0
 SWEEP_PAGE = 1_000
 """Tombstones that are read per batch."""
-WALK_POLL_S = 1.0
-WALK_POLL_SHARE = 0.01
-"""Share of the time that polls without a result may take; each one reads all unexpired diffs."""
 
 
 async def run(
@@ -58,15 +54,14 @@ async def run(
 
     `down_ms` is how long the node was stopped. Raises StartRefused when an address is taken.
     """
-    walks = WalkDriver(mesh)
     await membership.admit_members(mesh)
     await roster_exchange.load(mesh)
     await profile_exchange.load_profiles(mesh)
     await profile_exchange.publish_profiles(mesh)
     await start_quarantines(mesh, down_ms)
     sweep = RelaySweep(mesh, await mesh.db.read(tombstones.last_seq))
-    ticks = Ticks(mesh, walks, mesh.now())
-    handler = partial(peer_session.handle, mesh, walks)
+    ticks = Ticks(mesh, mesh.now())
+    handler = partial(peer_session.handle, mesh)
     relayed = RelayDialer(
         mesh.members,
         mesh.relays,
@@ -99,7 +94,7 @@ async def run(
         nursery.start_soon(relayed.run)
         nursery.start_soon(mesh.outbox.run)
         nursery.start_soon(_sign_for_new_model, mesh)
-        nursery.start_soon(_start_walks, mesh, walks)
+        nursery.start_soon(mesh.walk_starts.run, partial(membership.issue_missing_cards, mesh))
         task_status.started(mesh.bound)
 
 
@@ -162,7 +157,6 @@ class Ticks:
     """Periodic work, every 250 ms; a late tick indicates a clock jump or a suspended process."""
 
     mesh: GossipContext
-    walks: WalkDriver
     last: Moment
 
     async def run(self) -> None:
@@ -182,7 +176,7 @@ class Ticks:
         mesh.own_digests.send_invalidations(mesh)
         await membership.save_quarantines(mesh)
         await membership.save_states(mesh)
-        await self.walks.run_timers()
+        await mesh.walks.run_timers()
 
 
 @dataclass(slots=True)
@@ -232,19 +226,6 @@ class Refresh:
         if version != self._released_for and membership.retired(mesh):
             await membership.release_retired(mesh)
             self._released_for = version + 1  # releasing is a write, too
-
-
-async def _start_walks(mesh: GossipContext, walks: WalkDriver) -> None:
-    """Start a walk for each committed diff of this node; polls on wakeup and every 1 to 30 s."""
-    while True:
-        due, begun = mesh.diffs_due.event, trio.current_time()
-        started = 0
-        with mesh.node.health.attempt("gossip.walks"):
-            started = await walks.start_walks()
-        if not started:
-            pause = (trio.current_time() - begun) / WALK_POLL_SHARE if walks.is_idle else 0.0
-            with trio.move_on_after(min(max(pause, WALK_POLL_S), 30 * WALK_POLL_S)):
-                await due.wait()
 
 
 async def _sign_for_new_model(mesh: GossipContext) -> None:

@@ -112,12 +112,12 @@ class LimitSettings(_Checked):
     """Rate limits of peers and of local agents."""
 
     SECTION: ClassVar[str] = "gossip.limits"
-    peer_diffs_per_s: int = _hot(50, 1, 100_000)  # walk copies a second that one peer may send
-    peer_diffs_burst: int = _hot(200, 1, 1_000_000)  # walk copies that it may send at once
+    peer_diffs_per_s: int = _hot(5_000, 1, 100_000)  # walk copies a second read from one peer
+    peer_diffs_burst: int = _hot(5_000, 1, 1_000_000)  # walk copies read from it at once
     peer_bytes_per_s: int = _hot(1 << 20, 1 << 16, 1 << 32)  # bytes a second read from one peer
-    agent_diffs_per_s: int = _hot(5, 1, 100_000)  # walks a second that one agent may start
+    agent_diffs_per_s: int = _hot(5_000, 1, 100_000)  # walks a second that one agent starts
     # energy units a minute for one agent
-    agent_energy_per_min: int = _hot(20_000, 16, 1_000_000_000)
+    agent_energy_per_min: int = _hot(20_000_000, 16, 1_000_000_000)
     # profiles (lists of interests) a minute accepted from one peer, per project
     profiles_per_min: int = _hot(12, 1, 60)
     repair_per_min: int = _hot(30, 1, 6_000)  # pulls a minute by one peer, per project
@@ -181,12 +181,12 @@ class GossipSettings(_Checked):
 
     SECTION: ClassVar[str] = "gossip"
     kappa: int = _hot(5, 1, 50)  # energy units of a new diff for each member that wants it
-    eps: float = _hot(0.12, 0, 0.5)  # share of a copy's energy for exploration
+    eps: float = _hot(0.12, 0, 0.5)  # share of a walk's energy that explorers may cost
     fanout: int = _hot(6, 1, 24)  # copies that a node forwards per received copy
     fanout_cap: int = _hot(24, 1, 24)  # copies of one diff that a node ever sends
-    patience: int = _hot(2, 0, 16)  # hops in a row without a gain in affinity before a walk stops
+    patience: int = _hot(16, 0, 16)  # uninterested nodes in a row that may pass a diff on
     skip: int = _hot(32, 0, 32)  # ids in a hop header of peers that have the diff
-    hop_max: int = _hot(12, 1, 64)  # hops of a new diff
+    hop_max: int = _hot(64, 1, 64)  # hops of a new diff
     ttl_s: int = _hot(3_600, 1, DAY_S)  # seconds that a new diff may be forwarded
     tau: float | None = _hot(None)  # lowest affinity of a wanted vector, -1 to 1; None: measured
     tau_floor: float | None = _hot(None)  # lower bound of a measured `tau`

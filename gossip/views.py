@@ -84,7 +84,7 @@ def profile_similarity(mesh: GossipContext, peer: NodeId) -> dict[str, float]:
 
 def status(mesh: GossipContext) -> Mapping[str, Any]:
     """Numbers for the status page; a copy is a message that carries a diff."""
-    found = members(mesh)
+    found, queued = members(mesh), mesh.walks.backlog().total()
     return {
         "listening": list(mesh.bound),
         "members": len(found),
@@ -93,6 +93,7 @@ def status(mesh: GossipContext) -> Mapping[str, Any]:
         "quarantined": mesh.quarantined(),
         "profile_entries": sum(len(each.profile.entries) for each in mesh.published.values()),
         "tau_ppm": mesh.tau_ppm() if mesh.published else None,
-        "unanswered_copies": mesh.walk.unacked,
+        "backlog": mesh.walk_starts.backlog + queued,
+        "unanswered_copies": max(0, mesh.walks.core.unacked - queued),
         "relay_cache_bytes": mesh.relay.size_bytes,
     }

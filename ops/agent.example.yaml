@@ -47,12 +47,12 @@ gossip:                             # a new memory is sent from peer to peer (a 
   advertise: null                   # [cold] host:port that peers dial, if not `listen`
   peers: []                         # [cold] host:port list to connect to on startup
   kappa: 5                          # [hot] a new memory's energy per interested peer, 1 to 50
-  eps: 0.12                         # [hot] fraction of copies sent to random peers, 0 to 0.5
+  eps: 0.12                         # [hot] share of the energy for copies to peers of unknown interests, 0 to 0.5
   fanout: 6                         # [hot] copies forwarded per copy received
   fanout_cap: 24                    # [hot] most copies of one memory a node ever sends, 1 to 24
-  patience: 2                       # [hot] hops allowed without getting closer to interested peers, 0 to 16
+  patience: 16                      # [hot] uninterested peers in a row that may pass a copy on, 0 to 16
   skip: 32                          # [hot] peers a copy lists as already having it, 0 to 32
-  hop_max: 12                       # [hot] maximum hops from the origin, 1 to 64
+  hop_max: 64                       # [hot] maximum hops from the origin, 1 to 64
   ttl_s: 3600                       # [hot] age at which a walk ends, at most 86400
   tau: auto                         # [hot] minimum cosine similarity to want a memory, -1 to 1; auto: measured for the model
   tau_floor: auto                   # [hot] lower bound of an automatic `tau`; auto: none for a
@@ -73,11 +73,11 @@ gossip:                             # a new memory is sent from peer to peer (a 
     jump_s: 5.0                     # starts after a clock jump of this size
     peers: 3                        # peers to get deletions from before it ends, 1 to 64
   limits:                           # [hot] excess is delayed or refused
-    peer_diffs_per_s: 50            # copies from one peer
-    peer_diffs_burst: 200           # burst of copies from one peer
+    peer_diffs_per_s: 5000          # copies from one peer
+    peer_diffs_burst: 5000          # burst of copies from one peer
     peer_bytes_per_s: 1048576       # bytes from one peer, at least 65536
-    agent_diffs_per_s: 5            # announcements by one local agent
-    agent_energy_per_min: 20000     # energy units for the walks of one local agent
+    agent_diffs_per_s: 5000         # announcements by one local agent
+    agent_energy_per_min: 20000000  # energy units for the walks of one local agent
     profiles_per_min: 12            # interest profiles from one peer, per project
     repair_per_min: 30              # requests for missed memories per link and project
     tombstones_per_s: 200           # deletions from one peer; excess is delayed, never refused

@@ -29,6 +29,8 @@ BASE_BUDGET = 20
 """Units in each budget, besides those for interested members."""
 MIN_INTERESTED = 8
 """Lower bound on the estimated number of interested members."""
+MAX_UNKNOWN = 32
+"""Members of unknown profile that count as interested, which pays for finding those that are."""
 CEILING_PER_MEMBER = 4
 """Upper bound on a budget, in units per live member."""
 
@@ -48,11 +50,11 @@ def cost(distance_ppm: int, copies_sent: int, body_bytes: int) -> int:
 def estimate_interested(members: int, wanting: int, sampled: int) -> int:
     """An estimate of the live members that want a diff, at least 8.
 
-    `wanting` of `sampled` interest profiles match it; that share is scaled to all members.
+    `wanting` of `sampled` interest profiles match it; that share is scaled to all members. A small
+    sample may miss them all, so up to 32 of the other peers are added.
     """
-    if sampled <= 0:
-        return MIN_INTERESTED
-    return max(MIN_INTERESTED, -(-members * wanting // sampled))
+    scaled = -(-members * wanting // sampled) if sampled > 0 else 0
+    return max(MIN_INTERESTED, scaled) + min(MAX_UNKNOWN, max(0, members - 1 - sampled))
 
 
 def ceiling(members: int) -> int:
@@ -67,17 +69,6 @@ def budget(kappa: int, interested_members: int, members: int) -> int:
     """
     inner = (kappa * interested_members + BASE_BUDGET) * UNIT
     return max(MIN_BUDGET * UNIT, min(inner, CEILING_PER_MEMBER * members * UNIT))
-
-
-def explorer_weight(eps_ppm: int, normal_picks: int) -> int:
-    """The weight of the recipient chosen for exploration, where each other one has 1,000,000.
-
-    That recipient, picked regardless of its interests, then gets the fraction `eps_ppm` of the
-    energy that is split.
-    """
-    if normal_picks == 0:
-        return PPM
-    return eps_ppm * normal_picks * PPM // (PPM - eps_ppm)
 
 
 def split(rest_milli: int, weights_ppm: Sequence[int]) -> list[int]:

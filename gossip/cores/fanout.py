@@ -1,12 +1,17 @@
-"""Chooses the peers to which a diff is forwarded, and splits its energy among them.
+"""Chooses the peers to which a diff is forwarded, and splits its energy and its members among them.
 
-Has no side effects except on the given random generator. Exploration sends a copy to a peer
-regardless of its interests, to reach members whose profile is unknown. When a current profile of
-every live member is known (`View.complete`), there is no exploration, and only interested nodes
-forward the diff. Members that are missed get it by anti-entropy repair.
+Nodes that choose independently send to the same members, so each copy carries a `Branch`: the
+members for which its receiver is responsible. The branches of a walk are disjoint, and nobody gets
+two copies. A node sends to the nearest interested members of its branch and divides the other
+interested ones among them.
 
-A profile lists a node's interests as vectors; affinity is the similarity of a diff's quantised
-embedding `q` to them.
+Members whose profile the node does not know all go to one receiver, which sorts out those that it
+knows and passes on the rest. Dividing them would be wasteful, since it takes many nodes' knowledge
+to cover them. That receiver is an interested member where there is one. Otherwise it is an
+explorer, a random member of unknown profile, and all explorers of a walk together cost at most the
+share `eps` of its energy. Members that are missed get the diff by repair.
+
+Has no side effects except on the given random generator.
 """
 
 from __future__ import annotations
@@ -17,42 +22,46 @@ from collections.abc import Sequence
 import msgspec
 
 from gossip.cores.affinity import distance
-from gossip.cores.energy import UNIT, cost, explorer_weight, split
+from gossip.cores.energy import UNIT, cost, split
 from gossip.cores.profile import Candidate
 from gossip.cores.walk_events import FINAL_STOPS, SeenWalk, StopReason, WalkContext, WalkDiff
 from gossip.settings import PPM, GossipSettings
-from gossip.wire.messages import Hop
+from gossip.wire.messages import Branch, Hop
 from storage.model import NodeId
 
-NEAR_BONUS_PPM = 50_000
-"""Added to each sampling weight, so that a peer exactly at its threshold can be chosen."""
 PREFIX_BYTES = 4
 """Length of the node id prefixes in a hop header's list of peers to skip."""
 
 
-class Pick(msgspec.Struct, frozen=True):
-    """A chosen recipient, and the fields for the hop header of its copy."""
+class Pick(msgspec.Struct):
+    """A chosen recipient and its branch."""
 
     peer: NodeId
-    affinity_ppm: int  # affinity of its profile to the diff, 0 when unknown
-    wants: bool  # its profile matches the diff, so it is expected to store it
-    explorer: bool = False  # chosen to explore, not by affinity
-    explore: int = 0  # consecutive hops without a gain in affinity, see `Hop.explore`
-    best_ppm: int = -PPM  # highest affinity on this branch
+    affinity_ppm: int = 0  # of its profile to the diff, 0 when unknown
+    wants: bool = True  # False for an explorer
+    explore: int = 0  # uninterested nodes in a row before it
+    wanted: Sequence[NodeId] = ()
+    unknown: Sequence[NodeId] = ()
+    energy_milli: int = 0
+    explore_milli: int = 0  # the part of its energy that explorers may cost
 
 
 class Fanout(msgspec.Struct, frozen=True):
-    """The result of planning: picks with their energy shares, or the reason for none."""
+    """The result of planning: picks, or the reason for none."""
 
     picks: tuple[Pick, ...] = ()
-    shares: tuple[int, ...] = ()  # milli-units for each pick, in the order of `picks`
     paid: int = 0  # milli-units that the copies cost
     stop: StopReason | None = None  # why there are no picks
 
     @property
     def out(self) -> int:
         """Energy that this node spent or passed on, in milli-units."""
-        return self.paid + sum(self.shares)
+        return self.paid + sum(pick.energy_milli for pick in self.picks)
+
+
+def is_leaf(hop: Hop) -> bool:
+    """Whether a copy is meant for its receiver alone."""
+    return isinstance(hop, Branch) and not hop.wanted and not hop.unknown
 
 
 class FanoutPlanner(msgspec.Struct, frozen=True):
@@ -64,125 +73,146 @@ class FanoutPlanner(msgspec.Struct, frozen=True):
     diff: WalkDiff
     seen: SeenWalk  # the diff's forwarding so far, at this node
     header: Hop  # as received, clamped
-    facts: WalkContext  # this node's profile (`own`) and its view of the peers
+    facts: WalkContext
+    is_interested: bool  # this node wants the diff, or is its origin
 
-    def plan(self, energy: int) -> Fanout:
-        """The copies that `energy` milli-units pay for, or the reason for sending none."""
-        diff, seen, header, facts = self.diff, self.seen, self.header, self.facts
-        room = self.settings.fanout_cap - seen.fanout
-        if seen.outcome in FINAL_STOPS:  # the diff has expired, or its memory was deleted
-            return Fanout(stop=StopReason(seen.outcome))
-        if not facts.may_send:
-            return Fanout(stop=StopReason.QUARANTINED)  # this node may have missed deletions
-        if header.hop >= diff.hop_max:
-            return Fanout(stop=StopReason.HOP_MAX)
-        if energy < UNIT:
-            return Fanout(stop=StopReason.ENERGY)
-        if room <= 0:
-            return Fanout(stop=StopReason.FANOUT_CAP)
-        pool = self._candidates()
-        if header.hop == 0 or (facts.own is not None and facts.own.wants(diff.q)):
-            picks = self._pick_near(pool, room)
-            if not facts.view.complete and len(picks) < room:
-                picks += self._pick_explorer(pool, picks)
-        elif facts.view.complete:
-            return Fanout(stop=StopReason.NO_CANDIDATE)
-        else:
-            picks = self._pick_relay(pool)
-            if pool and not picks:
-                return Fanout(stop=StopReason.PATIENCE)
+    def plan(self) -> Fanout:
+        """The copies that the header's energy pays for, or the reason for sending none."""
+        stop = self._stop()
+        if stop is not None:
+            return Fanout(stop=stop)
+        wanted, unknown = self._sort_out()
+        picks, paid = self._pay(wanted[: self._width(wanted)])
+        carriers = [pick for pick in picks if self._can_forward(pick.peer)]
+        explore_milli = self._explore_milli()
+        stop = StopReason.ENERGY if wanted else StopReason.NO_CANDIDATE
+        others = [pick.peer for pick in wanted[len(picks) :]]
+        if unknown and not carriers and len(picks) < self._room():
+            price = self._price(0, len(picks))
+            if not self.is_interested and self.header.explore >= self.settings.patience:
+                stop = StopReason.PATIENCE
+            elif price > min(explore_milli, self.header.energy_milli - paid):
+                stop = StopReason.ENERGY
+            else:
+                explorer = unknown.pop(self.rng.randrange(len(unknown)))
+                explore = 0 if self.is_interested else self.header.explore + 1
+                carriers = [Pick(explorer, wants=False, explore=explore)]
+                picks, paid, explore_milli = picks + carriers, paid + price, explore_milli - price
         if not picks:
-            return Fanout(stop=StopReason.NO_CANDIDATE)
-        return self._pay(energy, picks)
+            return Fanout(stop=stop)
+        rest = self.header.energy_milli - paid
+        if carriers:
+            self._delegate(carriers, others, unknown, rest, explore_milli)
+        elif others:  # older nodes choose their recipients themselves
+            for pick, share in zip(picks, split(rest, [1] * len(picks)), strict=True):
+                pick.energy_milli = share
+        return Fanout(tuple(picks), paid)
 
-    def _candidates(self) -> list[tuple[Candidate, int]]:
-        """Peers that may get a copy, each with its affinity in ppm; 0 without a profile."""
+    def _stop(self) -> StopReason | None:
+        header, facts = self.header, self.facts
+        if self.seen.outcome in FINAL_STOPS:  # the diff has expired, or its memory was deleted
+            return StopReason(self.seen.outcome)
+        if is_leaf(header):
+            return StopReason.NO_CANDIDATE
+        if not facts.may_send:
+            return StopReason.QUARANTINED  # this node may have missed deletions
+        if header.hop >= self.diff.hop_max:
+            return StopReason.HOP_MAX
+        if header.energy_milli < UNIT:
+            return StopReason.ENERGY
+        if self._room() <= 0:
+            return StopReason.FANOUT_CAP
+        if not isinstance(header, Branch) and not self.is_interested and facts.view.complete:
+            return StopReason.NO_CANDIDATE
+        return None
+
+    def _sort_out(self) -> tuple[list[Pick], list[NodeId]]:
+        """The interested members of this branch, best carrier first, and those of unknown profile.
+
+        Without a readable branch (at the origin, from an older node, or while access lists differ)
+        this node is responsible for all members that are not known to have the diff.
+        """
+        header, order, q = self.header, self.facts.order, self.diff.q
         served = {*self.seen.sent, *self.seen.senders, self.diff.origin, self.self_id}
-        skipped = set(self.header.skip)
-        return [
-            (each, each.profile.affinity(self.diff.q) if each.profile is not None else 0)
-            for each in self.facts.view.candidates
-            if each.peer not in served and each.peer[:PREFIX_BYTES] not in skipped
-        ]
+        skipped = set(header.skip)
+        candidates: Sequence[Candidate] = self.facts.view.candidates
+        assigned: set[NodeId] = set()
+        if isinstance(header, Branch) and header.members == order.tag:
+            assigned = order.unpack(header.wanted)
+            branch = assigned | order.unpack(header.unknown)
+            candidates = [each for each in candidates if each.peer in branch]
+        wanted: list[Pick] = []
+        unknown: list[NodeId] = []
+        for each in candidates:
+            peer, profile = each.peer, each.profile
+            if peer in served or peer[:PREFIX_BYTES] in skipped:
+                continue
+            if profile is not None:
+                near_ppm = profile.affinity(q)
+                if near_ppm >= profile.tau_ppm and profile.interests.dim == q.values.size:
+                    wanted.append(Pick(peer, near_ppm))
+            elif peer in assigned:
+                wanted.append(Pick(peer))
+            elif peer not in self.facts.leaves:  # older nodes penalise unwanted copies
+                unknown.append(peer)
+        wanted.sort(key=lambda pick: (pick.peer in self.facts.leaves, -pick.affinity_ppm))
+        return wanted, unknown
 
-    def _pick_near(self, pool: Sequence[tuple[Candidate, int]], room: int) -> list[Pick]:
-        """Up to `fanout` peers that want the diff, drawn by affinity, without replacement."""
-        # `tau_ppm` is the affinity from which a peer wants a diff.
-        near = [
-            (each.peer, near_ppm, near_ppm - each.profile.tau_ppm + NEAR_BONUS_PPM)
-            for each, near_ppm in pool
-            if each.profile is not None and each.profile.wants(self.diff.q)
-        ]
-        picks: list[Pick] = []
-        total = sum(weight for _, _, weight in near)
-        while near and len(picks) < min(self.settings.fanout, room):
-            ticket = self.rng.randrange(total)
-            for index, (peer, near_ppm, weight) in enumerate(near):
-                ticket -= weight
-                if ticket < 0:
-                    picks.append(Pick(peer, near_ppm, True, best_ppm=near_ppm))
-                    total -= weight
-                    del near[index]
-                    break
-        return picks
+    def _room(self) -> int:
+        return self.settings.fanout_cap - self.seen.fanout
 
-    def _pick_explorer(
-        self, pool: Sequence[tuple[Candidate, int]], picked: Sequence[Pick]
-    ) -> list[Pick]:
-        """One more peer for exploration: the most similar one half of the time, else a random one.
+    def _can_forward(self, peer: NodeId) -> bool:
+        return peer not in self.facts.leaves and self.header.hop + 1 < self.diff.hop_max
 
-        Always at the origin, elsewhere with 6 times the exploration rate `eps_ppm` as probability.
-        """
-        if self.header.hop > 0 and self.rng.randrange(PPM) >= min(PPM, 6 * self.settings.eps_ppm):
-            return []
-        taken = {pick.peer for pick in picked}
-        others = [each for each in pool if each[0].peer not in taken]
-        if not others:
-            return []
-        nearest = self.rng.randrange(2) == 0
-        each, near_ppm = max(others, key=_nearness) if nearest else self.rng.choice(others)
-        return [Pick(each.peer, near_ppm, self._wanted(each), explorer=True, best_ppm=near_ppm)]
+    def _width(self, wanted: Sequence[Pick]) -> int:
+        """The number of direct copies: `fanout`, or more if no receiver can serve the others."""
+        if wanted and self._can_forward(wanted[0].peer):
+            return min(self.settings.fanout, self._room())
+        return self._room()
 
-    def _pick_relay(self, pool: Sequence[tuple[Candidate, int]]) -> list[Pick]:
-        """The nearest peer, for a diff that this node does not want.
+    def _explore_milli(self) -> int:
+        """What explorers may still cost on this branch."""
+        header, eps_ppm = self.header, self.settings.eps_ppm
+        if isinstance(header, Branch):
+            return min(header.explore_milli, self.diff.e0_milli * eps_ppm // PPM)
+        return header.energy_milli * eps_ppm // PPM
 
-        Empty after `patience` hops in a row without a gain in affinity. Without any known profile a
-        random peer is chosen.
-        """
-        if not pool:
-            return []
-        known = [each for each in pool if each[0].profile is not None]
-        each, near_ppm = max(known, key=_nearness) if known else self.rng.choice(pool)
-        explore, best_ppm = self.header.explore, near_ppm
-        if not known or near_ppm <= self.header.best_ppm:
-            if self.header.explore >= self.settings.patience:
-                return []
-            explore, best_ppm = self.header.explore + 1, self.header.best_ppm
-        return [Pick(each.peer, near_ppm, self._wanted(each), explore=explore, best_ppm=best_ppm)]
+    def _price(self, affinity_ppm: int, earlier: int) -> int:
+        return cost(distance(affinity_ppm), self.seen.fanout + earlier, self.diff.body_bytes)
 
-    def _wanted(self, each: Candidate) -> bool:
-        return each.profile is not None and each.profile.wants(self.diff.q)
-
-    def _pay(self, energy: int, picks: Sequence[Pick]) -> Fanout:
-        """Pay for the picks in order while energy lasts, then split the rest among them."""
-        paid = 0
+    def _pay(self, picks: Sequence[Pick]) -> tuple[list[Pick], int]:
+        """The first picks, as many as the energy pays for, and their cost."""
         afforded: list[Pick] = []
+        paid = 0
         for pick in picks:
-            copies = self.seen.fanout + len(afforded)
-            price = cost(distance(pick.affinity_ppm), copies, self.diff.body_bytes)
-            if paid + price > energy:
+            price = self._price(pick.affinity_ppm, len(afforded))
+            if paid + price > self.header.energy_milli:
                 break
             paid += price
             afforded.append(pick)
-        if not afforded:
-            return Fanout(stop=StopReason.ENERGY)
-        normal = sum(not pick.explorer for pick in afforded)
-        weights = [
-            explorer_weight(self.settings.eps_ppm, normal) if pick.explorer else PPM
-            for pick in afforded
-        ]
-        return Fanout(tuple(afforded), tuple(split(energy - paid, weights)), paid)
+        return afforded, paid
 
-
-def _nearness(each: tuple[Candidate, int]) -> tuple[int, NodeId]:
-    return each[1], each[0].peer
+    def _delegate(
+        self,
+        carriers: Sequence[Pick],
+        wanted: Sequence[NodeId],
+        unknown: Sequence[NodeId],
+        energy: int,
+        explore_milli: int,
+    ) -> None:
+        """Divide members and energy among the carriers; the first gets the unknown members."""
+        for place, pick in enumerate(reversed(carriers)):
+            pick.wanted = wanted[place :: len(carriers)]
+        if wanted:
+            enough = len(wanted) * self._price(0, self.settings.fanout)
+            given = min(energy, enough) if unknown else energy
+            loaded = [pick for pick in carriers if pick.wanted]
+            shares = split(given, [len(pick.wanted) for pick in loaded])
+            for pick, share in zip(loaded, shares, strict=True):
+                pick.energy_milli = share
+            energy -= given
+        if unknown:
+            first = carriers[0]
+            first.unknown = unknown
+            first.energy_milli += energy
+            first.explore_milli = min(explore_milli, first.energy_milli)

@@ -1,8 +1,9 @@
 """Rate limits and reputation scores of peers, and rate limits of local agents.
 
-Reads from a peer that exceeds its rate are throttled; walk copies beyond the burst are dropped. A
-low score removes privileges in steps. Tombstones are only delayed, never dropped, at any rate or
-score. Integer arithmetic; time is passed in as monotonic milliseconds; no IO.
+Reads from a peer that exceeds its rate are throttled; single walk copies beyond the burst are
+dropped. Copies that this node does not store have a far lower limit than those that it does. A low
+score removes privileges in steps. Tombstones are only delayed, never dropped, at any rate or score.
+Integer arithmetic; time is passed in as monotonic milliseconds; no IO.
 """
 
 from __future__ import annotations
@@ -26,6 +27,8 @@ MINUTE_MS = 60_000
 DISCONNECT_MS = 600_000
 REQUESTS_PER_S, REQUESTS_BURST = 50, 250
 FRAMES_PER_S, FRAMES_BURST = 2_000, 8_000
+WASTED_PER_S, WASTED_BURST = 50, 500
+"""Rate limit on the valid walk copies of one peer that are unwanted, known or deleted."""
 QUESTIONS_PER_S, QUESTIONS_BURST = 10, 20
 """Rate limit on the queries of one peer."""
 ALL_QUESTIONS_PER_S, ALL_QUESTIONS_BURST = 50, 100
@@ -73,6 +76,7 @@ class Traffic(StrEnum):
     """The kinds of frame that have separate rate limits."""
 
     WALK = "walk"
+    WALK_BATCH = "walk_batch"
     TOMBSTONE = "tombstone"
     REPAIR = "repair"  # anti-entropy
     REQUEST = "request"  # pings, requests for data, signed keys, access lists, topic vectors
@@ -134,6 +138,7 @@ class PeerLimits:
         )
         self._requests = TokenBucket(REQUESTS_PER_S, REQUESTS_BURST, mono_ms)
         self._frames = TokenBucket(FRAMES_PER_S, FRAMES_BURST, mono_ms)
+        self._wasted = TokenBucket(WASTED_PER_S, WASTED_BURST, mono_ms)
         self._score = score_milli
         self._scored_at = mono_ms
         self._copies = 0
@@ -149,8 +154,8 @@ class PeerLimits:
     def admit(self, traffic: Traffic, size: int, records: int, mono_ms: int) -> Admission:
         """Decide about a frame of `size` bytes that counts as `records` of its kind of traffic.
 
-        Walk copies beyond the burst are dropped. All other frames are accepted and followed by a
-        pause in reading, of at most 10 s.
+        Single walk copies beyond the burst are dropped. All other frames are accepted and followed
+        by a pause in reading, of at most 10 s.
         """
         pause = max(self._bytes.charge(size, mono_ms), self._frames.charge(1, mono_ms))
         accepted = True
@@ -158,11 +163,17 @@ class PeerLimits:
             accepted = self._diffs.take(records, mono_ms)
             if not accepted:
                 pause = max(pause, MILLI // self._diffs.rate)
+        elif traffic is Traffic.WALK_BATCH:
+            pause = max(pause, self._diffs.charge(records, mono_ms))
         elif traffic is Traffic.TOMBSTONE:
             pause = max(pause, self._tombstones.charge(records, mono_ms))
         elif traffic is Traffic.REQUEST:
             pause = max(pause, self._requests.charge(records, mono_ms))
         return Admission(accepted, min(pause, MAX_PAUSE_MS))
+
+    def charge_wasted(self, copies: int, mono_ms: int) -> int:
+        """Count walk copies that were not stored; returns the pause before the next ones in ms."""
+        return min(self._wasted.charge(copies, mono_ms), MAX_PAUSE_MS)
 
     def record(self, event: PeerEvent, mono_ms: int, explore_ppm: int = 0) -> int:
         """Add an event to the score; returns the new score in thousandths.

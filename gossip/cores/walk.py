@@ -23,8 +23,9 @@ from dataclasses import dataclass, field, replace
 from msgspec import structs
 
 from gossip.cores.energy import UNIT, ceiling
-from gossip.cores.fanout import PREFIX_BYTES, Fanout, FanoutPlanner
+from gossip.cores.fanout import PREFIX_BYTES, Fanout, FanoutPlanner, is_leaf
 from gossip.cores.limits import PeerEvent
+from gossip.cores.member_order import MemberOrder
 from gossip.cores.moment import Moment
 from gossip.cores.round_trip import RoundTrips
 from gossip.cores.walk_events import (
@@ -32,6 +33,8 @@ from gossip.cores.walk_events import (
     FINAL_STOPS,
     PENALTIES,
     STOP_REASONS,
+    CopyDropped,
+    CopyLeft,
     CopyStorage,
     DeliveryIntent,
     InEvent,
@@ -55,7 +58,7 @@ from gossip.cores.walk_events import (
     WalkDiff,
 )
 from gossip.settings import PPM, GossipSettings
-from gossip.wire.messages import AckStatus, Hop
+from gossip.wire.messages import AckStatus, Branch, Hop
 from storage.identity.clock import millis
 from storage.model import NodeId
 
@@ -65,8 +68,8 @@ REMEMBERED_COPIES = 8_192
 
 @dataclass(slots=True)
 class _Pending:
-    hop: Hop
-    sent_ms: int
+    hop: Branch
+    sent_ms: int | None = None  # None until it first leaves
     attempt: int = 0
 
 
@@ -85,24 +88,37 @@ class Walk:
 
     @property
     def unacked(self) -> int:
-        """Number of copies that wait for an ack."""
+        """Number of copies that wait to be sent or for an ack."""
         return len(self._pending)
+
+    def awaits(self, peer: NodeId, diff_id: bytes) -> bool:
+        """Whether a copy waits to be sent or for an ack."""
+        return (diff_id, peer) in self._pending
+
+    def can_reroute(self, peer: NodeId, diff_id: bytes) -> bool:
+        """Whether a copy has a branch, and energy that is certainly unspent."""
+        pending = self._pending.get((diff_id, peer))
+        return pending is not None and pending.sent_ms is None and not is_leaf(pending.hop)
 
     def handle(self, event: InEvent, now: Moment) -> list[OutEvent]:
         """The effects of one event, in the order in which they must run."""
         match event:
             case StartWalk():
-                return self._local(event, now)
+                return self._local(event)
             case RecvCopy():
                 return self._copy(event, now)
             case RecvAck():
                 return self._ack(event, now)
+            case CopyLeft():
+                return self._left(event, now)
+            case CopyDropped():
+                return self._dropped(event)
             case TimerExpired():
                 return self._timer(event, now)
             case PersistRefused():
                 return self._undo_persist(event)
 
-    def _local(self, event: StartWalk, now: Moment) -> list[OutEvent]:
+    def _local(self, event: StartWalk) -> list[OutEvent]:
         diff, facts = event.diff, event.facts
         if facts.seen is not None:
             return []
@@ -111,7 +127,7 @@ class Walk:
         skip = tuple(peer[:PREFIX_BYTES] for peer in event.holders[: self.settings.skip])
         # `holders` have an older version. -PPM is the lowest similarity, -1 in parts per million.
         source = Hop(diff.e0_milli, 0, 0, 0, -PPM, skip)
-        persist, after = self._forward(diff, source, facts, CopyStorage.NOTHING, None, now)
+        persist, after = self._forward(diff, source, facts, is_interested=True, bulk=event.bulk)
         return [persist, *after]
 
     def _copy(self, event: RecvCopy, now: Moment) -> list[OutEvent]:
@@ -122,13 +138,8 @@ class Walk:
         if facts.seen is not None and event.peer in facts.seen.senders:
             return self._answer_again(event)
         energy, notes = self._clamp(event.peer, diff, event.hop, facts)
-        header = Hop(
-            energy,
-            max(1, event.hop.hop),
-            _age_ms(event, now),
-            event.hop.explore,  # hops in a row that came no closer to a node's interests
-            event.hop.best_ppm,  # highest similarity to a node's interests on the path so far
-            event.hop.skip,
+        header = structs.replace(
+            event.hop, energy_milli=energy, hop=max(1, event.hop.hop), age_ms=_age_ms(event, now)
         )
         # `own`: this node's interests; `q`: the memory's quantised embedding.
         wanted = facts.own is not None and facts.own.wants(diff.q)
@@ -138,11 +149,19 @@ class Walk:
             storage, status = CopyStorage.STORE, AckStatus.STORED
         else:
             storage, status = CopyStorage.RELAY, AckStatus.RELAYED
-        persist, after = self._forward(diff, header, facts, storage, event.peer, now)
+        persist, after = self._forward(
+            diff,
+            header,
+            facts,
+            storage,
+            event.peer,
+            is_interested=wanted,
+            bulk=isinstance(header, Branch) and header.bulk,
+        )
         self._remember_ack(event, status)
         effects = [*notes, persist, SendAck(event.peer, event.diff_id, status), _copies_in(status)]
         if facts.seen is None:
-            effects += [*_score_sender(event.peer, facts, wanted), Metric("hops", "", header.hop)]
+            effects += [*_score_sender(event, wanted), Metric("hops", "", header.hop)]
         return effects + after
 
     def _answer_again(self, event: RecvCopy) -> list[OutEvent]:
@@ -216,15 +235,19 @@ class Walk:
         diff: WalkDiff,
         header: Hop,
         facts: WalkContext,
-        storage: CopyStorage,
-        sender: NodeId | None,
-        now: Moment,
+        storage: CopyStorage = CopyStorage.NOTHING,
+        sender: NodeId | None = None,
+        *,
+        is_interested: bool,
+        bulk: bool,
     ) -> tuple[Persist, list[OutEvent]]:
         """The updated `seen` row (the walk's state here), and the sends that `header` pays for."""
         seen = facts.seen or SeenWalk(diff.diff_id, facts.stamp, self._expires_ms(diff))
         energy = header.energy_milli
-        planner = FanoutPlanner(self.self_id, self.settings, self.rng, diff, seen, header, facts)
-        fanout = planner.plan(energy)
+        planner = FanoutPlanner(
+            self.self_id, self.settings, self.rng, diff, seen, header, facts, is_interested
+        )
+        fanout = planner.plan()
         final = seen.outcome in FINAL_STOPS
         row = replace(
             seen,
@@ -238,34 +261,37 @@ class Walk:
             DeliveryIntent(p.peer, "store" if p.wants else "relay") for p in fanout.picks
         )
         persist = Persist(diff.diff_id, diff.memory_id, row, storage, intents, sender)
-        return persist, self._sends(diff, energy, header, fanout, now)
+        return persist, self._sends(diff, header, fanout, facts.order, bulk)
 
     def _sends(
-        self,
-        diff: WalkDiff,
-        energy: int,
-        header: Hop,
-        fanout: Fanout,
-        now: Moment,
+        self, diff: WalkDiff, header: Hop, fanout: Fanout, order: MemberOrder, bulk: bool
     ) -> list[OutEvent]:
-        skip = self._skip(header, [pick.peer for pick in fanout.picks])
+        skip = self._skip(header, [pick.peer for pick in fanout.picks]) if fanout.picks else ()
         effects: list[OutEvent] = []
-        for pick, share in zip(fanout.picks, fanout.shares, strict=True):
-            best = min(max(pick.best_ppm, -PPM), PPM)
-            hop = Hop(share, header.hop + 1, header.age_ms, pick.explore, best, skip)
-            self._pending[diff.diff_id, pick.peer] = _Pending(hop, now.mono_ms)
-            effects += [
-                SendCopy(pick.peer, diff.diff_id, hop),
-                ScheduleTimer(pick.peer, diff.diff_id, self._due(pick.peer, now)),
-            ]
+        for pick in fanout.picks:
+            hop = Branch(
+                pick.energy_milli,
+                header.hop + 1,
+                header.age_ms,
+                pick.explore,
+                min(max(pick.affinity_ppm, -PPM), PPM),
+                skip,
+                order.tag,
+                order.pack(pick.wanted),
+                order.pack(pick.unknown),
+                pick.explore_milli,
+                bulk,
+            )
+            self._pending[diff.diff_id, pick.peer] = _Pending(hop)
+            effects.append(SendCopy(pick.peer, diff.diff_id, hop))
         if fanout.picks:
             effects += [
                 Metric("copies_total", "out,sent", len(fanout.picks)),
                 Metric("fanout", "", len(fanout.picks)),
                 Metric("energy_spent_total", "", fanout.paid),
             ]
-        if energy > fanout.out:
-            effects.append(Metric("energy_residual_total", "", energy - fanout.out))
+        if (residue := header.energy_milli - fanout.out) > 0:
+            effects.append(Metric("energy_residual_total", "", residue))
         if fanout.stop is not None:
             effects += _stopped(fanout.stop)
         return effects
@@ -284,16 +310,45 @@ class Walk:
         if len(self._acked) > REMEMBERED_COPIES:
             self._acked.popitem(last=False)
 
-    def _due(self, peer: NodeId, now: Moment) -> int:
-        """The monotonic ack deadline of a copy that is sent now."""
-        return now.mono_ms + self.round_trips.wait_ms(
-            peer, round(self.settings.ack.timeout_s * 1_000)
+    def _left(self, event: CopyLeft, now: Moment) -> list[OutEvent]:
+        pending = self._pending.get((event.diff_id, event.peer))
+        if pending is None:
+            return []
+        if pending.sent_ms is None:
+            pending.sent_ms = now.mono_ms
+        wait_ms = self.round_trips.wait_ms(event.peer, round(self.settings.ack.timeout_s * 1_000))
+        return [ScheduleTimer(event.peer, event.diff_id, now.mono_ms + wait_ms)]
+
+    def _dropped(self, event: CopyDropped) -> list[OutEvent]:
+        """Record the timeout, and plan again for the branch of a copy that never left.
+
+        The branch of one that left is lost, since its energy may have been spent.
+        """
+        diff, facts = event.diff, event.facts
+        can_reroute = self.can_reroute(event.peer, event.diff_id)
+        pending = self._pending.pop((event.diff_id, event.peer), None)
+        timeout = RecordDelivery(event.diff_id, event.peer, "timeout")
+        if not (can_reroute and pending and diff and facts and facts.seen):
+            return [timeout]
+        branch, seen = pending.hop, facts.seen
+        seen = replace(
+            seen,
+            energy_in=seen.energy_in - branch.energy_milli,
+            energy_out=seen.energy_out - branch.energy_milli,
         )
+        persist, after = self._forward(
+            diff,
+            structs.replace(branch, hop=branch.hop - 1),
+            structs.replace(facts, seen=seen),
+            is_interested=branch.explore == 0,
+            bulk=branch.bulk,
+        )
+        return [timeout, persist, *after]
 
     def _ack(self, event: RecvAck, now: Moment) -> list[OutEvent]:
         """Stop the timer; an outcome is recorded whenever it arrives."""
         pending = self._pending.pop((event.diff_id, event.peer), None)
-        if pending is not None:
+        if pending is not None and pending.sent_ms is not None:
             self.round_trips.measure(event.peer, now.mono_ms - pending.sent_ms)
         if event.status is AckStatus.RECEIVED:
             return []
@@ -302,14 +357,11 @@ class Walk:
     def _timer(self, event: TimerExpired, now: Moment) -> list[OutEvent]:
         key = (event.diff_id, event.peer)
         pending = self._pending.get(key)
-        if pending is None:
+        if pending is None or pending.sent_ms is None:
             return []
         if pending.attempt < self.settings.ack.retries:
             pending.attempt += 1
-            return [
-                SendCopy(event.peer, event.diff_id, pending.hop, pending.attempt),
-                ScheduleTimer(event.peer, event.diff_id, self._due(event.peer, now)),
-            ]
+            return [SendCopy(event.peer, event.diff_id, pending.hop, pending.attempt)]
         del self._pending[key]
         self.round_trips.measure(event.peer, now.mono_ms - pending.sent_ms)
         return [RecordDelivery(event.diff_id, event.peer, "timeout")]
@@ -335,16 +387,17 @@ def _age_ms(event: RecvCopy, now: Moment) -> int:
     return event.hop.age_ms + max(0, waited)
 
 
-def _score_sender(peer: NodeId, facts: WalkContext, wanted: bool) -> list[OutEvent]:
+def _score_sender(event: RecvCopy, wanted: bool) -> list[OutEvent]:
     """The change to the score of the peer that sent the first copy.
 
-    An unwanted copy is penalised only when the interests of all members are known, since the
-    sender then had no reason to try an uninterested peer.
+    An unwanted copy is penalised only when the sender had no reason to try an uninterested peer:
+    the interests of all members are known, and the copy brings no branch to serve.
     """
     if wanted:
-        return [ScorePeer(peer, PeerEvent.USEFUL)]
-    if facts.own is not None and facts.view.complete:
-        return [ScorePeer(peer, PeerEvent.IRRELEVANT)]
+        return [ScorePeer(event.peer, PeerEvent.USEFUL)]
+    has_branch = isinstance(event.hop, Branch) and not is_leaf(event.hop)
+    if event.facts.own is not None and event.facts.view.complete and not has_branch:
+        return [ScorePeer(event.peer, PeerEvent.IRRELEVANT)]
     return []
 
 

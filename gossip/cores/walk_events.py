@@ -15,8 +15,9 @@ import msgspec
 
 from gossip.cores.affinity import Quantised
 from gossip.cores.limits import PeerEvent
+from gossip.cores.member_order import MemberOrder
 from gossip.cores.profile import Profile, View
-from gossip.wire.messages import AckStatus, Hop
+from gossip.wire.messages import AckStatus, Branch, Hop
 from storage.model import Hlc, MemoryId, NodeId
 
 
@@ -32,7 +33,7 @@ class StopReason(StrEnum):
     TOMBSTONED = "tombstoned"  # the memory was deleted
     FENCED = "fenced"  # the agent or project was erased
     OUTDATED = "outdated"  # a newer version of the memory is known
-    PATIENCE = "patience"  # `patience` consecutive hops without a gain in affinity
+    PATIENCE = "patience"  # `patience` uninterested nodes in a row
     INVALID = "invalid"  # the copy failed a check
     ACL = "acl"  # sender or origin is no member of the project
     RATE = "rate"  # the sender exceeded its rate limit
@@ -142,6 +143,8 @@ class WalkContext(msgspec.Struct, frozen=True):
     view: View  # the peers that may be chosen
     members: int  # live members of the project, this node included
     stamp: Hlc  # now, as a hybrid logical clock timestamp
+    order: MemberOrder  # all members of the project, which include the view's
+    leaves: frozenset[NodeId] = frozenset()  # peers that cannot serve a branch
     may_send: bool = True  # False in quarantine
     refusal: Refusal | None = None  # verdict of the checks that need rows, keys or rates
 
@@ -152,6 +155,7 @@ class StartWalk(msgspec.Struct, frozen=True):
     diff: WalkDiff
     facts: WalkContext
     holders: tuple[NodeId, ...] = ()  # peers with an older version, which get this one directly
+    bulk: bool = False  # part of a burst
 
 
 @dataclass(frozen=True, slots=True)
@@ -173,6 +177,22 @@ class RecvAck(msgspec.Struct, frozen=True):
     diff_id: bytes
     status: AckStatus
     reason: str = ""  # a `Refusal` when refused, else empty
+
+
+class CopyLeft(msgspec.Struct, frozen=True):
+    """A `SendCopy` has left its queue for a link; the wait for its ack begins."""
+
+    peer: NodeId
+    diff_id: bytes
+
+
+class CopyDropped(msgspec.Struct, frozen=True):
+    """A `SendCopy` is given up. With `diff` and `facts`, its branch may go to another peer."""
+
+    peer: NodeId
+    diff_id: bytes
+    diff: WalkDiff | None = None
+    facts: WalkContext | None = None
 
 
 class TimerExpired(msgspec.Struct, frozen=True):
@@ -202,7 +222,7 @@ class Persist(msgspec.Struct, frozen=True):
     seen: SeenWalk
     storage: CopyStorage
     intents: tuple[DeliveryIntent, ...] = ()
-    sender: NodeId | None = None  # None for a diff of this node
+    sender: NodeId | None = None  # None for a diff of this node, and for a dropped branch
 
 
 class PersistRefused(msgspec.Struct, frozen=True):
@@ -224,12 +244,12 @@ class RecordDelivery(msgspec.Struct, frozen=True):
 class SendCopy(msgspec.Struct, frozen=True):
     """Send the signed bytes of a diff to a peer, unless it was deleted meanwhile.
 
-    The driver adds the time in the send queue to `hop.age_ms`.
+    The driver adds the time in its queue to `hop.age_ms`, and feeds `CopyLeft` or `CopyDropped`.
     """
 
     peer: NodeId
     diff_id: bytes
-    hop: Hop
+    hop: Branch
     attempt: int = 0  # above 0 for a retry, which costs no energy
 
 
@@ -265,7 +285,9 @@ class ScheduleTimer(msgspec.Struct, frozen=True):
     at_ms: int  # monotonic
 
 
-InEvent: TypeAlias = StartWalk | RecvCopy | RecvAck | TimerExpired | PersistRefused
+InEvent: TypeAlias = (
+    StartWalk | RecvCopy | RecvAck | CopyLeft | CopyDropped | TimerExpired | PersistRefused
+)
 OutEvent: TypeAlias = (
     Persist | RecordDelivery | SendCopy | SendAck | ScorePeer | Metric | ScheduleTimer
 )

@@ -26,7 +26,7 @@ FETCH_S = 30.0
 """Timeout for fetching a whole text, in seconds."""
 MAX_FETCHES = 4
 """Maximum number of concurrent fetches over one link."""
-MAX_WAITING = 64
+MAX_WAITING = 512
 """Maximum number of queued fetches per link."""
 
 

@@ -1,13 +1,14 @@
 """Diffs and withdrawals of peers: parse, verify, check for deletions, store.
 
-Walks and anti-entropy repair store a peer's memory only here; the transaction refuses one that was
-forgotten or erased. The version with the highest timestamp wins, in any order of arrival.
+A peer's memory is stored here, or in a batch by `walk_rows.py`; the transaction refuses one that
+was forgotten or erased. The version with the highest timestamp wins, in any order of arrival.
 """
 
 from __future__ import annotations
 
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from typing import Protocol
 
 import msgspec
 import numpy as np
@@ -16,9 +17,10 @@ from numpy.typing import NDArray
 from erasure import tombstone
 from gossip.cores.affinity import Quantised, quantise_wire
 from gossip.cores.limits import PeerEvent
-from gossip.cores.walk_events import CopyStorage, Persist, Refusal, SeenWalk, WalkDiff
+from gossip.cores.quarantine import Quarantines
+from gossip.cores.walk_events import Refusal, SeenWalk, WalkDiff
 from gossip.drivers import revision
-from gossip.gossip_context import GossipContext
+from gossip.hooks import Announced, MeshHooks
 from storage.content import check_text, normalize
 from storage.errors import Conflict, InvalidInput, ScopeErased, Tombstoned
 from storage.identity import clock, records
@@ -32,17 +34,41 @@ from storage.identity.records import (
     WithdrawalBody,
 )
 from storage.item_values import ITEM, item_content
+from storage.local_node import LocalNode
 from storage.metadata import parse_metadata
 from storage.model import MAX_AHEAD, Memory, MemoryId, MemoryKind, NodeId, Scope, ScopeKind
-from storage.postgres.pool import Tx
-from storage.rows import deliveries, diffs, memories, tombstones, withdrawals
+from storage.postgres.pool import Database, Tx
+from storage.rows import diffs, memories, tombstones, withdrawals
 from storage.rows.knowledge import derived_memories
 from storage.rows.memories import StoredMemory
+from storage.rows.registry import LiveAccess
 from storage.rows.scopes import Epochs
 from storage.users import check_user_id
 
 CREATED_AHEAD_MS = 86_400_000
 """How far a memory's creation time, which clients set, may be after its diff's timestamp."""
+
+
+class Replica(Protocol):
+    """What storing a peer's diff needs from its node."""
+
+    @property
+    def node(self) -> LocalNode: ...
+    @property
+    def db(self) -> Database: ...
+    @property
+    def access(self) -> LiveAccess: ...
+    @property
+    def quarantines(self) -> Quarantines: ...
+    @property
+    def hooks(self) -> MeshHooks: ...
+    @property
+    def model(self) -> str: ...
+    @property
+    def dim(self) -> int: ...
+    @property
+    def diff_grace_h(self) -> int: ...
+    def record(self, peer: NodeId, event: PeerEvent) -> None: ...
 
 
 class CopyRefused(InvalidInput):
@@ -91,29 +117,37 @@ class Inbound(msgspec.Struct, frozen=True, eq=False):
         )
 
 
-def verify_copy(mesh: GossipContext, body: bytes, sig: bytes, peer: NodeId) -> Inbound:
+def trusted_diff(body: bytes, sig: bytes) -> Inbound:
+    """Parse a diff that this node has signed or verified before."""
+    record = records.decode_diff(body)
+    diff_id = records.record_id(records.DOMAIN_DIFF, body)
+    q = quantise_wire(record.emb, record.emb_dtype)
+    return Inbound(diff_id, body, sig, record, q, records.vector(record))
+
+
+def verify_copy(replica: Replica, body: bytes, sig: bytes, peer: NodeId) -> Inbound:
     """Parse and verify a diff from a peer. Raises CopyRefused with the first failed check."""
-    inbound = open_diff(mesh, body, sig, peer)
-    if not mesh.quarantines.may_take_content(inbound.record.project):
+    inbound = open_diff(replica, body, sig, peer)
+    if not replica.quarantines.may_take_content(inbound.record.project):
         raise CopyRefused(Refusal.JOINING)
-    if inbound.record.model != mesh.model or len(inbound.vector) != mesh.dim:
+    if inbound.record.model != replica.model or len(inbound.vector) != replica.dim:
         raise CopyRefused(Refusal.MODEL)
-    if mesh.node.clock.observe(inbound.hlc) is not ObserveResult.ACCEPTED:
+    if replica.node.clock.observe(inbound.hlc) is not ObserveResult.ACCEPTED:
         raise CopyRefused(Refusal.DRIFT)
     return inbound
 
 
-def open_diff(mesh: GossipContext, body: bytes, sig: bytes, peer: NodeId) -> Inbound:
+def open_diff(replica: Replica, body: bytes, sig: bytes, peer: NodeId) -> Inbound:
     """The verified diff in bytes from a peer, of any model and timestamp.
 
     Changes nothing. Raises CopyRefused with the first failed check.
     """
-    inbound = read_diff(mesh, body, sig, peer)
-    verify_diff(mesh, inbound)
+    inbound = read_diff(replica, body, sig, peer)
+    verify_diff(replica, inbound)
     return inbound
 
 
-def read_diff(mesh: GossipContext, body: bytes, sig: bytes, peer: NodeId) -> Inbound:
+def read_diff(replica: Replica, body: bytes, sig: bytes, peer: NodeId) -> Inbound:
     """Parse a diff sent by a member of its project. Raises CopyRefused.
 
     The signature is not checked; `verify_diff` does that.
@@ -127,23 +161,23 @@ def read_diff(mesh: GossipContext, body: bytes, sig: bytes, peer: NodeId) -> Inb
         raise CopyRefused(Refusal.NONCANONICAL) from error
     except (InvalidRecord, InvalidInput, ValueError) as error:
         raise CopyRefused(Refusal.MALFORMED) from error
-    project = mesh.access.current.projects.get(record.project)
+    project = replica.access.current.projects.get(record.project)
     if project is None or peer not in project.nodes:
         raise CopyRefused(Refusal.ACL)
-    if peer in mesh.quarantines.paused(record.project):
+    if peer in replica.quarantines.paused(record.project):
         raise CopyRefused(Refusal.QUARANTINED)  # the peer may have missed deletions
     diff_id = records.record_id(records.DOMAIN_DIFF, body)
     return Inbound(diff_id=diff_id, body=body, sig=sig, record=record, q=q, vector=vector)
 
 
-def verify_diff(mesh: GossipContext, inbound: Inbound, *, signed: bool = True) -> None:
+def verify_diff(replica: Replica, inbound: Inbound, *, signed: bool = True) -> None:
     """Check signature and origin of a diff; the signature is the most expensive check.
 
     `signed=False` accepts an empty signature, but never a wrong one. Raises CopyRefused.
     """
     wire = records.SignedRecord(b=inbound.body, s=inbound.sig)
     try:
-        verify_record(inbound.record, wire, mesh.access.current, mesh.node.scopes.handle_key)
+        verify_record(inbound.record, wire, replica.access.current, replica.node.scopes.handle_key)
     except Unverifiable as error:
         raise CopyRefused(Refusal.ACL) from error
     except BadSignature as error:
@@ -153,24 +187,7 @@ def verify_diff(mesh: GossipContext, inbound: Inbound, *, signed: bool = True) -
         raise CopyRefused(Refusal.MALFORMED) from error
 
 
-async def persist_copy(
-    tx: Tx, mesh: GossipContext, inbound: Inbound, persist: Persist, content: str | None
-) -> StoredMemory | None:
-    """Store a copy as the walk's `Persist` effect specifies, unless it was forgotten or erased.
-
-    Returns the new memory, None if it is not stored or already known. Raises ScopeErased,
-    Tombstoned and Outdated; nothing has changed then.
-    """
-    await lock_and_check(tx, mesh, inbound)
-    await save_seen(tx, persist.seen)
-    stored = None
-    if persist.storage is CopyStorage.STORE and content is not None:
-        stored = await store_diff(tx, mesh, inbound, content, sender=persist.sender)
-    await record_intents(tx, mesh, inbound, persist)
-    return stored
-
-
-async def lock_and_check(tx: Tx, mesh: GossipContext, inbound: Inbound) -> None:
+async def lock_and_check(tx: Tx, replica: Replica, inbound: Inbound) -> None:
     """Lock the memory's row and check for deletions before a peer's diff is stored.
 
     Writers of tombstones are blocked until the commit; otherwise a concurrent one would miss the
@@ -180,13 +197,12 @@ async def lock_and_check(tx: Tx, mesh: GossipContext, inbound: Inbound) -> None:
     """
     record = inbound.record
     await memories.by_ids(tx, [record.memory], lock=True)
-    await check_not_deleted(tx, mesh, inbound)
+    await check_not_deleted(tx, replica, inbound)
     await tombstones.lock_shared(tx)
-    project = mesh.access.current.projects.get(record.project)
-    if project is None or not (project.is_home(record.origin) and project.has_home(record.agent)):
+    if not has_home(replica, record):
         raise ScopeErased("the memory's home left the project")
     if await tombstones.existing(tx, [record.memory]):
-        agent = mesh.node.handle(Scope(ScopeKind.AGENT, record.agent))
+        agent = replica.node.handle(Scope(ScopeKind.AGENT, record.agent))
         key = (record.memory, agent, record.project)
         if await tombstones.known(tx, [key]):
             raise Tombstoned()
@@ -196,10 +212,16 @@ async def lock_and_check(tx: Tx, mesh: GossipContext, inbound: Inbound) -> None:
         raise Outdated()
 
 
-async def check_not_deleted(tx: Tx, mesh: GossipContext, inbound: Inbound) -> None:
+def has_home(replica: Replica, record: DiffBody) -> bool:
+    """Whether the project still has the origin of a diff and the home of its agent."""
+    project = replica.access.current.projects.get(record.project)
+    return project is not None and project.is_home(record.origin) and project.has_home(record.agent)
+
+
+async def check_not_deleted(tx: Tx, replica: Replica, inbound: Inbound) -> None:
     """Check fences and tombstones for a diff. Raises ScopeErased and Tombstoned."""
     record = inbound.record
-    await mesh.node.scopes.check_not_deleted(
+    await replica.node.scopes.check_not_deleted(
         tx,
         agent_id=record.agent,
         project_id=record.project,
@@ -211,26 +233,26 @@ async def check_not_deleted(tx: Tx, mesh: GossipContext, inbound: Inbound) -> No
 
 
 async def classify_refusal(
-    mesh: GossipContext, sender: NodeId | None, inbound: Inbound, error: ScopeErased | Tombstoned
+    replica: Replica, sender: NodeId | None, inbound: Inbound, error: ScopeErased | Tombstoned
 ) -> Refusal:
     """The refusal for a deletion; lowers the peer score of a sender that acked the tombstone."""
     if isinstance(error, ScopeErased):
         return Refusal.FENCED
     if isinstance(error, Outdated):
         return Refusal.OUTDATED
-    if sender is not None and await mesh.db.read(
+    if sender is not None and await replica.db.read(
         tombstones.acked_by, inbound.record.memory, sender
     ):
-        mesh.record(sender, PeerEvent.SERVED_TOMBSTONED)
+        replica.record(sender, PeerEvent.SERVED_TOMBSTONED)
         return Refusal.SERVED_TOMBSTONED
     return Refusal.TOMBSTONED
 
 
-async def check_row_not_deleted(tx: Tx, mesh: GossipContext, row: Memory) -> None:
+async def check_row_not_deleted(tx: Tx, replica: Replica, row: Memory) -> None:
     """Check a locked row before it is sent. Raises ScopeErased and Tombstoned."""
     if row.project_id is None:
         raise ScopeErased("a memory without a project does not travel")
-    await mesh.node.scopes.check_not_deleted(
+    await replica.node.scopes.check_not_deleted(
         tx,
         agent_id=row.agent_id,
         project_id=row.project_id,
@@ -242,7 +264,7 @@ async def check_row_not_deleted(tx: Tx, mesh: GossipContext, row: Memory) -> Non
 
 
 async def store_diff(
-    tx: Tx, mesh: GossipContext, inbound: Inbound, content: str, *, sender: NodeId | None = None
+    tx: Tx, replica: Replica, inbound: Inbound, content: str, *, sender: NodeId | None = None
 ) -> StoredMemory | None:
     """Insert a peer's diff and its memory, or replace an older version; None when it is known.
 
@@ -252,11 +274,11 @@ async def store_diff(
     """
     record = inbound.record
     # An agent of this node may have sent the diff before it moved here.
-    is_home = mesh.node.keys.has_agent(record.agent)
-    now = mesh.node.wall()
-    if not await diffs.insert(tx, _diff_row(mesh, inbound, now)):
+    is_home = replica.node.keys.has_agent(record.agent)
+    now = replica.node.wall()
+    if not await diffs.insert(tx, diff_row(replica, inbound, now)):
         return None
-    memory = as_memory(mesh, inbound, content, now, is_home=is_home)
+    memory = as_memory(replica, inbound, content, now, is_home=is_home)
     has_new_text = False
     if await memories.insert(tx, memory):
         await memories.insert_vector(tx, memory, record.model, inbound.vector)
@@ -270,11 +292,13 @@ async def store_diff(
             raise Outdated()
         has_new_text = old.content != content
         await _replace(tx, old, memory, inbound, is_home=is_home)
-    await mesh.hooks.deliver(tx, memory, inbound.diff_id, inbound.q.raw, has_new_text)
+    await replica.hooks.deliver(
+        tx, [Announced(memory, inbound.diff_id, inbound.q.raw, has_new_text)]
+    )
     if record.kind == "revise":
         await revision.send_to_holders(
             tx,
-            mesh.node,
+            replica.node,
             memory.id,
             record.project,
             memory.hlc,
@@ -283,12 +307,13 @@ async def store_diff(
     return StoredMemory(memory, inbound.vector)
 
 
-def _home(mesh: GossipContext, record: DiffBody) -> NodeId:
+def _home(replica: Replica, record: DiffBody) -> NodeId:
     """The home in the agent's signed record; a diff that predates it can name any member."""
-    return mesh.access.current.home_of(record.agent, record.project) or record.origin
+    return replica.access.current.home_of(record.agent, record.project) or record.origin
 
 
-def _diff_row(mesh: GossipContext, inbound: Inbound, now: datetime) -> diffs.DiffRow:
+def diff_row(replica: Replica, inbound: Inbound, now: datetime) -> diffs.DiffRow:
+    """The row of a peer's diff."""
     record = inbound.record
     stamped = datetime.fromtimestamp(clock.millis(inbound.hlc) / 1000, UTC)
     expiry = stamped + timedelta(milliseconds=record.ttl_ms)
@@ -300,19 +325,21 @@ def _diff_row(mesh: GossipContext, inbound: Inbound, now: datetime) -> diffs.Dif
         agent_epoch=record.agent_epoch,
         project_epoch=record.project_epoch,
         memory_id=record.memory,
-        origin_node=_home(mesh, record) if record.origin == mesh.node.node_id else record.origin,
+        origin_node=_home(replica, record)
+        if record.origin == replica.node.node_id
+        else record.origin,
         hlc=inbound.hlc,
         model=record.model,
         q8=inbound.q.raw,
         body=inbound.body,
         sig=inbound.sig,
         expires_at=expiry,
-        drop_after=max(expiry, now) + timedelta(hours=mesh.diff_grace_h),
+        drop_after=max(expiry, now) + timedelta(hours=replica.diff_grace_h),
     )
 
 
 def as_memory(
-    mesh: GossipContext, inbound: Inbound, content: str, now: datetime, *, is_home: bool
+    replica: Replica, inbound: Inbound, content: str, now: datetime, *, is_home: bool
 ) -> Memory:
     """The row of a peer's memory; `is_home` if its agent belongs to this node."""
     record = inbound.record
@@ -344,7 +371,7 @@ def as_memory(
         created_at=created,
         updated_at=now,
         updated_by="peer",
-        origin_node=mesh.node.node_id if is_home else _home(mesh, record),
+        origin_node=replica.node.node_id if is_home else _home(replica, record),
         agent_epoch=record.agent_epoch,
         project_epoch=record.project_epoch,
         hlc=inbound.hlc,
@@ -377,7 +404,7 @@ async def _replace(tx: Tx, old: Memory, new: Memory, inbound: Inbound, *, is_hom
 
 
 async def apply_withdrawal(
-    tx: Tx, mesh: GossipContext, record: WithdrawalBody, wire: bytes, peer: NodeId
+    tx: Tx, replica: Replica, record: WithdrawalBody, wire: bytes, peer: NodeId
 ) -> list[MemoryId]:
     """Delete older versions of a withdrawn memory and refuse them from now on; returns the ids.
 
@@ -389,7 +416,7 @@ async def apply_withdrawal(
     rows = await memories.by_ids(tx, [record.memory], lock=True)
     if any((row.agent_id, row.project_id) != (record.agent, record.project) for row in rows):
         raise WrongOwner("the memory is of another agent or project")
-    await mesh.node.scopes.check_not_deleted(
+    await replica.node.scopes.check_not_deleted(
         tx,
         agent_id=record.agent,
         project_id=record.project,
@@ -405,33 +432,14 @@ async def apply_withdrawal(
         for row in await memories.by_ids(tx, [record.memory], lock=True)
         if row.agent_id == record.agent and row.hlc < version
     ]
-    if mesh.node.keys.has_agent(record.agent):
+    if replica.node.keys.has_agent(record.agent):
         older = []  # the home keeps the text of what it withdrew
-    await tombstone.purge_with_derived(tx, mesh.node, older, actor=f"peer:{peer.hex()}")
+    await tombstone.purge_with_derived(tx, replica.node, older, actor=f"peer:{peer.hex()}")
     await diffs.purge_older(tx, record.memory, version)
     await revision.send_to_holders(
-        tx, mesh.node, record.memory, record.project, version, exclude=[record.origin, peer]
+        tx, replica.node, record.memory, record.project, version, exclude=[record.origin, peer]
     )
     return [row.id for row in older]
-
-
-async def record_intents(tx: Tx, mesh: GossipContext, inbound: Inbound, persist: Persist) -> None:
-    """Record the planned sends (intents) and possible holders before any frame is sent."""
-    record = inbound.record
-    for intent in persist.intents:
-        await deliveries.record(
-            tx,
-            diff_id=persist.diff_id,
-            memory_id=persist.memory_id,
-            project_id=record.project,
-            recipient=intent.peer,
-            to_agent=False,
-            status="intent",
-            now=mesh.node.wall(),
-        )
-        await deliveries.put_holder(
-            tx, persist.memory_id, intent.peer, record.project, record.agent, state="possible"
-        )
 
 
 def checked_content(inbound: Inbound, content: bytes) -> str:
@@ -469,10 +477,8 @@ def _check_storable(record: DiffBody) -> None:
         raise InvalidInput("created_ms is later than the diff")
 
 
-def seen_from_row(seen: diffs.SeenRow | None, expires_ms: int) -> SeenWalk | None:
+def seen_from_row(seen: diffs.SeenRow, expires_ms: int) -> SeenWalk:
     """Convert a row of the table `seen` to a `SeenWalk`."""
-    if seen is None:
-        return None
     return SeenWalk(
         diff_id=seen.diff_id,
         first_hlc=seen.first_hlc,
@@ -485,8 +491,8 @@ def seen_from_row(seen: diffs.SeenRow | None, expires_ms: int) -> SeenWalk | Non
     )
 
 
-async def save_seen(tx: Tx, seen: SeenWalk) -> None:
-    """Write a `SeenWalk` to the table `seen`."""
+def seen_row(seen: SeenWalk) -> tuple[diffs.SeenRow, datetime]:
+    """The row of a `SeenWalk`, and when it may be deleted."""
     expires_at = datetime.fromtimestamp(seen.expires_ms / 1000, UTC)
     row = diffs.SeenRow(
         diff_id=seen.diff_id,
@@ -498,4 +504,4 @@ async def save_seen(tx: Tx, seen: SeenWalk) -> None:
         senders=seen.senders,
         outcome=seen.outcome,
     )
-    await diffs.save_seen(tx, row, expires_at + timedelta(hours=24))
+    return row, expires_at + timedelta(hours=24)

@@ -260,7 +260,7 @@ async def admit_members(mesh: GossipContext) -> None:
         mesh.members.forget(node_id)
         mesh.profiles.forget(node_id)
         mesh.scores.forget(node_id)
-        mesh.walk.round_trips.forget(node_id)  # walk: the forwarding of new memories
+        mesh.walks.forget(node_id)
         mesh.tombstone_repair.forget(node_id)
         mesh.diff_repair.forget(node_id)
         mesh.outbox.refused.pop(node_id, None)
@@ -434,7 +434,7 @@ async def tombstones_synced(
     """Count a successful tombstone sync for the project's quarantine."""
     if mesh.quarantines.handle(project, Synced(peer, in_sync), mesh.now()):
         await save_quarantines(mesh)
-        mesh.diffs_due.notify()  # new memory versions may be sent again
+        mesh.walk_starts.wake()  # new memory versions may be sent again
         mesh.repair_due.notify()
     mesh.peer_synced.notify()
 

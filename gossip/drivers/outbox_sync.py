@@ -82,7 +82,7 @@ class PartialDocuments:
 async def backlog(mesh: GossipContext) -> Counter[NodeId]:
     """What waits for each peer: unacknowledged outbox rows, and copies in its send queue."""
     waiting = Counter(await mesh.db.read(outbox.backlog))
-    waiting.update({node: each.queue.backlog for node, each in mesh.peers.items() if each.queue})
+    waiting.update(mesh.walks.backlog())
     return waiting
 
 

@@ -18,7 +18,6 @@ import trio
 
 from gossip.cores.limits import Admission, PeerGrade, TokenBucket
 from gossip.cores.liveness import FrameReceived, LinkDown, LinkUp
-from gossip.cores.walk_events import PENALTIES, RecvAck, Refusal
 from gossip.drivers import (
     membership,
     overlay_driver,
@@ -30,23 +29,21 @@ from gossip.drivers import (
 from gossip.drivers.access_exchange import AccessExchange
 from gossip.drivers.channel import LinkError, PeerChannel, error_codes
 from gossip.drivers.content_fetch import FETCH_S, ContentFetcher, serve_content
+from gossip.drivers.copy_exchange import CopyExchange
 from gossip.drivers.diff_repair import RETRY_MS
-from gossip.drivers.inbound import CopyRefused, Inbound, verify_copy
 from gossip.drivers.officer_exchange import answer_officer, end_calls, take_answer
 from gossip.drivers.pending_replies import FetchTracker, PendingReplies
-from gossip.drivers.relay_cache import RelayedDiff
 from gossip.drivers.repair_session import RepairSession
 from gossip.drivers.send_queue import SendQueue
 from gossip.drivers.traffic import cost_of, is_use
-from gossip.drivers.walk_driver import WalkDriver
 from gossip.gossip_context import GossipContext
 from gossip.members import speaks_overlay
 from gossip.questions.question_exchange import QuestionExchange
 from gossip.wire.codec import WireError
-from gossip.wire.hello import KNOWS_USERS, shares_roster
+from gossip.wire.hello import shares_roster
 from gossip.wire.messages import (
     Ack,
-    AckStatus,
+    Acks,
     Acl,
     AclPage,
     AclPull,
@@ -58,6 +55,7 @@ from gossip.wire.messages import (
     CircuitData,
     CircuitOpen,
     Content,
+    Copies,
     Copy,
     DigestMsg,
     DigestPull,
@@ -84,8 +82,6 @@ from gossip.wire.messages import (
 )
 from storage.errors import MnemeshError, first_error
 from storage.health import TaskKind
-from storage.identity import records
-from storage.rows import diffs
 
 log = logging.getLogger(__name__)
 
@@ -108,29 +104,25 @@ class PeerSession:
     """The state and the tasks of one link."""
 
     mesh: GossipContext
-    walks: WalkDriver  # forwards diffs from peer to peer
     channel: PeerChannel
     queue: SendQueue = field(init=False)
     content: ContentFetcher = field(init=False)
+    copies: CopyExchange = field(init=False)
     access: AccessExchange = field(init=False)
     questions: QuestionExchange = field(init=False)
     repairs: RepairSession = field(init=False)
     fetched: PendingReplies[FetchDone] = field(default_factory=PendingReplies)  # replies to `Fetch`
     fetching: FetchTracker = field(default_factory=FetchTracker)
+    greeted: trio.Event = field(default_factory=trio.Event)  # this node's state has been sent
     profiles: TokenBucket = field(init=False)  # rate limit on received profiles
     work: trio.MemorySendChannel[Work] = field(init=False)
     waiting: trio.MemoryReceiveChannel[Work] = field(init=False)
 
     def __post_init__(self) -> None:
         mesh, mono = self.mesh, self.mesh.mono_ms()
-        self.queue = SendQueue(
-            self.channel,
-            lambda diff_id: mesh.relay.get(diff_id, mesh.mono_ms()),
-            self._may_send,
-            mesh.mono_ms,
-            mesh.hooks.count,
-        )
+        self.queue = SendQueue(self.channel, mesh.hooks.count)
         self.content = ContentFetcher(self.channel)
+        self.copies = CopyExchange(mesh, self.channel, self.queue, self.content, self.fetching)
         self.access = AccessExchange(mesh, self.channel)
         self.questions = QuestionExchange(mesh, self.channel, self.queue)
         self.profiles = TokenBucket(*self._profile_rate(), mono)
@@ -160,12 +152,14 @@ class PeerSession:
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self.queue.run)
+                nursery.start_soon(self.copies.run)
+                nursery.start_soon(self._send_copies)
                 nursery.start_soon(self._repair_loop)
                 nursery.start_soon(self._report_stable)
                 nursery.start_soon(self.repairs.run)
                 for _ in range(SERVERS):
                     nursery.start_soon(self._serve)
-                relayed = partial(handle, mesh, self.walks)
+                relayed = partial(handle, mesh)
                 await nursery.start(mesh.relays.serve, self.channel, relayed)
                 await self._read(nursery)
         finally:
@@ -181,11 +175,9 @@ class PeerSession:
         await trio.sleep(STABLE_S)
         self.mesh.node.health.succeeded(TaskKind.LINK, self.channel.peer_id.hex())
 
-    async def _may_send(self, body: RelayedDiff) -> bool:
-        if body.user_id is not None and KNOWS_USERS not in self.channel.hello.features:
-            return False
-        key = (body.agent_id, body.project_id, body.memory_id)
-        return not await self.mesh.db.read(self.mesh.node.scopes.tombstoned, *key)
+    async def _send_copies(self) -> None:
+        await self.greeted.wait()  # the cards that verify them go first
+        await self.copies.sender.run()
 
     def _profile_rate(self) -> tuple[int, int]:
         projects = max(1, len(self.channel.shared_projects))
@@ -201,6 +193,7 @@ class PeerSession:
         for greeting in self.access.initial_messages():
             await self.channel.send(greeting)
         await membership.send_state(mesh, self.channel)
+        self.greeted.set()
         while True:
             due = mesh.repair_due.event
             for again in self.access.overdue():
@@ -287,10 +280,8 @@ class PeerSession:
                 mesh.relays.take(channel, message)
             case Ping() | Pong() | LinkState() | Presences():
                 overlay_driver.take(mesh, channel, message)
-            case Copy():
-                await self._handle_copy(message, admission, nursery)
-            case Ack():
-                await self._handle_ack(message)
+            case Copy() | Copies() | Ack() | Acks():
+                await self.copies.take(message, admission.accepted, nursery)
             case Fetch():
                 self._enqueue(partial(repair.serve_fetch, mesh, channel, message))
             case FetchDone():
@@ -327,102 +318,12 @@ class PeerSession:
             case _:
                 await self.repairs.handle(message)
 
-    # Copies
 
-    async def _handle_copy(
-        self, message: Copy, admission: Admission, nursery: trio.Nursery
-    ) -> None:
-        mesh, peer = self.mesh, self.channel.peer_id
-        read_ms = mesh.mono_ms()
-        diff_id = records.record_id(records.DOMAIN_DIFF, message.body)
-        was_asked = message.repair and self.fetching.claim(diff_id)
-        try:
-            barred = mesh.grade(peer) is PeerGrade.REPAIR_ONLY
-            if not was_asked and (barred or not admission.accepted):
-                raise CopyRefused(Refusal.RATE)
-            inbound = verify_copy(mesh, message.body, message.sig, peer)
-            if message.repair and not was_asked and inbound.record.kind != repair.REVISE:
-                mesh.hooks.count("refused_total", "unasked")
-                return
-            if inbound.record.content is None and self.content.is_full:
-                raise CopyRefused(Refusal.RATE)
-        except CopyRefused as error:
-            await self._refuse(message, diff_id, error.refusal)
-            return
-        if not message.repair:
-            self.queue.post(Ack(diff_id, AckStatus.RECEIVED, "", self.channel.peer_nonce))
-        if inbound.record.content is None and await repair.wants(mesh, inbound):
-            nursery.start_soon(self._fetch_content, message, inbound, read_ms)
-        else:
-            await self._store_copy(message, inbound, read_ms, inbound.record.content)
-
-    async def _fetch_content(self, message: Copy, inbound: Inbound, read_ms: int) -> None:
-        """Fetch a text above 16 KiB before its copy is handled."""
-        try:
-            content = await self.content.fetch(inbound)
-        except (CopyRefused, trio.TooSlowError) as error:
-            self.mesh.hooks.count("content_fetch_failed_total")
-            refusal = error.refusal if isinstance(error, CopyRefused) else Refusal.RATE
-            await self._refuse(message, inbound.diff_id, refusal)
-            return
-        await self._store_copy(message, inbound, read_ms, content)
-
-    async def _store_copy(
-        self, message: Copy, inbound: Inbound, read_ms: int, content: str | None
-    ) -> None:
-        peer = self.channel.peer_id
-        if not message.repair:
-            await self.walks.receive_copy(peer, inbound, message.hop, read_ms, content)
-            return
-        kept = False
-        try:
-            status, reason = await repair.store_copy(self.mesh, peer, inbound, content)
-            kept = status in (AckStatus.STORED, AckStatus.DUP)
-        finally:
-            self.fetching.settle(inbound.diff_id, kept)
-        self.queue.post(Ack(inbound.diff_id, status, reason, self.channel.peer_nonce))
-
-    async def _refuse(self, message: Copy, diff_id: bytes, refusal: Refusal) -> None:
-        mesh, peer = self.mesh, self.channel.peer_id
-        if not message.repair:
-            await self.walks.refuse_copy(peer, diff_id, message.hop, refusal)
-            return
-        mesh.hooks.count("refused_total", refusal.value)
-        if refusal in PENALTIES:
-            mesh.record(peer, PENALTIES[refusal])
-        self.fetching.settle(diff_id, kept=False)
-        self.queue.post(Ack(diff_id, AckStatus.REFUSED, refusal.value, self.channel.peer_nonce))
-
-    async def _handle_ack(self, message: Ack) -> None:
-        if message.nonce != self.channel.own_nonce:
-            self.mesh.hooks.count("refused_total", "nonce")
-            return
-        peer = self.channel.peer_id
-        self.queue.answered(message.diff_id)
-        await self.walks.receive_ack(RecvAck(peer, message.diff_id, message.status, message.reason))
-        if message.reason == Refusal.ACL:
-            await self._send_card(message.diff_id)
-
-    async def _send_card(self, diff_id: bytes) -> None:
-        """Send the public key of an agent whose diff the peer could not verify.
-
-        The peer fetches the diff again. The key is in a card, which this node signed.
-        """
-        for signed in await self.mesh.db.read(diffs.by_ids, [diff_id]):
-            if signed.project_id not in self.channel.shared_projects:
-                continue
-            await membership.issue_missing_cards(self.mesh, [(signed.agent_id, signed.project_id)])
-            project = self.mesh.access.current.projects.get(signed.project_id)
-            card = project.cards.get(signed.agent_id) if project else None
-            if card is not None:
-                self.queue.post(Cards((card.wire,)))
-
-
-async def handle(mesh: GossipContext, walks: WalkDriver, channel: PeerChannel) -> None:
+async def handle(mesh: GossipContext, channel: PeerChannel) -> None:
     """Run a session until its link closes. Raises only Cancelled."""
     peer = {"peer": channel.peer_id, "address": channel.address}
     try:
-        await PeerSession(mesh, walks, channel).run()
+        await PeerSession(mesh, channel).run()
     except* (LinkError, WireError) as group:
         mesh.hooks.count("links_ended_total")
         log.info("a link ended: %s", first_error(group), extra={"data": peer})

@@ -178,16 +178,8 @@ def _wanted_by(mesh: GossipContext, peer: NodeId, row: SignedDiff) -> bool:
 
 
 async def _note_served(tx: Tx, mesh: GossipContext, peer: NodeId, row: SignedDiff) -> None:
-    await deliveries.record(
-        tx,
-        diff_id=row.diff_id,
-        memory_id=row.memory_id,
-        project_id=row.project_id,
-        recipient=peer,
-        to_agent=False,
-        status="served",
-        now=mesh.node.wall(),
-    )
+    served = deliveries.PeerDelivery(row.diff_id, row.memory_id, row.project_id, peer, "served")
+    await deliveries.record_for_peers(tx, [served], mesh.node.wall())
     await deliveries.put_holder(
         tx,
         row.memory_id,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from gossip.cores.limits import Traffic
 from gossip.wire.messages import (
+    Acks,
     Acl,
     AclPage,
     AclPull,
@@ -48,6 +49,7 @@ SMALL_BYTES = 64
 """Bytes charged for a message without content."""
 PRESENCE_BYTES = 1_024
 """Bytes charged for a presence, whose signature costs more than its size."""
+ACK_BYTES = 48
 TOMB_PULL_COST = 4
 """Requests charged for a pull of tombstones, since its answer can be long."""
 
@@ -69,6 +71,11 @@ def cost_of(message: Message) -> tuple[Traffic, int, int]:
         case Copy():  # a memory, forwarded from peer to peer (walk) or sent by anti-entropy repair
             traffic = Traffic.REPAIR if message.repair else Traffic.WALK
             size = len(message.body)
+        case Copies():
+            traffic, n = Traffic.WALK_BATCH, len(message.copies)
+            size += sum(len(copy.body) for copy in message.copies)
+        case Acks():
+            size += ACK_BYTES * len(message.acks)
         case Tombs() | TombRecords() | TombWalk():
             traffic, n = Traffic.TOMBSTONE, len(message.records)
             size = sum(map(len, message.records))

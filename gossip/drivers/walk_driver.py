@@ -1,21 +1,32 @@
-"""Executes the effects of the walk state machine in order: commit, send, start retry timers.
+"""Runs the walk state machine on batches of diffs: commit, queue the copies, time their acks.
 
-A lock per diff is held from reading its state to the commit. When a commit is refused the remaining
-effects are dropped, so no copy is sent without a delivery row (who was sent which diff).
+A diff is locked from reading its state to the commit. When its commit is refused its other effects
+are dropped, so no copy is sent without a delivery row (who was sent which diff).
 """
 
 from __future__ import annotations
 
 import heapq
-from collections.abc import AsyncIterator, Sequence
+import random
+from collections import Counter, defaultdict
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
+from functools import cache
+from typing import Protocol, TypeAlias
 
-import trio
+import msgspec
 
-from gossip.cores.affinity import from_q8
-from gossip.cores.profile import View
+from gossip.cores.limits import PeerEvent
+from gossip.cores.member_order import MemberOrder
+from gossip.cores.moment import Moment
+from gossip.cores.profile import KnownProfiles, Profile, View
+from gossip.cores.walk import Walk
 from gossip.cores.walk_events import (
+    CopyDropped,
+    CopyLeft,
+    CopyStorage,
+    InEvent,
     Metric,
     OutEvent,
     Persist,
@@ -26,311 +37,422 @@ from gossip.cores.walk_events import (
     Refusal,
     ScheduleTimer,
     ScorePeer,
-    SeenWalk,
     SendAck,
     SendCopy,
     StartWalk,
     TimerExpired,
     WalkContext,
 )
-from gossip.drivers import membership
+from gossip.drivers import walk_rows
+from gossip.drivers.channel import PeerChannel
+from gossip.drivers.copy_queue import CopyQueue, QueuedCopy
 from gossip.drivers.inbound import (
     Inbound,
-    Outdated,
-    check_not_deleted,
+    Replica,
     classify_refusal,
-    persist_copy,
-    record_intents,
-    save_seen,
     seen_from_row,
+    trusted_diff,
 )
-from gossip.drivers.relay_cache import RelayedDiff
-from gossip.gossip_context import GossipContext
-from gossip.wire.messages import Ack, Hop
+from gossip.drivers.relay_cache import RelayCache, RelayedDiff
+from gossip.drivers.walk_rows import Committed, Step
+from gossip.peer import Peer
+from gossip.settings import GossipSettings
+from gossip.wire.hello import BATCHES
+from gossip.wire.messages import Hop
 from storage.errors import MnemeshError, ScopeErased, Tombstoned
-from storage.identity import clock, records
-from storage.identity.records import DiffBody, or_none
-from storage.model import AgentId, Holder, NodeId, ProjectId, Scope, ScopeKind
-from storage.postgres.pool import Tx
-from storage.rows import deliveries, diffs, memories, outbox
+from storage.identity import clock
+from storage.identity.records import or_none
+from storage.local_node import Notifier
+from storage.model import NodeId, ProjectId, Scope, ScopeKind
+from storage.rows import deliveries, diffs
 from storage.rows.memories import StoredMemory
 
-BATCH = 200
-"""Maximum number of walks that one call of `start_walks` starts."""
-UNANSWERED = frozenset({"intent", "served", "timeout"})
-"""Delivery statuses that any ack replaces, however late it arrives. `intent` is recorded before a
-walk sends a copy, `served` when the peer pulls one. The ack `relayed` means that the peer keeps
-it only for forwarding."""
-KEPT = frozenset({"stored", "dup"})
-"""Statuses that mean the peer has the memory. They replace any other status, such as the refusal of
-a second copy while the content of the first was being fetched."""
-FINAL_REFUSALS = frozenset({Refusal.TOMBSTONED, Refusal.SERVED_TOMBSTONED, Refusal.FENCED})
-"""Refusals after which no new version is sent again; FENCED: its agent or project was erased."""
+BATCH = 128
+"""Maximum number of diffs in one transaction."""
+BURST_GAP_MS = 3_000
+"""Time without a copy after which a peer's burst is over."""
+MAX_BURST_MS = 60_000
+"""Longest time for which the bursts of peers postpone repair."""
 
 
-@dataclass(slots=True)
-class WalkDriver:
-    """The walks of one node with their locks and timers."""
-
-    mesh: GossipContext
-    _locks: dict[bytes, tuple[trio.Lock, int]] = field(default_factory=dict)
-    _timers: list[tuple[int, bytes, NodeId]] = field(default_factory=list)
-    _idle_at: tuple[int, list[ProjectId]] | None = None
-    """The database's write counter and the quarantined projects when no diff was last due."""
+class WalkHost(Replica, Protocol):
+    """What walks need from their node, besides its store: the members and the way to them."""
 
     @property
-    def is_idle(self) -> bool:
-        """Whether the last `start_walks` found no diff, not even of a rate-limited agent."""
-        return self._idle_at is not None
+    def relay(self) -> RelayCache: ...
+    @property
+    def profiles(self) -> KnownProfiles: ...
+    @property
+    def peers(self) -> Mapping[NodeId, Peer]: ...
+    def now(self) -> Moment: ...
+    def own_profile(self, project: ProjectId) -> Profile | None: ...
+    def view(self, project: ProjectId, *, of_user: bool = False) -> View: ...
+    def peers_of(self, project: ProjectId) -> frozenset[NodeId]: ...
+    def live_members(self, project: ProjectId) -> int: ...
+    def channel(self, peer: NodeId) -> PeerChannel | None: ...
+    def want_link(self, peer: NodeId) -> None: ...
 
-    async def receive_copy(
-        self, peer: NodeId, inbound: Inbound, hop: Hop, arrived_ms: int, content: str | None
-    ) -> None:
-        """Handle a verified walk copy. `content` is its text, None when it is not wanted."""
-        mesh = self.mesh
-        diff = inbound.for_walk()
-        async with self._locked(diff.diff_id):
-            seen = await mesh.db.read(diffs.load_seen, diff.diff_id)  # its walk state here
-            context = self._walk_context(
-                inbound.record, seen_from_row(seen, _expires_ms(diff.hlc, diff.ttl_ms))
+
+class Arrival(msgspec.Struct, frozen=True, eq=False):
+    """A verified walk copy."""
+
+    inbound: Inbound
+    hop: Hop
+    read_ms: int  # monotonic
+    content: str | None  # its text; None for a long one that is not wanted
+
+
+class _Job(msgspec.Struct, frozen=True, eq=False):
+    """A diff, and its event once the facts are known."""
+
+    inbound: Inbound
+    event: Callable[[WalkContext], InEvent]
+    content: str | None = None
+
+
+_Plan: TypeAlias = tuple[_Job, list[OutEvent]]
+
+
+class WalkDriver:
+    """The walks of one node with their locks, queues and timers."""
+
+    def __init__(self, host: WalkHost, settings: GossipSettings, rng: random.Random) -> None:
+        self.core = Walk(host.node.node_id, settings, rng)
+        self._host = host
+        self._queues: defaultdict[NodeId, CopyQueue] = defaultdict(CopyQueue)
+        self._locked: set[bytes] = set()
+        self._unlocked = Notifier()
+        self._timers: list[tuple[int, bytes, NodeId]] = []
+        self._given_up: list[RecordDelivery] = []
+        self._burst_ms: tuple[int, int] | None = None  # first and last copy of peers' bursts
+
+    def queue(self, peer: NodeId) -> CopyQueue:
+        """The copies that wait for a peer."""
+        return self._queues[peer]
+
+    def backlog(self) -> Counter[NodeId]:
+        """The number of copies that wait for each peer."""
+        return Counter({peer: len(queue) for peer, queue in self._queues.items() if queue})
+
+    def forget(self, peer: NodeId) -> None:
+        """Drop the state for a node that is no longer a member."""
+        queue = self._queues.pop(peer, None)
+        if queue is not None:
+            self.give_up(peer, [each.send.diff_id for each in queue.clear()])
+        self.core.round_trips.forget(peer)
+
+    def expects_copies(self) -> bool:
+        """Whether a burst is arriving, so that repair would fetch copies that are on their way."""
+        if self._burst_ms is None:
+            return False
+        (first, last), now = self._burst_ms, self._host.now().mono_ms
+        return now - last < BURST_GAP_MS and now - first < MAX_BURST_MS
+
+    def note_burst(self) -> None:
+        """Record that copies of a peer's burst have just been read or stored."""
+        now = self._host.now().mono_ms
+        first, last = self._burst_ms or (now, now)
+        self._burst_ms = first if now - last < BURST_GAP_MS else now, now
+
+    # Events
+
+    async def start(self, own: Sequence[tuple[Inbound, int]], *, bulk: bool) -> set[NodeId]:
+        """Start walks for diffs of this node, each with its energy; returns the recipients."""
+        revised = [each.record.memory for each, _ in own if each.record.kind == "revise"]
+        holders = await self._host.db.read(deliveries.holders_of, revised) if revised else []
+
+        def job(inbound: Inbound, energy: int) -> _Job:
+            diff = replace(inbound.for_walk(), e0_milli=energy)
+            served = tuple(
+                each.peer_id
+                for each in holders
+                if each.memory_id == diff.memory_id and each.state != "none"
             )
-            event = RecvCopy(peer, diff.diff_id, hop, diff, context, arrived_ms)
-            await self._run(mesh.walk.handle(event, mesh.now()), inbound, content)
+            return _Job(inbound, lambda facts: StartWalk(diff, facts, served, bulk))
 
-    async def refuse_copy(self, peer: NodeId, diff_id: bytes, hop: Hop, refusal: Refusal) -> None:
-        """Ack and count a walk copy that failed a check; it may lower the peer's reputation."""
-        mesh = self.mesh
-        context = WalkContext(None, None, View(), 1, 0, False, refusal)
-        event = RecvCopy(peer, diff_id, hop, None, context)
-        await self._run(mesh.walk.handle(event, mesh.now()), None, None)
+        effects = await self._advance([job(*each) for each in own])
+        return {effect.peer for effect in effects if isinstance(effect, SendCopy)}
 
-    async def receive_ack(self, event: RecvAck) -> None:
-        """Handle a peer's ack of a walk copy."""
-        await self._run(self.mesh.walk.handle(event, self.mesh.now()), None, None)
+    async def receive(self, peer: NodeId, arrivals: Sequence[Arrival]) -> tuple[list[SendAck], int]:
+        """Handle verified copies from a peer; returns their acks, and how many were stored."""
+
+        def job(each: Arrival) -> _Job:
+            diff = each.inbound.for_walk()
+            return _Job(
+                each.inbound,
+                lambda facts: RecvCopy(peer, diff.diff_id, each.hop, diff, facts, each.read_ms),
+                each.content,
+            )
+
+        effects = await self._advance([job(each) for each in arrivals])
+        commits = [effect for effect in effects if isinstance(effect, Persist)]
+        return _acks(effects), sum(each.storage is CopyStorage.STORE for each in commits)
+
+    def refuse(self, peer: NodeId, diff_id: bytes, hop: Hop, refusal: Refusal) -> list[SendAck]:
+        """Count a copy that failed a check, which may lower the peer's score; returns its ack."""
+        facts = WalkContext(None, None, View(), 1, 0, MemberOrder(()), refusal=refusal)
+        return _acks(self._run(self._handle([RecvCopy(peer, diff_id, hop, None, facts)])))
+
+    async def receive_acks(self, acks: Sequence[RecvAck]) -> None:
+        """Handle a peer's acks of copies."""
+        await self._record(self._handle(acks))
+
+    def leave(self, peer: NodeId, diff_ids: Iterable[bytes]) -> None:
+        """Start the timers of copies that were taken from a peer's queue."""
+        self._run(self._handle([CopyLeft(peer, each) for each in diff_ids]))
+
+    def give_up(self, peer: NodeId, diff_ids: Iterable[bytes]) -> None:
+        """Leave copies to repair; the next `run_timers` records it."""
+        effects = self._handle([CopyDropped(peer, each) for each in diff_ids])
+        self._given_up += [each for each in effects if isinstance(each, RecordDelivery)]
 
     async def run_timers(self) -> None:
-        """Retry the copies whose ack is overdue, or give up on them."""
-        now = self.mesh.mono_ms()
+        """Resend or give up the copies whose ack is overdue, and those that got no link."""
+        now = self._host.now().mono_ms
+        expired = []
         while self._timers and self._timers[0][0] <= now:
             _, diff_id, peer = heapq.heappop(self._timers)
-            effects = self.mesh.walk.handle(TimerExpired(peer, diff_id), self.mesh.now())
-            await self._run(effects, None, None)
+            expired.append(TimerExpired(peer, diff_id))
+        effects = self._run(self._handle(expired))
+        given_up, self._given_up = self._given_up, []
+        await self._record([*effects, *given_up])
+        ack = self.core.settings.ack
+        for peer, queue in list(self._queues.items()):
+            if not queue or self._host.channel(peer) is not None:
+                queue.unlinked_ms = None
+            elif queue.unlinked_ms is None:
+                queue.unlinked_ms = now
+                self._host.want_link(peer)
+            elif now - queue.unlinked_ms >= ack.timeout_s * (ack.retries + 1) * 1_000:
+                await self._reroute(peer, [each.send.diff_id for each in queue.clear()])
 
-    async def start_walks(self) -> int:
-        """Start walks for at most BATCH diffs of this node that have none; returns their number.
+    async def _reroute(self, peer: NodeId, diff_ids: Sequence[bytes]) -> None:
+        """Give up the copies for an unreachable peer, and give their branches to others."""
+        host = self._host
+        host.hooks.count("send_failed_total", "no_link", len(diff_ids))
 
-        Diffs of rate-limited agents and of quarantined projects (where this node may have missed a
-        deletion) are left for a later call.
-        """
-        mesh, quarantined = self.mesh, self.mesh.quarantines.quarantined
-        state = mesh.db.writes, quarantined
-        if state == self._idle_at:
-            return 0
-        self._idle_at = None
-        ids = await mesh.db.read_committed(
-            diffs.without_walk, mesh.node.node_id, mesh.node.wall(), BATCH, quarantined
-        )
-        if not ids:
-            self._idle_at = state
-            return 0
-        found = {each.diff_id: each for each in await mesh.db.read(diffs.by_ids, ids)}
-        await membership.issue_missing_cards(  # signed public keys of the agents
-            mesh, {(each.agent_id, each.project_id) for each in found.values()}
-        )
-        started = 0
-        limited: set[AgentId] = set()
-        for signed in (found[diff_id] for diff_id in ids if diff_id in found):
-            if signed.agent_id in limited:
-                continue
-            inbound = _inbound_of(signed)
-            e0 = inbound.record.e0_milli  # initial energy: the budget that bounds its copies
-            granted = mesh.agent_limits.grant(signed.agent_id, e0, mesh.mono_ms())
-            if granted is None:
-                limited.add(signed.agent_id)
-                continue
-            started += await self._start(inbound, granted)
-        return started
+        def job(relayed: RelayedDiff) -> _Job:
+            inbound = trusted_diff(relayed.body, relayed.sig)
+            diff = inbound.for_walk()
+            return _Job(inbound, lambda facts: CopyDropped(peer, diff.diff_id, diff, facts))
 
-    async def _start(self, inbound: Inbound, energy: int) -> bool:
-        mesh = self.mesh
-        holders: Sequence[Holder] = ()
-        async with self._locked(inbound.diff_id):
-            if inbound.record.kind == "revise":
-                holders = await mesh.db.read(deliveries.holders_of, [inbound.record.memory])
-            context = self._walk_context(inbound.record, None)
-            diff = replace(inbound.for_walk(), e0_milli=energy)
-            event = StartWalk(
-                diff, context, tuple(each.peer_id for each in holders if each.state != "none")
-            )
-            return await self._run(mesh.walk.handle(event, mesh.now()), inbound, None)
-
-    def _walk_context(self, record: DiffBody, seen: SeenWalk | None) -> WalkContext:
-        mesh, project = self.mesh, record.project
-        of_user = or_none(record.meta.user_id) is not None
-        return WalkContext(
-            seen=seen,
-            own=mesh.own_profile(project),  # this node's interests, as vectors
-            view=mesh.view(project, of_user=of_user),  # the peers that the walk may choose
-            members=mesh.live_members(project),
-            stamp=mesh.node.clock.now(),
-            may_send=mesh.quarantines.may_send_content(project),
-        )
-
-    async def _run(
-        self, effects: Sequence[OutEvent], inbound: Inbound | None, content: str | None
-    ) -> bool:
-        """Run effects in order; False when a commit was refused and the rest dropped."""
-        for effect in effects:
-            match effect:
-                case Persist():
-                    if not await self._persist(effect, inbound, content):
-                        return False
-                case RecordDelivery():
-                    if await self.mesh.db.transact(_record_delivery, self.mesh, effect):
-                        self.mesh.hooks.count("deliveries_total", effect.status)
-                case SendCopy():
-                    self.mesh.post(effect.peer, effect)
-                case SendAck():
-                    self._send_ack(effect)
-                case ScheduleTimer():
-                    heapq.heappush(self._timers, (effect.at_ms, effect.diff_id, effect.peer))
-                case ScorePeer():
-                    self.mesh.record(effect.peer, effect.event)
-                case Metric():
-                    self.mesh.hooks.count(effect.name, effect.label, effect.n)
-        return True
-
-    async def _persist(
-        self, persist: Persist, inbound: Inbound | None, content: str | None
-    ) -> bool:
-        mesh = self.mesh
-        assert inbound is not None  # only copies and own diffs persist
-        mesh.relay.put(_relayed(mesh, inbound), mesh.mono_ms())
-        stored: StoredMemory | None = None
         try:
-            if persist.sender is None:
-                await mesh.db.transact(_persist_own, mesh, inbound, persist)
-            else:
-                mesh.db.check_space()
-                stored = await mesh.db.transact(persist_copy, mesh, inbound, persist, content)
-        except (ScopeErased, Tombstoned) as error:
-            mesh.hooks.count("resurrection_blocked_total", "G1")  # G1: blocked during a walk
-            await self._undo(persist, await classify_refusal(mesh, persist.sender, inbound, error))
-            return False
+            for start in range(0, len(diff_ids), BATCH):
+                part = diff_ids[start : start + BATCH]
+                branches = [each for each in part if self.core.can_reroute(peer, each)]
+                cached = [host.relay.get(each, host.now().mono_ms) for each in branches]
+                await self._record(await self._advance([job(each) for each in cached if each]))
+        finally:
+            self.give_up(peer, [each for each in diff_ids if self.core.awaits(peer, each)])
+
+    # Steps
+
+    async def _advance(self, jobs: Sequence[_Job]) -> list[OutEvent]:
+        """Handle the jobs' events and commit; returns the effects that took place."""
+        done: list[OutEvent] = []
+        while jobs:  # two diffs of one memory must see each other's rows
+            first = {job.inbound.record.memory: job for job in reversed(jobs)}
+            batch = [job for job in jobs if first[job.inbound.record.memory] is job]
+            jobs = [job for job in jobs if first[job.inbound.record.memory] is not job]
+            async with self._lock({job.inbound.diff_id for job in batch}):
+                done += await self._commit(await self._plan(batch))
+        return done
+
+    async def _plan(self, jobs: Sequence[_Job]) -> list[_Plan]:
+        host = self._host
+        rows = await host.db.read_committed(diffs.load_seen, [job.inbound.diff_id for job in jobs])
+        now, facts_of = host.now(), cache(self._facts)
+        plans = []
+        for job in jobs:
+            inbound, record = job.inbound, job.inbound.record
+            facts = facts_of(record.project, or_none(record.meta.user_id) is not None)
+            if (row := rows.get(inbound.diff_id)) is not None:
+                seen = seen_from_row(row, clock.millis(inbound.hlc) + record.ttl_ms)
+                facts = msgspec.structs.replace(facts, seen=seen)
+            plans.append((job, self.core.handle(job.event(facts), now)))
+        return plans
+
+    def _facts(self, project: ProjectId, of_user: bool) -> WalkContext:
+        host = self._host
+        members = host.peers_of(project)
+        leaves = frozenset(
+            node_id
+            for node_id, peer in host.peers.items()
+            if peer.quarantined or (peer.features is not None and BATCHES not in peer.features)
+        )
+        return WalkContext(
+            seen=None,
+            own=host.own_profile(project),
+            view=host.view(project, of_user=of_user),
+            members=host.live_members(project),
+            stamp=host.node.clock.now(),
+            order=MemberOrder(members | {host.node.node_id}),
+            leaves=leaves,
+            may_send=host.quarantines.may_send_content(project),
+        )
+
+    async def _commit(self, plans: Sequence[_Plan]) -> list[OutEvent]:
+        """Commit the plans and run their effects: all that can be at once, then one by one."""
+        host, own_id = self._host, self._host.node.node_id
+        waiting: dict[Step, list[OutEvent]] = {}
+        ready: list[OutEvent] = []
+        for job, effects in plans:
+            persist = next((each for each in effects if isinstance(each, Persist)), None)
+            if persist is None:
+                ready += effects
+                continue
+            is_own = persist.sender is None and job.inbound.record.origin == own_id
+            waiting[Step(job.inbound, persist, job.content, is_own)] = effects
+        self._cache([step.inbound for step in waiting])
+        done = self._run(ready)
+        try:
+            committed = await self._persist_batch(list(waiting))
+            steps = [step for step in waiting if step.persist.memory_id in committed.ids]
+            done += self._finish(steps, [each for step in steps for each in waiting.pop(step)])
+            if committed.stored:
+                await host.hooks.stored(committed.stored)
+            for step in list(waiting):
+                outcome = await self._persist_one(step)
+                effects = waiting.pop(step)
+                if isinstance(outcome, Refusal):
+                    done += self._undo(step, outcome)
+                    continue
+                done += self._finish([step], effects)
+                if outcome is not None:
+                    await host.hooks.stored([outcome])
+        finally:
+            for step in waiting:  # interrupted; the sender or the next scan brings them again
+                self.core.handle(PersistRefused(step.persist, Refusal.RATE), host.now())
+                host.relay.drop([step.inbound.diff_id])
+        return done
+
+    async def _persist_batch(self, steps: Sequence[Step]) -> Committed:
+        """Commit what needs no special care; one step that the database rejects leaves all out."""
+        host = self._host
+        own = [step for step in steps if step.is_own]
+        if own:
+            return await host.db.transact(walk_rows.persist_own, host, own)
+        if not steps:
+            return Committed()
+        host.db.check_space()
+        try:
+            return await host.db.transact(walk_rows.persist_new, host, steps)
         except MnemeshError as error:
-            await self._undo(persist, Refusal.MALFORMED)
-            if error.retryable or persist.sender is None:
+            if error.retryable:
                 raise
-            return False
-        if stored is not None:
-            await mesh.hooks.stored([stored])
-        if inbound.record.kind == "revise":
-            known = mesh.relay.ids_of_memories([persist.memory_id])
-            mesh.relay.drop([each for each in known if each != persist.diff_id])
-        return True
+            return Committed()
 
-    async def _undo(self, persist: Persist, refusal: Refusal) -> None:
+    async def _persist_one(self, step: Step) -> StoredMemory | Refusal | None:
+        host, sender = self._host, step.persist.sender
+        try:
+            return await host.db.transact(walk_rows.persist_one, host, step)
+        except (ScopeErased, Tombstoned) as error:
+            host.hooks.count("resurrection_blocked_total", "G1")  # G1: blocked during a walk
+            return await classify_refusal(host, sender, step.inbound, error)
+        except MnemeshError as error:
+            if error.retryable or sender is None:
+                raise
+            return Refusal.MALFORMED
+
+    def _finish(self, steps: Sequence[Step], effects: list[OutEvent]) -> list[OutEvent]:
+        """Run the effects of committed steps; a new version evicts the older ones."""
+        relay = self._host.relay
+        revised = [step.inbound for step in steps if step.inbound.record.kind == "revise"]
+        if revised:
+            known = relay.ids_of_memories([each.record.memory for each in revised])
+            relay.drop(set(known) - {each.diff_id for each in revised})
+        return self._run(effects)
+
+    def _undo(self, step: Step, refusal: Refusal) -> list[OutEvent]:
         """After a refused commit, drop the cached diff and report the refusal to the walk."""
-        mesh = self.mesh
-        mesh.relay.drop([persist.diff_id])
-        effects = mesh.walk.handle(PersistRefused(persist, refusal), mesh.now())
-        await self._run(effects, None, None)
+        self._host.relay.drop([step.inbound.diff_id])
+        return self._run(self._handle([PersistRefused(step.persist, refusal)]))
 
-    def _send_ack(self, ack: SendAck) -> None:
-        channel = self.mesh.channel(ack.peer)
-        if channel is not None:
-            self.mesh.post(ack.peer, Ack(ack.diff_id, ack.status, ack.reason, channel.peer_nonce))
+    def _cache(self, inbounds: Sequence[Inbound]) -> None:
+        """Put diffs into the relay cache before their commit, so that no deletion misses them."""
+        host, mono = self._host, self._host.now().mono_ms
+        handle = cache(lambda agent: host.node.handle(Scope(ScopeKind.AGENT, agent)))
+        for each in inbounds:
+            record = each.record
+            relayed = RelayedDiff(
+                diff_id=each.diff_id,
+                memory_id=record.memory,
+                agent_id=record.agent,
+                agent_handle=handle(record.agent),
+                project_id=record.project,
+                body=each.body,
+                sig=each.sig,
+                user_id=or_none(record.meta.user_id),
+            )
+            host.relay.put(relayed, mono)
 
     @asynccontextmanager
-    async def _locked(self, diff_id: bytes) -> AsyncIterator[None]:
-        lock, users = self._locks.get(diff_id, (trio.Lock(), 0))
-        self._locks[diff_id] = (lock, users + 1)
+    async def _lock(self, diff_ids: Collection[bytes]) -> AsyncIterator[None]:
+        while not self._locked.isdisjoint(diff_ids):
+            await self._unlocked.event.wait()
+        self._locked.update(diff_ids)
         try:
-            async with lock:
-                yield
+            yield
         finally:
-            lock, users = self._locks[diff_id]
-            if users == 1:
-                del self._locks[diff_id]
-            else:
-                self._locks[diff_id] = (lock, users - 1)
+            self._locked.difference_update(diff_ids)
+            self._unlocked.notify()
+
+    # Effects
+
+    def _handle(self, events: Sequence[InEvent]) -> list[OutEvent]:
+        now = self._host.now()
+        return [effect for event in events for effect in self.core.handle(event, now)]
+
+    def _run(self, effects: list[OutEvent]) -> list[OutEvent]:
+        """Run the effects that need no IO; returns all of them."""
+        host, mono = self._host, self._host.now().mono_ms
+        totals: Counter[tuple[str, str]] = Counter()
+        recipients: set[NodeId] = set()
+        unwanted: set[NodeId] = set()
+        for effect in effects:
+            match effect:
+                case Metric() if effect.name.endswith("_total"):
+                    totals[effect.name, effect.label] += effect.n
+                case Metric():
+                    host.hooks.count(effect.name, effect.label, effect.n)
+                case SendCopy():
+                    self._enqueue(effect, mono)
+                    recipients.add(effect.peer)
+                case ScheduleTimer():
+                    heapq.heappush(self._timers, (effect.at_ms, effect.diff_id, effect.peer))
+                case ScorePeer(event=PeerEvent.IRRELEVANT):
+                    unwanted.add(effect.peer)
+                case ScorePeer():
+                    host.record(effect.peer, effect.event)
+        for peer in unwanted:  # once a batch: all may have left before this node's profile changed
+            host.record(peer, PeerEvent.IRRELEVANT)
+        for (name, label), n in totals.items():
+            host.hooks.count(name, label, n)
+        for peer in recipients:
+            host.want_link(peer)
+            self._queues[peer].changed.notify()
+        return effects
+
+    def _enqueue(self, send: SendCopy, mono_ms: int) -> None:
+        host, reason = self._host, "gone"
+        relayed = host.relay.get(send.diff_id, mono_ms)
+        if relayed is not None:
+            profile = host.profiles.get(send.peer, relayed.project_id)
+            copy = QueuedCopy(send, mono_ms, profile.version if profile else None)
+            if self._queues[send.peer].add(relayed.agent_id, copy):
+                return
+            reason = "full"
+        host.hooks.count("send_failed_total", reason)
+        self.give_up(send.peer, [send.diff_id])
+
+    async def _record(self, effects: Sequence[OutEvent]) -> None:
+        host = self._host
+        outcomes = [effect for effect in effects if isinstance(effect, RecordDelivery)]
+        if outcomes:
+            changed = await host.db.transact(walk_rows.record_outcomes, host.node, outcomes)
+            for status, n in Counter(changed).items():
+                host.hooks.count("deliveries_total", status, n)
 
 
-def _inbound_of(signed: diffs.SignedDiff) -> Inbound:
-    record = records.decode_diff(signed.body)
-    return Inbound(
-        diff_id=signed.diff_id,
-        body=signed.body,
-        sig=signed.sig,
-        record=record,
-        q=from_q8(signed.q8),  # the vector quantised to int8
-        vector=records.vector(record),
-    )
-
-
-async def _persist_own(tx: Tx, mesh: GossipContext, inbound: Inbound, persist: Persist) -> None:
-    """Run a walk's `Persist` for a diff of this node, unless its memory is deleted for good.
-
-    The memory's row is locked first, so a concurrent deletion either sees the new holders or has
-    already removed the row.
-    """
-    rows = await memories.by_ids(tx, [persist.memory_id], lock=True)
-    if not rows:
-        raise Tombstoned()
-    if rows[0].hlc != inbound.hlc:
-        raise Outdated()
-    await check_not_deleted(tx, mesh, inbound)
-    await save_seen(tx, persist.seen)
-    await record_intents(tx, mesh, inbound, persist)
-
-
-async def _record_delivery(tx: Tx, mesh: GossipContext, effect: RecordDelivery) -> bool:
-    """Append the delivery row and update the holder; False when the status changes nothing."""
-    last = await deliveries.last_to_peer(tx, effect.diff_id, effect.peer)
-    if last is None:
-        return False
-    memory_id, project_id, before, version = last
-    if before == effect.status:
-        return False
-    if before not in UNANSWERED and (before in KEPT or effect.status not in KEPT):
-        return False
-    await deliveries.record(
-        tx,
-        diff_id=effect.diff_id,
-        memory_id=memory_id,
-        project_id=project_id,
-        recipient=effect.peer,
-        to_agent=False,
-        status=effect.status,
-        now=mesh.node.wall(),
-    )
-    if effect.status in KEPT:
-        await deliveries.set_holder_state(tx, memory_id, effect.peer, "stored")
-    elif effect.status == "refused" or (effect.status == "relayed" and before == "served"):
-        await deliveries.set_holder_state(tx, memory_id, effect.peer, "none")
-    if (
-        before == "served"
-        and version is not None
-        and (effect.status != "refused" or effect.reason in FINAL_REFUSALS)
-    ):
-        await outbox.mark_revised(
-            tx, effect.peer, memory_id, clock.to_bytes(version), mesh.node.wall()
-        )
-    return True
-
-
-def _relayed(mesh: GossipContext, inbound: Inbound) -> RelayedDiff:
-    return RelayedDiff(
-        diff_id=inbound.diff_id,
-        memory_id=inbound.record.memory,
-        agent_id=inbound.record.agent,
-        agent_handle=mesh.node.handle(Scope(ScopeKind.AGENT, inbound.record.agent)),  # keyed hash
-        project_id=inbound.record.project,
-        body=inbound.body,
-        sig=inbound.sig,
-        user_id=or_none(inbound.record.meta.user_id),
-    )
-
-
-def _expires_ms(hlc: int, ttl_ms: int) -> int:
-    return clock.millis(hlc) + ttl_ms
+def _acks(effects: Sequence[OutEvent]) -> list[SendAck]:
+    return [effect for effect in effects if isinstance(effect, SendAck)]

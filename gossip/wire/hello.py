@@ -102,6 +102,7 @@ FEATURES = (
     ROSTER,
     DELTAS,
     OVERLAY,
+    BATCHES,
 )
 """What this version advertises to every peer."""
 
@@ -184,6 +185,11 @@ def shares_roster(own: Hello, peer: Hello) -> bool:
 def shares_deltas(own: Hello, peer: Hello) -> bool:
     """Whether both ends of a link have the feature `deltas`."""
     return DELTAS in own.features and DELTAS in peer.features
+
+
+def takes_batches(own: Hello, peer: Hello) -> bool:
+    """Whether both ends of a link have the feature `batches`."""
+    return BATCHES in own.features and BATCHES in peer.features
 
 
 def has_content(message: Message) -> bool:

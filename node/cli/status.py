@@ -157,6 +157,7 @@ def _print_state(answer: dict[str, Any], members: list[dict[str, Any]]) -> None:
             *(("", summary(one, members, answer["model"])) for one in members[:MAX_MEMBERS]),
             ("Quarantined", mesh["quarantined"]),
             ("Interests", interests),
+            ("Waiting to be sent", f"{mesh.get('backlog', 0):,}"),
             ("Unconfirmed copies", f"{mesh['unanswered_copies']:,}"),
             ("Relay cache", size(mesh["relay_cache_bytes"])),
         ]

@@ -12,12 +12,12 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any, TypeVar
 
+from gossip.hooks import Announced
 from node.knowledge.batch_rows import BatchRows
 from node.knowledge.entity_names import UNKNOWN, canonical, stored_name
 from node.knowledge.labels import Labels, with_source_tags
 from node.memory.context import MemoryContext
 from node.memory.drafts import PreparedDraft
-from node.memory.local_delivery import Announced
 from node.memory.soft_delete import soft_delete_rows
 from node.memory.writer import (
     CommittedBatch,

@@ -15,6 +15,7 @@ import msgspec
 import trio
 
 from gossip.cores.affinity import Quantised, cos_ppm, from_q8, quantise
+from gossip.hooks import Announced
 from storage.errors import NotHome, ScopeErased
 from storage.filters import visible
 from storage.identity.clock import wall_ms
@@ -22,19 +23,8 @@ from storage.local_node import LocalNode
 from storage.model import AgentId, Memory, MemoryKind, Reader, Resident
 from storage.postgres.pool import Tx
 from storage.rows import deliveries
+from storage.rows.deliveries import AgentDelivery
 from storage.rows.memories import StoredMemory
-
-
-class Announced(msgspec.Struct, frozen=True, eq=False):
-    """A stored memory, the id of its announcement to peers, and its int8 vector.
-
-    A new text of a known memory is delivered again.
-    """
-
-    memory: Memory
-    diff_id: bytes  # of the announcement (diff), a signed version of the memory
-    q8: bytes
-    has_new_text: bool = False
 
 
 class LocalAgent(msgspec.Struct, frozen=True, eq=False):
@@ -46,8 +36,7 @@ class LocalAgent(msgspec.Struct, frozen=True, eq=False):
 
 
 class LocalDelivery:
-    """Recipients and subscribers. `deliver` and `deliver_copy` run inside transactions in the
-    asyncio thread, everything else in trio."""
+    """Recipients and subscribers. `deliver` runs in the asyncio thread, everything else in trio."""
 
     def __init__(self, node: LocalNode) -> None:
         self._node = node
@@ -88,8 +77,14 @@ class LocalDelivery:
         Call it last, since the recipients stay locked until the commit. They are locked in id
         order, so that two batches cannot deadlock. An agent that was erased or moved gets nothing.
         """
-        by_memory = [(each, self.recipients(each.memory, from_q8(each.q8))) for each in batch]
-        recipients = {agent_id for _, agents in by_memory for agent_id in agents}
+        due: dict[AgentId, list[AgentDelivery]] = {}
+        for each in batch:
+            project_id = each.memory.project_id
+            assert project_id is not None  # an announced memory belongs to a project
+            row = AgentDelivery(each.diff_id, each.memory.id, project_id, each.has_new_text)
+            for agent_id in self.recipients(each.memory, from_q8(each.q8)):
+                due.setdefault(agent_id, []).append(row)
+        recipients = set(due)
         for agent_id in sorted(recipients):
             try:
                 # Locks the agent; its epoch (a generation, ended by an erasure) is not used.
@@ -98,29 +93,8 @@ class LocalDelivery:
                 recipients.discard(agent_id)
         for agent_id in sorted(recipients):
             await deliveries.lock_agent(tx, agent_id)
-        for each, agents in by_memory:
-            project_id = each.memory.project_id
-            assert project_id is not None  # an announced memory belongs to a project
-            for agent_id in agents:
-                if agent_id in recipients:
-                    await deliveries.record(
-                        tx,
-                        diff_id=each.diff_id,
-                        memory_id=each.memory.id,
-                        project_id=project_id,
-                        recipient=agent_id,
-                        to_agent=True,
-                        status="stored",
-                        now=self._node.wall(),
-                        again=each.has_new_text,
-                    )
+            await deliveries.record_for_agent(tx, agent_id, due[agent_id], self._node.wall())
         return recipients
-
-    async def deliver_copy(
-        self, tx: Tx, memory: Memory, diff_id: bytes, q8: bytes, has_new_text: bool = False
-    ) -> None:
-        """`deliver` for one memory from a peer."""
-        await self.deliver(tx, [Announced(memory, diff_id, q8, has_new_text)])
 
     def notify(self, agents: Iterable[AgentId]) -> None:
         """Wake the subscribers of these agents after the commit of their deliveries."""
@@ -132,6 +106,8 @@ class LocalDelivery:
     def notify_stored(self, rows: Iterable[StoredMemory]) -> None:
         """Wake the subscribers that memories from peers were delivered to."""
         for row in rows:
+            if not self._waiting:
+                return
             self.notify(self.recipients(row.memory, quantise(row.vector)))
 
     def next_delivery(self, agent_id: AgentId) -> trio.Event:

@@ -54,7 +54,7 @@ class MemorySettings:
     """Maximum UTF-8 bytes of a memory's content."""
     ttl_ms: int = 3_600_000
     """Time to live of an announcement (a memory version gossiped to peers), in milliseconds."""
-    hop_max: int = 12
+    hop_max: int = 64
     """Maximum hops of an announcement."""
     diff_grace_ms: int = 86_400_000
     """Milliseconds that an expired announcement (diff) is kept."""

@@ -21,11 +21,11 @@ from numpy.typing import NDArray
 from gossip.cores.affinity import from_q8, quantise_wire
 from gossip.drivers import diff_signing, revision
 from gossip.drivers.diff_signing import WIRE_DTYPE
+from gossip.hooks import Announced
 from node.knowledge.name_links import link_names
 from node.memory.context import MemoryContext
 from node.memory.drafts import PreparedDraft, new_memory
 from node.memory.exported_memory import find_copies
-from node.memory.local_delivery import Announced
 from node.memory.quotas import QuotaExceeded, Usages, size_of
 from node.memory.replacement import lock_replaced, replace_rows
 from node.memory.settings import Quotas

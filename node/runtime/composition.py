@@ -288,7 +288,7 @@ class _Parts:
                 interests=self.interests.for_profile,
                 sample=self.interests.sample,
                 count=count_into(self.metrics.gossip),
-                deliver=self.deliveries.deliver_copy,
+                deliver=self.deliveries.deliver,
                 agents_taken=self._agents_taken,
                 search=self._search,
                 find_subject=self._find_subject,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from datetime import datetime
 
 import msgspec
@@ -25,61 +25,75 @@ class RecordedDelivery(msgspec.Struct, frozen=True):
     at: datetime
 
 
-async def record(
-    tx: Tx,
-    *,
-    diff_id: bytes | None,
-    memory_id: MemoryId,
-    project_id: ProjectId,
-    recipient: bytes,
-    to_agent: bool,
-    status: str,
-    now: datetime,
-    again: bool = False,
-) -> int | None:
-    """Append a delivery; returns its `seq`, or None for a duplicate or an unknown local agent.
+class PeerDelivery(msgspec.Struct, frozen=True):
+    """A diff that is sent to a peer, or the peer's answer."""
 
-    The status `intent` is written before a copy is sent to a peer. Duplicates are a second `intent`
-    for a peer and, unless `again` is set, any second delivery to an agent.
+    diff_id: bytes
+    memory_id: MemoryId
+    project_id: ProjectId
+    peer: NodeId
+    status: str
 
-    Deliveries to an agent are numbered per agent and serialised by a lock until commit, so that the
-    numbers become visible in ascending order and a subscriber that resumes after a number misses
-    none.
+
+class AgentDelivery(msgspec.Struct, frozen=True):
+    """A memory for the feed of an agent of this node."""
+
+    diff_id: bytes
+    memory_id: MemoryId
+    project_id: ProjectId
+    again: bool = False  # deliver it even if the agent has had it before
+
+
+async def record_for_peers(tx: Tx, rows: Sequence[PeerDelivery], now: datetime) -> None:
+    """Append deliveries in order, except a second `intent` of a diff for a peer.
+
+    The status `intent` is written before a copy is sent.
     """
-    number = None
-    if to_agent:
-        await lock_agent(tx, recipient)
-        known = await tx.fetchval(SQL.was_delivered, memory_id=memory_id, recipient=recipient)
-        if known and not again:
-            return None
-        number = await tx.fetchval(SQL.next_number, agent_id=recipient)
-        if number is None:
-            return None
-    seq = await tx.fetchval(
-        SQL.insert_delivery,
-        diff_id=diff_id,
-        memory_id=memory_id,
-        project_id=project_id,
-        recipient_kind="agent" if to_agent else "peer",
-        recipient=recipient,
-        number=number,
-        status=status,
+    if rows:
+        await tx.execute(
+            SQL.insert_for_peers,
+            diff_ids=[row.diff_id for row in rows],
+            memory_ids=[row.memory_id for row in rows],
+            project_ids=[row.project_id for row in rows],
+            peers=[row.peer for row in rows],
+            statuses=[row.status for row in rows],
+            at=now,
+        )
+
+
+async def record_for_agent(
+    tx: Tx, agent_id: AgentId, rows: Sequence[AgentDelivery], now: datetime
+) -> None:
+    """Append deliveries of distinct memories in order; nothing for an unknown agent.
+
+    They are numbered per agent. The caller holds `lock_agent`, so that the numbers become visible
+    in ascending order and a subscriber that resumes after a number misses none.
+    """
+    await tx.execute(
+        SQL.insert_for_agent,
+        agent_id=agent_id,
+        diff_ids=[row.diff_id for row in rows],
+        memory_ids=[row.memory_id for row in rows],
+        project_ids=[row.project_id for row in rows],
+        again=[row.again for row in rows],
         at=now,
     )
-    return int(seq) if seq is not None else None
 
 
-async def last_to_peer(
-    tx: Tx, diff_id: bytes, peer: NodeId
-) -> tuple[MemoryId, ProjectId, str, Hlc | None] | None:
-    """Memory, project and status of the newest delivery of a diff to a peer, and its version.
+async def last_to_peers(
+    tx: Tx, keys: Sequence[tuple[bytes, NodeId]]
+) -> dict[tuple[bytes, NodeId], tuple[PeerDelivery, Hlc | None]]:
+    """The newest delivery of each (diff, peer) that has one, and the version of a `served` diff.
 
     The version is None when the diff was replaced or dropped.
     """
-    row = await tx.fetchrow(SQL.last_to_peer, diff_id=diff_id, recipient=peer)
-    if row is None:
-        return None
-    return row["memory_id"], row["project_id"], row["status"], row["version"]
+    rows = await tx.fetch(
+        SQL.last_to_peers, diff_ids=[key[0] for key in keys], peers=[key[1] for key in keys]
+    )
+    return {
+        (diff_id, peer): (PeerDelivery(diff_id, memory_id, project_id, peer, status), version)
+        for diff_id, memory_id, project_id, peer, status, version in rows
+    }
 
 
 async def lock_agent(tx: Tx, agent_id: AgentId) -> None:
@@ -132,9 +146,27 @@ async def put_holder(
     )
 
 
-async def set_holder_state(tx: Tx, memory_id: MemoryId, peer_id: NodeId, state: str) -> None:
-    """Set the state of a copy as the peer reported it: `stored`, `none` or `purged`."""
-    await tx.execute(SQL.set_holder_state, memory_id=memory_id, peer_id=peer_id, state=state)
+async def put_possible_holders(tx: Tx, sent: Sequence[tuple[PeerDelivery, AgentId]]) -> None:
+    """`put_holder` with the state `possible`, for deliveries of these agents' memories."""
+    if sent:
+        await tx.execute(
+            SQL.upsert_possible_holders,
+            memory_ids=[row.memory_id for row, _ in sent],
+            peers=[row.peer for row, _ in sent],
+            project_ids=[row.project_id for row, _ in sent],
+            agent_ids=[agent_id for _, agent_id in sent],
+        )
+
+
+async def set_holder_states(tx: Tx, states: Mapping[tuple[MemoryId, NodeId], str]) -> None:
+    """Set the states of copies as their peers reported them: `stored` or `none`."""
+    if states:
+        await tx.execute(
+            SQL.set_holder_states,
+            memory_ids=[memory_id for memory_id, _ in states],
+            peers=[peer for _, peer in states],
+            states=list(states.values()),
+        )
 
 
 async def holders_of(tx: Tx, ids: Sequence[MemoryId]) -> list[Holder]:

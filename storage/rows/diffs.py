@@ -70,6 +70,15 @@ class DiffSummary(NamedTuple):
     kind: str
 
 
+class WaitingDiff(NamedTuple):
+    """A diff of this node whose walk has not started; those of one commit expire together."""
+
+    diff_id: bytes
+    agent_id: AgentId
+    project_id: ProjectId
+    expires_at: datetime
+
+
 class SeenRow(msgspec.Struct, frozen=True):
     """The state of one walk at this node; energies in thousandths."""
 
@@ -178,17 +187,28 @@ async def known(tx: Tx, ids: Sequence[bytes]) -> set[bytes]:
 
 
 async def without_walk(
-    tx: Tx, node_id: NodeId, now: datetime, limit: int, quarantined: Sequence[ProjectId] = ()
-) -> list[bytes]:
-    """Unexpired diffs of this node whose walk has not started, except in `quarantined` projects.
-
-    Round robin over agents, the oldest of each first, so that no agent starves the others. A
-    project is quarantined while this node may have missed deletions in it.
-    """
+    tx: Tx, node_id: NodeId, projects: Sequence[ProjectId], since: Hlc, now: datetime, limit: int
+) -> list[WaitingDiff]:
+    """Unexpired diffs of this node since a timestamp whose walk has not started, oldest first."""
     rows = await tx.fetch(
-        SQL.without_walk, node_id=node_id, now=now, limit=limit, quarantined=sorted(quarantined)
+        SQL.without_walk,
+        node_id=node_id,
+        projects=list(projects),
+        since=since,
+        now=now,
+        limit=limit,
     )
-    return [row["diff_id"] for row in rows]
+    return [WaitingDiff(*row) for row in rows]
+
+
+async def lock_versions(tx: Tx, ids: Sequence[MemoryId]) -> dict[MemoryId, Hlc]:
+    """The versions of those memories that have a row, locked in id order."""
+    return {row["id"]: row["hlc"] for row in await tx.fetch(SQL.lock_versions, ids=list(ids))}
+
+
+async def unknown_memories(tx: Tx, ids: Sequence[MemoryId]) -> set[MemoryId]:
+    """Those of `ids` without a row, diff, tombstone or withdrawal."""
+    return {row["id"] for row in await tx.fetch(SQL.unknown_memories, ids=list(ids))}
 
 
 async def purge_of_memories(tx: Tx, ids: Sequence[MemoryId]) -> int:
@@ -207,37 +227,43 @@ async def purge_older(tx: Tx, memory_id: MemoryId, version: Hlc) -> None:
     await tx.execute(SQL.purge_older, memory_id=memory_id, version=version)
 
 
-async def load_seen(tx: Tx, diff_id: bytes) -> SeenRow | None:
-    """The state of a walk."""
-    row = await tx.fetchrow(SQL.seen, diff_id=diff_id)
-    if row is None:
-        return None
-    return SeenRow(
-        diff_id=row["diff_id"],
-        first_hlc=row["first_hlc"],
-        energy_in=row["energy_in"],
-        energy_out=row["energy_out"],
-        fanout=row["fanout"],
-        sent=tuple(row["sent"]),
-        senders=tuple(row["senders"]),
-        outcome=row["outcome"],
-    )
+async def load_seen(tx: Tx, ids: Sequence[bytes]) -> dict[bytes, SeenRow]:
+    """The states of walks, by diff id."""
+    return {
+        row["diff_id"]: SeenRow(
+            diff_id=row["diff_id"],
+            first_hlc=row["first_hlc"],
+            energy_in=row["energy_in"],
+            energy_out=row["energy_out"],
+            fanout=row["fanout"],
+            sent=tuple(row["sent"]),
+            senders=tuple(row["senders"]),
+            outcome=row["outcome"],
+        )
+        for row in await tx.fetch(SQL.seen, ids=list(ids))
+    }
 
 
 async def save_seen(tx: Tx, seen: SeenRow, drop_after: datetime) -> None:
     """Insert or replace the state of a walk; retention deletes it after `drop_after`."""
-    await tx.execute(
-        SQL.upsert_seen,
-        diff_id=seen.diff_id,
-        first_hlc=seen.first_hlc,
-        drop_after=drop_after,
-        energy_in=seen.energy_in,
-        energy_out=seen.energy_out,
-        fanout=seen.fanout,
-        sent=list(seen.sent),
-        senders=list(seen.senders),
-        outcome=seen.outcome,
-    )
+    await save_walks(tx, [(seen, drop_after)])
+
+
+async def save_walks(tx: Tx, walks: Sequence[tuple[SeenRow, datetime]]) -> None:
+    """`save_seen` for several diffs."""
+    if walks:
+        await tx.execute(
+            SQL.upsert_seen,
+            ids=[seen.diff_id for seen, _ in walks],
+            first_hlcs=[seen.first_hlc for seen, _ in walks],
+            drop_afters=[drop_after for _, drop_after in walks],
+            energies_in=[seen.energy_in for seen, _ in walks],
+            energies_out=[seen.energy_out for seen, _ in walks],
+            fanouts=[seen.fanout for seen, _ in walks],
+            sent=[b"".join(seen.sent) for seen, _ in walks],
+            senders=[b"".join(seen.senders) for seen, _ in walks],
+            outcomes=[seen.outcome for seen, _ in walks],
+        )
 
 
 async def senders_of(tx: Tx, ids: Sequence[MemoryId]) -> dict[MemoryId, set[NodeId]]:

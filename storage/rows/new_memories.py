@@ -71,7 +71,9 @@ async def insert(
         arguments = statement_arguments(model, memories, ())
     else:
         arguments = await asyncio.to_thread(statement_arguments, model, memories, ())
-    rows = await tx.fetch(SQL.insert_memories, as_variants=as_variants, **arguments)
+    rows = await tx.fetch(
+        SQL.insert_memories, as_variants=as_variants, with_events=True, **arguments
+    )
     return {row["id"] for row in rows}
 
 
@@ -86,7 +88,20 @@ async def insert_autocommit(
         arguments = statement_arguments(model, memories, expected)
     else:
         arguments = await trio.to_thread.run_sync(statement_arguments, model, memories, expected)
-    rows = await db.autocommit(SQL.insert_memories, as_variants=False, **arguments)
+    rows = await db.autocommit(
+        SQL.insert_memories, as_variants=False, with_events=True, **arguments
+    )
+    return {row["id"] for row in rows}
+
+
+async def insert_copies(tx: Tx, model: str, memories: Sequence[NewMemory]) -> set[MemoryId]:
+    """`insert` for the memories of peers, which have no history here and no content hash."""
+    ordered = sorted(memories, key=lambda new: new.memory.id)  # so that two batches cannot deadlock
+    if are_short(ordered):
+        arguments = statement_arguments(model, ordered, ())
+    else:
+        arguments = await asyncio.to_thread(statement_arguments, model, ordered, ())
+    rows = await tx.fetch(SQL.insert_memories, as_variants=True, with_events=False, **arguments)
     return {row["id"] for row in rows}
 
 
@@ -158,7 +173,8 @@ def _first_of_each_text(memories: Sequence[NewMemory]) -> Collection[NewMemory]:
         one = new.memory
         at = one.created_at if one.dated else None
         text = one.content_hash, one.agent_id, one.user_id, one.scope_label, one.who, at
-        first.setdefault(text if one.source_id is None else (one.id, one.source_id), new)
+        is_compared = one.source_id is None and one.content_hash is not None
+        first.setdefault(text if is_compared else (one.id, one.source_id), new)
     return first.values()
 
 

@@ -7,7 +7,6 @@ from gossip.cores.energy import (
     ceiling,
     cost,
     estimate_interested,
-    explorer_weight,
     split,
 )
 
@@ -62,16 +61,6 @@ def test_a_split_without_weights_is_refused():
         split(10, [])
 
 
-def test_the_explorer_gets_the_fraction_eps():
-    weight = explorer_weight(120_000, 6)
-    shares = split(1_000_000, [1_000_000] * 6 + [weight])
-    assert abs(shares[-1] - 120_000) <= 7
-
-
-def test_a_lone_explorer_gets_all():
-    assert explorer_weight(120_000, 0) == 1_000_000
-
-
 @pytest.mark.parametrize(
     "expected, args",
     [
@@ -89,6 +78,8 @@ def test_no_budget_is_above_the_ceiling(kappa, wanting, members):
     assert 16_000 <= budget(kappa, wanting, members) <= ceiling(members)
 
 
-@pytest.mark.parametrize("expected, args", [(8, (5, 1, 5)), (50, (100, 32, 64)), (8, (9, 0, 0))])
+@pytest.mark.parametrize(
+    "expected, args", [(8, (5, 1, 4)), (50, (100, 49, 99)), (82, (100, 32, 64)), (16, (9, 0, 0))]
+)
 def test_interested_members_are_scaled_from_the_sample(expected, args):
     assert expected == estimate_interested(*args)

@@ -8,6 +8,7 @@ import gossip.cores.walk
 from gossip.cores.walk_events import Persist, SendCopy, StartWalk
 from gossip.settings import PPM, GossipSettings
 from gossip.wire.messages import Hop
+from ops.bench.gossip.walk_mesh import Faults, WalkMesh
 from tests.support.walk_facts import (
     FAR,
     NEAR,
@@ -22,7 +23,6 @@ from tests.support.walk_facts import (
     peers,
     walk,
 )
-from tests.support.walk_mesh import Faults, WalkMesh
 
 directions = st.sampled_from([NEAR, FAR, (0.8, 0.6), (0.5, 0.9), None])
 crowds = st.lists(directions, max_size=30).map(lambda found: peers(*found))
@@ -137,7 +137,7 @@ def test_one_forger_cannot_lift_a_mesh_beyond_its_bound():
 def test_a_mesh_without_profiles_walks_on_patience(patience):
     rng = random.Random(patience)
     mesh = WalkMesh(
-        12, rng.randrange(1_000), known_share=0.0, settings=GossipSettings(patience=patience)
+        30, rng.randrange(1_000), known_share=0.0, settings=GossipSettings(patience=patience)
     )
     published = mesh.publish()
     mesh.run()

@@ -1,6 +1,8 @@
 import pytest
 
-from tests.support.walk_mesh import Faults, WalkMesh, finished
+from gossip.settings import GossipSettings
+from ops.bench.gossip.walk import VIEWS, simulate
+from ops.bench.gossip.walk_mesh import Faults, WalkMesh
 
 CALM = Faults()
 ROUGH = Faults(loss=0.05, repeat=0.05, delay_ms=(1, 200))
@@ -15,31 +17,53 @@ def test_sends_stay_within_the_budget_and_wanting_nodes_are_reached(size, known_
         mesh.run(mesh.now + 500)
     mesh.run()
     mesh.finally_bounded()
-    assert finished(mesh)
+    assert not any(node.walk.unacked for node in mesh.nodes.values())
     assert mesh.metrics["energy_violation_total", ""] == 0
-    push = mesh.recall()
-    for _ in range(4 * size):
-        mesh.repair_round()
-    print(f"push {push:.3f}, sends {sum(mesh.sends.values())}")
-    assert push >= 0.85
-    assert mesh.recall() == 1.0
+    assert mesh.recall() >= 0.99
 
 
-def test_honest_retries_and_repeats_are_no_violation():
-    mesh = WalkMesh(30, 5, known_share=0.6, faults=ROUGH)
-    for _ in range(20):
-        mesh.publish()
-    mesh.run()
-    assert mesh.metrics["energy_violation_total", ""] == 0
+@pytest.mark.parametrize("size, diffs", [(50, 100), (200, 30), (1_000, 4)])
+@pytest.mark.parametrize("view", VIEWS)
+def test_the_walk_meets_its_targets_at_a_fraction_of_the_baselines(size, diffs, view):
+    found = simulate(size, diffs, view, "calm", 1)
+    walk = found.pop(view)
+    assert walk.recall >= 0.99
+    assert walk.cost <= VIEWS[view][1]
+    assert all(other.recall > 0.97 and other.cost > 30 for other in found.values())
 
 
-def test_a_fully_known_mesh_sends_only_to_nodes_that_want():
-    mesh = WalkMesh(40, 3)
-    diffs = [mesh.publish() for _ in range(20)]
+@pytest.mark.parametrize("topics", [1, 3, 20])
+def test_a_fully_known_mesh_sends_once_to_each_node_that_wants(topics):
+    mesh = WalkMesh(120, 3, topics=topics)
+    diffs = [mesh.publish() for _ in range(5)]
     mesh.run()
     for diff in diffs:
-        receivers = {to for _, to, diff_id in mesh.sent_pairs if diff_id == diff.diff_id}
-        assert receivers <= mesh.wanting(diff)
+        receivers = [to for _, to, diff_id in mesh.sent_pairs if diff_id == diff.diff_id]
+        assert sorted(receivers) == sorted(mesh.wanting(diff))
+
+
+@pytest.mark.parametrize("known_share", [0.0, 0.05, 0.3])
+@pytest.mark.parametrize("eps", [0.0, 0.03, 0.12, 0.5])
+def test_exploration_keeps_to_its_share_and_nobody_gets_two_copies(known_share, eps):
+    mesh = WalkMesh(80, 2, known_share=known_share, settings=GossipSettings(eps=eps))
+    for _ in range(10):
+        mesh.publish()
+    mesh.run()
+    mesh.finally_bounded()
+    assert (mesh.explored.total() > 0) == (eps > 0)
+    assert len({(to, diff_id) for _, to, diff_id in mesh.sent_pairs}) == len(mesh.sent_pairs)
+
+
+@pytest.mark.parametrize("known_share", [1.0, 0.5])
+def test_the_branches_of_nodes_that_are_down_go_to_others(known_share):
+    mesh = WalkMesh(60, 8, topics=1, known_share=known_share)
+    origin, *others = mesh.nodes.values()
+    for node in others[::4]:
+        node.up = False
+    diff = mesh.publish(origin.id)
+    mesh.run()
+    mesh.finally_bounded()
+    assert all(diff.diff_id in node.stored for node in others if node.up)
 
 
 def test_energy_is_spent_passed_on_or_counted_as_residue():
@@ -47,36 +71,12 @@ def test_energy_is_spent_passed_on_or_counted_as_residue():
     diff = mesh.publish()
     mesh.run()
     spent = mesh.metrics["energy_spent_total", ""]
-    residue = mesh.metrics["energy_residual_total", ""]
-    clamped = diff.e0_milli - spent - residue
-    assert clamped >= 0
+    assert spent + mesh.metrics["energy_residual_total", ""] == diff.e0_milli
     assert spent >= 1_000 * mesh.sends[diff.diff_id]
 
 
-def test_one_seed_is_one_log():
-    logs = []
-    for _ in range(2):
-        mesh = WalkMesh(30, 21, known_share=0.5, faults=ROUGH)
-        for _ in range(5):
-            mesh.publish()
-        mesh.run()
-        logs.append(mesh.log)
-    assert logs[0] == logs[1]
-
-
-def test_a_node_that_was_down_catches_up_by_repair_alone():
-    mesh = WalkMesh(30, 8, known_share=0.5)
-    absent = next(iter(mesh.nodes.values()))
-    absent.up = False
-    others = [node_id for node_id in mesh.nodes if node_id != absent.id]
-    for _ in range(30):
-        mesh.publish(others[mesh.rng.randrange(len(others))])
-    mesh.run()
-    absent.up = True
-    sends = sum(mesh.sends.values())
-    for _ in range(120):
-        mesh.repair_round()
-    mesh.run()
-    missing = [d for d in mesh.diffs.values() if absent.profile.wants(d.q)]
-    assert {d.diff_id for d in missing} <= absent.stored
-    assert sum(mesh.sends.values()) == sends
+@pytest.mark.parametrize("condition", ["loss", "churn", "partition"])
+def test_one_seed_is_one_run(condition):
+    first, second = (simulate(50, 45, "sixth", condition, 21) for _ in range(2))
+    assert first == second
+    assert first["sixth"].recall > 0.6

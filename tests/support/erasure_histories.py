@@ -23,8 +23,8 @@ from erasure.erasure_context import NotEntitled, State, reached
 from erasure.offline.signed_json import Envelope
 from erasure.requests import EraseRequest
 from gossip import service
-from gossip.drivers import content_fetch, repair, walk_driver
-from gossip.drivers.inbound import Inbound
+from gossip.drivers import content_fetch, repair
+from gossip.drivers.inbound import Inbound, trusted_diff
 from gossip.wire.messages import WantContent
 from node.memory import reads
 from node.memory.exported_memory import ExportedMemory, find_copies
@@ -159,7 +159,7 @@ class History:
         assert is_open, "I7"
         diff_id = await self.home.db.read(diffs.of_version, row.id, row.hlc)
         (signed,) = await self.home.db.read(diffs.by_ids, [diff_id or b""])
-        note = self.notes[row.id] = Note(row, word, walk_driver._inbound_of(signed))
+        note = self.notes[row.id] = Note(row, word, trusted_diff(signed.body, signed.sig))
         assert note.epochs == {scope: self.epochs.get(scope, 1) for scope in note.epochs}, "I8"
         self.recent.add(row.id)
 

@@ -63,9 +63,7 @@ FAST = GossipSettings(
     repair=RepairSettings(period_s=0.4),
     outbox=OutboxSettings(retry_min_s=0.2, retry_max_s=0.5),
     membership=MembershipSettings(ping_s=0.2, suspect_s=5.0, dead_s=5.0),
-    limits=LimitSettings(
-        agent_diffs_per_s=1_000, repair_per_min=6_000, peer_bytes_per_s=1 << 26, profiles_per_min=60
-    ),
+    limits=LimitSettings(repair_per_min=6_000, peer_bytes_per_s=1 << 26, profiles_per_min=60),
 )
 SLOW_REPAIR = replace(FAST, repair=replace(FAST.repair, period_s=600.0))
 

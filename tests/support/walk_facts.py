@@ -7,14 +7,16 @@ from collections.abc import Iterable
 from typing import Any, TypeVar
 
 import numpy as np
+from msgspec import structs
 
 from gossip.cores.affinity import quantise
+from gossip.cores.member_order import MemberOrder
 from gossip.cores.moment import Moment
 from gossip.cores.profile import Candidate, Profile, ProfileEntry, View
 from gossip.cores.walk import Walk
 from gossip.cores.walk_events import Metric, OutEvent, RecvCopy, SeenWalk, WalkContext, WalkDiff
 from gossip.settings import PPM, GossipSettings
-from gossip.wire.messages import Hop
+from gossip.wire.messages import Branch, Hop
 from storage.identity import clock
 
 WALL = 1_700_000_000_000
@@ -32,6 +34,9 @@ def at(ms: int = 0) -> Moment:
 
 def node(number: int) -> bytes:
     return number.to_bytes(4, "big") * 4
+
+
+ORDER = MemberOrder([SELF, ORIGIN, *map(node, range(1, 200))])
 
 
 def profile(node_id: bytes, direction: tuple[float, float]) -> Profile:
@@ -67,12 +72,20 @@ def facts(
     mine = profile(SELF, own) if own else None
     members = others.pop("members", 100)
     stamp = clock.from_millis(WALL)
-    return WalkContext(seen, mine, View(candidates, complete), members, stamp, **others)
+    return WalkContext(seen, mine, View(candidates, complete), members, stamp, ORDER, **others)
 
 
 def header(energy: int = 30_000, hop: int = 1, **others: Any) -> Hop:
     fields = {"age_ms": 0, "explore": 0, "best_ppm": -PPM, "skip": ()} | others
     return Hop(energy, hop, **fields)
+
+
+def branch(
+    wanted: Iterable[int] = (), unknown: Iterable[int] = (), energy: int = 30_000, **others: Any
+) -> Branch:
+    """The header that makes its receiver responsible for the peers with these numbers."""
+    sets = ORDER.pack(map(node, wanted)), ORDER.pack(map(node, unknown))
+    return structs.replace(Branch(energy, 1, 0, 0, 0, (), ORDER.tag, *sets, 5_000, False), **others)
 
 
 def copy(

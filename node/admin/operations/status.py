@@ -119,6 +119,7 @@ class MeshStatus(Result):
     quarantined: bool
     profile_entries: int
     tau_ppm: int | None
+    backlog: int
     unanswered_copies: int
     relay_cache_bytes: int
 

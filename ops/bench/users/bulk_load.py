@@ -174,7 +174,11 @@ def _write(
                 for number, (row, vector) in enumerate(zip(part, vectors, strict=True))
             ]
             values = new_memories.statement_arguments(embedder.model_id, made, ())
-            runner.run(node.execute(query.text, *bind(query, values | {"as_variants": True})))
+            runner.run(
+                node.execute(
+                    query.text, *bind(query, values | {"as_variants": True, "with_events": True})
+                )
+            )
             cold.apply(keys_of_ids(()), [*map(_entry, made)])
             if cold.unsaved >= SAVED_AT:
                 cold.save()

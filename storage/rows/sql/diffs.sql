@@ -68,16 +68,25 @@ UNION
 SELECT diff_id FROM seen WHERE diff_id = ANY (:ids::bytea[]) AND outcome LIKE 'refused:%';
 
 -- name: without_walk
--- Unexpired diffs of this node whose walk has not started: round robin over agents, oldest first.
-SELECT diff_id FROM (
-    SELECT d.diff_id, d.hlc, row_number() OVER (PARTITION BY d.agent_id ORDER BY d.hlc) AS place
-    FROM diffs d
-    WHERE d.origin_node = :node_id AND d.expires_at > :now
-      AND d.project_id <> ALL (:quarantined::bytea[])
-      AND NOT EXISTS (SELECT FROM seen s WHERE s.diff_id = d.diff_id)
-      AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = d.memory_id)
-) waiting
-ORDER BY place, hlc LIMIT :limit;
+-- Unexpired diffs of this node since a timestamp whose walk has not started, oldest first.
+SELECT d.diff_id, d.agent_id, d.project_id, d.expires_at FROM diffs d
+WHERE d.project_id = ANY (:projects::bytea[]) AND d.hlc >= :since
+  AND d.origin_node = :node_id AND d.expires_at > :now
+  AND NOT EXISTS (SELECT FROM seen s WHERE s.diff_id = d.diff_id OFFSET 0)
+  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = d.memory_id OFFSET 0)
+ORDER BY d.hlc LIMIT :limit;
+
+-- name: lock_versions
+-- The versions of memories, locked in id order.
+SELECT id, hlc FROM memories WHERE id = ANY (:ids::bytea[]) ORDER BY id FOR UPDATE;
+
+-- name: unknown_memories
+-- Those of the given memories that have no row, diff, tombstone or withdrawal.
+SELECT g.id FROM unnest((SELECT :ids::bytea[])) AS g (id)
+WHERE NOT EXISTS (SELECT FROM memories m WHERE m.id = g.id OFFSET 0)
+  AND NOT EXISTS (SELECT FROM diffs d WHERE d.memory_id = g.id OFFSET 0)
+  AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = g.id OFFSET 0)
+  AND NOT EXISTS (SELECT FROM withdrawals w WHERE w.memory_id = g.id OFFSET 0);
 
 -- name: purge_of_memories
 -- Delete the diffs of memories; a diff contains the text.
@@ -94,17 +103,22 @@ WHERE d.memory_id = ended.memory_id AND s.kind = 'agent' AND s.handle = ended.ag
 DELETE FROM diffs WHERE memory_id = :memory_id AND hlc < :version;
 
 -- name: upsert_seen
--- Insert or replace the state of a walk.
+-- Insert or replace the states of walks. Each list of peers comes as its 16-byte ids, joined.
 INSERT INTO seen (diff_id, first_hlc, drop_after, energy_in, energy_out, fanout, sent, senders, outcome)
-VALUES (:diff_id, :first_hlc, :drop_after, :energy_in, :energy_out, :fanout, :sent, :senders, :outcome)
+SELECT diff_id, first_hlc, drop_after, energy_in, energy_out, fanout,
+       ARRAY(SELECT substr(sent, at, 16) FROM generate_series(1, length(sent), 16) AS at),
+       ARRAY(SELECT substr(senders, at, 16) FROM generate_series(1, length(senders), 16) AS at), outcome
+FROM unnest(:ids::bytea[], :first_hlcs::bigint[], :drop_afters::timestamptz[], :energies_in::bigint[],
+            :energies_out::bigint[], :fanouts::smallint[], :sent::bytea[], :senders::bytea[], :outcomes::text[])
+    AS g (diff_id, first_hlc, drop_after, energy_in, energy_out, fanout, sent, senders, outcome)
 ON CONFLICT (diff_id) DO UPDATE SET
     energy_in = excluded.energy_in, energy_out = excluded.energy_out, fanout = excluded.fanout,
     sent = excluded.sent, senders = excluded.senders, outcome = excluded.outcome;
 
 -- name: seen
--- The state of a walk.
+-- The states of walks.
 SELECT diff_id, first_hlc, energy_in, energy_out, fanout, sent, senders, outcome
-FROM seen WHERE diff_id = :diff_id;
+FROM seen WHERE diff_id = ANY (:ids::bytea[]);
 
 -- name: senders_of_memory
 -- Peers that sent the diffs of these memories here.

@@ -57,7 +57,7 @@ WITH open_scopes AS MATERIALIZED (
 ), events AS (
     INSERT INTO memory_history (memory_id, agent_id, project_id, user_id, event, new_content, changed_by, created_at)
     SELECT id, agent_id, project_id, user_id, 'created', coalesce(original, content), updated_by, updated_at
-    FROM inserted
+    FROM inserted WHERE :with_events::boolean
 ), announced AS (
     INSERT INTO diffs (diff_id, kind, project_id, agent_id, agent_epoch, project_epoch, memory_id,
                        origin_node, hlc, model, q8, body, sig, expires_at, drop_after)

@@ -100,7 +100,7 @@ async def test_an_agent_beyond_its_rate_waits_and_delays_no_other(town: Town) ->
     await stored(a, one.id, b.id)
     sent = {memory_id for memory_id in many if await a.holders(memory_id)}
     assert len(sent) < len(many)
-    a.mesh.agent_limits.set_rates(FAST.limits)
+    a.mesh.walk_starts.limits.set_rates(FAST.limits)
     await until(lambda: _all_live(b, {*many, one.id}), "all arrive in time")
 
 
@@ -193,7 +193,7 @@ async def _given_up(node: MeshNode, n: int) -> bool:
     Those that start after the peer was judged dead send none.
     """
     started = await node.value("SELECT count(*) FROM seen")
-    return bool(started >= n) and not node.mesh.walk.unacked
+    return bool(started >= n) and not node.mesh.walks.core.unacked
 
 
 async def _complete(node: MeshNode) -> bool:

@@ -11,7 +11,8 @@ import pytest
 from erasure import bundle, driver, requests
 from erasure.offline.report import Verdict
 from erasure.requests import ErasureStatus
-from gossip.drivers import repair, walk_driver
+from gossip.drivers import repair
+from gossip.drivers.inbound import trusted_diff
 from gossip.wire.hello import FEATURES, KNOWS_USERS
 from storage.model import Memory, Scope, ScopeKind, Visibility
 from storage.rows import diffs
@@ -93,7 +94,7 @@ async def test_copies_from_a_node_that_missed_the_fence_do_not_survive(
     async def push(row: Memory) -> None:
         diff_id = await b.services.db.read(diffs.of_version, row.id, row.hlc)
         (signed,) = await b.services.db.read(diffs.by_ids, [diff_id or b""])
-        await repair.store_copy(a.mesh, b.id, walk_driver._inbound_of(signed), row.content)
+        await repair.store_copy(a.mesh, b.id, trusted_diff(signed.body, signed.sig), row.content)
 
     await push(await share(f"Ann asked for {CANARY}"))
     await b.stop()

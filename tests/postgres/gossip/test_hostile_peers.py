@@ -22,6 +22,7 @@ from gossip.wire.messages import (
     Busy,
     Cards,
     Content,
+    Copies,
     Copy,
     Deliver,
     Fetch,
@@ -242,7 +243,7 @@ async def test_an_ack_after_the_timeout_completes_the_delivery(link: HostileLink
     a, m, channel = link.a, link.m, link.channel
     a.mesh.configure(replace(a.mesh.settings, ack=AckSettings(timeout_s=0.1, retries=0)), 24)
     memory = await a.remember(link.gardener, WORDS)
-    sent = await link.heard(Copy)
+    (sent,) = (await link.heard(Copies)).copies
     diff_id = records.record_id(records.DOMAIN_DIFF, sent.body)
     await until(lambda: _delivered(a, memory.id, m.id, ["intent", "timeout"]), "given up")
     for status in (AckStatus.RECEIVED, AckStatus.STORED, AckStatus.STORED, AckStatus.REFUSED):
@@ -259,7 +260,7 @@ async def test_a_peer_that_stores_one_copy_after_refusing_another_is_a_holder(
     """A repaired copy is refused while the content of the walked one is being fetched."""
     a, m, channel = link.a, link.m, link.channel
     memory = await a.remember(link.gardener, WORDS)
-    sent = await link.heard(Copy)
+    (sent,) = (await link.heard(Copies)).copies
     diff_id = records.record_id(records.DOMAIN_DIFF, sent.body)
     for status in (AckStatus.REFUSED, AckStatus.STORED, AckStatus.REFUSED):
         await channel.send(Ack(diff_id, status, "", channel.peer_nonce))

@@ -35,18 +35,18 @@ def held(mesh: GossipContext) -> list[GossipSettings | object]:
     """The sections that the parts of the mesh read at each use."""
     return [
         mesh.settings,
-        mesh.walk.settings,
+        mesh.walks.core.settings,
         *(each.settings for each in mesh.quarantines._projects.values()),
         mesh.quarantines._settings,
         mesh.scores._settings,
-        mesh.agent_limits._settings,
+        mesh.walk_starts.limits._settings,
     ]
 
 
 def copied(mesh: GossipContext) -> dict[str, Callable[[GossipSettings], int]]:
     """Numbers that parts keep in a form of their own, as expressions of the settings."""
     peer = mesh.scores.of(PEER, 0)
-    diffs, energy = mesh.agent_limits._of(AGENT, 0)
+    diffs, energy = mesh.walk_starts.limits._of(AGENT, 0)
     return {
         f"{mesh.relay.max_age_ms}": lambda new: new.relay_cache_s * 1_000,
         f"{mesh.relay.max_bytes}": lambda new: new.relay_cache_mib << 20,

@@ -16,7 +16,6 @@ from gossip.drivers import membership, peer_session
 from gossip.drivers.channel import LinkError, PeerChannel
 from gossip.drivers.tombstone_repair import TombstoneRepair
 from gossip.drivers.transport import serve
-from gossip.drivers.walk_driver import WalkDriver
 from gossip.gossip_context import GossipContext
 from gossip.wire.codec import WireError
 from gossip.wire.messages import Message, Ping
@@ -36,7 +35,7 @@ async def test_two_nodes_keep_one_link_and_dial_again_when_it_is_cut(town: Town)
     await a.linked(b)
     (first,) = a.mesh.links.live(b.id)
     doubled = await a.dial(b)
-    town.nursery.start_soon(peer_session.handle, a.mesh, WalkDriver(a.mesh), doubled)
+    town.nursery.start_soon(peer_session.handle, a.mesh, doubled)
     await until(lambda: _one_link(a, b), "one of two stays")
     await a.linked(b)
     for channel in a.mesh.links.live(b.id):
@@ -62,7 +61,7 @@ async def test_a_link_that_ends_while_it_opens_leaves_the_queue_of_the_other(
             await until(lambda: _reads(b, a), "another link is open")
 
     monkeypatch.setattr(membership, "record_hello", slowly)
-    await peer_session.handle(a.mesh, WalkDriver(a.mesh), doubled)
+    await peer_session.handle(a.mesh, doubled)
     assert await _reads(b, a)
 
 

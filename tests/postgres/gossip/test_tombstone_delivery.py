@@ -3,20 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import replace
-from functools import partial
 from itertools import permutations
-from typing import Any
 
 import pytest
 import trio
 
 from gossip.drivers import outbox_sync
 from gossip.drivers.inbound import lock_and_check, store_diff, verify_copy
-from gossip.drivers.send_queue import WINDOW
-from gossip.drivers.walk_driver import WalkDriver
 from gossip.gossip_context import GossipContext
-from gossip.settings import MembershipSettings
 from gossip.wire.messages import Copy, Hop, Tombs
 from storage.model import AgentProfile, MemoryId, ProjectId
 from storage.postgres.pool import Tx
@@ -300,43 +294,3 @@ async def _counted(node: MeshNode, name: str, n: int) -> bool:
 
 async def _holder(node: MeshNode, memory_id: MemoryId, peer: MeshNode, state: str) -> bool:
     return (await node.holders(memory_id)).get(peer.id) == state
-
-
-@pytest.mark.usefixtures("walks_only")
-async def test_a_tombstone_does_not_wait_for_the_copies_before_it(
-    town: Town, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """A peer that stores slowly reads at most the copies of one window first."""
-    patient = replace(SLOW_REPAIR, membership=MembershipSettings(suspect_s=60.0, dead_s=60.0))
-    a, b = [await town.node(name, settings=patient) for name in "ab"]
-    project = await town.join("p", a, b)
-    writer = await a.agent("writer", ROSES, project)
-    await b.agent("gardener", ROSES, project)
-    await a.linked(b)
-    memory = await a.remember(writer, ROSES)
-    await until(lambda: b.has(memory.id), "the peer has it")
-    may_store, turns = trio.open_memory_channel[None](4 * WINDOW)
-    receive, stored = WalkDriver.receive_copy, 0
-
-    async def receive_in_turn(*args: Any) -> None:
-        nonlocal stored
-        await turns.receive()
-        await receive(*args)
-        stored += 1
-
-    monkeypatch.setattr(WalkDriver, "receive_copy", receive_in_turn)
-    await a.remember_many(writer, [f"{ROSES} {n}" for n in range(3 * WINDOW)])
-    await until(lambda: _walked(a, 3 * WINDOW + 1), "all copies are on their way")
-    await a.forget(writer, memory.id)
-
-    async def forgotten_or_stored(copies: int) -> bool:
-        return await b.tombstoned(memory.id) or stored == copies
-
-    for copies in range(1, 2 * WINDOW):
-        may_store.send_nowait(None)
-        await until(partial(forgotten_or_stored, copies), "the peer goes on")
-    assert await b.tombstoned(memory.id)
-
-
-async def _walked(node: MeshNode, copies: int) -> bool:
-    return node.count("copies_total", "out,sent") >= copies

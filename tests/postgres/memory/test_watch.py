@@ -16,6 +16,7 @@ from click.testing import CliRunner
 
 from erasure import driver
 from gossip.cores.affinity import quantise
+from gossip.hooks import Announced
 from mnemesh.client import BlockingClient, Refused
 from mnemesh.client.wire import messages
 from node.cli.main import cli
@@ -76,7 +77,9 @@ async def test_a_memory_is_delivered_to_an_agent_once(world: World) -> None:
     vector = world.graph.vector(memory.id)
     assert vector is not None
     for _ in range(2):
-        await world.db.transact(deliveries.deliver_copy, memory, bytes(32), quantise(vector).raw)
+        await world.db.transact(
+            deliveries.deliver, [Announced(memory, bytes(32), quantise(vector).raw)]
+        )
     assert await ids(world, bob) == [memory.id]
     assert await world.value("SELECT count(*) FROM deliveries WHERE recipient_kind = 'agent'") == 1
 
@@ -89,7 +92,9 @@ async def test_a_failed_transaction_delivers_nothing(world: World) -> None:
     await world.change("TRUNCATE deliveries")
 
     async def fail(tx: Tx) -> None:
-        await world.context.deliveries.deliver_copy(tx, memory, bytes(32), quantise(vector).raw)
+        await world.context.deliveries.deliver(
+            tx, [Announced(memory, bytes(32), quantise(vector).raw)]
+        )
         raise NotFound()
 
     with pytest.raises(NotFound):

@@ -175,7 +175,7 @@ class Restarted:
             async with open_node(self.workspace, Reloader(load().config, load), watching) as node:
                 node.mesh.quarantines.start(bytes(16), Started(0), node.mesh.now())
                 node.mesh.scores.of(bytes(16), 0)
-                node.mesh.agent_limits.grant(bytes(16), 0, 0)
+                node.mesh.walk_starts.limits.grant(bytes(16), 0, 0)
                 yield node
             watching.cancel_scope.cancel()
 

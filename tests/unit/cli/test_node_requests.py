@@ -227,6 +227,7 @@ def test_status_prints_labelled_readable_values(monkeypatch: pytest.MonkeyPatch)
             "quarantined": False,
             "profile_entries": 4,
             "tau_ppm": 300_000,
+            "backlog": 0,
             "unanswered_copies": 0,
             "relay_cache_bytes": 0,
         },

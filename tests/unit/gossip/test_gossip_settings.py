@@ -25,10 +25,10 @@ def test_the_defaults_are_those_of_the_design():
     assert (settings.fanout, settings.fanout_cap, settings.patience, settings.skip) == (
         6,
         24,
-        2,
+        16,
         32,
     )
-    assert (settings.hop_max, settings.ttl_s) == (12, 3_600)
+    assert (settings.hop_max, settings.ttl_s) == (64, 3_600)
     assert (settings.ack.timeout_s, settings.ack.retries) == (2.0, 2)
     assert settings.eps_ppm == 120_000
 

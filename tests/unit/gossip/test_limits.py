@@ -46,11 +46,26 @@ def test_a_clock_that_steps_back_gives_nothing():
 
 
 def test_walk_copies_beyond_the_burst_are_dropped():
-    limits = peer()
+    limits = PeerLimits(LimitSettings(peer_diffs_per_s=50, peer_diffs_burst=200), 0)
     answers = [limits.admit(Traffic.WALK, 100, 1, 0) for _ in range(201)]
     assert all(answer.accepted for answer in answers[:200])
     assert not answers[200].accepted
     assert answers[200].pause_ms > 0
+
+
+def test_batches_beyond_the_burst_are_delayed():
+    limits = PeerLimits(LimitSettings(peer_diffs_per_s=50, peer_diffs_burst=200), 0)
+    answers = [limits.admit(Traffic.WALK_BATCH, 100, 100, 0) for _ in range(3)]
+    assert [(each.accepted, each.pause_ms) for each in answers] == [
+        (True, 0),
+        (True, 0),
+        (True, 2_000),
+    ]
+
+
+def test_copies_that_are_not_stored_are_taken_at_fifty_a_second():
+    limits = peer()
+    assert [limits.charge_wasted(n, 0) for n in (500, 100)] == [0, 2_000]
 
 
 @given(st.lists(st.integers(1, 256), min_size=1, max_size=30))
@@ -138,8 +153,8 @@ def test_an_agent_gets_its_energy_cut_then_must_wait():
     assert limits.grant(A, 60_000, 0) is None
 
 
-def test_an_agent_announces_five_diffs_a_second():
-    limits = AgentLimits(LimitSettings())
+def test_an_agent_announces_no_more_diffs_than_its_rate():
+    limits = AgentLimits(LimitSettings(agent_diffs_per_s=5))
     assert [limits.grant(A, 1_000, 0) for _ in range(6)] == [1_000] * 5 + [None]
     assert limits.grant(A, 1_000, 200) == 1_000
 

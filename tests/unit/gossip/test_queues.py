@@ -3,26 +3,23 @@
 from __future__ import annotations
 
 from collections import Counter
-from dataclasses import replace
 from typing import Any
 
 import pytest
 import trio
 import trio.testing
 
-from gossip.cores.walk_events import SendCopy
+from gossip.cores.lanes import Lanes
 from gossip.drivers.channel import ContentNotAllowed, LinkClosed
 from gossip.drivers.outbox_sender import SentTombstones
 from gossip.drivers.outbox_sync import MAX_DOCUMENTS, MAX_INCOMING, PartialDocuments
 from gossip.drivers.pending_replies import FetchTracker, PendingReplies, RunningQuestion
-from gossip.drivers.relay_cache import RelayedDiff
-from gossip.drivers.send_queue import MAX_WAITING, WINDOW, SendQueue
+from gossip.drivers.send_queue import MAX_WAITING, SendQueue
 from gossip.wire.field_limits import MAX_CHUNK, MAX_OBJECT
 from gossip.wire.messages import Copy, Deliver, Hop, Message, Ping, Topic
 
 PEER = b"p" * 16
 HOP = Hop(1_000, 1, 50, 0, 0, ())
-BODY = RelayedDiff(b"d" * 32, b"m" * 16, b"a" * 16, b"h" * 32, b"j" * 16, b"body", bytes(64))
 
 
 class FakeChannel:
@@ -43,71 +40,16 @@ class FakeChannel:
 
 
 class Queue:
-    """A send queue over a fake channel; `alive` are the memories that may leave."""
+    """A send queue over a fake channel."""
 
     def __init__(self) -> None:
         self.channel = FakeChannel()
-        self.alive = {BODY.memory_id}
-        self.mono = 0
         self.counted: Counter[str] = Counter()
         channel: Any = self.channel
-        self.send_queue = SendQueue(
-            channel, self.body, self.may_send, lambda: self.mono, self.count
-        )
+        self.send_queue = SendQueue(channel, self.count)
 
-    def body(self, diff_id: bytes) -> RelayedDiff | None:
-        return None if diff_id == bytes(32) else replace(BODY, diff_id=diff_id)
-
-    async def may_send(self, body: RelayedDiff) -> bool:
-        return body.memory_id in self.alive
-
-    def count(self, name: str, label: str = "", n: int = 1) -> None:
-        self.counted[label] += n
-
-    async def drain(self, nursery: trio.Nursery) -> None:
-        nursery.start_soon(self.send_queue.run)
-        await trio.testing.wait_all_tasks_blocked()
-        nursery.cancel_scope.cancel()
-
-
-async def test_copies_wait_for_answers_and_nothing_waits_for_copies() -> None:
-    queue = Queue()
-    for n in range(1, WINDOW + 5):
-        queue.send_queue.post(SendCopy(PEER, bytes([n]) * 32, HOP))
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(queue.send_queue.run)
-        await trio.testing.wait_all_tasks_blocked()
-        assert len(queue.channel.sent) == WINDOW
-        queue.send_queue.post(Ping(1))
-        await trio.testing.wait_all_tasks_blocked()
-        assert queue.channel.sent[WINDOW:] == [Ping(1)]
-        queue.send_queue.answered(b"\x01" * 32)
-        queue.send_queue.answered(b"\x01" * 32)
-        await trio.testing.wait_all_tasks_blocked()
-        assert len(queue.channel.sent) == WINDOW + 2
-        nursery.cancel_scope.cancel()
-
-
-async def test_a_copy_is_as_old_as_it_waited() -> None:
-    queue = Queue()
-    queue.send_queue.post(SendCopy(PEER, BODY.diff_id, HOP))
-    queue.mono = 700
-    async with trio.open_nursery() as nursery:
-        await queue.drain(nursery)
-    (sent,) = queue.channel.sent
-    assert isinstance(sent, Copy)
-    assert sent.hop == Hop(1_000, 1, 750, 0, 0, ())
-
-
-async def test_a_memory_that_was_forgotten_meanwhile_does_not_leave() -> None:
-    queue = Queue()
-    queue.send_queue.post(SendCopy(PEER, BODY.diff_id, HOP))
-    queue.send_queue.post(SendCopy(PEER, bytes(32), HOP))
-    queue.alive.clear()
-    async with trio.open_nursery() as nursery:
-        await queue.drain(nursery)
-    assert queue.channel.sent == []
-    assert queue.counted == {"gone": 2}
+    def count(self, name: str, label: str = "", n: float = 1) -> None:
+        self.counted[label] += 1
 
 
 async def test_what_does_not_fit_is_dropped_and_counted() -> None:
@@ -119,14 +61,24 @@ async def test_what_does_not_fit_is_dropped_and_counted() -> None:
     assert queue.counted == {"full": 3, "closed": 1}
 
 
-async def test_a_peer_that_may_have_no_copies_still_gets_the_rest() -> None:
+async def test_a_peer_that_may_have_no_content_still_gets_the_rest(nursery: trio.Nursery) -> None:
     queue = Queue()
     queue.channel.tombstones_only = True
-    queue.send_queue.post(SendCopy(PEER, BODY.diff_id, HOP))
+    queue.send_queue.post(Copy(b"body", bytes(64), HOP, False))
     queue.send_queue.post(Ping(1))
-    async with trio.open_nursery() as nursery:
-        await queue.drain(nursery)
+    nursery.start_soon(queue.send_queue.run)
+    await queue.send_queue.flush()
     assert queue.channel.sent == [Ping(1)]
+
+
+def test_lanes_take_turns_and_keep_their_order() -> None:
+    lanes: Lanes[str, str] = Lanes()
+    for item in ("a1", "a2", "a3", "a4", "b1", "c1"):
+        lanes.add(item[0], item)
+    assert lanes.take(1) == ["a1"]
+    assert lanes.take(3, lambda lane: lane != "c") == ["b1", "a2", "a3"]
+    lanes.put_back("a", ["a2", "a3"])
+    assert (len(lanes), lanes.take(9), len(lanes)) == (4, ["c1", "a2", "a3", "a4"], 0)
 
 
 async def test_answers_press_back_while_asked_and_vanish_otherwise() -> None:

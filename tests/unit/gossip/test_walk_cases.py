@@ -8,6 +8,7 @@ from gossip.cores.limits import PeerEvent
 from gossip.cores.moment import Moment
 from gossip.cores.walk_events import Persist, RecvCopy, Refusal, ScorePeer, SendCopy
 from gossip.wire.messages import AckStatus
+from ops.bench.gossip.walk_mesh import Faults, WalkMesh
 from tests.support.walk_facts import (
     NEAR,
     WALL,
@@ -22,7 +23,6 @@ from tests.support.walk_facts import (
     peers,
     walk,
 )
-from tests.support.walk_mesh import Faults, WalkMesh
 
 TTL_MS = 3_600_000
 DAY_MS = 86_400_000
@@ -64,7 +64,9 @@ def test_a_ring_with_a_slow_node_forwards_nothing_late(late_ms, owned, seen_expi
     slow = list(mesh.nodes.values())[1]
     slow.extra_dwell_ms = late_ms
     slow.owned_dwell_ms = late_ms if owned else 0
-    published = mesh.publish(next(iter(mesh.nodes)))
+    first = next(iter(mesh.nodes))
+    published = replace(diff(), origin=first, q=mesh.vector(0, 0.1))
+    mesh.inject(first, slow.id, published, header())
     mesh.run(mesh.now + 10_000)
     assert published.diff_id in slow.seen
     if seen_expired:

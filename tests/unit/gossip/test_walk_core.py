@@ -4,6 +4,8 @@ from msgspec import structs
 from gossip.cores.limits import PeerEvent
 from gossip.cores.profile import Candidate
 from gossip.cores.walk_events import (
+    CopyDropped,
+    CopyLeft,
     CopyStorage,
     DeliveryIntent,
     Persist,
@@ -20,16 +22,17 @@ from gossip.cores.walk_events import (
     StopReason,
     TimerExpired,
 )
-from gossip.settings import PPM
 from gossip.wire.messages import AckStatus
 from storage.identity import clock
 from tests.support.walk_facts import (
     FAR,
     NEAR,
+    ORDER,
     ORIGIN,
     SELF,
     WALL,
     at,
+    branch,
     copy,
     counted,
     diff,
@@ -54,14 +57,99 @@ def seen(**fields):
     return SeenWalk(b"d" * 32, clock.from_millis(WALL), WALL, **fields)
 
 
-def test_a_local_diff_goes_to_up_to_six_who_want_it_and_one_explorer():
-    candidates = peers(*[NEAR] * 10, *[FAR] * 5)
+def branches(effects):
+    """The wanted and the unknown members of each copy, by recipient."""
+    return {
+        send.peer: (ORDER.unpack(send.hop.wanted), ORDER.unpack(send.hop.unknown))
+        for send in only(effects, SendCopy)
+    }
+
+
+def nodes(*numbers):
+    return set(map(node, numbers))
+
+
+def left(core, ms=0):
+    return core.handle(CopyLeft(node(1), b"d" * 32), at(ms))
+
+
+def test_a_local_diff_goes_to_the_six_nearest_who_share_the_others():
+    candidates = peers(*[(0.8, 0.6)] * 4, *[NEAR] * 6, FAR, None, None)
     effects = walk().handle(StartWalk(diff(), facts(candidates)), at())
-    near = {c.peer for c in candidates[:10]}
-    sent = [send.peer for send in only(effects, SendCopy)]
-    assert len(sent) == 7
-    assert set(sent[:6]) <= near
+    sent = branches(effects)
+    assert sent.keys() == nodes(*range(5, 11))
+    assert sorted(each for wanted, _ in sent.values() for each in wanted) == sorted(
+        nodes(1, 2, 3, 4)
+    )
+    assert [unknown for _, unknown in sent.values() if unknown] == [nodes(12, 13)]
     assert {send.hop.hop for send in only(effects, SendCopy)} == {1}
+
+
+def test_a_node_serves_its_branch_and_nobody_else():
+    given = facts(peers(None, NEAR, FAR, None, NEAR, None), own=FAR)
+    sent = branches(walk().handle(copy(given, branch([1], [2, 3, 4])), at()))
+    assert sent == {node(2): (set(), nodes(4)), node(1): (set(), set())}
+
+
+def test_a_leaf_forwards_nothing_whatever_its_energy():
+    effects = walk().handle(copy(facts(peers(NEAR, None)), branch()), at())
+    assert stops(effects) == ["no_candidate"]
+
+
+def test_a_branch_of_another_member_list_stands_for_all_members():
+    effects = walk().handle(copy(facts(peers(NEAR, NEAR)), branch([1], members=b"else")), at())
+    assert branches(effects).keys() == nodes(1, 2)
+
+
+def test_bits_beyond_the_last_member_are_ignored():
+    effects = walk().handle(
+        copy(facts(peers(NEAR)), structs.replace(branch(), wanted=b"\xff" * 125)), at()
+    )
+    assert branches(effects) == {node(1): (set(), set())}
+
+
+def test_peers_that_cannot_serve_a_branch_get_none_and_are_not_explored():
+    old = frozenset(nodes(*range(1, 10)))
+    given = facts(peers(*[NEAR] * 8, None), leaves=old)
+    assert branches(walk().handle(StartWalk(diff(), given), at())) == {
+        peer: (set(), set()) for peer in nodes(*range(1, 9))
+    }
+    given = facts(peers(*[NEAR] * 8, None, (0.8, 0.6)), leaves=old)
+    assert branches(walk().handle(StartWalk(diff(), given), at()))[node(10)] == (
+        nodes(6, 7, 8),
+        set(),
+    )
+
+
+def test_the_last_hop_reaches_as_many_as_it_can():
+    effects = walk().handle(StartWalk(diff(hop_max=1), facts(peers(*[NEAR] * 20))), at())
+    assert len(branches(effects)) == 20
+
+
+@pytest.mark.parametrize("explore_milli, left_milli", [(1_999, None), (2_500, 500), (10**6, 5_200)])
+def test_an_explorer_is_paid_from_the_share_for_exploration(explore_milli, left_milli):
+    hop = branch(unknown=[1, 2], explore_milli=explore_milli)
+    sends = only(walk().handle(copy(facts(peers(None, None)), hop), at()), SendCopy)
+    assert [send.hop.explore_milli for send in sends] == ([left_milli] if left_milli else [])
+
+
+@pytest.mark.parametrize("has_left", [False, True])
+def test_a_branch_goes_to_another_peer_only_if_its_copy_never_left(has_left):
+    core, candidates = walk(), peers(NEAR, None, None)
+    (persist,) = only(core.handle(StartWalk(diff(), facts(candidates)), at()), Persist)
+    if has_left:
+        left(core)
+    given = facts(candidates, seen=persist.seen)
+    effects = core.handle(CopyDropped(node(1), b"d" * 32, diff(), given), at(6_000))
+    assert only(effects, RecordDelivery) == [RecordDelivery(b"d" * 32, node(1), "timeout")]
+    assert len(branches(effects)) == core.unacked == (not has_left)
+    assert all(each.seen.energy_in == 60_000 for each in only(effects, Persist))
+
+
+def test_no_timer_runs_while_a_copy_waits_in_its_queue():
+    core = walk()
+    assert only(core.handle(copy(facts(peers(NEAR))), at()), ScheduleTimer) == []
+    assert left(core, 50_000) == [ScheduleTimer(node(1), b"d" * 32, 52_000)]
 
 
 def test_a_fully_known_mesh_is_not_explored():
@@ -84,12 +172,7 @@ def test_a_second_announcement_of_a_diff_does_nothing():
 def test_persist_comes_first_then_the_ack_then_the_sends():
     effects = walk().handle(copy(facts(peers(NEAR, NEAR))), at())
     kinds = [type(effect) for effect in effects]
-    assert (
-        kinds.index(Persist)
-        < kinds.index(SendAck)
-        < kinds.index(SendCopy)
-        < kinds.index(ScheduleTimer)
-    )
+    assert kinds.index(Persist) < kinds.index(SendAck) < kinds.index(SendCopy)
     (persist,) = only(effects, Persist)
     assert [i.peer for i in persist.intents] == [s.peer for s in only(effects, SendCopy)]
 
@@ -123,32 +206,17 @@ def test_an_unwanted_copy_counts_only_without_a_reason_to_explore(own, complete,
     assert only(effects, ScorePeer) == [ScorePeer(SENDER, event) for event in events]
 
 
-def test_a_relay_sends_to_the_nearest_peer_only():
+def test_a_relay_sends_to_the_interested_peers_that_it_knows():
     given = facts(peers(FAR, NEAR, (0.6, 0.8)), own=FAR)
-    (send,) = only(walk().handle(copy(given), at()), SendCopy)
-    assert send.peer == node(2)
-    assert (send.hop.explore, send.hop.best_ppm) == (0, PPM)
-
-
-def test_a_relay_that_does_not_climb_uses_patience():
-    given = facts(peers((0.3, 1.0)), own=FAR)
-    best = header(best_ppm=900_000, explore=1)
-    (send,) = only(walk().handle(copy(given, best), at()), SendCopy)
-    assert (send.hop.explore, send.hop.best_ppm) == (2, 900_000)
-
-
-def test_a_relay_without_patience_left_stops():
-    given = facts(peers((0.3, 1.0)), own=FAR)
-    effects = walk().handle(copy(given, header(best_ppm=900_000, explore=2)), at())
-    assert only(effects, SendCopy) == []
-    assert stops(effects) == ["patience"]
+    sends = only(walk().handle(copy(given, header(explore=3)), at()), SendCopy)
+    assert [(send.peer, send.hop.explore) for send in sends] == [(node(2), 0), (node(3), 0)]
 
 
 def test_a_relay_that_knows_no_profile_tries_anybody_on_patience():
     given = facts(peers(None, None), own=FAR)
     (send,) = only(walk().handle(copy(given), at()), SendCopy)
     assert send.hop.explore == 1
-    assert only(walk().handle(copy(given, header(explore=2)), at()), SendCopy) == []
+    assert stops(walk().handle(copy(given, header(explore=16)), at())) == ["patience"]
 
 
 def test_those_who_have_it_are_not_candidates():
@@ -329,18 +397,22 @@ def test_an_answer_from_a_stranger_does_not_end_the_wait_for_another():
 def test_a_missing_ack_causes_two_retries_then_a_timeout():
     core = walk()
     first = only(core.handle(copy(facts(peers(NEAR), complete=True)), at()), SendCopy)[0]
-    log = [core.handle(TimerExpired(node(1), b"d" * 32), at(ms)) for ms in (2_000, 4_000, 6_000)]
-    retries = [only(effects, SendCopy)[0] for effects in log[:2]]
-    assert [retry.hop for retry in retries] == [first.hop, first.hop]
-    assert [retry.attempt for retry in retries] == [1, 2]
-    assert only(log[1], ScheduleTimer) == [ScheduleTimer(node(1), b"d" * 32, 6_000)]
-    assert only(log[2], RecordDelivery)[0].status == "timeout"
+    log = []
+    for ms in (0, 2_000, 4_000):
+        (timer,) = left(core, ms)
+        log += core.handle(TimerExpired(node(1), b"d" * 32), at(timer.at_ms))
+    assert log == [
+        structs.replace(first, attempt=1),
+        structs.replace(first, attempt=2),
+        RecordDelivery(b"d" * 32, node(1), "timeout"),
+    ]
     assert core.unacked == 0
 
 
 def test_an_answer_after_the_timeout_completes_the_delivery():
     core = walk()
     core.handle(copy(facts(peers(NEAR), complete=True)), at())
+    left(core)
     for ms in (2_000, 4_000, 6_000):
         core.handle(TimerExpired(node(1), b"d" * 32), at(ms))
     effects = core.handle(RecvAck(node(1), b"d" * 32, AckStatus.STORED), at(60_000))
@@ -351,8 +423,8 @@ def test_the_wait_for_an_ack_follows_the_measured_round_trips():
     core = walk()
 
     def waited(peer_answers_after_ms, start):
-        event = copy(facts(peers(NEAR), complete=True))
-        (timer,) = only(core.handle(event, at(start)), ScheduleTimer)
+        core.handle(copy(facts(peers(NEAR), complete=True)), at(start))
+        (timer,) = left(core, start)
         core.handle(
             RecvAck(node(1), b"d" * 32, AckStatus.RECEIVED), at(start + peer_answers_after_ms)
         )
@@ -397,7 +469,7 @@ def test_a_refused_commit_sends_nothing_and_expects_no_ack():
 
 
 def test_intents_say_what_the_peer_will_do_with_it():
-    given = facts(peers(FAR), own=FAR)
+    given = facts(peers(None), own=FAR)
     (persist,) = only(walk().handle(copy(given), at()), Persist)
     assert persist.intents == (DeliveryIntent(node(1), "relay"),)
 

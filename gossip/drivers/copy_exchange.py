@@ -1,0 +1,256 @@
+"""The copies and their acks on one link.
+
+Batches wait in a bounded inbox for a task of their own, so that the link's reader stays free for
+pings and tombstones while they are stored. That task alternates between single memories and bursts.
+It pauses after copies that this node did not store, which no honest peer sends many of.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Sequence
+
+import msgspec
+import trio
+
+from gossip.cores.limits import PeerGrade
+from gossip.cores.walk_events import PENALTIES, RecvAck, Refusal, SendAck
+from gossip.drivers import membership, repair
+from gossip.drivers.channel import PeerChannel
+from gossip.drivers.content_fetch import ContentFetcher
+from gossip.drivers.copy_sender import WINDOW, CopySender
+from gossip.drivers.inbound import CopyRefused, Inbound, verify_copy
+from gossip.drivers.pending_replies import FetchTracker
+from gossip.drivers.send_queue import SendQueue
+from gossip.drivers.walk_driver import BATCH, Arrival
+from gossip.gossip_context import GossipContext
+from gossip.wire.messages import Ack, Acks, AckStatus, Branch, Cards, Copies, Copy, Hop
+from storage.identity import records
+from storage.local_node import Notifier
+from storage.rows import diffs
+
+INBOX = 2 * WINDOW
+"""Number of waiting copies above which the link is not read; an honest peer sends no more."""
+VERIFIED_AT_ONCE = 16
+"""Copies that are verified before other tasks run; about 4 ms."""
+
+
+class _Read(msgspec.Struct, frozen=True):
+    """A walk copy that has not been checked yet."""
+
+    diff_id: bytes
+    body: bytes
+    sig: bytes
+    hop: Hop
+    read_ms: int  # monotonic
+
+
+class CopyExchange:
+    """Receives copies from one peer, and sends it those that wait for it."""
+
+    def __init__(
+        self,
+        mesh: GossipContext,
+        channel: PeerChannel,
+        messages: SendQueue,
+        content: ContentFetcher,
+        fetching: FetchTracker,
+    ) -> None:
+        self.sender = CopySender(mesh, mesh.walks, channel, messages)
+        self._mesh = mesh
+        self._channel = channel
+        self._peer = channel.peer_id
+        self._messages = messages
+        self._content = content
+        self._fetching = fetching  # the copies that repair has asked for
+        self._singles: deque[_Read] = deque()
+        self._bursts: deque[_Read] = deque()
+        self._inbox_changed = Notifier()
+
+    async def take(
+        self, message: Copy | Copies | Ack | Acks, is_admitted: bool, nursery: trio.Nursery
+    ) -> None:
+        """Handle a message for the link's reader; `is_admitted` if it is within the peer's rate."""
+        match message:
+            case Copies():
+                await self._take_batch(message)
+            case Copy() if message.repair:
+                await self._take_repaired(message, is_admitted, nursery)
+            case Copy():
+                read = self._read(message.body, message.sig, message.hop)
+                self._answer([SendAck(self._peer, read.diff_id, AckStatus.RECEIVED)], [read])
+                await self._receive([read], nursery, is_admitted=is_admitted)
+            case Ack():
+                await self._take_acks(
+                    [(message.diff_id, message.status, message.reason)], message.nonce
+                )
+            case Acks():
+                await self._take_acks(message.acks, message.nonce)
+
+    # Walks
+
+    async def run(self) -> None:
+        """Store the copies in the inbox until the link ends."""
+        async with trio.open_nursery() as nursery:
+            while True:
+                if not self._singles and not self._bursts:
+                    await self._inbox_changed.event.wait()
+                for inbox in (self._singles, self._bursts):
+                    if inbox:
+                        batch = [inbox.popleft() for _ in range(min(BATCH, len(inbox)))]
+                        self._inbox_changed.notify()
+                        await self._receive(batch, nursery)
+                if self._mesh.grade(self._peer) is PeerGrade.DISCONNECT:
+                    await self._channel.aclose("low_score")
+
+    def _read(self, body: bytes, sig: bytes, hop: Hop) -> _Read:
+        diff_id = records.record_id(records.DOMAIN_DIFF, body)
+        return _Read(diff_id, body, sig, hop, self._mesh.mono_ms())
+
+    async def _take_batch(self, message: Copies) -> None:
+        batch = [self._read(copy.body, copy.sig, copy.branch) for copy in message.copies]
+        self._answer([SendAck(self._peer, one.diff_id, AckStatus.RECEIVED) for one in batch], batch)
+        for read, copy in zip(batch, message.copies, strict=True):
+            (self._bursts if copy.branch.bulk else self._singles).append(read)
+        if self._bursts:
+            self._mesh.walks.note_burst()
+        self._inbox_changed.notify()
+        while len(self._singles) + len(self._bursts) > INBOX:
+            await self._inbox_changed.event.wait()
+
+    async def _receive(
+        self, batch: Sequence[_Read], nursery: trio.Nursery, *, is_admitted: bool = True
+    ) -> None:
+        mesh, peer = self._mesh, self._peer
+        arrivals: list[Arrival] = []
+        refused: list[SendAck] = []
+        for place, read in enumerate(batch, 1):
+            try:
+                inbound = self._verify(read.body, read.sig, is_admitted=is_admitted)
+            except CopyRefused as error:
+                refused += mesh.walks.refuse(peer, read.diff_id, read.hop, error.refusal)
+            else:
+                content = inbound.record.content
+                if content is None and await repair.wants(mesh, inbound):
+                    nursery.start_soon(self._receive_long, read, inbound)
+                else:
+                    arrivals.append(Arrival(inbound, read.hop, read.read_ms, content))
+            if place % VERIFIED_AT_ONCE == 0:
+                await trio.lowlevel.checkpoint()
+        self._answer(refused, batch)
+        await self._store(arrivals, batch)
+
+    def _verify(
+        self, body: bytes, sig: bytes, *, is_admitted: bool, asked: bool = False
+    ) -> Inbound:
+        """Raises CopyRefused."""
+        is_barred = self._mesh.grade(self._peer) in (PeerGrade.REPAIR_ONLY, PeerGrade.DISCONNECT)
+        if not asked and (is_barred or not is_admitted):
+            raise CopyRefused(Refusal.RATE)
+        inbound = verify_copy(self._mesh, body, sig, self._peer)
+        if inbound.record.content is None and self._content.is_full:
+            raise CopyRefused(Refusal.RATE)
+        return inbound
+
+    async def _receive_long(self, read: _Read, inbound: Inbound) -> None:
+        content = await self._fetch(inbound)
+        if isinstance(content, Refusal):
+            refused = self._mesh.walks.refuse(self._peer, read.diff_id, read.hop, content)
+            self._answer(refused, [read])
+        else:
+            await self._store([Arrival(inbound, read.hop, read.read_ms, content)], [read])
+
+    async def _fetch(self, inbound: Inbound) -> str | Refusal:
+        """The text of a diff that has only its hash, because it is above 16 KiB."""
+        try:
+            return await self._content.fetch(inbound)
+        except (CopyRefused, trio.TooSlowError) as error:
+            self._mesh.hooks.count("content_fetch_failed_total")
+            return error.refusal if isinstance(error, CopyRefused) else Refusal.RATE
+
+    async def _store(self, arrivals: Sequence[Arrival], batch: Sequence[_Read]) -> None:
+        mesh = self._mesh
+        acks, stored = await mesh.walks.receive(self._peer, arrivals)
+        self._answer(acks, batch)
+        if isinstance(hop := batch[0].hop, Branch) and hop.bulk:
+            mesh.walks.note_burst()
+        if wasted := len(arrivals) - stored:
+            mono = mesh.mono_ms()
+            await trio.sleep(mesh.scores.of(self._peer, mono).charge_wasted(wasted, mono) / 1_000)
+
+    def _answer(self, acks: Sequence[SendAck], batch: Sequence[_Read]) -> None:
+        """Send acks in the form in which their copies came."""
+        items = tuple((ack.diff_id, ack.status, ack.reason) for ack in acks)
+        if items and isinstance(batch[0].hop, Branch):
+            self._messages.post(Acks(items, self._channel.peer_nonce))
+        else:
+            for item in items:
+                self._messages.post(Ack(*item, self._channel.peer_nonce))
+
+    # Repair, and new versions for holders
+
+    async def _take_repaired(self, copy: Copy, is_admitted: bool, nursery: trio.Nursery) -> None:
+        mesh, diff_id = self._mesh, records.record_id(records.DOMAIN_DIFF, copy.body)
+        asked = self._fetching.claim(diff_id)
+        try:
+            inbound = self._verify(copy.body, copy.sig, is_admitted=is_admitted, asked=asked)
+        except CopyRefused as error:
+            self._refuse_repaired(diff_id, error.refusal)
+            return
+        if not asked and inbound.record.kind != repair.REVISE:
+            mesh.hooks.count("refused_total", "unasked")
+        elif inbound.record.content is None and await repair.wants(mesh, inbound):
+            nursery.start_soon(self._repair_long, inbound)
+        else:
+            await self._store_repaired(inbound, inbound.record.content)
+
+    async def _repair_long(self, inbound: Inbound) -> None:
+        content = await self._fetch(inbound)
+        if isinstance(content, Refusal):
+            self._refuse_repaired(inbound.diff_id, content)
+        else:
+            await self._store_repaired(inbound, content)
+
+    async def _store_repaired(self, inbound: Inbound, content: str | None) -> None:
+        kept = False
+        try:
+            status, reason = await repair.store_copy(self._mesh, self._peer, inbound, content)
+            kept = status in (AckStatus.STORED, AckStatus.DUP)
+        finally:
+            self._fetching.settle(inbound.diff_id, kept)
+        self._messages.post(Ack(inbound.diff_id, status, reason, self._channel.peer_nonce))
+
+    def _refuse_repaired(self, diff_id: bytes, refusal: Refusal) -> None:
+        self._mesh.hooks.count("refused_total", refusal.value)
+        if refusal in PENALTIES:
+            self._mesh.record(self._peer, PENALTIES[refusal])
+        self._fetching.settle(diff_id, kept=False)
+        nonce = self._channel.peer_nonce
+        self._messages.post(Ack(diff_id, AckStatus.REFUSED, refusal.value, nonce))
+
+    # Acks
+
+    async def _take_acks(self, items: Sequence[tuple[bytes, AckStatus, str]], nonce: bytes) -> None:
+        if nonce != self._channel.own_nonce:
+            self._mesh.hooks.count("refused_total", "nonce")
+            return
+        acks = [RecvAck(self._peer, *item) for item in items]
+        self.sender.answered([ack.diff_id for ack in acks if ack.status is not AckStatus.RECEIVED])
+        await self._mesh.walks.receive_acks(acks)
+        if unverified := [ack.diff_id for ack in acks if ack.reason == Refusal.ACL]:
+            await self._send_cards(unverified)
+
+    async def _send_cards(self, diff_ids: Sequence[bytes]) -> None:
+        """Send the public keys of agents whose diffs the peer could not verify.
+
+        The peer fetches the diffs again. Each key is in a card, which this node signed.
+        """
+        mesh, shared = self._mesh, self._channel.shared_projects
+        found = await mesh.db.read(diffs.by_ids, diff_ids)
+        authors = {(each.agent_id, each.project_id) for each in found if each.project_id in shared}
+        await membership.issue_missing_cards(mesh, authors)
+        for agent, project_id in sorted(authors):
+            project = mesh.access.current.projects.get(project_id)
+            card = project.cards.get(agent) if project else None
+            if card is not None:
+                self._messages.post(Cards((card.wire,)))

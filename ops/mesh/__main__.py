@@ -1,4 +1,4 @@
-"""`python -m ops.mesh`: runs and checks a mesh of three real nodes, in a few minutes."""
+"""`python -m ops.mesh`: runs and checks a mesh of real nodes with default gossip settings."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from ops.mesh.api import ApiError, Unreachable
 from ops.mesh.evidence import EvidenceFault
 from ops.mesh.mesh_run import PROJECT, MeshRun, NotInTime
 from ops.mesh.nodes import NodeFailed, await_exit, create_nodes
-from ops.mesh.writers import NAMES, FeedError, Writer, assign
+from ops.mesh.writers import ALL_NAMES, NAMES, FeedError, Writer, assign
 
 CEILING = 800  # maximum memories in a node's in-memory index, so that some are evicted
 WIDTH = 120  # columns of the output
@@ -31,9 +31,17 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
     """The options of a run."""
     parser = argparse.ArgumentParser(
         prog="ops/dev mesh",
-        description="Starts three real nodes on this machine. Their agents remember, recall, "
+        description="Starts real nodes on this machine. Their agents remember, recall, "
         "gossip, forget and erase, and the run checks the results. The exit code is 0 when all "
         "checks pass.",
+    )
+    parser.add_argument(
+        "--nodes",
+        type=int,
+        default=len(NAMES),
+        choices=range(len(NAMES), len(ALL_NAMES) + 1),
+        metavar="N",
+        help=f"number of nodes, {len(NAMES)} (the default) to {len(ALL_NAMES)}",
     )
     parser.add_argument(
         "--input",
@@ -73,15 +81,19 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def run(options: argparse.Namespace, documents: Sequence[Document], console: Console) -> int:
     """Run all phases, stop the nodes, remove their folders, and print the report."""
+    names = ALL_NAMES[: options.nodes]
+    writers = assign(documents, built_in=options.input is None, names=names)
+    if len({writer.node for writer in writers}) < len(names):
+        console.print(f"ops/dev mesh: too few texts for {len(names)} nodes", style="bold red")
+        return 2
     root = Path(tempfile.mkdtemp(prefix="mnm-"))
     root.chmod(0o755)
-    writers = assign(documents, built_in=options.input is None)
     ceiling = options.ceiling or ceiling_for(writers)
-    mesh = MeshRun(root, create_nodes(root, NAMES, ceiling), writers, console, ceiling)
+    mesh = MeshRun(root, create_nodes(root, names, ceiling, tuned=False), writers, console, ceiling)
     total = sum(len(writer.documents) for writer in writers)
     console.print(
-        f"[bold]mnemesh[/]: three nodes, {len(writers)} agents, {total:,} texts; workspaces and "
-        f"logs in {root}"
+        f"[bold]mnemesh[/]: {len(names)} nodes, {len(writers)} agents, {total:,} texts; workspaces "
+        f"and logs in {root}"
     )
     begun = time.monotonic()
     interrupted = False
@@ -151,7 +163,8 @@ def stop_nodes(mesh: MeshRun) -> None:
 def ceiling_for(writers: Sequence[Writer]) -> int:
     """A hot graph size limit below each node's number of texts, so that each node must evict."""
     own = [
-        sum(len(writer.documents) for writer in writers if writer.node == name) for name in NAMES
+        sum(len(writer.documents) for writer in writers if writer.node == name)
+        for name in {writer.node for writer in writers}
     ]
     return max(1, min(CEILING, min(own) * 9 // 10))
 

@@ -17,6 +17,7 @@ from ops.mesh.writers import Written
 
 QUESTIONS: Final = 90
 TOP: Final = 5
+MOST_ASKED: Final = 8  # the limit of `ask.members`
 LEAST_SHARE: Final = 0.95
 """Minimum hits, as a share of those of a single node that stores all memories."""
 
@@ -32,7 +33,8 @@ def check_questions(mesh: MeshRun, rng: random.Random) -> None:
         with one_store(mesh, every) as store:
             whole = sum(finds(store, OWN_AGENT, written) for written, _ in asked)
         found = {"own store": found_by(mesh, asked, "local")}
-        for members in range(1, len(mesh.nodes)):
+        most = min(MOST_ASKED, len(mesh.nodes) - 1)
+        for members in sorted({1, min(3, most), most}):
             mesh.each(
                 lambda node, members=members: reload_config(  # type: ignore[misc]
                     mesh, node, "applied", {"ask": {"members": members, "deadline_ms": 20_000}}
@@ -44,8 +46,8 @@ def check_questions(mesh: MeshRun, rng: random.Random) -> None:
             mesh.findings.note(f"ask.{name.replace(' ', '_')}", share(number, len(asked)))
         mesh.findings.check(
             "ask.share_of_one_store",
-            "hits of a recall with all members asked, as a share of what one store finds",
-            share(found[f"{len(mesh.nodes) - 1} asked"], whole),
+            "hits of a recall with the most members asked, as a share of what one store finds",
+            share(found[f"{most} asked"], whole),
             ">=",
             LEAST_SHARE,
             "gossip/cores/member_choice.py, node/memory/mesh/recall.py",
@@ -71,7 +73,7 @@ def finds(node: Node, agent: str, written: Written, reach: str = "local") -> boo
 @contextmanager
 def one_store(mesh: MeshRun, every: Sequence[Written]) -> Iterator[Node]:
     """A separate node that stores all memories, as the baseline."""
-    (node,) = create_nodes(mesh.root, "S", 2 * len(every))
+    (node,) = create_nodes(mesh.root, "S", 2 * len(every), tuned=False)
     node.start()
     try:
         texts = list(dict.fromkeys(each.document.text for each in every))

@@ -72,7 +72,7 @@ def erase(mesh: MeshRun, rng: random.Random) -> None:
         )
         others = len(mesh.nodes) - 1
         mesh.wait(
-            lambda: receipts(home, first.erasure_id) >= others, ERASE_S, "receipts of both others"
+            lambda: receipts(home, first.erasure_id) >= others, ERASE_S, "receipts of all others"
         )
         seconds = time.monotonic() - begun
         mesh.ledger.drop([each.id for each in own])
@@ -96,7 +96,7 @@ def erase(mesh: MeshRun, rng: random.Random) -> None:
             "tables outbox and erasure_recipients of A",
         )
         mesh.say(
-            f"{len(own)} memories, {copies} rows on three nodes; A removed "
+            f"{len(own)} memories, {copies} rows on all nodes; A removed "
             f"{first.removed} records in {len(first.statement['tiers'])} tiers"
         )
         mesh.say(f"certificate {first.erasure_id}; signed by all nodes in {seconds:.1f} s")

@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import asyncio
 import base64
-from collections.abc import Iterable, Sequence
+import time
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 from uuid import UUID
 
 import asyncpg
@@ -21,6 +22,8 @@ from gossip.cores.profile import Profile
 from ops.mesh.nodes import Node
 from storage.postgres.data_folder import DATABASE, ROLE
 from storage.postgres.embedded import PORT
+
+T = TypeVar("T")
 
 _TABLES = """
 SELECT c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
@@ -34,26 +37,45 @@ class EvidenceFault(Exception):
 
 def query(node: Node, sql: str, *arguments: object) -> list[Any]:
     """Rows of one SQL statement. Raises EvidenceFault."""
+    rows: list[Any] = _connected(node, lambda db: db.fetch(sql, *arguments, timeout=60))
+    return rows
+
+
+def await_value(
+    node: Node, sql: str, arguments: Sequence[object], value: int, seconds: float
+) -> bool:
+    """Repeat a statement every 20 ms until it returns a value; False after `seconds`."""
+
+    async def poll(connection: asyncpg.Connection) -> bool:
+        deadline = time.monotonic() + seconds
+        while await connection.fetchval(sql, *arguments, timeout=60) != value:
+            if time.monotonic() > deadline:
+                return False
+            await asyncio.sleep(0.02)
+        return True
+
+    return _connected(node, poll)
+
+
+def _connected(node: Node, work: Callable[[asyncpg.Connection], Awaitable[T]]) -> T:
+    async def connected() -> T:
+        connection = await asyncpg.connect(
+            host=str(node.socket_dir),
+            port=PORT,
+            user=ROLE,
+            database=DATABASE,
+            timeout=10,
+            server_settings={"default_transaction_read_only": "on"},
+        )
+        try:
+            return await work(connection)
+        finally:
+            await connection.close()
+
     try:
-        return asyncio.run(_query(node.socket_dir, sql, arguments))
+        return asyncio.run(connected())
     except (OSError, TimeoutError, asyncpg.PostgresError, asyncpg.InterfaceError) as error:
         raise EvidenceFault(f"database of node {node.name}: {error}") from error
-
-
-async def _query(socket_dir: Path, sql: str, arguments: Sequence[object]) -> list[Any]:
-    connection = await asyncpg.connect(
-        host=str(socket_dir),
-        port=PORT,
-        user=ROLE,
-        database=DATABASE,
-        timeout=10,
-        server_settings={"default_transaction_read_only": "on"},
-    )
-    try:
-        rows: list[Any] = await connection.fetch(sql, *arguments, timeout=60)
-        return rows
-    finally:
-        await connection.close()
 
 
 def raw(memory_id: str) -> bytes:
@@ -116,11 +138,12 @@ class Spread:
     sends: int  # copies sent by walks (push gossip) and by repair (anti-entropy)
     served: int  # of these, by repair
     useful: int  # sends to nodes whose profile matches
+    nodes: int = 3
 
     @property
     def flood_sends(self) -> int:
-        """Sends by flooding: each of three nodes forwards each diff to all but its sender."""
-        return 4 * self.diffs
+        """Sends by flooding: each node forwards each diff to all but its sender."""
+        return (self.nodes - 1) ** 2 * self.diffs
 
 
 def spread(nodes: Sequence[Node]) -> Spread:
@@ -156,7 +179,7 @@ def spread(nodes: Sequence[Node]) -> Spread:
             served += row["status"] == "served"
             useful += (row["diff_id"], names.get(row["recipient"], "")) in wants
     count = sum(len(diffs) for diffs in own.values())
-    return Spread(count, wanted, arrived, unwanted, sends, served, useful)
+    return Spread(count, wanted, arrived, unwanted, sends, served, useful, len(nodes))
 
 
 def vectors(node: Node, ids: Iterable[bytes]) -> dict[bytes, list[float]]:

@@ -60,7 +60,7 @@ def check_forget(mesh: MeshRun, rng: random.Random) -> None:
             "; ".join(map(str, residues)) or "GET /api/memory/{id}, recall",
         )
         mesh.say(
-            f"{len(gone)} memories, {copies} copies on three nodes: gone after {seconds:.2f} s, "
+            f"{len(gone)} memories, {copies} copies on all nodes: gone after {seconds:.2f} s, "
             f"{left} residues left"
         )
 

@@ -24,6 +24,8 @@ PROJECT: Final = "commons"
 OWN_AGENT: Final = "default"
 """Agent of every node that reads the global memories of all others."""
 PAUSE_S: Final = 0.1
+AT_ONCE: Final = 6
+"""Nodes that start or are fed at a time, so that none of a large mesh misses its deadline."""
 _LABEL: Final = re.compile(r'(\w+)="([^"]*)"')
 
 T = TypeVar("T")
@@ -91,12 +93,12 @@ class MeshRun:
         self.resident_max = max(self.resident_max, residents)
 
     def each(self, work: Callable[[Node], T], nodes: Sequence[Node] | None = None) -> list[T]:
-        """Run `work` on all nodes in parallel; returns the results in node order.
+        """Run `work` on all nodes, several at a time; returns the results in node order.
 
         `stopping` is set when the run is interrupted; long work must check it.
         """
         chosen = self.nodes if nodes is None else list(nodes)
-        with ThreadPoolExecutor(max_workers=max(1, len(chosen))) as pool:
+        with ThreadPoolExecutor(max_workers=AT_ONCE) as pool:
             try:
                 return list(pool.map(work, chosen))
             except BaseException:

@@ -54,8 +54,16 @@ def free_port() -> int:
                 return port
 
 
-def settings(gossip_port: int, ceiling: int) -> dict[str, Any]:
-    """Configuration of a node: loopback addresses, high limits, repair every 5 s."""
+def settings(gossip_port: int, ceiling: int, *, tuned: bool = True) -> dict[str, Any]:
+    """Configuration of a node on loopback addresses, with high limits on requests.
+
+    `tuned` adds a fixed threshold, repair every 5 s and high limits on peers; without it gossip
+    runs on its defaults.
+    """
+    gossip: dict[str, Any] = {"listen": f"127.0.0.1:{gossip_port}"}
+    if tuned:
+        limits = {"peer_bytes_per_s": 1 << 30, "repair_per_min": 6_000, "tombstones_per_s": 100_000}
+        gossip |= {"tau": 0.40, "repair": {"period_s": 5.0}, "limits": limits}
     return {
         "network": {"port": 0},
         "auth": {
@@ -66,21 +74,7 @@ def settings(gossip_port: int, ceiling: int) -> dict[str, Any]:
             },
         },
         "eviction": {"ceiling": ceiling},
-        "gossip": {
-            "listen": f"127.0.0.1:{gossip_port}",
-            "tau": 0.40,
-            "repair": {"period_s": 5.0},
-            "membership": {"preset": "lan"},
-            "limits": {
-                "peer_diffs_per_s": 100_000,
-                "peer_diffs_burst": 1_000_000,
-                "peer_bytes_per_s": 1 << 30,
-                "agent_diffs_per_s": 100_000,
-                "agent_energy_per_min": 1_000_000_000,
-                "repair_per_min": 6_000,
-                "tombstones_per_s": 100_000,
-            },
-        },
+        "gossip": gossip,
     }
 
 
@@ -252,12 +246,14 @@ class Node:
         return True
 
 
-def create_nodes(root: Path, names: str, ceiling: int) -> list[Node]:
+def create_nodes(root: Path, names: str, ceiling: int, *, tuned: bool = True) -> list[Node]:
     """Nodes with a workspace and configuration below `root`, not started."""
     nodes = []
     for name in names:
         port = free_port()
-        node = Node(name, root / name, root / f"{name}.log", port, settings(port, ceiling))
+        node = Node(
+            name, root / name, root / f"{name}.log", port, settings(port, ceiling, tuned=tuned)
+        )
         node.write_config()
         nodes.append(node)
     return nodes

@@ -14,13 +14,11 @@ from ops.corpus import question
 from ops.mesh import evidence
 from ops.mesh.evidence import Spread
 from ops.mesh.findings import share
-from ops.mesh.mesh_run import OWN_AGENT, MeshRun, samples
+from ops.mesh.mesh_run import OWN_AGENT, MeshRun, mesh_of, samples
 from ops.mesh.nodes import Node
 from ops.mesh.writers import Written
 
 SETTLE_S: Final = 90.0
-UNCHANGED: Final = 3
-"""Polls without a change after which gossip has ended."""
 PER_AGENT: Final = 12  # recalls
 ACROSS: Final = 30  # recalls of memories of another node
 RELOADED: Final = 5  # cold hits that are recalled again
@@ -47,7 +45,7 @@ def check_gossip(mesh: MeshRun) -> None:
             0.9,
             "gossip/cores/walk.py, gossip/drivers/repair.py, GET /api/members of each node",
         )
-        blind = share(settled.wanted, 2 * settled.diffs)
+        blind = share(settled.wanted, (len(mesh.nodes) - 1) * settled.diffs)
         mesh.findings.note("gossip.blind_precision", blind)
         mesh.findings.check(
             "gossip.precision",
@@ -87,17 +85,17 @@ def walk_stops(mesh: MeshRun) -> dict[str, int]:
 
 
 def wait_for_gossip(mesh: MeshRun) -> tuple[Spread, Spread]:
-    """The distribution of copies now, and after it stopped changing."""
+    """The distribution of copies now, and when no copy is on its way and 99 % have arrived."""
     first = last = evidence.spread(mesh.nodes)
     deadline = time.monotonic() + SETTLE_S
-    steady = 0
-    while steady < UNCHANGED and time.monotonic() < deadline:
-        time.sleep(1.5)
-        seen = evidence.spread(mesh.nodes)
-        same = (seen.arrived, seen.sends) == (last.arrived, last.sends)
-        complete = seen.arrived >= 0.99 * seen.wanted
-        steady = steady + 1 if same and complete else 0
-        last = seen
+    while time.monotonic() < deadline:
+        if not any(
+            each["backlog"] + each["unanswered_copies"] for each in map(mesh_of, mesh.nodes)
+        ):
+            last = evidence.spread(mesh.nodes)
+            if last.arrived >= 0.99 * last.wanted:
+                break
+        time.sleep(1.0)
     return first, last
 
 
@@ -182,7 +180,7 @@ def check_tiers(mesh: MeshRun, cold: int, returned: int) -> None:
         "storage/hot/writer.py (ceiling)",
     )
     mesh.say(
-        f"{rows:,} rows on three nodes, {residents:,} of them resident "
+        f"{rows:,} rows on all nodes, {residents:,} of them resident "
         f"(ceiling {mesh.ceiling} a node); {cold} hits were cold, "
         f"{returned} of {RELOADED} loaded again"
     )

@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from rich.markup import escape
 
-from ops.mesh.mesh_run import OWN_AGENT, PROJECT, MeshRun, mesh_of
+from ops.mesh.mesh_run import AT_ONCE, OWN_AGENT, PROJECT, MeshRun, mesh_of
 from ops.mesh.nodes import Node
 
-LINK_S = 30.0
+LINK_S = 60.0
 
 
 def build_mesh(mesh: MeshRun) -> None:
     """Start the nodes, join them to one project, and create the agents."""
-    with mesh.phase("Three nodes start, each with its own PostgreSQL"):
+    with mesh.phase(f"{len(mesh.nodes)} nodes start, each with its own PostgreSQL"):
         seconds = mesh.each(lambda node: node.start())
         for node, taken in zip(mesh.nodes, seconds, strict=True):
             mesh.say(
@@ -26,7 +27,7 @@ def build_mesh(mesh: MeshRun) -> None:
     with mesh.phase("The nodes join one project over mutual TLS"):
         create_project(mesh.nodes, PROJECT)
         mesh.wait(lambda: linked(mesh), LINK_S, "links between all nodes")
-        mesh.say("A created it and admitted B and C by certificate; all links are up")
+        mesh.say("A created it and admitted the others by certificate; all links are up")
     with mesh.phase(f"{len(mesh.writers)} agents are created"):
         mesh.each(lambda node: add_agents(mesh, node))
         for node in mesh.nodes:
@@ -39,13 +40,20 @@ def create_project(nodes: Sequence[Node], name: str) -> None:
     """Create a project on the first node and join the others, restarting any that change mesh."""
     first, *others = nodes
     first.api.post("/api/projects", {"name": name})
+    pending = []
     for node in others:
         described = node.api.get("/api/node")
         body = {"certificate_pem": described["certificate_pem"], "address": node.address}
         invitation = first.api.post(f"/api/projects/{name}/admit", body)["invitation"]
         if not join(node, invitation):
-            node.stop()
-            node.start()
+            pending.append(node)
+    with ThreadPoolExecutor(AT_ONCE) as pool:
+        list(pool.map(_restart, pending))
+
+
+def _restart(node: Node) -> None:
+    node.stop()
+    node.start()
 
 
 def join(node: Node, invitation: dict[str, Any]) -> bool:

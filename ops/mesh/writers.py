@@ -5,12 +5,13 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from string import ascii_uppercase
 from typing import Final
 
 from ops.corpus import Document, by_subject, for_agent, with_repeats
 from ops.mesh.api import BATCH, ApiError, Unreachable
 from ops.mesh.nodes import Node
-from ops.subjects import ASSIGNMENT, Agent
+from ops.subjects import ASSIGNMENT, SUBJECTS, Agent
 
 NAMES: Final = "ABC"
 AGENTS: Final = (
@@ -20,6 +21,13 @@ AGENTS: Final = (
     Agent("web", "C", ("web",)),
 )
 """Nine agents with related subjects, and three without."""
+SPARE_SUBJECTS: Final = tuple(
+    subject.name
+    for subject in SUBJECTS
+    if not any(subject.name in agent.subjects for agent in AGENTS)
+)
+"""Each node after the third has one agent, which writes about the next of these."""
+ALL_NAMES: Final = ascii_uppercase[: len(NAMES) + len(SPARE_SUBJECTS)]
 
 
 class FeedError(Exception):
@@ -82,22 +90,25 @@ class AcknowledgedWrites:
             ]
 
 
-def assign(documents: Sequence[Document], *, built_in: bool, repeats: int = 2) -> list[Writer]:
+def assign(
+    documents: Sequence[Document], *, built_in: bool, repeats: int = 2, names: str = NAMES
+) -> list[Writer]:
     """The agents with their texts, of which each writes `repeats` twice.
 
     The built-in corpus has fixed agents. Of other documents, each subject is an agent, and the
     subjects are distributed over the nodes by size.
     """
     if built_in:
+        further = zip(names[len(NAMES) :], SPARE_SUBJECTS, strict=False)
         agents = [
             (agent.name, agent.node, agent.description, for_agent(agent, documents))
-            for agent in AGENTS
+            for agent in (*AGENTS, *(Agent(name, node, (name,)) for node, name in further))
         ]
     else:
         groups = sorted(by_subject(documents).items(), key=lambda item: (-len(item[1]), item[0]))
         agents = [
-            (subject[:128], NAMES[position % len(NAMES)], _description(subject, found), found)
-            for position, (subject, found) in enumerate(_at_least_three(groups))
+            (subject[:128], names[position % len(names)], _description(subject, found), found)
+            for position, (subject, found) in enumerate(_at_least(len(names), groups))
         ]
     return [
         Writer(name, node, description, tuple(with_repeats(found, repeats)))
@@ -105,10 +116,12 @@ def assign(documents: Sequence[Document], *, built_in: bool, repeats: int = 2) -
     ]
 
 
-def _at_least_three(groups: list[tuple[str, list[Document]]]) -> list[tuple[str, list[Document]]]:
+def _at_least(
+    count: int, groups: list[tuple[str, list[Document]]]
+) -> list[tuple[str, list[Document]]]:
     """Split the largest subject until each node has an agent."""
     groups = list(groups)
-    while len(groups) < len(NAMES) and len(groups[0][1]) >= 2:
+    while len(groups) < count and len(groups[0][1]) >= 2:
         name, found = groups.pop(0)
         half = len(found) // 2
         groups += [(f"{name} (1)", found[:half]), (f"{name} (2)", found[half:])]

@@ -109,7 +109,7 @@ def write_all(mesh: MeshRun) -> None:
             "storage/content.py (normal form), node/memory/remember.py",
         )
         mesh.say(
-            f"{stored:,} memories stored, {rate:,.0f} a second on three nodes while they gossip; "
+            f"{stored:,} memories stored, {rate:,.0f} a second while the nodes gossip; "
             f"{mesh.ledger.deduped} repeats recognised"
         )
 

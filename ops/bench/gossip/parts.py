@@ -18,6 +18,7 @@ from ops.bench.result import Result
 PARTS: Final[tuple[str, ...]] = (
     # The modules, in the order in which they run.
     "walk",
+    "burst",
 )
 
 

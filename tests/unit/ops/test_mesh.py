@@ -20,7 +20,7 @@ from ops.mesh.findings import Check, Findings, share, shown
 from ops.mesh.mesh_run import counter
 from ops.mesh.nodes import settings
 from ops.mesh.report import write
-from ops.mesh.writers import AGENTS, NAMES, AcknowledgedWrites, Writer, Written, assign
+from ops.mesh.writers import AGENTS, ALL_NAMES, NAMES, AcknowledgedWrites, Writer, Written, assign
 from ops.mesh.writes import remaining
 
 METRICS = """\
@@ -77,6 +77,18 @@ def test_the_configuration_of_a_run_is_valid() -> None:
     assert loaded.config.eviction.ceiling == 700
     assert loaded.config.gossip.tau == 0.40
     assert loaded.config.network.port == 0
+
+
+def test_a_mesh_run_leaves_gossip_on_its_defaults() -> None:
+    assert settings(4000, 700, tuned=False)["gossip"] == {"listen": "127.0.0.1:4000"}
+
+
+@pytest.mark.parametrize("built_in", [True, False])
+def test_each_of_the_most_nodes_has_an_agent_with_texts(built_in: bool) -> None:
+    texts = load_default() if built_in else documents("only", 90)
+    writers = assign(texts, built_in=built_in, names=ALL_NAMES)
+    assert {writer.node for writer in writers if writer.documents} == set(ALL_NAMES)
+    assert parse(["--nodes", "12"]).nodes == 12
 
 
 def test_what_is_left_to_write_keeps_exact_repeats() -> None:

@@ -121,7 +121,8 @@ class RepairSession:
         pulled = await self._diffs.pull(own)
         mesh.hooks.count("repair_sessions_total", pulled.verdict)
         if pulled.retry_ms is None:
-            return pulled.again_ms if mesh.mono_ms() - self._opened_ms < CATCH_UP_MS else None
+            is_new = mesh.mono_ms() - self._opened_ms < CATCH_UP_MS
+            return pulled.again_ms if is_new or mesh.walks.expects_copies() else None
         renewed = membership.profile_message(mesh, channel, project)
         if renewed is not None and self._renewals.take(MINUTE, mesh.mono_ms()):
             self._post(renewed)

@@ -1811,6 +1811,7 @@ class MeshStatus(Record, frozen=True, kw_only=True):
     quarantined: bool
     profile_entries: int
     tau_ppm: int | None
+    backlog: int
     unanswered_copies: int
     relay_cache_bytes: int
 

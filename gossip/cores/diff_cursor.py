@@ -27,7 +27,7 @@ def interests_hash(profile: Profile, *, with_users: bool) -> bytes:
 
 @dataclass(slots=True)
 class DiffCursor:
-    """The pulls of one project over one link."""
+    """The pulls of one project from one peer."""
 
     retry_at_ms: int | None = None  # set while a diff behind the mark is missing
     _position: int = 0
@@ -54,5 +54,6 @@ class DiffCursor:
         return self.retry_at_ms is None
 
     def reset(self) -> None:
-        """Start the next pull at the mark."""
-        self.retry_at_ms = None
+        """Start the next pull at the mark. The mark still cannot pass a gap of the running one."""
+        if self.retry_at_ms is not None:
+            self.retry_at_ms, self._pause_ms = 0, FIRST_RETRY_MS

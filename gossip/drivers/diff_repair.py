@@ -18,6 +18,7 @@ from functools import partial
 from typing import TypeVar
 
 import msgspec
+import trio
 
 from gossip.cores.affinity import wants_each
 from gossip.cores.diff_cursor import TAU_TOLERANCE_PPM, DiffCursor, interests_hash
@@ -79,9 +80,11 @@ class Exchange:
 
     pulled_ms: int | None = None  # the last pull that left no gap; None: the next one is full
     restart_at_ms: int = 0  # changed interests do not restart the pulls before this
+    has_new_agent: bool = False  # unless this is set
     signed_ms: int | None = None  # when diffs were last signed for the peer
     owes_signing: bool = False  # the peer has sent a full pull since
     cursor: DiffCursor = field(default_factory=DiffCursor)
+    pulling: trio.Lock = field(default_factory=trio.Lock)  # two links may overlap
 
 
 @dataclass(kw_only=True)
@@ -108,7 +111,7 @@ class DiffRepair:
         """Have the next pulls look at all memories again, as a new agent needs."""
         for (_, each), exchange in self.exchanges.items():
             if each == project:
-                exchange.pulled_ms, exchange.restart_at_ms = None, 0
+                exchange.pulled_ms, exchange.has_new_agent = None, True
 
     def retry_missing(self) -> None:
         """Have the next pulls ask again for the diffs that could not be stored."""
@@ -285,8 +288,10 @@ class DiffPuller:
             exchange.cursor.reset()
             if not has_deltas:
                 exchange.pulled_ms = None
-        with self.pages.expecting():
-            return await (self._pull_since if has_deltas else self._pull_all)(profile, exchange)
+        pull = self._pull_since if has_deltas else self._pull_all
+        async with exchange.pulling:
+            with self.pages.expecting():
+                return await pull(profile, exchange)
 
     async def _pull_since(self, profile: Profile, exchange: Exchange) -> Pulled:
         shared, project, cursor = self._shared, profile.project, exchange.cursor
@@ -334,9 +339,9 @@ class DiffPuller:
             if profile.tau_ppm <= mark.tau_ppm + TAU_TOLERANCE_PPM:
                 return mark
             return await self._save(project, mark, tau_ppm=profile.tau_ppm)
-        if shared.mono_ms() < exchange.restart_at_ms:
+        if shared.mono_ms() < exchange.restart_at_ms and not exchange.has_new_agent:
             return await self._save(project, mark, interests=b"")
-        exchange.pulled_ms = None
+        exchange.pulled_ms, exchange.has_new_agent = None, False
         exchange.cursor.reset()
         return await self._save(project, mark, seq=0, interests=interests, tau_ppm=profile.tau_ppm)
 

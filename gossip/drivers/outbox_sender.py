@@ -1,9 +1,9 @@
 """Sends the outbox, a durable message queue, until each peer has acknowledged its rows.
 
 Rows leave in the order fence, notice, tombstone, revision, erasure document, ledger tree head.
-Those other than tombstones and revisions are sent in chunks as documents. Tombstones are offered by
-id, since the peer may have them already from a walk, from repair or from another holder. Only a
-few that this node has just signed are sent whole, which saves a round trip.
+Those other than tombstones and revisions are sent in chunks as documents. Tombstones and
+withdrawals are offered by id, since the peer may have them from a walk, repair or another holder.
+Only a few that this node has just signed are sent whole, which saves a round trip.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from collections import OrderedDict, defaultdict
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from itertools import groupby
+from itertools import groupby, starmap
 
 import trio
 
@@ -38,7 +38,6 @@ from gossip.wire.messages import (
 )
 from storage.errors import InvalidInput
 from storage.identity import clock, records
-from storage.identity.records import TombstoneBody
 from storage.local_node import LocalNode, Notifier
 from storage.model import NodeId, OutboxItem
 from storage.postgres.cached_read import CachedRead
@@ -51,7 +50,7 @@ BATCH = TOMBS_PER_PAGE
 POLL_S = 1.0
 """Seconds between checks for new rows without a wakeup. Only a change causes a query."""
 MAX_PUSHED = 16
-"""Maximum number of new tombstones that are sent without an offer."""
+"""Maximum number of new records that are sent without an offer."""
 MAX_SENT = 4_096
 """Maximum number of unacknowledged tombstones that are tracked per link."""
 
@@ -115,7 +114,7 @@ class OutboxSender:
         channel: PeerChannel,
         send_revision: Callable[[OutboxItem], Awaitable[None]],
     ) -> None:
-        self.offered: dict[bytes, bytes] = {}  # the tombstones of the last offer, by id
+        self.offered: dict[bytes, bytes] = {}  # the offered records of the last batch, by id
         self._shared = shared
         self._channel = channel
         self._send_revision = send_revision
@@ -180,53 +179,57 @@ class OutboxSender:
         """Send rows, and wait for the answers to their records, so that none is sent twice."""
         await self._shared.db.transact(self._mark_sent, rows)
         self._in_flight.clear()
-        for topic, items in groupby(rows, key=lambda row: row.topic):
+        self.offered = {}
+        for topic, group in groupby(rows, key=lambda row: row.topic):
+            items = list(group)
             if topic == OutboxTopic.TOMBSTONE:
-                await self._send_tombstones(list(items), is_backlog=is_backlog)
+                await self._send_records([(item, item.body) for item in items], is_backlog)
+            elif topic == OutboxTopic.REVISION:
+                await self._send_versions(items, is_backlog)
             else:
-                send = self._send_version if topic == OutboxTopic.REVISION else self._send_document
                 for item in items:
-                    await send(item)
+                    await self._send_document(item)
         with trio.move_on_after(min(REPLY_S, self._shared.settings.retry_max_s)):
             while self._in_flight:
                 await self._answered.event.wait()
 
-    def _track(self, record_id: bytes, subject: bytes, version: bytes | None = None) -> None:
-        self._sent.record(record_id, subject, version)
-        self._in_flight.add(record_id)
-
-    async def _send_tombstones(self, items: Sequence[OutboxItem], *, is_backlog: bool) -> None:
+    async def _send_records(
+        self, rows: Sequence[tuple[OutboxItem, bytes]], is_backlog: bool
+    ) -> None:
+        """Offer or send the signed tombstones or withdrawals of rows."""
         channel = self._channel
-        is_news = not is_backlog and len(items) <= MAX_PUSHED and all(map(self._is_own, items))
-        if shares_deltas(channel.own, channel.hello) and not is_news:
-            self.offered = {repair.record_id(item.body): item.body for item in items}
-            for item in items:
-                self._track(repair.record_id(item.body), item.subject)
-            await channel.send(TombOffer(tuple(self.offered)))
-            return
-        for item in items:
-            self._track(records.record_id(b"", item.body), item.subject)
-        for page in paginate([item.body for item in items], TOMBS_PER_PAGE):
-            await channel.send(Tombs(page, 0))
+        is_news = not is_backlog and len(rows) <= MAX_PUSHED and all(starmap(self._is_own, rows))
+        is_offer = shares_deltas(channel.own, channel.hello) and not is_news
+        wires: dict[bytes, bytes] = {}
+        for item, wire in rows:
+            key = repair.record_id(wire) if is_offer else records.record_id(b"", wire)
+            wires[key] = wire
+            version = item.body if item.topic == OutboxTopic.REVISION else None
+            self._sent.record(key, item.subject, version)
+        self._in_flight.update(wires)
+        if is_offer:
+            self.offered |= wires
+            await channel.send(TombOffer(tuple(wires)))
+        else:
+            for page in paginate(wires.values(), TOMBS_PER_PAGE):
+                await channel.send(Tombs(page, 0))
 
-    def _is_own(self, item: OutboxItem) -> bool:
-        """Whether this is the first attempt to send a tombstone that this node has signed."""
+    def _is_own(self, item: OutboxItem, wire: bytes) -> bool:
+        """Whether this is the first attempt to send a record that this node has signed."""
         try:
-            record = records.decode_deletion(records.parse_signed(item.body, max_bytes=MAX_TOMB).b)
+            record = records.decode_deletion(records.parse_signed(wire, max_bytes=MAX_TOMB).b)
         except InvalidInput:  # the peer's refusal reports it
             return False
-        is_tombstone = isinstance(record, TombstoneBody)
-        return not item.attempts and is_tombstone and record.origin == self._shared.node.node_id
+        return not item.attempts and record.origin == self._shared.node.node_id
 
-    async def _send_version(self, item: OutboxItem) -> None:
-        """Send the withdrawal of this version, else its diff, where the peer checks tombstones."""
-        version = clock.from_bytes(item.body)
-        wire = await self._shared.db.read(withdrawals.wire_of, item.subject, version)
-        if wire is not None:
-            self._track(records.record_id(b"", wire), item.subject, item.body)
-            await self._channel.send(Tombs((wire,), 0))
-        elif not self._channel.tombstones_only:
-            await self._send_revision(item)
+    async def _send_versions(self, items: Sequence[OutboxItem], is_backlog: bool) -> None:
+        """Send the withdrawal of each version, else its diff, where the peer checks tombstones."""
+        found = await self._shared.db.read(_withdrawals_of, items)
+        if withdrawn := [(item, wire) for item, wire in found if wire is not None]:
+            await self._send_records(withdrawn, is_backlog)
+        for item, wire in found:
+            if wire is None and not self._channel.tombstones_only:
+                await self._send_revision(item)
 
     async def _send_document(self, item: OutboxItem) -> None:
         topic, size = Topic(item.topic), len(item.body)
@@ -243,6 +246,15 @@ class OutboxSender:
             wait = min(settings.retry_max_s, settings.retry_min_s * 2 ** min(attempts + 1, 20))
             wait *= shared.rng.uniform(0.8, 1.2)
             await outbox.mark_sent(tx, [item.id for item in items], now + timedelta(seconds=wait))
+
+
+async def _withdrawals_of(
+    tx: Tx, items: Sequence[OutboxItem]
+) -> list[tuple[OutboxItem, bytes | None]]:
+    return [
+        (item, await withdrawals.wire_of(tx, item.subject, clock.from_bytes(item.body)))
+        for item in items
+    ]
 
 
 async def _mark_acked(

@@ -32,6 +32,7 @@ def measure(result: Result, options: Options) -> None:
     with tempfile.TemporaryDirectory(prefix="mnemesh-missed-") as folder:
         nodes = create_nodes(Path(folder), "ABCD", 100_000)
         for node in nodes:
+            del node.config["auth"]
             del node.config["gossip"]["limits"]["tombstones_per_s"]
             del node.config["gossip"]["limits"]["peer_bytes_per_s"]
             node.write_config()

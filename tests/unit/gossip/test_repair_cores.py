@@ -80,6 +80,15 @@ def test_the_mark_stays_before_a_gap_which_is_retried_less_and_less_often() -> N
     assert cursor.advance(30, 41_000, is_complete=True)
 
 
+def test_a_retry_that_is_asked_for_during_a_pull_does_not_hide_its_gap() -> None:
+    cursor = DiffCursor()
+    assert cursor.start(10, 0) == 10
+    assert not cursor.advance(20, 0, is_complete=False)
+    cursor.reset()
+    assert not cursor.advance(30, 0, is_complete=True)
+    assert cursor.start(10, 0) == 10
+
+
 def node(number: int) -> bytes:
     return bytes([number]) * 16
 

@@ -5,9 +5,10 @@ The sending side is in `outbox_sender`.
 
 from __future__ import annotations
 
-from collections import Counter, OrderedDict
-from collections.abc import Mapping, Sequence
+from collections import Counter, OrderedDict, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import TypeAlias
 
 import trio
 
@@ -32,8 +33,10 @@ from storage.identity.records import (
     TombstoneBody,
     WithdrawalBody,
 )
-from storage.model import NodeId, Scope, ScopeKind
-from storage.rows import outbox, tombstones
+from storage.model import AgentId, MemoryId, NodeId, ProjectId, Scope, ScopeKind
+from storage.postgres.pool import Tx
+from storage.rows import memories, outbox, tombstones
+from storage.rows.knowledge import derived_memories
 
 MAX_DOCUMENTS = 16
 """Maximum number of partly received documents per link."""
@@ -41,6 +44,9 @@ MAX_INCOMING = 2 * MAX_OBJECT
 """Maximum total bytes of the partly received documents of a link."""
 MALFORMED = frozenset({InvalidRecord.code, NonCanonical.code})
 """Refusal reasons that lower the sender's score: honest nodes forward no such record."""
+
+SignedWithdrawal: TypeAlias = tuple[WithdrawalBody, SignedRecord, bytes]
+"""A withdrawal, its signed form and the bytes of that."""
 
 
 @dataclass(slots=True)
@@ -91,9 +97,11 @@ async def apply_records(
 ) -> dict[bytes, str]:
     """Apply a page of tombstones, withdrawals and fences; returns the refusal reasons by record.
 
-    Known tombstones are skipped; the new ones are applied in one transaction. Idempotent.
+    Known tombstones are skipped; the new ones are applied in one transaction, and so are the
+    withdrawals of each agent. Idempotent.
     """
     received: list[tuple[SignedTombstone, SignedRecord]] = []
+    withdrawn: defaultdict[tuple[AgentId, ProjectId], list[SignedWithdrawal]] = defaultdict(list)
     refused: dict[bytes, str] = {}
     for wire in wires:
         try:
@@ -105,11 +113,11 @@ async def apply_records(
         if isinstance(record, TombstoneBody):
             received.append((SignedTombstone(record, wire), signed))
         elif isinstance(record, WithdrawalBody):
-            reason = await _apply_withdrawal(mesh, peer, record, signed, wire)
-            if reason is not None:
-                refused[wire] = reason
+            withdrawn[record.agent, record.project].append((record, signed, wire))
         elif (verdict := await accept_fence(mesh, peer, wire)).startswith("refused:"):
             refused[wire] = verdict.removeprefix("refused:")
+    for of_one_agent in withdrawn.values():
+        refused |= await _apply_withdrawals(mesh, peer, of_one_agent)
     if received:
         known = await mesh.db.read(tombstones.known, [each.key for each, _ in received])
         new = [each for each in received if each[0].key not in known]
@@ -136,7 +144,8 @@ async def _apply_tombstones(
 
     Any other one in an erased scope is acknowledged without effect: the fence covers its memory.
     """
-    refused = await trio.to_thread.run_sync(_verify_all, mesh, received)
+    parts = [(each.body, signed, each.wire) for each, signed in received]
+    refused = await trio.to_thread.run_sync(_verify_all, mesh, parts)
     valid = [each for each, _ in received if each.wire not in refused]
     for each, _ in received:
         if each.wire in refused and await mesh.db.read(
@@ -158,15 +167,16 @@ async def _apply_tombstones(
 
 
 def _verify_all(
-    mesh: GossipContext, received: Sequence[tuple[SignedTombstone, SignedRecord]]
+    mesh: GossipContext,
+    received: Iterable[tuple[TombstoneBody | WithdrawalBody, SignedRecord, bytes]],
 ) -> dict[bytes, str]:
     access, handle_key = mesh.access.current, mesh.node.scopes.handle_key  # for scope pseudonyms
     refused: dict[bytes, str] = {}
-    for each, signed in received:
+    for body, signed, wire in received:
         try:
-            verify_record(each.body, signed, access, handle_key)
+            verify_record(body, signed, access, handle_key)
         except InvalidInput as error:
-            refused[each.wire] = error.code
+            refused[wire] = error.code
     return refused
 
 
@@ -231,22 +241,51 @@ async def _accept(mesh: GossipContext, peer: NodeId, topic: Topic, body: bytes) 
         return f"refused:{error.code}"
 
 
-async def _apply_withdrawal(
-    mesh: GossipContext, peer: NodeId, body: WithdrawalBody, signed: SignedRecord, wire: bytes
-) -> str | None:
-    """Apply a withdrawal; returns why it was refused. One in an erased scope counts as applied."""
-    agent = mesh.node.handle(Scope(ScopeKind.AGENT, body.agent))
-    try:
-        verify_record(body, signed, mesh.access.current, mesh.node.scopes.handle_key)
-        if mesh.node.clock.observe(clock.from_bytes(body.hlc)) is not ObserveResult.ACCEPTED:
-            return DRIFT
-        gone = await mesh.db.transact(inbound.apply_withdrawal, mesh, body, wire, peer)
-    except (ScopeErased, Tombstoned):
-        return None
-    except InvalidInput as error:
-        return None if await mesh.db.read(is_fenced, mesh.erasure, body, agent) else error.code
-    mesh.relay.drop_memories([(body.memory, agent)])
-    if gone:
-        await mesh.hooks.forgotten(gone)
-    mesh.outbox_due.notify()
-    return None
+async def _apply_withdrawals(
+    mesh: GossipContext, peer: NodeId, received: Sequence[SignedWithdrawal]
+) -> dict[bytes, str]:
+    """Apply withdrawals of one agent; returns the refusal reasons.
+
+    One in an erased scope counts as applied.
+    """
+    agent = mesh.node.handle(Scope(ScopeKind.AGENT, received[0][0].agent))
+    refused = await trio.to_thread.run_sync(_verify_all, mesh, received)
+    valid, ahead = [], {}
+    for each in received:
+        body, _, wire = each
+        if wire in refused:
+            continue
+        if mesh.node.clock.observe(clock.from_bytes(body.hlc)) is ObserveResult.ACCEPTED:
+            valid.append(each)
+        else:
+            ahead[wire] = DRIFT
+    if valid:
+        gone, void = await mesh.db.transact(_withdraw_all, mesh, peer, valid)
+        refused |= void
+        mesh.relay.drop_memories([(body.memory, agent) for body, _, w in valid if w not in void])
+        if gone:
+            await mesh.hooks.forgotten(gone)
+        mesh.outbox_due.notify()
+    for body, _, wire in received:
+        if wire in refused and await mesh.db.read(is_fenced, mesh.erasure, body, agent):
+            del refused[wire]
+    return refused | ahead
+
+
+async def _withdraw_all(
+    tx: Tx, mesh: GossipContext, peer: NodeId, valid: Sequence[SignedWithdrawal]
+) -> tuple[list[MemoryId], dict[bytes, str]]:
+    """The deleted memories, and the reasons of the withdrawals that do not match their memory."""
+    ids = sorted({body.memory for body, _, _ in valid})
+    await derived_memories.lock_graphs(tx, ids)  # lock order: graphs, rows, tombstones
+    await memories.by_ids(tx, ids, lock=True)
+    gone: list[MemoryId] = []
+    void: dict[bytes, str] = {}
+    for body, _, wire in valid:
+        try:  # each of these errors is raised before anything is written
+            gone += await inbound.apply_withdrawal(tx, mesh, body, wire, peer)
+        except (ScopeErased, Tombstoned):
+            continue
+        except WrongOwner as error:
+            void[wire] = error.code
+    return gone, void

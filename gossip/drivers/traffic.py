@@ -76,7 +76,9 @@ def cost_of(message: Message) -> tuple[Traffic, int, int]:
             size += sum(len(copy.body) for copy in message.copies)
         case Acks():
             size += ACK_BYTES * len(message.acks)
-        case Tombs() | TombRecords() | TombWalk():
+        case TombRecords():  # this node sets the pace, by asking for one page at a time
+            traffic, size = Traffic.REPAIR, sum(map(len, message.records))
+        case Tombs() | TombWalk():
             traffic, n = Traffic.TOMBSTONE, len(message.records)
             size = sum(map(len, message.records))
         # Chunks of an erasure record, a memory's text, an answer to a data protection request

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
@@ -26,9 +26,10 @@ from node.memory.quotas import Usages
 from node.memory.residency import Residency
 from node.memory.settings import MemorySettings
 from storage.local_node import LocalNode
-from storage.model import AgentId, ProjectId, Resident
+from storage.model import AgentId, MemoryId, ProjectId, Resident
 from storage.postgres.pool import Database
 from storage.rows.registry import LiveAccess
+from storage.rows.repair import Whereabouts
 from storage.rows.scopes import OpenEpochs, ScopeKey
 
 
@@ -63,6 +64,8 @@ class MemoryContext:
     """
     notify_mesh: Callable[[], None]
     """Called after the commit of memory versions or tombstones to gossip; never blocks."""
+    walk_tombstones: Callable[[Mapping[MemoryId, bytes], Mapping[MemoryId, Whereabouts]], None]
+    """Starts the walks of committed tombstones; never blocks."""
     is_catching_up: Callable[[ProjectId | None], bool]
     """Whether this node may lack deletions that peers made in a project. Thread-safe."""
     reranker: Reranker | None = None

@@ -22,7 +22,7 @@ from storage.errors import InvalidInput, NotFound, NotHome, StateConflict
 from storage.filters import Filters
 from storage.model import AgentId, AgentProfile, Memory, MemoryId, make_memory_id
 from storage.postgres.pool import Tx
-from storage.rows import history, memories, memory_lists, tombstones
+from storage.rows import history, memories, memory_lists, repair, tombstones
 from storage.rows.knowledge import derived_memories, graphs
 from storage.rows.privacy import restrictions
 from storage.users import EVERYONE
@@ -202,6 +202,7 @@ async def _forget_ids(
     """Forget in one transaction, then update the in-memory index and the mesh."""
 
     touched = [*ids]
+    whereabouts: dict[MemoryId, repair.Whereabouts] = {}
 
     async def work(tx: Tx) -> ForgetResult:
         has_graph = agent.id in context.graph_owners
@@ -220,6 +221,8 @@ async def _forget_ids(
             await restrictions.keep_deleted(tx, derived)
             touched.extend(derived)
         await _check_forgotten(tx, agent, missing)
+        shared = [row.id for row in rows if row.announced_at is not None and row.project_id]
+        whereabouts.update(await repair.whereabouts(tx, shared, context.embedder.model_id))
         done = await tombstone.forget(
             tx, context.node, context.access.current, rows, actor=actor, reason=reason
         )
@@ -229,6 +232,7 @@ async def _forget_ids(
 
     done = await context.residency.change(context.db, touched, work)
     await context.residency.forget(sorted(set(touched)))
+    context.walk_tombstones(done.tombstones, whereabouts)
     if done.enqueued:
         context.notify_mesh()
     return done

@@ -351,6 +351,7 @@ class _Parts:
             settings=memory_settings(self.config, self.calibration),
             walk_energy=self.mesh.walk_energy,  # forwarding budget of a new memory
             notify_mesh=self.mesh.wake,
+            walk_tombstones=self.mesh.tombstone_walks.start,
             is_catching_up=self.mesh.quarantines.is_catching_up,
             reranker=self.reranker,
             epochs=self.epochs,

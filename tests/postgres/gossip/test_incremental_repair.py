@@ -13,8 +13,10 @@ import trio.lowlevel
 from gossip.cores import claims
 from gossip.drivers import diff_repair
 from gossip.drivers.channel import PeerChannel
+from gossip.drivers.tombstone_repair import TombstonePuller
 from gossip.wire.hello import DELTAS, FEATURES
-from gossip.wire.messages import Message, PageSince, PullSince, TombRecords, Tombs
+from gossip.wire.messages import Message, PageSince, PullSince, TombRecords, Tombs, TombWalk
+from node.memory.forget import soft_delete
 from storage.model import AgentProfile, ProjectId
 from storage.postgres.pool import Tx
 from storage.postgres.queries import Query, load
@@ -98,12 +100,13 @@ async def test_missed_tombstones_arrive_once_whoever_has_them(
     writer = await a.agent("writer", "anything at all", project)
     await away.agent("gardener", ROSES, project)
     await a.linked(b, c, away)
-    ids = await a.remember_many(writer, [f"{WORDS} {n}" for n in range(5)])
-    await stores(away, "memories WHERE kind = 'cell'", 5)
+    ids = await a.remember_many(writer, [f"{WORDS} {n}" for n in range(8)])
+    await stores(away, "memories WHERE kind = 'cell'", 8)
     await away.stop()
     await holds(lambda: not a.mesh.links.live(away.id), "the link has closed")
     ids += await a.remember_many(writer, [f"text {n}" for n in range(40)])
-    await a.forget(writer, *ids)
+    await soft_delete(a.context, writer, ids[:3])
+    await a.forget(writer, *ids[3:])
     for node in (b, c):
         await stores(node, "tombstones", 45)
 
@@ -115,9 +118,8 @@ async def test_missed_tombstones_arrive_once_whoever_has_them(
         )
     await stores(a, "outbox WHERE state <> 'done'", 0)
     assert await away.live() == set()
-    for node in (b, c, away):
-        assert sum(len(each.records) for each in tap.to(node, TombRecords)) <= 45
-        assert tap.to(node, Tombs) == []
+    whole = [each for kind in (Tombs, TombRecords, TombWalk) for each in tap.to(away, kind)]
+    assert sum(len(each.records) for each in whole) == 45 + 3
     assert await away.value("SELECT count(*) FROM tombstones") == 45
 
 
@@ -212,6 +214,36 @@ async def test_a_page_skips_neither_a_late_commit_nor_a_copy_in_flight(
     await a.db.transact(unanswer)
     second = await page(0)
     assert (second.ids, second.withheld) == ((early,), True)
+
+
+@pytest.mark.usefixtures("walks_only")
+async def test_a_tombstone_walks_to_a_holder_that_nobody_knows_of(
+    town: Town, tap: Tap, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    a, b, c = [await town.node(name, settings=SLOW_REPAIR) for name in "abc"]
+    project = await town.join("p", a, b, c)
+    writer = await a.agent("writer", "anything at all", project)
+    gardener = await b.agent("gardener", ROSES, project)
+    await c.agent("musician", "violin strings bow", project)
+    await a.linked(b, c)
+
+    async def pull_nothing(*_: object) -> bool:
+        await trio.lowlevel.checkpoint()
+        return True
+
+    monkeypatch.setattr(TombstonePuller, "pull", pull_nothing)
+    memory = await a.remember(writer, WORDS)
+    await stores(a, f"holders WHERE state = 'stored' AND peer_id = {lit(b.id)}", 1)
+    await a.change("DELETE FROM holders")
+    await a.forget(writer, memory.id)
+    await stores(b, "tombstones", 1)
+    assert await b.live() == set()
+    assert await a.outbox(memory.id) == {}
+    (walk,) = tap.to(b, TombWalk)
+    profile = b.mesh.own_profile(gardener.project_id or b"")
+    assert profile is not None
+    assert walk.keys == (profile.entries[0].memory_id,)
+    assert tap.to(c, TombWalk) == []
 
 
 async def test_a_node_without_deltas_repairs_and_is_repaired(town: Town, tap: Tap) -> None:

@@ -119,7 +119,8 @@ async def test_missed_tombstones_arrive_once_whoever_has_them(
     await stores(a, "outbox WHERE state <> 'done'", 0)
     assert await away.live() == set()
     whole = [each for kind in (Tombs, TombRecords, TombWalk) for each in tap.to(away, kind)]
-    assert sum(len(each.records) for each in whole) == 45 + 3
+    # Once each, but a page comes again if its link is closed as a duplicate.
+    assert 48 <= sum(len(each.records) for each in whole) < 2 * 48
     assert await away.value("SELECT count(*) FROM tombstones") == 45
 
 

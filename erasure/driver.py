@@ -7,6 +7,7 @@ loop retries it.
 from __future__ import annotations
 
 import logging
+from dataclasses import replace
 
 import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
@@ -276,6 +277,10 @@ async def _verify(ctx: ErasureContext, run: ErasureRun) -> None:
         log.warning("residue, removed once more: %s", error, extra={"data": {"erasure": run.id}})
         graph = await _remove_again(ctx, run)
         result = await verification.verify(ctx, run)
+    if ctx.confirm_elsewhere is not None:
+        confirmed, unconfirmed = await ctx.confirm_elsewhere(run.id)
+        scanned = (*result.scanned, *confirmed)
+        result = replace(result, scanned=scanned, unconfirmed=tuple(unconfirmed))
     await verification.finalize_counts(ctx, run, graph, result)
 
 

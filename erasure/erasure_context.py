@@ -192,6 +192,9 @@ class ErasureContext:
     scope_closed: Callable[[Scope], Awaitable[None]] = _no_scope_caches
     user_closed: Callable[[], Awaitable[None]] = _no_user_caches
     clusters_changed: Callable[[], Awaitable[None]] = _no_clusters
+    # Has readers, standbys and replicas confirm an erasure, by id, and returns descriptions of
+    # those that did and did not. None if there can be none.
+    confirm_elsewhere: Callable[[str], Awaitable[tuple[list[str], list[str]]]] | None = None
     count: Count = _no_metrics  # called after the commit of what it counts
     not_covered: tuple[str, ...] = ()  # more places that certificates list as out of reach
     checkpoint: Callable[[str], None] = _no_checkpoint

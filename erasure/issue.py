@@ -395,6 +395,7 @@ async def _summary(tx: Tx, ctx: ErasureContext, row: ErasureRow, entry: LedgerRe
         ledger=entry,
         not_covered=(
             *await not_covered(tx, ctx),
+            *verified.get("unconfirmed", ()),
             *((*NOT_SELECTED, FORMER_HOMES) if row.kind == ScopeKind.SELECTION else ()),
             *(NOT_OF_USER if row.kind == ScopeKind.USER else ()),
             *(

@@ -135,7 +135,8 @@ class Verification:
     probes: int  # single searches
     hits: int  # records returned by read paths
     residue: int  # records found in storage locations
-    scanned: tuple[str, ...]  # storage locations searched for the bytes of sample texts
+    scanned: tuple[str, ...]  # places searched for sample texts, and those that confirmed
+    unconfirmed: tuple[str, ...] = ()  # readers, standbys and replicas; listed in `not_covered`
 
     def as_json(self) -> dict[str, Json]:
         return {

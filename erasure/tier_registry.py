@@ -218,6 +218,8 @@ EXEMPT: Final[Mapping[str, str]] = MappingProxyType(
         "clusters": "means of several memories: recomputed or dropped without an erased input",
         "tombstones": "ids and stamps that refuse late copies",
         "deleted_memories": "hashes of deleted ids, for a day, by which indexes follow the rows",
+        "followers": "hosts and folders of readers and standbys, and ids of erasures to confirm",
+        "changed_topics": "transaction numbers, for an hour, by which followers reload caches",
         "selected_memories": "ids of erased memories until their tombstones are stable",
         "fences": "handles and epochs that refuse late copies",
         "projects": "name, key and access list of a project: signatures are verified with them",

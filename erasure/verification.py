@@ -369,6 +369,7 @@ async def _set_verified(
         verification={
             "done": verification.as_json(),
             "retained": [one.as_json() for one in retained],
+            "unconfirmed": list(verification.unconfirmed),
         },
         tiers={
             "graph": graph.value,

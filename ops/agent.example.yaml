@@ -36,6 +36,17 @@ database:                           # [cold]
   lease: 3s                         # with a cluster key: how long a standby waits for a silent node; 1s to 10m.
                                     # Raise it if commits or the node can stall for that long
 
+readers:                            # [cold] processes that answer reads and pass writes to the active node
+  count: 0                          # readers that the node starts beside itself, 0 to 64; each has its own
+                                    # indexes and 7 database connections (MNEMESH_READERS)
+  lease: 10s                        # how long a reader answers without the primary database, and so the longest
+                                    # that a deletion waits for a paused or killed one; 1s to 10m
+  replica: null                     # DSN of the one server that a reader queries; null: the primary
+                                    # (MNEMESH_REPLICA_DSN)
+  listen: null                      # host:port for the requests of readers, over TLS; opened once there is a
+                                    # reader. null: the address of the HTTP API, with any free port
+  advertise: null                   # host:port at which readers reach it, if that is another
+
 eviction:                           # [hot]
   ceiling: 1000000                  # memories in RAM, 1 to 100000000, or a size such as 4GiB; 2.5 KB each at 256 dimensions
   idle: null                        # evict memories not recalled for this long; null: off. `mnemesh init` writes 7d

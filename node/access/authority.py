@@ -303,6 +303,11 @@ class Authority:
         )
         return claims, tokens.sign(claims, self._secret.current())
 
+    def prove(self, message: bytes) -> bytes:
+        """A 32-byte proof that this process has the secret of tokens; never a token's signature."""
+        key = hmac.digest(self._secret.current(), b"\0readers", "sha256")
+        return hmac.digest(key, message, "sha256")
+
     def revoke(self, token_ids: Iterable[str]) -> None:
         """Refuse these tokens from now on, also on open connections."""
         self._revoked = self._revoked.union(token_ids)

@@ -11,6 +11,7 @@ import logging
 import os
 import socket
 import struct
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -21,7 +22,7 @@ from gossip.drivers.handshake import address_text
 from gossip.drivers.tls import open_context
 from gossip.settings import parse_address
 from mnemesh.client.address import SOCKET, short_socket_path
-from node.access.authority import Authority, Credential
+from node.access.authority import Credential
 from node.agentport.fast_recall import AnswerEncoder
 from node.agentport.session import AgentSession
 from node.agentport.settings import PortSettings
@@ -49,6 +50,7 @@ _PEER_CREDENTIALS: Final = struct.Struct("3i")
 async def serve(
     services: Services,
     settings: PortSettings,
+    session: Callable[..., AgentSession] = AgentSession,
     *,
     task_status: trio.TaskStatus[tuple[str, ...]] = trio.TASK_STATUS_IGNORED,
 ) -> None:
@@ -56,7 +58,7 @@ async def serve(
 
     Raises StartRefused when an address cannot be bound.
     """
-    connections = _Connections(services, services.authority, settings)
+    connections = Connections(services, settings, session)
     addresses: list[str] = []
     path = services.workspace.daemon / SOCKET
     async with trio.open_nursery() as nursery:
@@ -74,16 +76,18 @@ async def serve(
             path.unlink(missing_ok=True)
 
 
-class _Connections:
+class Connections:
     """Serves up to `settings.connections` connections at once.
 
     At the limit, a new connection evicts the oldest one that has not sent its hello. If there is
     none, the new connection is closed.
     """
 
-    def __init__(self, services: Services, authority: Authority, settings: PortSettings) -> None:
+    def __init__(
+        self, services: Services, settings: PortSettings, session: Callable[..., AgentSession]
+    ) -> None:
         self._services = services
-        self._authority = authority
+        self._authority, self._session = services.authority, session
         self._settings = settings
         self._answers = AnswerEncoder(services)
         self._open: dict[trio.CancelScope, AgentSession | None] = {}
@@ -92,10 +96,14 @@ class _Connections:
 
     async def serve_unix(self, stream: trio.SocketStream) -> None:
         """Serve one connection over the unix socket."""
+        if self._hands_over(stream, is_tls=False):
+            return
         await self._serve(stream, stream, local=_same_user(stream.socket), peer=None)
 
     async def serve_tls(self, stream: trio.SocketStream) -> None:
         """Serve one connection over TLS."""
+        if self._hands_over(stream, is_tls=True):
+            return
         try:
             peer = str(stream.socket.getpeername()[0])
             for option, value in KEEPALIVE.items():
@@ -106,6 +114,11 @@ class _Connections:
             return
         secure = trio.SSLStream(stream, self._tls, server_side=True, https_compatible=True)
         await self._serve(secure, stream, local=False, peer=peer)
+
+    def _hands_over(self, stream: trio.SocketStream, *, is_tls: bool) -> bool:
+        """Whether a reader takes the connection; `trio.serve_listeners` closes this end of it."""
+        hand_over = self._services.hand_over
+        return hand_over is not None and hand_over(stream.socket.fileno(), is_tls)
 
     async def _serve(
         self,
@@ -127,7 +140,7 @@ class _Connections:
                 if isinstance(stream, trio.SSLStream):
                     with trio.fail_after(HANDSHAKE_S):
                         await stream.do_handshake()
-                session = self._open[scope] = AgentSession(
+                session = self._open[scope] = self._session(
                     self._services,
                     self._authority,
                     self._settings,

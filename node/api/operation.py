@@ -17,15 +17,36 @@ import msgspec
 import trio
 from prometheus_client import Histogram
 
-from node.access.authority import OPEN, AccessTarget, Authority, Credential, Need, Reach, authorize
+from node.access.authority import (
+    AUTHENTICATED,
+    OPEN,
+    AccessTarget,
+    Authority,
+    Credential,
+    Need,
+    Reach,
+    authorize,
+)
 from node.access.refusals import AccessDenied
 from node.access.tokens import Permission
 from node.api.route import Reply, Route
+from node.readers.barrier import Barrier
 from node.runtime.roles import Role
 from node.runtime.services import Services
-from storage.errors import InvalidInput, MnemeshError, NotActive, NotFound, NotHome, Unavailable
+from storage.errors import (
+    Conflict,
+    InvalidInput,
+    MnemeshError,
+    NotActive,
+    NotFound,
+    NotHome,
+    ScopeErased,
+    Tombstoned,
+    Unavailable,
+)
 from storage.foreground import ANSWER_S, RECALL_S
 from storage.model import AgentId, AgentProfile, ProjectId, find_id, id_text, name_key
+from storage.postgres.database_errors import CommitUnknown
 from storage.postgres.pool import CALLER
 from storage.users import GENERAL, UserId, UserView, check_user_id
 
@@ -37,6 +58,9 @@ MAX_COMPARED: Final = 1_000
 """Maximum names compared for "did you mean" suggestions."""
 PRIORITY: Final = "recall"
 """The operation for which background work pauses."""
+_ONLY_ADD: Final = frozenset(
+    {"remember", "remember_batch", "start_session", "append_turns", "check_import", "reload"}
+)
 NO_HEADERS: Final[Mapping[str, str]] = MappingProxyType({})
 
 
@@ -86,6 +110,13 @@ class Operation(msgspec.Struct, Generic[I, R], frozen=True):
     def knows_users(self) -> bool:
         """Whether it can be called for a user: its input has a `user_id`, or it needs none."""
         return self.same_for_all_users or self.need == OPEN or hasattr(self.input_type, "user_id")
+
+    @property
+    def may_remove(self) -> bool:
+        """Whether it may take away a text or a right; assumed unless it only reads or adds."""
+        is_read = self.need in (OPEN, AUTHENTICATED, Permission.RECALL)
+        is_get = self.route is not None and self.route.method == "GET"
+        return not (is_read or is_get or self.name in _ONLY_ADD)
 
     @property
     def result_type(self) -> Any:
@@ -197,9 +228,25 @@ class Call(msgspec.Struct, frozen=True):
             return await self._handle(given)
 
     async def _handle(self, given: Any) -> Any:
+        barrier = self.services.barrier
+        if barrier is not None and self.operation.may_remove:
+            return await self._handle_removal(barrier, given)
         result = await self.operation.handler(self._for_input(given), given)
         if self.operation.need == Permission.RECALL:  # the process may have been paused meanwhile
             self.check_lease()
+        return result
+
+    async def _handle_removal(self, barrier: Barrier, given: Any) -> Any:
+        """Reply only when no reader can return what was removed, by this call or an earlier try."""
+        try:
+            result = await self.operation.handler(self._for_input(given), given)
+        except (NotFound, Conflict, ScopeErased, Tombstoned):
+            await barrier.wait()
+            raise
+        try:
+            await barrier.wait()
+        except Unavailable as error:
+            raise CommitUnknown from error
         return result
 
     async def reply(self, given: Any) -> Reply[Any]:

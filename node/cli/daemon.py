@@ -166,6 +166,25 @@ def _keep_invitation(workspace: Workspace, source: str) -> str:
     help="If another process is active on the database, wait and take over when it fails. Needs "
     "database.dsn and the cluster key (MNEMESH_CLUSTER_KEY_FILE); the workspace may be missing.",
 )
+@click.option(
+    "--reader",
+    is_flag=True,
+    help="Answer recalls and reads from the active node's database, and pass writes to that node. "
+    "Needs what --standby needs.",
+)
+@click.option(
+    "--replica",
+    metavar="DSN",
+    help="The PostgreSQL replica that readers query, overriding readers.replica.",
+)
+@click.option(
+    "--readers",
+    type=click.IntRange(0, 64),
+    metavar="N",
+    help="Start N readers beside the node, at its addresses, to use more cores; overrides "
+    "readers.count. Each has its own indexes in RAM and on disk.",
+)
+@click.option("--beside", type=click.IntRange(1), hidden=True)  # for those readers
 # For the child process of `up --detach`, and that of `mnemesh.open`.
 @click.option("--background", type=click.Choice(["detached", "on-demand"]), hidden=True)
 def up(
@@ -174,6 +193,10 @@ def up(
     bind: str | None,
     detach: bool,
     standby: bool,
+    reader: bool,
+    replica: str | None,
+    readers: int | None,
+    beside: int | None,
     background: str | None,
 ) -> None:
     """Run the node in the foreground until Ctrl-C or SIGTERM.
@@ -190,17 +213,27 @@ def up(
       mnemesh up
       mnemesh up --detach
       mnemesh up --path ~/mesh/node2 --port 3950
+      mnemesh up --readers 3
       mnemesh up --standby
+      mnemesh up --reader
     """
-    if standby:
+    if reader and (standby or readers):
+        other = "--standby" if standby else "--readers"
+        raise click.UsageError(f"--reader and {other} cannot be combined")
+    if standby or reader:
         find_workspace(path).prepare()
     workspace = existing_workspace(path)
     if port is not None:
         os.environ["MNEMESH_PORT"] = str(port)
     if bind is not None:
         os.environ["MNEMESH_BIND"] = bind
+    if readers is not None:
+        os.environ["MNEMESH_READERS"] = str(readers)
+    if replica is not None:
+        os.environ["MNEMESH_REPLICA_DSN"] = replica
     if detach:
-        click.get_current_context().exit(start_detached(workspace, options=["--standby"] * standby))
+        options = ["--standby"] * standby + ["--reader"] * reader
+        click.get_current_context().exit(start_detached(workspace, options=options))
     if background == "on-demand":
         stop_when_unused(workspace.root)
         if not (workspace.root / "agent.yaml").exists():
@@ -208,6 +241,8 @@ def up(
     # A node's matrix products are small, and idle OpenBLAS threads busy-wait after each one.
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
     gc.disable()  # saves a tenth of the import time
+    from node.readers.reader import Parent
+    from node.readers.workspace import BesideWorkspace, ReaderWorkspace
     from node.runtime.roles import Role
     from node.runtime.run import run_node
 
@@ -221,8 +256,14 @@ def up(
         if background == "detached" and line.startswith(READY):
             _leave_terminal(workspace)
 
-    role = Role.STANDBY if standby else Role.ACTIVE
-    run_node(workspace, announce, None if background else sys.stderr, role)
+    role, parent = Role.STANDBY if standby else Role.ACTIVE, None
+    if reader:
+        role, workspace = Role.READER, ReaderWorkspace(workspace.root)
+    if beside is not None:
+        os.environ.pop("NOTIFY_SOCKET", None)  # the service manager knows only the node
+        role, workspace = Role.READER, BesideWorkspace(workspace.root, beside)
+        parent = Parent.on_standard_input()
+    run_node(workspace, announce, None if background or parent else sys.stderr, role, parent)
 
 
 def start_detached(

@@ -37,6 +37,7 @@ from node.config.sections import (
     NetworkSection,
     PipelineSection,
     QuotasSection,
+    ReadersSection,
     RerankerSection,
     RetentionSection,
     SearchSection,
@@ -52,6 +53,8 @@ ENVIRONMENT: Final = {
     "MNEMESH_BIND": ("network", "bind"),
     "MNEMESH_AGENT_ID": ("agent", "name"),
     "MNEMESH_DSN": ("database", "dsn"),
+    "MNEMESH_READERS": ("readers", "count"),
+    "MNEMESH_REPLICA_DSN": ("readers", "replica"),
 }
 """Variables and the keys that they override."""
 
@@ -126,6 +129,7 @@ class Config(Section):
     network: NetworkSection = NetworkSection()
     agent_port: AgentPortSection = AgentPortSection()  # the binary API for agents
     database: DatabaseSection = DatabaseSection()
+    readers: ReadersSection = ReadersSection()
     eviction: EvictionSection = EvictionSection()
     gossip: Annotated[InstanceOf[GossipSettings], BeforeValidator(_gossip)] = GossipSettings()
     erasure: ErasureSection = ErasureSection()
@@ -244,6 +248,8 @@ def _with_environment(
         if key == "port":
             if not (text.isascii() and text.isdigit() and len(text) <= 5 and int(text) <= 65_535):
                 raise ConfigError(variable, ("expected a port number",))
+            value = int(text)
+        elif key == "count" and text.isascii() and text.isdigit() and len(text) <= 5:
             value = int(text)
         group = merged.get(section)
         if group is not None and not isinstance(group, dict):

@@ -99,6 +99,15 @@ class NetworkSection(Section):
         return "localhost" if is_loopback(self.address) else "tailscale"
 
 
+def _host_and_port(value: str | None) -> str | None:
+    if value is not None:
+        try:
+            parse_address(value)
+        except InvalidInput as error:
+            raise ValueError("expected host:port") from error
+    return value
+
+
 class AgentPortSection(Section):
     """The agent port, the binary API for agents; its unix socket in the workspace always exists."""
 
@@ -108,12 +117,7 @@ class AgentPortSection(Section):
     @field_validator("listen")
     @classmethod
     def _address(cls, value: str | None) -> str | None:
-        if value is not None:
-            try:
-                parse_address(value)
-            except InvalidInput as error:
-                raise ValueError("expected host:port") from error
-        return value
+        return _host_and_port(value)
 
     @property
     def reachable(self) -> bool:
@@ -132,6 +136,25 @@ class DatabaseSection(Section):
     # With a cluster key: how long the active node serves without reaching the database, and so how
     # long a standby waits before it takes over. Raise it if commits can stall for that long.
     lease: Annotated[Duration, Field(ge=1_000, le=600_000)] = 3_000
+
+
+class ReadersSection(Section):
+    """Processes that answer recalls and reads, and pass writes to the active node."""
+
+    count: Annotated[int, Field(ge=0, le=64)] = 0  # readers that the node starts beside itself
+    # How long a reader answers without reaching the primary database, and so the longest that a
+    # deletion waits for a reader that is paused or was killed. Each reader or standby has its own.
+    lease: Annotated[Duration, Field(ge=1_000, le=600_000)] = 10_000
+    replica: Dsn | None = None  # the one server that a reader queries; None: the primary
+    # `host:port` at which the active node accepts the requests of readers, over TLS, once there is
+    # a reader; None: the address of the HTTP API, with any free port
+    listen: Text | None = None
+    advertise: Text | None = None  # `host:port` at which readers reach it, if that is another
+
+    @field_validator("listen", "advertise")
+    @classmethod
+    def _address(cls, value: str | None) -> str | None:
+        return _host_and_port(value)
 
 
 class EvictionSection(Section):

@@ -143,6 +143,13 @@ class Application:
                 time.perf_counter() - started
             )
 
+    async def run_checked(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve a request that a reader has given an id, checked for its source, and counted."""
+        try:
+            await self._route(scope, receive, send)
+        finally:
+            self._in_flight.leave(scope["state"])
+
     async def _route(self, scope: Scope, receive: Receive, send: Send) -> None:
         found = self._static.get((scope["method"], scope["path"]))
         if found is None:

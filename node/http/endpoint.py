@@ -231,7 +231,7 @@ def _refuse_query(request: Request) -> None:
 
 async def _refuse_fields(request: Request) -> None:
     """Raises InvalidInput for a body other than `{}` on a route that takes none."""
-    parse(Nothing, parse_json(await _read(request, MAX_EMPTY)))
+    parse(Nothing, parse_json(await read_raw(request, MAX_EMPTY)))
 
 
 def parse_lines(raw: bytes) -> dict[int, dict[str, Any] | InvalidInput]:
@@ -269,13 +269,14 @@ async def read_body(request: Request, wanted: str, limit: int) -> bytes:
         raise WrongMediaType(f"the body must be {wanted}")
     if _content_length(request, 0) > limit:
         raise BodyTooLarge(f"the body exceeds {limit} bytes")
-    raw = await _read(request, limit)
+    raw = await read_raw(request, limit)
     if wanted != NDJSON and len(raw) > SMALL_BODY:
         _check_elements([raw], MAX_IMPORT_ELEMENTS if limit > MAX_BODY else inputs.MAX_ELEMENTS)
     return raw
 
 
-async def _read(request: Request, limit: int) -> bytes:
+async def read_raw(request: Request, limit: int) -> bytes:
+    """Read a body of any type. Raises BodyTooLarge, BodyTooSlow and ClientGone."""
     try:
         async with asyncio.timeout(BODY_S):
             return await _received(request, limit)

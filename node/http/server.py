@@ -7,7 +7,9 @@ import os
 import secrets
 import socket
 import ssl
+from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -76,6 +78,7 @@ class _Server(uvicorn.Server):
 async def serve(
     services: Services,
     former_port: int = 0,
+    make_application: Callable[[int], Application] | None = None,
     *,
     task_status: trio.TaskStatus[str] = trio.TASK_STATUS_IGNORED,
 ) -> None:
@@ -84,17 +87,20 @@ async def serve(
     While the server runs, `.daemon` in the workspace (the node's data folder) has its URL in
     `http`, its certificate in `http.crt` if it has one, and in `credential` the secret that the
     node's OS user sends instead of a token, which is new at each start.
-    `former_port` is used if the configuration leaves the port open.
+    `former_port` is used if the configuration leaves the port open. A reader gives
+    `make_application`, which gets the port.
     A stop refuses new requests, answers running ones with 503, and takes about 0.2 s. Raises
     StartRefused when the address cannot be bound or the certificate cannot be used.
     """
     workspace = services.workspace
     network = services.reloader.current.network
     tls, certificate = await trio.to_thread.run_sync(load_tls, network.tls, workspace.root)
-    listener = bind(network.address, network.port or former_port)
+    is_shared = make_application is not None or services.reloader.current.readers.count > 0
+    listener = bind(network.address, network.port or former_port, is_shared=is_shared)
     with listener:
         port = listener.getsockname()[1]
-        application = Application(services, services.authority, port)
+        own = partial(Application, services, services.authority)
+        application = (make_application or own)(port)
         config = uvicorn.Config(
             application,
             loop="none",
@@ -146,8 +152,8 @@ async def serve(
                 services.asyncio_thread.run_soon(server.exit_due.set)
 
 
-def bind(address: str, port: int) -> socket.socket:
-    """A bound TCP socket. Raises StartRefused with one line that names the address."""
+def bind(address: str, port: int, *, is_shared: bool = False) -> socket.socket:
+    """A bound TCP socket, which `is_shared` with readers. Raises StartRefused with the address."""
     try:
         family, kind, protocol, _, place = socket.getaddrinfo(
             address, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
@@ -157,6 +163,8 @@ def bind(address: str, port: int) -> socket.socket:
         raise StartRefused(f"cannot listen on {address}:{port}: {error.strerror}") from error
     try:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if is_shared:
+            listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
         listener.bind(place)
         listener.listen(BACKLOG)
     except OSError as error:

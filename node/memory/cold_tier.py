@@ -60,6 +60,8 @@ class ColdTier:
     ) -> None:
         self.index = index
         self._db, self._node, self._metrics = db, node, metrics
+        self.drops_deletions = True
+        """False in a process that only follows the rows."""
         self._lock = trio.StrictFIFOLock()
         """Held from reading rows until they are in the index."""
         self._seen: Progress | None = None
@@ -151,7 +153,8 @@ class ColdTier:
         await self._maintain(saves=is_old or not was_built or self.index.unsaved >= 1)
         if is_old or not was_built:
             await self._measure()
-        if self.index.saved is not None and time.monotonic() - self._dropped_at >= DROP_S:
+        is_due = self.drops_deletions and time.monotonic() - self._dropped_at >= DROP_S
+        if is_due and self.index.saved is not None:
             await self._db.transact(cold_rows.drop_deletions, self.index.saved.snapshot)
             self._dropped_at = time.monotonic()
 

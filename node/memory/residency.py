@@ -119,6 +119,11 @@ class Residency:
         self._cold_marks += value
 
     @property
+    def cold_marks(self) -> int:
+        """Changes whenever rows may have become cold."""
+        return self._cold_marks
+
+    @property
     def can_fill(self) -> bool:
         """Whether `load` may clear `has_cold`: rows are cold, but not for lack of capacity."""
         stats = self.graph.stats()

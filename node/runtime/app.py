@@ -26,6 +26,7 @@ from node.embed.calibration import Calibration, stored_calibration
 from node.embed.choose import for_stored, open_embedder
 from node.embed.embedder import Embedder
 from node.embed.reranker import load_reranker
+from node.readers.connections import CONNECTIONS
 from node.runtime.cluster_keys import missing_key
 from node.runtime.cluster_start import Candidate, ClusterStart, note_active, place_of
 from node.runtime.composition import compose, memory_settings
@@ -92,7 +93,7 @@ async def open_node(
         with ungrouped():
             async with trio.open_nursery() as starting:  # the model loads while PostgreSQL starts
                 models: list[Embedder] = []
-                starting.start_soon(_open_model, stack, config, workspace, models.append)
+                starting.start_soon(open_model, stack, config, workspace, models.append)
                 target = await _database(stack, config, workspace, nursery)
         (embedder,) = models
         check = partial(_check_before_upgrade, keys=None if cluster else keys, embedder=embedder)
@@ -122,7 +123,7 @@ async def open_node(
             keys = KeyStore(workspace.keys, shared)
         if is_active:
             await node_state.claim_database(db, keys.node().node_id, place_of(workspace))
-        configured, embedder = embedder, await db.read(_check_model, embedder)
+        configured, embedder = embedder, await db.read(check_model, embedder)
         if embedder is not configured:
             log.warning(
                 "embedding without the model's own pooling, token limit or weights hash, to match "
@@ -160,7 +161,7 @@ async def open_node(
             shared=shared,
             shared_tiers=(cluster.files.tier,) if cluster else (),
         )
-        services.failover = failover
+        services.failover, services.database_target = failover, target
         if is_active:
             await load(services)
         else:
@@ -290,14 +291,16 @@ async def _database(
     """The configured DSN, or an embedded server that runs until the stack closes."""
     if config.database.dsn is not None:
         return config.database.dsn
+    connections = EmbeddedSettings().max_connections + CONNECTIONS * config.readers.count
+    settings = EmbeddedSettings(max_connections=connections)
     server = await stack.enter_async_context(
-        open_embedded(workspace.pg, workspace.logs / "postgresql.log", EmbeddedSettings())
+        open_embedded(workspace.pg, workspace.logs / "postgresql.log", settings)
     )
     nursery.start_soon(server.watch)
     return server.connect_kwargs
 
 
-async def _open_model(
+async def open_model(
     stack: AsyncExitStack, config: Config, workspace: Workspace, opened: Callable[[Embedder], None]
 ) -> None:
     """Open the configured embedder until the stack closes, and pass it to `opened`."""
@@ -335,10 +338,10 @@ async def _check_before_upgrade(tx: Tx, *, keys: KeyStore | None, embedder: Embe
     """Refuse a start that would be refused later, while the previous version can still run."""
     if keys is not None:  # else the owner is checked with the cluster key
         await _check_owner(tx, keys)
-    await _check_model(tx, embedder)
+    await check_model(tx, embedder)
 
 
-async def _check_model(tx: Tx, configured: Embedder) -> Embedder:
+async def check_model(tx: Tx, configured: Embedder) -> Embedder:
     """The embedder that fits the stored vectors. Raises StartRefused if there is none."""
     stored = await memories.stored_model(tx)
     embedder = for_stored(configured, stored)

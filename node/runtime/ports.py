@@ -33,6 +33,7 @@ class ListenAddress(msgspec.Struct, frozen=True):
 def listen_addresses(config: Config) -> Iterator[ListenAddress]:
     """All addresses with a fixed port, HTTP first."""
     named = {"gossip.listen": config.gossip.listen, "agent_port.listen": config.agent_port.listen}
+    named["readers.listen"] = config.readers.listen
     places = [("network.port", (config.network.address, config.network.port))]
     places += [(key, parse_address(value)) for key, value in named.items() if value is not None]
     for key, (host, port) in places:

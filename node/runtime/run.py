@@ -18,7 +18,7 @@ from collections.abc import Callable
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from functools import partial
-from typing import TextIO
+from typing import NamedTuple, TextIO
 from urllib.parse import urlsplit
 
 import trio
@@ -32,6 +32,8 @@ from node.config.load import Config, load_config
 from node.config.reload import Reloader
 from node.http.server import serve
 from node.import_guard import check_imports
+from node.readers import active
+from node.readers.reader import Parent, open_reader, serve_reader, wait_for_end
 from node.runtime import failover, service_manager, standby
 from node.runtime.app import open_node, sync_roster
 from node.runtime.cluster_keys import HOW, cluster_key, take_new_token_secret
@@ -103,16 +105,26 @@ class _HttpAccess:
     credential: str | None = None
 
 
+class _Start(NamedTuple):
+    """What the process was started as."""
+
+    role: Role
+    candidate: Candidate | None
+    parent: Parent | None
+
+
 def run_node(
     workspace: Workspace,
     announce: Announce,
     console: TextIO | None = None,
     role: Role = Role.ACTIVE,
+    parent: Parent | None = None,
 ) -> None:
     """Run a node in the foreground until a signal stops it.
 
     `announce` is called with one line for each service that is ready and for each warning about
-    the configuration; `console` gets the log, too. Raises StartRefused, and the error that ended a
+    the configuration; `console` gets the log, too. A reader with a `parent` runs beside that node.
+    Raises StartRefused, and the error that ended a
     running node.
     """
     check_imports()
@@ -125,15 +137,16 @@ def run_node(
         for warning in loaded.warnings:
             announce(f"warning: {warning}")
         report = partial(_report, announce)
-        candidate = _candidate(loaded.config, role, report)
-        check_ports(loaded.config)
+        candidate = _candidate(loaded.config, Role.ACTIVE if parent else role, report)
+        if parent is None:
+            check_ports(loaded.config)
         announce_added_user(loaded.config, announce)
         reloader = Reloader(loaded.config, partial(load_config, workspace.root, os.environ))
         settings = loaded.config.log.settings()
         with open_logs(workspace.logs, settings):  # the caller prints the error that is raised
             try:
                 with open_logs(workspace.logs, settings, console=console):
-                    trio.run(_main, workspace, reloader, report, candidate)
+                    trio.run(_main, workspace, reloader, report, _Start(role, candidate, parent))
             except BaseExceptionGroup as group:
                 known, unknown = group.split(MnemeshError)
                 if known is None or unknown is not None:
@@ -146,13 +159,13 @@ def run_node(
 
 def _candidate(config: Config, role: Role, announce: Announce) -> Candidate | None:
     """None for a single node: one without a cluster key, or with the embedded database."""
-    key, is_standby = cluster_key(os.environ), role is Role.STANDBY
+    key, is_standby = cluster_key(os.environ), role is not Role.ACTIVE
     if is_standby and config.database.dsn is None:
         raise StartRefused(
-            "--standby needs the active node's PostgreSQL: set database.dsn or MNEMESH_DSN"
+            f"--{role} needs the active node's PostgreSQL: set database.dsn or MNEMESH_DSN"
         )
     if is_standby and key is None:
-        raise ClusterKeyError(f"--standby needs the key that the active node has: {HOW}")
+        raise ClusterKeyError(f"--{role} needs the key that the active node has: {HOW}")
     if key is None or config.database.dsn is None:
         return None
     return Candidate(key, is_standby, announce)
@@ -187,7 +200,7 @@ def _report(announce: Announce, line: str) -> None:
 
 
 async def _main(
-    workspace: Workspace, reloader: Reloader, announce: Announce, candidate: Candidate | None
+    workspace: Workspace, reloader: Reloader, announce: Announce, start: _Start
 ) -> None:
     signals = Signals()
     async with trio.open_nursery() as outer:
@@ -195,8 +208,11 @@ async def _main(
         async with trio.open_nursery() as watchers:
             outer.start_soon(_limit_stop, signals, watchers.cancel_scope)
             http = _HttpAccess()
+            if start.parent is not None:
+                http = _HttpAccess(start.parent.orders.port, start.parent.orders.credential)
+                outer.start_soon(_stop_with, start.parent, signals)
             while not signals.stop.is_set():
-                await _run(workspace, reloader, watchers, signals, announce, http, candidate)
+                await _run(workspace, reloader, watchers, signals, announce, http, start)
                 reloader = Reloader(reloader.current, reloader.load)
             watchers.cancel_scope.cancel()
         outer.cancel_scope.cancel()
@@ -209,28 +225,62 @@ async def _run(
     signals: Signals,
     announce: Announce,
     http: _HttpAccess,
-    candidate: Candidate | None,
+    start: _Start,
 ) -> None:
     """Load the node and serve, until a signal stops it or it has to start again."""
     if http.port:  # free the hot graph of the previous run before loading the next
         gc.unfreeze()
         gc.collect()
+    candidate, is_reader = start.candidate, start.role is Role.READER
     try:
+        if is_reader:
+            await _run_reader(workspace, reloader, signals, announce, http, start)
+            return
         async with (
             open_node(workspace, reloader, watchers, candidate) as services,
             AsyncExitStack() as stack,
         ):
             await _serve(services, signals, announce, http, stack)
     except BaseException as error:
-        causes = (failover.StartAgain, *(OUTAGES if candidate and candidate.has_joined else ()))
+        has_run = http.port if is_reader else candidate and candidate.has_joined
+        causes = (failover.StartAgain, *(OUTAGES if has_run else ()))
         known, unknown = BaseExceptionGroup("", [error]).split(causes)
         if known is None or unknown is not None:
             raise
         cause = first_error(known)
         log.warning("the node starts again: %s", getattr(cause, "reason", cause))
         signals.serving = False
-        if not isinstance(cause, failover.StartAgain):
+        if is_reader or not isinstance(cause, failover.StartAgain):
             await trio.sleep(failover.RETRY_S)
+
+
+async def _run_reader(
+    workspace: Workspace,
+    reloader: Reloader,
+    signals: Signals,
+    announce: Announce,
+    http: _HttpAccess,
+    start: _Start,
+) -> None:
+    orders = start.parent.orders if start.parent else None
+    async with (
+        open_reader(workspace, reloader, start.candidate, orders) as follower,
+        trio.open_nursery() as nursery,
+    ):
+        services, authority = follower.services, follower.services.authority
+        http.credential = authority.local_credential = http.credential or authority.local_credential
+        _start_supervision(nursery, services, signals)
+        url = await nursery.start(serve_reader, follower, announce, http.port, start.parent)
+        http.port = urlsplit(url).port or 0
+        _become_ready(services, signals, announce)
+        await signals.stop.wait()
+        _begin_stop(services, announce)
+        nursery.cancel_scope.cancel()
+
+
+async def _stop_with(parent: Parent, signals: Signals) -> None:
+    await wait_for_end(parent.orders.pid)
+    signals.stop.set()
 
 
 async def _limit_stop(signals: Signals, starting: trio.CancelScope) -> None:
@@ -273,6 +323,7 @@ async def _serve(
                     workers.cancel_scope.cancel()
                     return
                 await stack.enter_async_context(standby.take_over(services))
+            await active.prepare(services)
             down_ms = await _resume(services)
             _start_workers(workers, services, signals)
             bound = await listeners.start(partial(service.run, services.mesh, down_ms=down_ms))
@@ -286,6 +337,7 @@ async def _serve(
                 for address in await listeners.start(listener.serve, services, port):
                     announce(f"agents: {address}")
                 _become_ready(services, signals, announce)
+                listeners.start_soon(active.serve, services, http.port)
             await signals.stop.wait()
             _begin_stop(services, announce)
             listeners.cancel_scope.cancel()

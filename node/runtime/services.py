@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import secrets
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 
@@ -26,6 +27,7 @@ from node.memory.local_delivery import LocalDelivery
 from node.memory.maps.maker import MapMaker
 from node.memory.pipeline.judge_jobs import Pipeline
 from node.privacy.finder import SubjectFinder
+from node.readers.barrier import Barrier
 from node.runtime import service_manager
 from node.runtime.failover_state import Failover
 from node.runtime.roles import Role
@@ -46,6 +48,7 @@ from node.workers.snapshot_schedule import Snapshots
 from storage.identity.clock import wall_ms
 from storage.local_node import LocalNode
 from storage.postgres.asyncio_thread import AsyncioThread
+from storage.postgres.connector import Target
 from storage.postgres.pool import Database
 from storage.rows.node_files import SealedFiles
 from storage.rows.node_state import ClockReserve, ClockStart, extend_reserve, lower_reserve
@@ -110,6 +113,14 @@ class Services:
     role: Role = Role.ACTIVE
     shared: SealedFiles | None = None
     """The keys and files in the database; None without a cluster key."""
+
+    database_target: Target | None = None
+    barrier: Barrier | None = None
+    """Waits for readers; None unless this is the active node and may have some."""
+    hand_over: Callable[[int, bool], bool] | None = None
+    """Offers a socket of the agent port, and whether it is TLS, to the readers beside the node."""
+    reader_refusal: Callable[[], str | None] = lambda: None
+    """Why a reader answers nothing itself."""
 
     def __post_init__(self) -> None:
         self.set_role(self.role)

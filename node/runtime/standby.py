@@ -16,6 +16,7 @@ from typing import Final
 import trio
 
 from erasure import journal
+from node.readers.follower import open_follower
 from node.runtime import app, failover
 from node.runtime.cluster_start import note_active, was_active_on
 from node.runtime.failover import StartAgain
@@ -39,12 +40,15 @@ async def wait_for_lock(services: Services) -> None:
     lock = _lock(services)
     check = partial(_check_files, services)
     repeat = partial(every, health=services.local.health, first_after=0.0)
-    with ungrouped():
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(_follow, services)
-            nursery.start_soon(partial(repeat, lambda: CHECK_S, check, name="standby"))
-            await services.asyncio_thread.call(lock.take_when_free)
-            nursery.cancel_scope.cancel()
+    async with open_follower(services, lock.target) as follower:
+        await follower.load()
+        with ungrouped():
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(follower.run)
+                nursery.start_soon(partial(repeat, lambda: CHECK_S, check, name="standby"))
+                await services.asyncio_thread.call(lock.take_when_free)
+                nursery.cancel_scope.cancel()
+        await follower.hand_over()
 
 
 @asynccontextmanager
@@ -59,7 +63,6 @@ async def take_over(services: Services) -> AsyncIterator[None]:
     await _check_same_node(services)
     if await failover.mark_if_behind(workspace, db) or await _has_lost_deletions(services):
         raise StartAgain("the database went back in time")
-    await _catch_up(services)
     await services.registry.read()
     await failover.check_index(services)
     services.clock_start = await node_state.read_reserve(db, workspace.ledger)
@@ -71,16 +74,6 @@ async def take_over(services: Services) -> AsyncIterator[None]:
         await app.load_state(services)
         await app.settle_state(services)
         yield
-
-
-async def _follow(services: Services) -> None:
-    assert services.shared is not None
-    await every(lambda: CHECK_S, services.shared.refresh, name="keys", health=services.local.health)
-
-
-async def _catch_up(services: Services) -> None:
-    await app.load_state(services)
-    await app.load_indexes(services)
 
 
 def _lock(services: Services) -> ClusterLock:

@@ -127,7 +127,7 @@ class Snapshots:
         Without a snapshot, up to 10,000 rows are loaded now. With more rows or a refused snapshot,
         `run` fills the graph while the node serves, and recalls search the rows until then.
         """
-        stamp = await self._stamp()
+        stamp = await self.stamp()
         self.start = await self._start(stamp)
         source = "refused" if self.start.refused else self.start.source
         self._gauge(source)
@@ -142,6 +142,10 @@ class Snapshots:
         self._mark.forgotten -= self.start.gone
         return self.start
 
+    def skip_loading(self) -> None:
+        """Leave the rows that `load` has deferred to the caller, instead of `run`."""
+        self._changed, self._listed = (), None
+
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Fill a graph that `load` left incomplete, then call `tick` every 30 s until cancelled."""
         task_status.started()
@@ -151,7 +155,7 @@ class Snapshots:
                 await self._load_listed()
                 await self._reload_changed()
                 await self._fill()
-                await self._stamp()  # or the next start reads these rows once more
+                await self.stamp()  # or the next start reads these rows once more
             if not self._node.health.has_failed(TaskKind.WORKER, "snapshots"):
                 break
             await trio.sleep(RETRY_S)
@@ -178,10 +182,10 @@ class Snapshots:
         Returns whether a snapshot was written.
         """
         await self._fill()
-        await self._stamp()
+        await self.stamp()
         changes = self._now().changes
         is_quiet, self._ticked = changes == self._ticked, changes
-        if not self._is_due(is_quiet):
+        if not self.is_due(is_quiet=is_quiet):
             return False
         await self.write()
         return True
@@ -362,7 +366,8 @@ class Snapshots:
         if self._residency.can_fill and not self._residency.is_importing:
             await self._residency.load(self._db)
 
-    async def _stamp(self) -> SnapshotStamp:
+    async def stamp(self) -> SnapshotStamp:
+        """The present position of the database."""
         stamp = await self._db.read(resident_rows.stamp, self._node.clock.last)
         self._stamps.append((time.monotonic(), stamp))
         return stamp
@@ -374,7 +379,8 @@ class Snapshots:
             self._stamps.popleft()
         return self._stamps[0][1]
 
-    def _is_due(self, is_quiet: bool) -> bool:
+    def is_due(self, *, is_quiet: bool) -> bool:
+        """Whether a snapshot should be written; `is_quiet` if the graph has stopped changing."""
         if self._residency.degraded or not self._has_changed():
             return False
         if self._is_missing:

@@ -37,6 +37,7 @@ SILENCE_S: Final = 5
 MAX_REASON: Final = 200
 """Maximum characters quoted from a server's message."""
 
+_WRITABLE: Final = {"target_session_attrs": "read-write"}
 _HOST = re.compile(r"(\[[^]]+\]|[^:]*)(?::(\d+))?")
 
 
@@ -111,7 +112,7 @@ async def dial(
         raise NotConnected(str(error), is_transient=False) from None
     except ValueError:
         raise NotConnected(_UNUSABLE, is_transient=False) from None
-    arguments = {"timeout": settings.connect_timeout, **given, **session}
+    arguments = {"timeout": settings.connect_timeout, **given, **_WRITABLE, **session}
     tries = [asyncio.ensure_future(_dial(each, arguments, accept)) for each in places]
     waiting, chosen = set(tries), None
     try:
@@ -143,7 +144,7 @@ async def _dial(
     if server is not None:
         arguments = {**arguments, "host": server.host, "port": server.port}
     try:
-        connection = await asyncpg.connect(**arguments, target_session_attrs="read-write")
+        connection = await asyncpg.connect(**arguments)
     except (asyncpg.PostgresError, asyncpg.InternalClientError, OSError, ValueError) as error:
         fault = _fault(error, str(server or "the local PostgreSQL"), arguments["timeout"])
     except asyncpg.InterfaceError as error:

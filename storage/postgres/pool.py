@@ -255,6 +255,11 @@ class Database:
         for connection in [*self._in_use]:
             _terminate(connection)
 
+    async def reconnect(self) -> None:
+        """Replace all connections, after a change of the primary. In the asyncio thread."""
+        self._abort_transactions()
+        await self._pool.expire_connections()
+
     def set_fault(self, code: str, text: str) -> None:
         """Set `fault`, keeping its start time if the code is the same. A full disk has priority."""
         former = self.fault

@@ -171,6 +171,8 @@ async def ready(call: Call, given: ReadyInput) -> str | None:
         raise InvalidInput(f"role must be one or more of {', '.join(Role)}")
     if services.role not in (given.role or (Role.ACTIVE, Role.READER)):
         return f"its role is {services.role}"
+    if services.role is Role.READER:
+        return services.not_ready or services.reader_refusal()
     if services.role is Role.STANDBY:
         return await _database_fault(call, writes=False)
     return services.not_ready or await _database_fault(call)

@@ -699,6 +699,16 @@ BEGIN
     RETURN NULL;
 END $$;
 
+CREATE FUNCTION public.note_topic() RETURNS trigger
+    LANGUAGE plpgsql
+    SET search_path TO 'pg_catalog', 'public'
+    AS $$
+BEGIN
+    INSERT INTO changed_topics (changed, topic, noted_at)
+    SELECT pg_current_xact_id(), unnest(TG_ARGV), now() ON CONFLICT DO NOTHING;
+    RETURN NULL;
+END $$;
+
 CREATE FUNCTION public.user_key(user_id text) RETURNS bytea
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
     AS $$
@@ -986,6 +996,12 @@ CREATE VIEW public.assertions AS
    FROM ((public.epistemic_assertions a
      JOIN public.memory_rows m ON (((m.id)::bytea = (a.id)::bytea)))
      JOIN public.entities e ON (((e.id)::bytea = (a.entity_id)::bytea)));
+
+CREATE TABLE public.changed_topics (
+    changed xid8 NOT NULL,
+    topic text NOT NULL,
+    noted_at timestamp with time zone NOT NULL
+);
 
 CREATE TABLE public.clusters (
     cluster_id bigint NOT NULL,
@@ -1293,6 +1309,18 @@ CREATE TABLE public.fences (
     projects bytea[] NOT NULL,
     home public.id16,
     CONSTRAINT fences_scope_kind_check CHECK ((scope_kind = ANY (ARRAY['agent'::text, 'project'::text, 'selection'::text, 'user'::text])))
+);
+
+CREATE TABLE public.followers (
+    run bytea NOT NULL,
+    name text NOT NULL,
+    role text NOT NULL,
+    beat bigint DEFAULT 0 NOT NULL,
+    lease_ms bigint DEFAULT 0 NOT NULL,
+    asked bytea,
+    answered bytea,
+    erasing text[] DEFAULT '{}'::text[] NOT NULL,
+    CONSTRAINT followers_role_check CHECK ((role = ANY (ARRAY['reader'::text, 'standby'::text, 'active'::text])))
 );
 
 CREATE TABLE public.gossip_floors (
@@ -1929,6 +1957,9 @@ ALTER TABLE ONLY public.agents
 ALTER TABLE ONLY public.agents
     ADD CONSTRAINT agents_pkey PRIMARY KEY (agent_id);
 
+ALTER TABLE ONLY public.changed_topics
+    ADD CONSTRAINT changed_topics_pkey PRIMARY KEY (changed, topic);
+
 ALTER TABLE ONLY public.clusters
     ADD CONSTRAINT clusters_pkey PRIMARY KEY (cluster_id);
 
@@ -2018,6 +2049,9 @@ ALTER TABLE ONLY public.fences
 
 ALTER TABLE ONLY public.fences
     ADD CONSTRAINT fences_recv_seq_key UNIQUE (recv_seq);
+
+ALTER TABLE ONLY public.followers
+    ADD CONSTRAINT followers_pkey PRIMARY KEY (run);
 
 ALTER TABLE ONLY public.gossip_floors
     ADD CONSTRAINT gossip_floors_pkey PRIMARY KEY (project_id);
@@ -2466,6 +2500,10 @@ ALTER INDEX public.withdrawals_record ALTER COLUMN 1 SET STATISTICS 0;
 
 CREATE STATISTICS public.memories_with_user ON num_nonnulls(user_id) FROM public.memories;
 
+CREATE TRIGGER agent_cards_noted AFTER INSERT OR DELETE OR UPDATE ON public.agent_cards FOR EACH ROW EXECUTE FUNCTION public.note_topic('access');
+
+CREATE TRIGGER agents_noted AFTER INSERT OR DELETE OR UPDATE OF name, description, read_policy, policy_group, project_id ON public.agents FOR EACH ROW EXECUTE FUNCTION public.note_topic('agents');
+
 CREATE TRIGGER aggregates_deleted AFTER DELETE ON public.memories FOR EACH ROW WHEN ((old.kind = ANY (ARRAY['l1'::text, 'l2'::text, 'beacon'::text]))) EXECUTE FUNCTION public.aggregates_deleted();
 
 CREATE TRIGGER deliveries_append BEFORE UPDATE ON public.deliveries FOR EACH ROW EXECUTE FUNCTION public.refuse_change();
@@ -2498,6 +2536,8 @@ CREATE TRIGGER erasures_forward BEFORE UPDATE ON public.erasures FOR EACH ROW EX
 
 CREATE TRIGGER erasures_keep BEFORE DELETE ON public.erasures FOR EACH ROW EXECUTE FUNCTION public.refuse_change();
 
+CREATE TRIGGER erasures_noted AFTER INSERT OR UPDATE OF state ON public.erasures FOR EACH ROW EXECUTE FUNCTION public.note_topic('hidden');
+
 CREATE TRIGGER erasures_stay BEFORE UPDATE OF erasure_id, scope_id, epoch, role, basis, request_digest, requester, requested_by, requested_at, due_by, started_at, config, intent_seq ON public.erasures FOR EACH ROW EXECUTE FUNCTION public.refuse_change();
 
 CREATE TRIGGER fences_keep BEFORE DELETE ON public.fences FOR EACH ROW EXECUTE FUNCTION public.refuse_delete_unless_purging();
@@ -2512,11 +2552,15 @@ CREATE TRIGGER forks_keep BEFORE DELETE OR UPDATE OF log_id, size, root, head, r
 
 CREATE TRIGGER forks_settled BEFORE UPDATE ON public.ledger_forks FOR EACH ROW WHEN ((old.settled_at IS NOT NULL)) EXECUTE FUNCTION public.refuse_change();
 
+CREATE TRIGGER graphs_noted AFTER INSERT ON public.graphs FOR EACH ROW EXECUTE FUNCTION public.note_topic('graphs');
+
 CREATE TRIGGER holds_keep BEFORE DELETE ON public.erasure_holds FOR EACH ROW WHEN ((old.released_at IS NULL)) EXECUTE FUNCTION public.refuse_change();
 
 CREATE TRIGGER holds_released BEFORE UPDATE ON public.erasure_holds FOR EACH ROW WHEN ((old.released_at IS NOT NULL)) EXECUTE FUNCTION public.refuse_change();
 
 CREATE TRIGGER holds_stay BEFORE UPDATE OF hold_id, scope_id, memory_id, ground, placed_by, placed_at, review_at ON public.erasure_holds FOR EACH ROW EXECUTE FUNCTION public.refuse_change();
+
+CREATE TRIGGER issued_tokens_noted AFTER INSERT OR UPDATE OF revoked_at ON public.issued_tokens FOR EACH ROW WHEN ((new.revoked_at IS NOT NULL)) EXECUTE FUNCTION public.note_topic('tokens');
 
 CREATE TRIGGER ledger_keep BEFORE DELETE OR UPDATE ON public.ledger FOR EACH ROW EXECUTE FUNCTION public.refuse_change();
 
@@ -2536,6 +2580,8 @@ CREATE TRIGGER memory_entity_mentions_delete AFTER DELETE ON public.memory_entit
 
 CREATE TRIGGER memory_entity_mentions_insert AFTER INSERT ON public.memory_entity_mentions REFERENCING NEW TABLE AS changed_links FOR EACH STATEMENT EXECUTE FUNCTION public.count_mentions();
 
+CREATE TRIGGER projects_noted AFTER INSERT OR DELETE OR UPDATE ON public.projects FOR EACH ROW EXECUTE FUNCTION public.note_topic('access');
+
 CREATE TRIGGER recipients_forward BEFORE UPDATE ON public.erasure_recipients FOR EACH ROW EXECUTE FUNCTION public.recipients_forward();
 
 CREATE TRIGGER recipients_keep BEFORE DELETE OR UPDATE OF erasure_id, node_id, source ON public.erasure_recipients FOR EACH ROW EXECUTE FUNCTION public.refuse_change();
@@ -2544,11 +2590,17 @@ CREATE TRIGGER scopes_forward BEFORE UPDATE ON public.scopes FOR EACH ROW EXECUT
 
 CREATE TRIGGER scopes_keep BEFORE DELETE ON public.scopes FOR EACH ROW EXECUTE FUNCTION public.refuse_change();
 
+CREATE TRIGGER scopes_noted AFTER UPDATE OF open_epoch, closed_epoch, moved_to ON public.scopes FOR EACH ROW WHEN ((new.kind = ANY (ARRAY['agent'::text, 'project'::text]))) EXECUTE FUNCTION public.note_topic('agents', 'hidden');
+
+CREATE TRIGGER selected_memories_noted AFTER INSERT ON public.selected_memories FOR EACH STATEMENT EXECUTE FUNCTION public.note_topic('hidden');
+
 CREATE TRIGGER subject_requests_decided BEFORE UPDATE OF due_at, extension_reason, decision, refusal_ground, decided_at ON public.subject_requests FOR EACH ROW WHEN ((old.decided_at IS NOT NULL)) EXECUTE FUNCTION public.refuse_change();
 
 CREATE TRIGGER subject_requests_keep BEFORE DELETE ON public.subject_requests FOR EACH ROW WHEN ((old.decided_at IS NULL)) EXECUTE FUNCTION public.refuse_change();
 
 CREATE TRIGGER subject_requests_stay BEFORE UPDATE OF number, reference, basis, received_at ON public.subject_requests FOR EACH ROW EXECUTE FUNCTION public.refuse_change();
+
+CREATE TRIGGER tombstones_noted AFTER INSERT ON public.tombstones FOR EACH STATEMENT EXECUTE FUNCTION public.note_topic('hidden');
 
 CREATE TRIGGER witnessed_forward BEFORE UPDATE ON public.witnessed_heads FOR EACH ROW EXECUTE FUNCTION public.witnessed_forward();
 

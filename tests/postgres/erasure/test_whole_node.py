@@ -189,8 +189,11 @@ async def test_tombstones_collapse_into_the_fence_and_writes_need_no_more_statem
     world.pass_time(days=400)
     assert (await world.retention().sweep())["tombstoneRecordsPurged"] == many
 
-    # The cold index drops its notes of deletions by the database's clock.
-    for table in set((await world.value(USED)).split(", ")) - {"deleted_memories"}:
+    # Notes for indexes and followers are dropped by the database's clock.
+    for table in set((await world.value(USED)).split(", ")) - {
+        "deleted_memories",
+        "changed_topics",
+    }:
         assert await world.value(f"SELECT count(*) FROM {table}") < many / 10, table
     assert await calls_of_a_write() == before == {"autocommit": 1}
     with pytest.raises(ScopeErased):

@@ -1,0 +1,128 @@
+"""What the active node does for its readers and standbys."""
+
+from __future__ import annotations
+
+import socket
+from typing import Final
+
+import trio
+
+from gossip.settings import parse_address
+from node.readers import link
+from node.readers.barrier import Barrier
+from node.readers.follower import follower_name
+from node.readers.link_server import LinkServer
+from node.readers.mirror import clear_erasure
+from node.readers.pool import ReaderPool, remove_unused
+from node.readers.workspace import readers_folder
+from node.runtime.services import Services
+from node.workers.periodic import every
+from storage.errors import Unavailable
+from storage.rows import followers
+
+POLL_S: Final = 1.0
+DROP_S: Final = 600.0
+"""Seconds between two drops of old notes of topics."""
+ANY_ADDRESS: Final = ("", "0.0.0.0", "::")
+
+
+async def prepare(services: Services) -> None:
+    """Make deletions wait for followers, if there can be any; call it before erasures resume."""
+    config, db = services.reloader.current, services.db
+    await trio.to_thread.run_sync(remove_unused, services.workspace, config.readers.count)
+    known = await db.read(followers.all_followers)
+    if not (config.database.dsn or config.readers.count or known):
+        return
+    services.barrier = barrier = Barrier(db)
+    services.erasure.confirm_elsewhere = barrier.confirm_erasure
+    if services.shared is not None:  # its files outlast its turn as the active node
+        name = follower_name(services.workspace.hot.parent)
+        await db.transact(followers.register, barrier.run, name, "active")
+    await _settle_rows(services, barrier)
+
+
+async def serve(services: Services, port: int) -> None:
+    """Serve the readers of a node that is ready at this HTTP port, until cancelled."""
+    health, barrier = services.local.health, services.barrier
+
+    async def drop_topics() -> None:
+        await services.db.transact(followers.drop_topics)
+
+    async with trio.open_nursery() as nursery:
+        if barrier is not None:
+            tick = _Publisher(services, barrier, nursery).tick
+            nursery.start_soon(
+                lambda: every(lambda: POLL_S, tick, name="readers", health=health, first_after=0.0)
+            )
+        if services.reloader.current.readers.count:
+            nursery.start_soon(ReaderPool(services, port).run)
+        await every(lambda: DROP_S, drop_topics, name="changed topics", health=health)
+
+
+async def _settle_rows(services: Services, barrier: Barrier) -> None:
+    """Account for the earlier processes of this workspace."""
+    db, workspace = services.db, services.workspace
+    name, beside = follower_name(workspace.hot.parent), follower_name(readers_folder(workspace))
+    count = services.reloader.current.readers.count
+    for row in await barrier.poll():
+        folder, _, number = row.name.rpartition("/")
+        if row.run == barrier.run:
+            for erasure_id in row.erasing:
+                await clear_erasure(services, erasure_id)
+                await db.transact(followers.confirm, barrier.run, [erasure_id])
+        elif row.lease_ms:
+            continue
+        elif row.name == name and services.shared is not None:
+            await db.transact(followers.inherit, barrier.run, name)
+        elif folder == beside and int(number) > count:
+            await db.transact(followers.retire, row.name)
+
+
+class _Publisher:
+    """Keeps the node's record in the database current, and opens the link for the first reader."""
+
+    def __init__(self, services: Services, barrier: Barrier, nursery: trio.Nursery) -> None:
+        self._services, self._barrier, self._nursery = services, barrier, nursery
+        self._address: tuple[str, int] | None = None
+        self._published: tuple[int, bytes] | None = None
+        self._history: tuple[int, followers.History] | None = None
+
+    async def tick(self) -> None:
+        services, db, barrier = self._services, self._services.db, self._barrier
+        if db.is_locked_out:  # which `status` reports
+            return
+        await _settle_rows(services, barrier)
+        term = db.lock.term if db.lock is not None else 0
+        if self._history is None or self._history[0] != term or barrier.known:
+            self._history = term, await db.read_committed(followers.history)
+        try:
+            has_reader = any(row.role == "reader" for row in barrier.known)
+            if self._address is None and (has_reader or services.reloader.current.readers.count):
+                self._address = await self._listen()
+        finally:
+            record = link.Published(
+                barrier.run,
+                self._history[1],
+                services.mesh.quarantines.any_catching_up(),
+                self._address,
+                services.local.identity.certificate_der,
+            )
+            sealed = link.seal(services.authority, record)
+            if self._published != (term, sealed):
+                await db.transact(followers.publish, link.KEY, sealed)
+                self._published = term, sealed
+
+    async def _listen(self) -> tuple[str, int]:
+        config = self._services.reloader.current
+        listen, advertise = config.readers.listen, config.readers.advertise
+        host, port = parse_address(listen) if listen else (config.network.address, 0)
+        try:
+            listeners = await trio.open_tcp_listeners(port, host=host or None)
+        except OSError as error:
+            raise Unavailable(f"readers.listen: cannot listen there: {error.strerror}") from error
+        server = LinkServer(self._services, self._barrier.run)
+        await self._nursery.start(trio.serve_listeners, server.serve, listeners)
+        if advertise is not None:
+            return parse_address(advertise)
+        port = listeners[0].socket.getsockname()[1]
+        return socket.gethostname() if host in ANY_ADDRESS else host, port

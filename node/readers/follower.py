@@ -1,0 +1,382 @@
+"""A process that follows the rows of the active node: a reader, or a waiting standby.
+
+Each second it commits a beat and catches up, which renews its lease; `barrier.py` explains why no
+deletion is then acknowledged behind its back. Before each request a reader also asks the primary
+whether anything was committed, so that an agent reads its own writes. That question is not needed
+for safety, and is skipped while the primary cannot be reached.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import platform
+import secrets
+import time
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from datetime import datetime
+from functools import partial
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import trio
+
+from node.readers import link
+from node.readers.connections import ReaderDatabase, Session
+from node.readers.mirror import Mirror, clear_erasure
+from node.readers.shared_call import SharedCall
+from node.runtime import app
+from node.runtime.failover import StartAgain
+from node.runtime.roles import Role
+from node.runtime.services import Services
+from node.workers import heap_trim
+from node.workers.periodic import every
+from storage.errors import MnemeshError, Unavailable
+from storage.local_node import Notifier
+from storage.postgres.asyncio_thread import AsyncioThreadClosed
+from storage.postgres.connector import NotConnected, Target
+from storage.postgres.database_errors import DatabaseUnavailable
+from storage.postgres.pool import Tx
+from storage.rows import followers, node_state
+from storage.rows.followers import History, Position
+
+log = logging.getLogger(__name__)
+
+BEAT_S: Final = 1.0
+RETRY_S: Final = 0.2
+WAIT_S: Final = 2.0
+"""Seconds that a request waits for the follower to catch up."""
+REPLAY_S, REPLAY_POLL_S = 1.0, 0.004
+"""Seconds that a pass waits for a replica, and between two questions."""
+SNAPSHOT_S: Final = 30.0
+LINK_S: Final = 3.0
+
+
+def uptime() -> float:
+    """Seconds on a clock that also counts while the machine is suspended."""
+    return time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
+
+
+def follower_name(folder: Path) -> str:
+    """How certificates name the process whose indexes are in a folder."""
+    return f"{platform.node()}:{folder}"
+
+
+class Goal(NamedTuple):
+    """A position of the primary; a later question has a higher number."""
+
+    number: int
+    position: Position
+
+
+class Follower:
+    """Follows the rows into `services`. For the trio thread, unless a method says otherwise."""
+
+    def __init__(self, services: Services, primary: Target) -> None:
+        self.services = services
+        self.active = link.ActiveNode(services.authority)
+        self.run_id = secrets.token_bytes(16)
+        self.fault: str | None = "starting"
+        """Why the last beat failed; names no server."""
+        self._role, self._name = services.role, follower_name(services.workspace.hot.parent)
+        self._lease_ms = services.reloader.current.readers.lease
+        self._mirror = Mirror(services, self.run_id)
+        self._call = services.asyncio_thread.call
+        token = trio.lowlevel.current_trio_token()
+        self._beats = Session(primary, lambda: token.run_sync_soon(self._woken.notify))
+        self._questions = Session(primary)
+        self._woken, self._due, self._passed, self._renewed = (Notifier() for _ in range(4))
+        self._beat = self._committed = self._seen_beat = self._asked = self._failures = 0
+        self._lease_end = -math.inf
+        self._server: datetime | None = None
+        self._is_cut_off = self._is_behind = self._are_keys_due = False
+        self._wanted: Goal | None = None
+        self._reached: Goal | None = None
+        self._answered: bytes | None = None
+        self._erasing: list[str] = []
+        self._erased: set[str] = set()
+        self._ask = SharedCall(self._ask_primary)
+        self._ask_from_trio = SharedCall(partial(self._call, self._ask))
+
+    # --- for requests --------------------------------------------------------------------------
+
+    @property
+    def has_lease(self) -> bool:
+        """Whether every acknowledged deletion is applied here. From any thread."""
+        return uptime() < self._lease_end
+
+    @property
+    def refusal(self) -> str | None:
+        """Why the reader answers nothing itself, or None. From any thread."""
+        if self.has_lease and (self._is_cut_off or not self._is_behind):
+            return None
+        return self.fault or "the reader is behind the database"
+
+    async def is_current(self) -> bool:
+        """Catch up for a request that has arrived; False if it must not be answered here."""
+        if self.refusal is not None or self._is_cut_off:
+            return self.refusal is None
+        goal = await self._ask_from_trio()
+        return (self._has_reached(goal) or await self._reach_soon(goal)) and self.has_lease
+
+    async def is_current_on_loop(self) -> bool:
+        """`is_current` for the asyncio thread."""
+        if self.refusal is not None or self._is_cut_off:
+            return self.refusal is None
+        goal, to_trio = await self._ask(), self.services.asyncio_thread.to_trio
+        return (self._has_reached(goal) or await to_trio(self._reach_soon, goal)) and self.has_lease
+
+    async def _ask_primary(self) -> Goal | None:
+        if self._is_cut_off:
+            return None
+        began = uptime()
+        with suppress(NotConnected):
+            return await self._position(self._questions)
+        if uptime() - began < RETRY_S:  # only the connection may be gone
+            with suppress(NotConnected):
+                return await self._position(self._questions)
+        self._is_cut_off = True  # until the next beat
+        return None
+
+    async def _position(self, session: Session) -> Goal:
+        self._asked += 1
+        return Goal(self._asked, await session.run(followers.position))
+
+    def _has_reached(self, goal: Goal | None) -> bool:
+        reached = self._reached
+        if goal is None or reached is None:
+            return goal is None
+        had, now = reached.position, goal.position
+        is_same = had.snapshot == now.snapshot and had.started == now.started
+        return is_same or reached.number >= goal.number
+
+    async def _reach_soon(self, goal: Goal | None) -> bool:
+        with trio.move_on_after(WAIT_S):
+            return goal is None or await self._reach(goal)
+        return False
+
+    async def _reach(self, goal: Goal) -> bool:
+        """Wait for a pass that reaches the goal; False if one fails."""
+        if self._wanted is None or self._wanted.number < goal.number:
+            self._wanted = goal
+            self._due.notify()
+        failures = self._failures
+        while self._reached is None or self._reached.number < goal.number:
+            await self._passed.event.wait()
+            if self._failures != failures:
+                return False
+        return True
+
+    # --- in the background ---------------------------------------------------------------------
+
+    async def register(self) -> None:
+        """Make the follower known, before it loads any row. Raises what the database raises."""
+        await self._call(self._beats.run, followers.register, self.run_id, self._name, self._role)
+        await self._mirror.begin()
+
+    async def load(self) -> None:
+        """Load the indexes from their files, and catch up with the rows."""
+        await app.load_indexes(self.services)
+        self.services.snapshots.skip_loading()  # only the mirror may add rows
+        await self._mirror.advance()
+
+    async def wait_ready(self) -> None:
+        """Return once the follower has a lease, and an active node had time to open its link."""
+        with trio.move_on_after(LINK_S):
+            while self.active.record is None or self.active.record.address is None:
+                await self._renewed.event.wait()
+        while not self.has_lease:
+            await self._renewed.event.wait()
+
+    async def run(self) -> None:
+        """Follow until cancelled. Raises StartAgain if the indexes may differ from the rows."""
+        services = self.services
+        memory, repeat = services.memory, partial(every, health=services.local.health)
+        work = {
+            "words": (1.0, memory.residency.keep_words),
+            "cold memories": (1.0, self._mirror.fill),
+            "cold index": (1.0, memory.cold.tick),
+            "snapshots": (SNAPSHOT_S, self._save),
+            "heap": (heap_trim.INTERVAL_S, heap_trim.HeapTrim().tick),
+        }
+        memory.cold.drops_deletions = False
+        try:
+            async with trio.open_nursery() as nursery:
+                for name, (seconds, tick) in work.items():
+                    interval = partial(float, seconds)
+                    nursery.start_soon(partial(repeat, interval, tick, name=name, first_after=0.0))
+                with services.local.in_background():
+                    nursery.start_soon(services.eviction.run)
+                nursery.start_soon(self._clear_erasures)
+                nursery.start_soon(self._pass_when_due)
+                await self._keep_beating()
+        finally:
+            self._lease_end = -math.inf
+            memory.cold.drops_deletions = True
+
+    async def hand_over(self) -> None:
+        """The last pass of a standby that has become the active node, after `run` has ended."""
+        await self._renew()
+        await self._mirror.advance()
+
+    async def _pass_when_due(self) -> None:
+        while True:
+            due = self._due.event
+            goal = self._wanted
+            if goal is None:
+                await due.wait()
+                continue
+            try:
+                await self._pass(goal)
+            except StartAgain:
+                raise
+            except (MnemeshError, OSError) as error:
+                self._is_behind, self._wanted = True, None
+                self._failures += 1
+                self._failed(error)
+            else:
+                self._is_behind, self._reached = False, goal
+                self._wanted = None if self._wanted is goal else self._wanted
+            self._passed.notify()
+
+    async def _pass(self, goal: Goal) -> None:
+        db = self.services.db
+        if goal.position.started != self._server:
+            self._woken.notify()
+            raise Unavailable("the primary has changed")
+        deadline = trio.current_time() + REPLAY_S
+        while self.services.reloader.current.readers.replica and self._role is Role.READER:
+            if await db.read_committed(followers.has_replayed, goal.position.lsn):
+                break
+            if trio.current_time() >= deadline:
+                raise Unavailable("the replica is behind the primary")
+            await trio.sleep(REPLAY_POLL_S)
+        if self._are_keys_due and self.services.shared is not None:
+            self._are_keys_due = False
+            await self.services.shared.refresh()
+        self._seen_beat = await self._mirror.advance()
+
+    async def _keep_beating(self) -> None:
+        while True:
+            woken, pause = self._woken.event, min(BEAT_S, self._lease_ms / 4_000)
+            try:
+                if not await self._beat_once(pause):
+                    continue
+            except StartAgain:
+                raise
+            except MnemeshError as error:
+                self._failed(error)
+                pause = RETRY_S
+            with trio.move_on_after(pause):
+                await woken.wait()
+
+    async def _beat_once(self, interval_s: float) -> bool:
+        """Renew the lease; False if there is something to answer at once."""
+        began = uptime()
+        renewal = await self._renew()
+        self._are_keys_due = True
+        goal = await self._call(self._position, self._beats)
+        history, record = await self._call(self._beats.run, _read_active)
+        self.active.update(record)
+        with trio.move_on_after(max(WAIT_S, interval_s)) as waited:
+            if not await self._reach(goal):
+                raise Unavailable(self.fault)
+        if waited.cancelled_caught or self._seen_beat < self._beat:
+            raise Unavailable("the reader is behind the database")
+        if isinstance(db := self.services.db, ReaderDatabase):
+            db.last_beat = self.run_id, self._beat
+        checked = self.active.checked
+        if checked is not None and not history.continues(checked):
+            self._lease_end = -math.inf
+            raise Unavailable("the active node has yet to check the database for lost deletions")
+        if self.fault is not None:
+            log.info("following the database")
+        self._lease_end, self.fault = began + self._lease_ms / 1000, None
+        self._erasing = renewal.erasing
+        db.clear_fault(DatabaseUnavailable.code)
+        self._renewed.notify()
+        is_answered, self._answered = self._answered == renewal.asked, renewal.asked
+        return is_answered
+
+    async def _renew(self) -> followers.Renewal:
+        """Commit a beat, and deal with a change of the primary."""
+        self._beat += 1
+        mark, erased, db = self._mirror.mark, {*self._erased}, self.services.db
+        given = self.run_id, self._beat, self._lease_ms, self._answered, erased
+        try:
+            renewal = await self._call(self._beats.run, followers.renew, *given)
+        except NotConnected:
+            self._is_cut_off = True
+            raise
+        if renewal is None or renewal.previous < self._committed:
+            self._lease_end = -math.inf
+            snapshots = self.services.snapshots
+            await trio.to_thread.run_sync(snapshots.drop, snapshots.folder.file_names())
+            raise StartAgain("the database has gone back in time")
+        self._committed = self._beat
+        self._erased -= erased
+        if self._server in (None, renewal.started):
+            self._mirror.settle(mark)
+        else:
+            if isinstance(db, ReaderDatabase):
+                db.last_beat = self.run_id, self._beat
+            self.services.asyncio_thread.run_soon(self._questions.close)
+            await self._call(db.reconnect)
+            await self._mirror.rewind()
+        self._server, self._is_cut_off = renewal.started, False
+        return renewal
+
+    def _failed(self, error: Exception) -> None:
+        if self.fault is None:
+            reason = error.reason if isinstance(error, NotConnected) else str(error)
+            log.warning("the database cannot be followed", extra={"data": {"problem": reason}})
+        self.fault = str(error) if isinstance(error, MnemeshError) else "a file cannot be written"
+
+    async def _clear_erasures(self) -> None:
+        """Clear what the active node asks for, and what earlier processes here were asked for."""
+        health, inherited_at = self.services.local.health, -math.inf
+        while True:
+            await self._renewed.event.wait()
+            with health.attempt("erasures"):
+                for erasure_id in {*self._erasing} - self._erased:
+                    await clear_erasure(self.services, erasure_id)
+                    self._erased.add(erasure_id)
+                    self._woken.notify()
+                if uptime() - inherited_at >= self._lease_ms / 1000:
+                    await self._call(self._beats.run, followers.inherit, self.run_id, self._name)
+                    inherited_at = uptime()
+
+    async def _save(self) -> None:
+        """Write a snapshot if one is due. Its stamp is from before a beat, so it is all applied."""
+        snapshots = self.services.snapshots
+        stamp = await snapshots.stamp()
+        for _ in range(2):  # the first may have begun before the stamp
+            await self._renewed.event.wait()
+        if snapshots.is_due(is_quiet=True) and not self.services.memory.residency.can_fill:
+            check = trio.from_thread.check_cancelled
+            await trio.to_thread.run_sync(partial(snapshots.write_now, check=check, stamp=stamp))
+
+    async def close(self) -> None:
+        """End the lease, so that no deletion waits for it, and close the sessions."""
+        self._lease_end = -math.inf
+        with suppress(NotConnected):  # then the lease runs out
+            await self._call(self._beats.run, followers.expire, self.run_id, None)
+        for session in (self._beats, self._questions):
+            self.services.asyncio_thread.run_soon(session.close)
+
+
+async def _read_active(tx: Tx) -> tuple[History, bytes | None]:
+    return await followers.history(tx), await node_state.get(tx, link.KEY)
+
+
+@asynccontextmanager
+async def open_follower(services: Services, primary: Target) -> AsyncIterator[Follower]:
+    """A registered follower. Call `load`, then `run`."""
+    follower = Follower(services, primary)
+    try:
+        await follower.register()
+        yield follower
+    finally:
+        with trio.CancelScope(shield=True), suppress(AsyncioThreadClosed):
+            await follower.close()

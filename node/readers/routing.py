@@ -1,0 +1,109 @@
+"""Which requests a reader answers itself. All others go to the active node."""
+
+from __future__ import annotations
+
+import os
+from enum import Enum, auto
+from typing import Any, Final
+
+import msgspec
+
+from node.access.tokens import Permission
+from node.api.table import OPERATIONS
+from node.runtime.services import Services
+from node.runtime.workspace import Workspace
+
+
+class Place(Enum):
+    """Where a request is answered."""
+
+    READER = auto()
+    ACTIVE = auto()
+    EITHER = auto()
+    """By the active node, or without one by the reader, which cannot ask other nodes."""
+
+
+SEARCHES: Final = frozenset({"recall", "search", "context"})
+ITEM_READS: Final = frozenset({"get_items", "search_items"})
+"""These restart lifetimes unless they are told not to."""
+_AFTER_HOOKS: Final = frozenset({"context", "list_sessions", "get_session"})
+"""These first store what hooks have left in the spool."""
+_NEED_ACTIVE: Final = frozenset({"watch", "map_memories", "last_walk", "agent_identity"})
+READS: Final = frozenset(
+    {"get_many", "list_namespaces", "expand_entity", "expand_sessions", "whoami"}
+    | {
+        name
+        for name, each in OPERATIONS.items()
+        if each.need is Permission.RECALL and each.route and each.route.method == "GET"
+    }
+    - _NEED_ACTIVE
+)
+TOOLS: Final = {
+    "recall": "recall",
+    "context": "context",
+    "get_memory": "get",
+    "list_memories": "list",
+    "knowledge": "expand_entity",
+}
+"""The MCP tools that only read, each with its main operation."""
+
+
+class Options(msgspec.Struct):
+    """The fields of an input that decide its place."""
+
+    reach: Any = None
+    fast: Any = False
+    refresh_ttl: Any = True
+
+
+class _Params(msgspec.Struct):
+    name: str = ""
+    arguments: Options = msgspec.field(default_factory=Options)
+
+
+class _Rpc(msgspec.Struct):
+    method: str = ""
+    params: _Params = msgspec.field(default_factory=_Params)
+
+
+_options: Final = msgspec.json.Decoder(Options)
+_rpc: Final = msgspec.json.Decoder(_Rpc)
+_INVALID: Final = (msgspec.DecodeError, ValueError, RecursionError)
+
+
+def read_options(body: bytes) -> Options:
+    """The options in a JSON body; the operation itself reports an invalid one."""
+    try:
+        return _options.decode(body)
+    except _INVALID:
+        return Options()
+
+
+def place_of(services: Services, operation: str, options: Options) -> Place:
+    """The place of an operation."""
+    if operation in _AFTER_HOOKS and _has_spooled_events(services):
+        return Place.EITHER
+    if operation in SEARCHES:
+        usual = "local" if options.fast is True else services.memory.settings.reach
+        return Place.READER if (options.reach or usual) == "local" else Place.EITHER
+    if operation in ITEM_READS:
+        return Place.READER if options.refresh_ttl is False else Place.ACTIVE
+    return Place.READER if operation in READS else Place.ACTIVE
+
+
+def _has_spooled_events(services: Services) -> bool:
+    try:
+        return bool(os.listdir(Workspace(services.workspace.root).spool))  # noqa: PTH208
+    except OSError:
+        return False
+
+
+def place_of_rpc(services: Services, body: bytes) -> Place:
+    """The place of an MCP request."""
+    try:
+        rpc = _rpc.decode(body)
+    except _INVALID:
+        return Place.ACTIVE
+    if rpc.method == "tools/call":
+        return place_of(services, TOOLS.get(rpc.params.name, ""), rpc.params.arguments)
+    return Place.EITHER if rpc.method == "resources/read" else Place.READER

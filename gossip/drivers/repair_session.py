@@ -101,6 +101,7 @@ class RepairSession:
                 continue
             if retry_ms is not None:
                 wait = min(wait, max(retry_ms, RETRY_MS) / 1000)
+                mesh.want_link(self._channel.peer_id)  # the next visit may be hours away
         return wait
 
     async def _pull(self, project: ProjectId) -> int | None:

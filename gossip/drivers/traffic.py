@@ -23,6 +23,7 @@ from gossip.wire.messages import (
     MemberRecords,
     Message,
     OfficerTell,
+    PageSince,
     Ping,
     Presences,
     ProfileMsg,
@@ -56,6 +57,8 @@ TOMB_PULL_COST = 4
 
 def is_use(message: Message) -> bool:
     """Whether a message shows work in progress, which keeps an on-demand link open."""
+    if isinstance(message, PageSince | TombIds):
+        return not message.last
     return isinstance(
         message, Copy | Copies | Fetch | Content | WantContent | Deliver | OfficerTell
     )

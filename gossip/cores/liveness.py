@@ -288,6 +288,8 @@ class Liveness:
                     self._gossip_doubt(peer)  # again, if it has refuted the first one
                     effects += [DropLink(peer)] * is_linked
                     effects += self._change(peer, PeerState.DEAD, mono)
+                elif not is_linked:
+                    effects.append(Probe(peer, is_news=False))
             elif waited > self._dead_ms // 2:
                 effects += [DropLink(peer)] * is_linked
                 effects.append(Probe(peer, is_news=not suspicion.probed))

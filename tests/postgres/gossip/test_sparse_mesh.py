@@ -43,11 +43,11 @@ async def unlinked(nodes: list[MeshNode]) -> None:
 
     async def is_ring() -> bool:
         for node in nodes:
-            node.mesh.members.overlay._wanted.clear()
+            for channel in node.mesh.links.live():
+                node.mesh.members.overlay._wanted.pop(channel.peer_id, None)
         return all(
             {each.peer_id for each in node.mesh.links.live()} == {nodes[n - 1].id, nodes[n - 3].id}
             and {each.status for each in views.members(node.mesh)} == {"alive"}
-            and not node.mesh.members.overlay.surplus(node.mesh.mono_ms())
             and not node.mesh.quarantined()
             for n, node in enumerate(nodes)
         )

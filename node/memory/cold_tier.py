@@ -202,12 +202,20 @@ class ColdTier:
         """Remove the rows that were deleted, and queue those that were written."""
         writes, seen = self._db.writes, self._seen
         found = await self._db.read_committed(cold_rows.changes, seen.snapshot if seen else None)
-        if seen is not None and (found.database != seen.database or not found.is_whole):
+        database, last_change = (seen.database, seen.last_change) if seen else ("", None)
+        if seen and seen.after is None and found.continues(seen.database, seen.last_change[1]):
+            # The new primary has every indexed change, but may reuse later transaction ids.
+            database, last_change = found.database, None
+            found = await self._db.read_committed(cold_rows.changes, seen.last_change[0])
+        if seen is not None and (found.database != database or not found.is_whole):
             raise Damaged("the database was restored or replaced")
         if len(found.deleted):
             await self._apply(found.deleted, ())
         self._pending.extend(found.written)
-        self._seen = Progress(found.database, found.snapshot, seen.after if seen else b"")
+        if last_change is None or found.written or len(found.deleted):
+            last_change = found.snapshot, found.position
+        after = seen.after if seen else b""
+        self._seen = Progress(found.database, found.snapshot, after, last_change)
         self._polled_writes, self._polled_at = writes, time.monotonic()
         self._note_progress()
 

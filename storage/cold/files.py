@@ -54,6 +54,8 @@ class Progress(msgspec.Struct, frozen=True):
     """The index has the changes of all transactions that this PostgreSQL snapshot sees."""
     after: bytes | None = b""
     """The last id that the first build has read; None when it has read all."""
+    last_change: tuple[str, int] = ("", 0)
+    """The snapshot that first saw the newest change, and the end of the write-ahead log then."""
 
 
 class Manifest(msgspec.Struct, frozen=True):

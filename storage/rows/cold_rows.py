@@ -42,6 +42,16 @@ class Changes(NamedTuple):
     written: list[MemoryId]
     deleted: NDArray[np.int64]
     """The keys of the ids; a row may have been written again afterwards."""
+    position: int
+    """The end of the write-ahead log, which is after every commit that `snapshot` sees."""
+    promoted_at: int | None
+    """Where the log of the former primary ends, if the server was promoted since it started."""
+
+    def continues(self, database: str, position: int) -> bool:
+        """Whether a promotion made this database of another, and kept its log up to `position`."""
+        cluster, _, timeline = self.database.rpartition(":")
+        is_next = database == f"{cluster}:{int(timeline) - 1}"
+        return is_next and 0 < position <= (self.promoted_at or 0)
 
 
 async def changes(tx: Tx, since: str | None) -> Changes:
@@ -49,7 +59,15 @@ async def changes(tx: Tx, since: str | None) -> Changes:
     row = await tx.fetchrow(SQL.changes, since=since)
     assert row is not None  # a row of sub-queries
     written, deleted = split_ids(row["written"]), np.array(row["deleted"], np.int64)
-    return Changes(row["database"], row["snapshot"], row["is_whole"], written, deleted)
+    return Changes(
+        row["database"],
+        row["snapshot"],
+        row["is_whole"],
+        written,
+        deleted,
+        row["position"],
+        row["promoted_at"],
+    )
 
 
 async def ids_after(tx: Tx, after: bytes, limit: int) -> list[MemoryId]:

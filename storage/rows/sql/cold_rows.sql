@@ -15,6 +15,9 @@ SELECT pg_current_snapshot()::text AS snapshot,
                  CASE WHEN pg_is_in_recovery()
                       THEN (SELECT timeline_id FROM pg_control_checkpoint())
                       ELSE ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::integer END) AS database,
+       (CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END
+        - '0/0')::bigint AS position,
+       (CASE WHEN NOT pg_is_in_recovery() THEN pg_last_wal_replay_lsn() END - '0/0')::bigint AS promoted_at,
        b.first <= b.next AND NOT EXISTS (
            SELECT FROM node_state n
            WHERE n.key = 'deletions_dropped' AND encode(n.value, 'escape')::xid8 >= b.oldest

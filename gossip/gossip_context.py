@@ -1,6 +1,6 @@
-"""The gossip state of one node, and its interface for upper layers.
+"""Wires the parts of gossip together, and is the handle by which upper layers reach them.
 
-The modules of `gossip` share this object. One trio run owns it; no method blocks or opens a link.
+The parts keep the state. One trio run owns them; no method here blocks.
 """
 
 from __future__ import annotations
@@ -10,28 +10,26 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 
 from erasure.erasure_context import ErasureContext
-from gossip.cores import energy
-from gossip.cores.affinity import from_q8, tau_range
+from gossip.audience import Audience
+from gossip.cores.affinity import tau_range
 from gossip.cores.limits import (
     PeerEvent,
     PeerGrade,
     PeerScores,
-    QuestionRates,
 )
 from gossip.cores.liveness import Liveness
 from gossip.cores.moment import Moment
-from gossip.cores.profile import KnownProfiles, Profile, View
+from gossip.cores.profile import KnownProfiles, Profile
 from gossip.cores.profile_spread import ProfileSpread
 from gossip.cores.quarantine import Quarantines
 from gossip.cores.roster import Roster
-from gossip.cores.round_trip import RoundTrips
-from gossip.cores.tombstone_walk import Surroundings
 from gossip.drivers.channel import PeerChannel
 from gossip.drivers.diff_repair import DiffRepair
+from gossip.drivers.hellos import Hellos
 from gossip.drivers.links import Links
 from gossip.drivers.outbox_sender import Outbox
 from gossip.drivers.own_addresses import own_addresses
-from gossip.drivers.pending_replies import RunningCall, RunningQuestion
+from gossip.drivers.pending_replies import Calls
 from gossip.drivers.relay_cache import RelayCache
 from gossip.drivers.relays import Relays
 from gossip.drivers.tls import PinnedCertificates
@@ -46,15 +44,7 @@ from gossip.peer import Peer
 from gossip.questions.digest_pull import MemberDigests
 from gossip.questions.own_digests import OwnDigests
 from gossip.settings import PPM, AskSettings, GossipSettings
-from gossip.wire.field_limits import MAX_PROJECTS
-from gossip.wire.hello import (
-    ANSWERS_OFFICERS,
-    FEATURES,
-    PROTOCOL_VERSION,
-    ROTATED_KEY,
-    shares_deltas,
-)
-from gossip.wire.messages import Hello, Message
+from gossip.wire.messages import Message
 from storage.local_node import LocalNode, Notifier
 from storage.model import NodeId, ProjectId
 from storage.postgres.cached_read import CachedRead
@@ -65,7 +55,7 @@ from storage.rows.registry import LiveAccess
 
 @dataclass(slots=True, kw_only=True)
 class GossipContext:
-    """The state of gossip on one node, and its dependencies."""
+    """The dependencies of gossip on one node, and its parts."""
 
     node: LocalNode
     db: Database
@@ -79,7 +69,6 @@ class GossipContext:
     model_tau_of_means: float | None = None  # `model_tau` for a mean of memories
     diff_grace_h: int = 24  # hours that an expired diff is kept
     tombstones_kept_d: int = 90  # days after which tombstones may be collected
-    features: tuple[str, ...] = FEATURES  # of the hello
     rng: random.Random = field(default_factory=random.Random)
     relay: RelayCache = field(default_factory=RelayCache)
     profiles: KnownProfiles = field(default_factory=KnownProfiles)  # of peers and of this node
@@ -88,15 +77,16 @@ class GossipContext:
     # compact summaries of a node's memories, by which peers decide whether to query it
     own_digests: OwnDigests = field(default_factory=OwnDigests)
     digests: MemberDigests = field(default_factory=MemberDigests)
-    questions: dict[bytes, RunningQuestion] = field(default_factory=dict)  # by request id
-    officer_calls: dict[bytes, RunningCall] = field(default_factory=dict)  # by request id
+    calls: Calls = field(default_factory=Calls)
 
+    hellos: Hellos = field(init=False)
     links: Links = field(init=False)
     relays: Relays = field(init=False)
     members: Members = field(init=False)
     peers: defaultdict[NodeId, Peer] = field(init=False)  # those of `members`
     liveness: Liveness = field(init=False)  # that of `members`
     scores: PeerScores = field(init=False)
+    audience: Audience = field(init=False)
     walks: WalkDriver = field(init=False)
     walk_starts: WalkStarts = field(init=False)
     quarantines: Quarantines = field(init=False)
@@ -109,16 +99,21 @@ class GossipContext:
     bound: tuple[str, ...] = field(default=(), init=False)  # host:port of each listener
     repair_due: Notifier = field(default_factory=Notifier, init=False)  # repair is due early
     peer_synced: Notifier = field(default_factory=Notifier, init=False)  # a tombstone pull ended
-    # hash of the access list that was last sent to the peers
-    announced_acls: dict[ProjectId, bytes] = field(default_factory=dict, init=False)
-    announced_hlc: int = field(default=0, init=False)  # of the newest agent key sent to peers
-    ask_trips: RoundTrips = field(default_factory=RoundTrips, init=False)  # of questions
-    question_rates: QuestionRates = field(default_factory=QuestionRates, init=False)
 
     def __post_init__(self) -> None:
+        self.quarantines = Quarantines(self.settings.quarantine)
+        self.hellos = Hellos(
+            node=self.node,
+            access=self.access,
+            model=self.model,
+            roster=Roster(),
+            quarantines=self.quarantines,
+            officer_nodes=lambda: self.erasure.settings.officer_nodes,
+        )
         self.links = Links(
             pinned=PinnedCertificates(self.node.identity),
-            make_hello=self.hello,
+            make_hello=self.hellos.make,
+            roster=self.hellos.roster,
             projects_of=lambda peer: [
                 each.project_id for each in self.access.current.shared_with(peer)
             ],
@@ -131,9 +126,19 @@ class GossipContext:
         self.peers, self.liveness = self.members.peers, self.members.liveness
         self.profile_spread = ProfileSpread(self.profiles.version_of)
         self.scores = PeerScores(self.settings.limits)
+        self.audience = Audience(
+            own=self.node.node_id,
+            model=self.model,
+            members=self.members,
+            links=self.links,
+            profiles=self.profiles,
+            scores=self.scores,
+            quarantines=self.quarantines,
+            settings=lambda: self.settings,
+            now=self.now,
+        )
         self.walks = WalkDriver(self, self.settings, self.rng)
         self.walk_starts = WalkStarts(self, self.walks, self.settings.limits, self.mono_ms)
-        self.quarantines = Quarantines(self.settings.quarantine)
         self.outbox = Outbox(
             db=self.db,
             node=self.node,
@@ -143,10 +148,12 @@ class GossipContext:
             count=self.hooks.count,
             rng=self.rng,
         )
-        self.tombstone_walks = TombstoneWalks(self.db, self._surroundings, self.post, self.rng)
+        self.tombstone_walks = TombstoneWalks(
+            self.db, self.audience.surroundings, self.members.tell, self.rng
+        )
         marks = CachedRead(self.db, repair.marks, "sync_marks")
         self.tombstone_repair = TombstoneRepair(
-            self.db, marks, self.quarantines, self._neighbours, self.mono_ms
+            self.db, marks, self.quarantines, self.audience.neighbours, self.mono_ms
         )
         self.diff_repair = DiffRepair(
             db=self.db,
@@ -217,31 +224,6 @@ class GossipContext:
         margin = self.model_tau_of_means - tau_range(self.settings, self.model_tau)[0]
         return max(0, round(margin * PPM))
 
-    def named_projects(self, peer: NodeId) -> list[ProjectId]:
-        """The projects listed in the hello to a peer: those shared with it, at most 256."""
-        shared = self.access.current.shared_with(peer)
-        return sorted(each.project_id for each in shared)[:MAX_PROJECTS]
-
-    def hello(self, nonce: bytes, peer: NodeId) -> Hello:
-        """The first message of this node on a new link."""
-        projects = [self.access.current.projects[each] for each in self.named_projects(peer)]
-        return Hello(
-            proto=PROTOCOL_VERSION,
-            features=self.features_for(peer),
-            node_id=self.node.node_id,
-            mesh_id=self.node.mesh_id,
-            nonce=nonce,
-            projects=tuple((each.project_id, each.acl.version, each.digest) for each in projects),
-            models=(self.model[:64],),
-            quarantined=self.quarantined(),
-        )
-
-    def features_for(self, peer: NodeId) -> tuple[str, ...]:
-        """The features advertised in the hello to a peer."""
-        answers = peer in self.erasure.settings.officer_nodes
-        extras = {ANSWERS_OFFICERS: answers, ROTATED_KEY: self.roster.rotated_key is not None}
-        return (*self.features, *(name for name, applies in extras.items() if applies))
-
     def wake(self) -> None:
         """Start walks and send outbox rows now; call it after their commit."""
         self.walk_starts.wake()
@@ -293,45 +275,9 @@ class GossipContext:
         """Members of a project without this node."""
         return self.members.of(project)
 
-    def _neighbours(self, project: ProjectId) -> list[NodeId]:
-        return [*filter(self.is_standing, self.peers_of(project) & self.liveness.live())]
-
-    def _surroundings(self, project: ProjectId) -> Surroundings:
-        own, live = self.node.node_id, self.peers_of(project) & self.liveness.live()
-        linked = {
-            each.peer_id
-            for each in self.links.live()
-            if project in each.shared_projects and shares_deltas(each.own, each.hello)
-        }
-        known = {node: self.profiles.get(node, project) for node in sorted({own, *live})}
-        profiles = {node: each for node, each in known.items() if each and each.model == self.model}
-        return Surroundings(own, len(live), sorted(linked), profiles)
-
-    def live_members(self, project: ProjectId) -> int:
-        """Number of live members of a project, this node included."""
-        return 1 + len(self.peers_of(project) & self.liveness.live())
-
     def knows_users(self, peer: NodeId) -> bool:
         """Whether a peer keeps users apart, so that it may be sent their data."""
         return self.members.knows_users(peer)
-
-    def view(self, project: ProjectId, *, of_user: bool = False) -> View:
-        """The peers that a walk in a project may choose from now, for a memory `of_user` or not."""
-        now = self.now()
-        barred = self.liveness.suspect_too_long(now) | self.scores.barred(now.mono_ms)
-        barred |= {each.peer_id for each in self.links.live() if each.tombstones_only}
-        barred |= set(self.quarantines.paused(project))  # their tombstones have not arrived yet
-        live = self.peers_of(project) & self.liveness.live()
-        if of_user:
-            live = live - {each for each in live if not self.knows_users(each)}
-        return self.profiles.view(project, live, self.model, now.mono_ms, barred)
-
-    def walk_energy(self, project: ProjectId, q8: bytes) -> int:
-        """The forwarding budget (energy) in milli-units for a new diff with this int8 vector."""
-        live = self.peers_of(project) & self.liveness.live()
-        view = self.profiles.view(project, live, self.model, self.mono_ms())
-        interested = energy.estimate_interested(1 + len(live), *view.count_interested(from_q8(q8)))
-        return energy.budget(self.settings.kappa, interested, 1 + len(live))
 
     def quarantined(self) -> bool:
         """True while any project is in quarantine."""

@@ -123,8 +123,8 @@ def announcement(project: ProjectAccess) -> Acl:
 def announce_acls(mesh: GossipContext) -> None:
     """Announce access lists that changed since the last call to the linked members."""
     for project in mesh.access.current.projects.values():
-        if mesh.announced_acls.get(project.project_id) != project.digest:
-            mesh.announced_acls[project.project_id] = project.digest
+        if mesh.hellos.announced_acls.get(project.project_id) != project.digest:
+            mesh.hellos.announced_acls[project.project_id] = project.digest
             for channel in mesh.links.live():
                 if channel.peer_id in project.nodes:
                     mesh.members.tell(channel.peer_id, announcement(project))
@@ -156,9 +156,9 @@ def announce_cards(mesh: GossipContext) -> None:
         card
         for project in mesh.access.current.projects.values()
         for card in project.cards.values()
-        if card.home_node == mesh.node.node_id and card.hlc > mesh.announced_hlc
+        if card.home_node == mesh.node.node_id and card.hlc > mesh.hellos.announced_hlc
     ]
-    mesh.announced_hlc = max((card.hlc for card in own), default=mesh.announced_hlc)
+    mesh.hellos.announced_hlc = max((card.hlc for card in own), default=mesh.hellos.announced_hlc)
     for channel in mesh.links.live():
         wires = [card.wire for card in own if card.project_id in channel.shared_projects]
         for page in paginate(wires, CARDS_PER_PAGE):
@@ -264,8 +264,7 @@ async def admit_members(mesh: GossipContext) -> None:
         mesh.tombstone_repair.forget(node_id)
         mesh.diff_repair.forget(node_id)
         mesh.outbox.refused.pop(node_id, None)
-        mesh.ask_trips.forget(node_id)  # round trips of questions, the searches sent to peers
-        mesh.question_rates.forget(node_id)
+        mesh.calls.forget(node_id)
     mesh.digests.drop_non_members(mesh)
     await _purge_agents_without_home(mesh)
     await _decommission(mesh)
@@ -304,7 +303,9 @@ async def close_outdated(mesh: GossipContext, channel: PeerChannel) -> None:
     It is dialled again.
     """
     peer, named = channel.peer_id, {each for each, *_ in channel.own.projects}
-    if set(mesh.named_projects(peer)) - named or channel.own.features != mesh.features_for(peer):
+    if set(
+        mesh.hellos.named_projects(peer)
+    ) - named or channel.own.features != mesh.hellos.features_for(peer):
         await channel.aclose(REDIAL_REASON)
 
 

@@ -66,13 +66,13 @@ async def ask_member(mesh: GossipContext, member: NodeId, question: OfficerAsk) 
     except Unsendable as error:
         raise InvalidInput("the search conditions are too long to send to other nodes") from error
     running = RunningCall(member, OfficerCall(mesh.now()))
-    mesh.officer_calls[question.number] = running
+    mesh.calls.of_officers[question.number] = running
     try:
         if not mesh.post(member, question):
             raise NotAnswered(NO_LINK)
         return await _await_answer(mesh, running)
     finally:
-        del mesh.officer_calls[question.number]
+        del mesh.calls.of_officers[question.number]
 
 
 async def _await_answer(mesh: GossipContext, running: RunningCall) -> bytes:
@@ -92,7 +92,7 @@ async def _await_answer(mesh: GossipContext, running: RunningCall) -> bytes:
 
 def take_answer(mesh: GossipContext, member: NodeId, piece: OfficerTell) -> None:
     """Pass a chunk of an answer to the waiting request; unsolicited chunks are dropped."""
-    running = mesh.officer_calls.get(piece.number)
+    running = mesh.calls.of_officers.get(piece.number)
     if running is not None and running.member == member:
         running.call.handle(piece, mesh.now())
         running.changed.notify()
@@ -100,7 +100,7 @@ def take_answer(mesh: GossipContext, member: NodeId, piece: OfficerTell) -> None
 
 def end_calls(mesh: GossipContext, member: NodeId) -> None:
     """Fail the open requests to a member whose link closed."""
-    for running in mesh.officer_calls.values():
+    for running in mesh.calls.of_officers.values():
         if running.member == member:
             running.call.handle(LinkEnded(), mesh.now())
             running.changed.notify()
@@ -112,7 +112,7 @@ async def answer_officer(mesh: GossipContext, channel: PeerChannel, asked: Offic
     status, data = OfficerStatus.REFUSED, b""
     # `tombstones_only`: a peer that may not receive the content of memories.
     if channel.peer_id in mesh.erasure.settings.officer_nodes and not channel.tombstones_only:
-        with mesh.question_rates.admit(channel.peer_id, mesh.mono_ms()) as admitted:
+        with mesh.calls.rates.admit(channel.peer_id, mesh.mono_ms()) as admitted:
             status = OfficerStatus.BUSY
             if admitted:
                 status, data = await _answer(mesh, channel, asked)

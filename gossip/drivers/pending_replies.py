@@ -14,7 +14,9 @@ from typing import Generic, TypeVar
 
 import trio
 
+from gossip.cores.limits import QuestionRates
 from gossip.cores.officer_call import OfficerCall
+from gossip.cores.round_trip import RoundTrips
 from gossip.wire.messages import Tell
 from storage.local_node import Notifier
 from storage.model import Hlc, NodeId, ProjectId
@@ -138,3 +140,18 @@ class RunningQuestion:
             self.awaited.remove(member)
             self.events.append((member, answer))
             self.arrived.set()
+
+
+@dataclass(slots=True)
+class Calls:
+    """This node's open questions and officers' calls, and the limits on those of its peers."""
+
+    questions: dict[bytes, RunningQuestion] = field(default_factory=dict)  # by request id
+    of_officers: dict[bytes, RunningCall] = field(default_factory=dict)  # by request id
+    trips: RoundTrips = field(default_factory=RoundTrips)  # of questions
+    rates: QuestionRates = field(default_factory=QuestionRates)
+
+    def forget(self, peer: NodeId) -> None:
+        """Drop what is known about a node that is no longer a member."""
+        self.trips.forget(peer)
+        self.rates.forget(peer)

@@ -95,7 +95,7 @@ class FirstContacts:
         access = mesh.access.current
         for peer in access.nodes() if rejecting else ():
             addresses = rejecting.intersection(mesh.roster.addresses_of(peer, access))
-            unknown = {*mesh.named_projects(peer)} - mesh.roster.removed_by.keys()
+            unknown = {*mesh.hellos.named_projects(peer)} - mesh.roster.removed_by.keys()
             is_due = peer not in self._asked_ms or mono - self._asked_ms[peer] >= ASK_AGAIN_MS
             if addresses and unknown and is_due:
                 self._asked_ms[peer] = mono

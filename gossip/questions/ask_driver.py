@@ -223,7 +223,11 @@ def _choose(
         mesh.now(),
         mesh.ask.members,
         # A profile lists a node's interests as vectors.
-        {each.peer: each.profile for each in mesh.view(project).candidates if each.profile},
+        {
+            each.peer: each.profile
+            for each in mesh.audience.view(project).candidates
+            if each.profile
+        },
     )
     if question.user is None:
         return choice
@@ -240,8 +244,7 @@ async def _run(
     mesh: GossipContext, question: MeshQuestion, choice: MemberChoice, left_s: float
 ) -> Finish | None:
     """Send the question and wait for the answers; None when an erasure ended it."""
-    # The state machine of one question; `ask_trips` are the round-trip times of earlier ones.
-    wave = AskWave(choice, max(1, round(left_s * 1_000)), mesh.ask_trips)
+    wave = AskWave(choice, max(1, round(left_s * 1_000)), mesh.calls.trips)
     number = mesh.node.random_bytes(16)
     message = Ask(
         question=number,
@@ -255,13 +258,13 @@ async def _run(
     )
     encode(message)  # raises Unsendable here, not in the task of a link
     with trio.CancelScope() as scope:
-        running = mesh.questions[number] = RunningQuestion(
+        running = mesh.calls.questions[number] = RunningQuestion(
             question.project, mesh.node.clock.now(), scope
         )
         try:
             return await _drive(mesh, question, wave, running, message)
         finally:
-            del mesh.questions[number]
+            del mesh.calls.questions[number]
             running.ended.set()
     return None
 

@@ -39,13 +39,13 @@ class QuestionExchange:
             case Ask():
                 nursery.start_soon(self._answer, message)
             case Tell():
-                if message.question in self.mesh.questions:
-                    self.mesh.questions[message.question].put(self.channel.peer_id, message)
+                if message.question in self.mesh.calls.questions:
+                    self.mesh.calls.questions[message.question].put(self.channel.peer_id, message)
 
     def close(self) -> None:
         """Clean up after the link closed; the peer can no longer invalidate its digests."""
         self.mesh.digests.forget(self.channel.peer_id)
-        for question in self.mesh.questions.values():
+        for question in self.mesh.calls.questions.values():
             question.put(self.channel.peer_id, None)
 
     async def _send_digest(self, request: DigestPull) -> None:

@@ -30,7 +30,7 @@ async def answer_question(mesh: GossipContext, channel: PeerChannel, asked: Ask)
     """Answer a peer's question within its time budget; errors are returned as a status."""
     answer: Tell | TellStatus = access_of(mesh, channel, asked.project)
     if answer is TellStatus.OK:  # unauthorised questions do not use up the shared rate limit
-        with mesh.question_rates.admit(channel.peer_id, mesh.mono_ms()) as admitted:
+        with mesh.calls.rates.admit(channel.peer_id, mesh.mono_ms()) as admitted:
             answer = await _answer(mesh, channel, asked) if admitted else TellStatus.BUSY
     told = answer if isinstance(answer, Tell) else Tell(asked.question, answer, (), 0)
     mesh.hooks.count("questions_served_total", told.status.value)

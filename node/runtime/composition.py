@@ -13,7 +13,7 @@ from erasure.tier_registry import ExternalTier
 from gossip import service
 from gossip.cores.profile import KnownProfiles
 from gossip.drivers import membership
-from gossip.drivers.pending_replies import RunningQuestion
+from gossip.drivers.pending_replies import Calls, RunningQuestion
 from gossip.drivers.relay_cache import RelayCache
 from gossip.gossip_context import GossipContext
 from gossip.hooks import MeshHooks
@@ -306,7 +306,7 @@ class _Parts:
             ask=self.config.ask.settings(),
             own_digests=self.residency.digests,
             digests=self.digests,
-            questions=self.questions,
+            calls=Calls(self.questions),
         )
 
     @cached_property
@@ -349,7 +349,7 @@ class _Parts:
             access=self.access,
             deliveries=self.deliveries,
             settings=memory_settings(self.config, self.calibration),
-            walk_energy=self.mesh.walk_energy,  # forwarding budget of a new memory
+            walk_energy=self.mesh.audience.walk_energy,  # forwarding budget of a new memory
             notify_mesh=self.mesh.wake,
             walk_tombstones=self.mesh.tombstone_walks.start,
             is_catching_up=self.mesh.quarantines.is_catching_up,

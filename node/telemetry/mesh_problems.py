@@ -123,7 +123,7 @@ def key_warnings(mesh: GossipContext) -> Iterator[NodeProblem]:
 
 def _is_cut_off(mesh: GossipContext, peer: NodeId) -> bool:
     """Whether this node was revoked from all projects that it shared with a peer."""
-    return mesh.roster.removed_by.keys() >= set(mesh.named_projects(peer))
+    return mesh.roster.removed_by.keys() >= set(mesh.hellos.named_projects(peer))
 
 
 def stamp_problems(services: Services) -> Iterator[NodeProblem]:

@@ -220,7 +220,7 @@ class MeshNode(Opened):
             HotSettings(ceiling=5_000),
             self.wall,
         )
-        self.mesh.features = self.features
+        self.mesh.hellos.features = self.features
         self.counted.follow(self.services)
         await self.services.extend_clock_reserve()
 
@@ -322,7 +322,7 @@ class MeshNode(Opened):
                 and len(other.mesh.links.live(self.id)) == 1
                 and all(
                     to.mesh.profiles.get(of.id, project) == of.mesh.own_profile(project)
-                    for project in self.mesh.named_projects(other.id)
+                    for project in self.mesh.hellos.named_projects(other.id)
                     for of, to in ((self, other), (other, self))
                 )
                 for other in others

@@ -151,7 +151,7 @@ async def test_a_new_certificate_in_one_project_cuts_no_link_in_another(town: To
     await b.stop()
     await b.start()
     await a.linked(b)
-    assert set(a.mesh.named_projects(b.id)) == projects
+    assert set(a.mesh.hellos.named_projects(b.id)) == projects
 
 
 async def test_a_newer_access_list_reaches_members_through_others(town: Town) -> None:

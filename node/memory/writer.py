@@ -196,7 +196,9 @@ async def _insert_without_conflicts(
         return {}
     model = context.embedder.model_id
     ordered = [new[position] for position in _lock_order(batch) if position in new]
-    added = await new_memories.insert_autocommit(context.db, model, ordered, expected)
+    added = await new_memories.insert_autocommit(
+        context.db, model, ordered, expected, is_importing=context.residency.is_importing
+    )
     return {at: made.memory for at, made in new.items() if made.memory.id in added}
 
 
@@ -217,7 +219,10 @@ async def store_batch(
     new = _with_announcements(context, batch, admitted, now)
     ordered = [position for position in _lock_order(batch) if position in new]
     added = await new_memories.insert(
-        tx, context.embedder.model_id, [new[position] for position in ordered]
+        tx,
+        context.embedder.model_id,
+        [new[position] for position in ordered],
+        is_importing=context.residency.is_importing,
     )
     # Source state: a hash and the visibility from the last import, by which edits are detected.
     await new_memories.set_source_states(

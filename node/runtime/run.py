@@ -79,6 +79,10 @@ SWITCH_S = 0.001
 """The GIL switch interval in seconds. With the default of 5 ms, a request waits that long after
 each system call."""
 
+YOUNG_OBJECTS = 10_000
+"""New objects after which the garbage collector runs. With the default of 700 it traverses every
+batch several times, which took a twelfth of an import's time."""
+
 OPEN_FILES = 8_192
 """The wanted limit of open file descriptors; many systems default to 1,024."""
 M_TRIM_THRESHOLD, M_MMAP_THRESHOLD = -1, -3
@@ -129,6 +133,7 @@ def run_node(
     """
     check_imports()
     sys.setswitchinterval(SWITCH_S)
+    gc.set_threshold(YOUNG_OBJECTS)
     return_large_allocations()
     allow_many_files()
     workspace.prepare()  # the node's folder

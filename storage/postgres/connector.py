@@ -246,7 +246,7 @@ async def set_search_path(connection: asyncpg.Connection, vector_schema: str | N
 
 
 def _session_settings(settings: DatabaseSettings) -> dict[str, str]:
-    """Timeouts that the server enforces for each session, in ms."""
+    """The settings of each session; timeouts are in ms."""
     return {
         "application_name": "mnemesh",
         "statement_timeout": str(int(settings.statement_timeout * 1000)),
@@ -255,6 +255,7 @@ def _session_settings(settings: DatabaseSettings) -> dict[str, str]:
             int(settings.idle_in_transaction_timeout * 1000)
         ),
         "client_connection_check_interval": "1000",
+        "gin_pending_list_limit": "64kB",  # the minimum, since every word search scans the list
     }
 
 

@@ -59,26 +59,40 @@ class SourceState(msgspec.Struct, frozen=True):
 
 
 async def insert(
-    tx: Tx, model: str, memories: Sequence[NewMemory], *, as_variants: bool = False
+    tx: Tx,
+    model: str,
+    memories: Sequence[NewMemory],
+    *,
+    as_variants: bool = False,
+    is_importing: bool = False,
 ) -> set[MemoryId]:
     """Insert memories, except duplicates of undeleted ones by text, source id or idempotency key.
 
     Returns the inserted ids. Of two that conflict with each other the first is inserted. The caller
     has called `Scopes.epochs_for_write` for their scopes. `as_variants` inserts a text even if it
-    is stored with other metadata.
+    is stored with other metadata. `is_importing` favours inserts over word searches in the rows.
     """
     if are_short(memories):
         arguments = statement_arguments(model, memories, ())
     else:
         arguments = await asyncio.to_thread(statement_arguments, model, memories, ())
     rows = await tx.fetch(
-        SQL.insert_memories, as_variants=as_variants, with_events=True, **arguments
+        SQL.insert_memories,
+        as_variants=as_variants,
+        is_importing=is_importing,
+        with_events=True,
+        **arguments,
     )
     return {row["id"] for row in rows}
 
 
 async def insert_autocommit(
-    db: Database, model: str, memories: Sequence[NewMemory], expected: Collection[ExpectedEpoch]
+    db: Database,
+    model: str,
+    memories: Sequence[NewMemory],
+    expected: Collection[ExpectedEpoch],
+    *,
+    is_importing: bool = False,
 ) -> set[MemoryId]:
     """`insert` as a transaction of its own, committed when it returns. Called from trio.
 
@@ -89,7 +103,11 @@ async def insert_autocommit(
     else:
         arguments = await trio.to_thread.run_sync(statement_arguments, model, memories, expected)
     rows = await db.autocommit(
-        SQL.insert_memories, as_variants=False, with_events=True, **arguments
+        SQL.insert_memories,
+        as_variants=False,
+        is_importing=is_importing,
+        with_events=True,
+        **arguments,
     )
     return {row["id"] for row in rows}
 
@@ -101,7 +119,9 @@ async def insert_copies(tx: Tx, model: str, memories: Sequence[NewMemory]) -> se
         arguments = statement_arguments(model, ordered, ())
     else:
         arguments = await asyncio.to_thread(statement_arguments, model, ordered, ())
-    rows = await tx.fetch(SQL.insert_memories, as_variants=True, with_events=False, **arguments)
+    rows = await tx.fetch(
+        SQL.insert_memories, as_variants=True, is_importing=False, with_events=False, **arguments
+    )
     return {row["id"] for row in rows}
 
 

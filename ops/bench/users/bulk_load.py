@@ -176,7 +176,11 @@ def _write(
             values = new_memories.statement_arguments(embedder.model_id, made, ())
             runner.run(
                 node.execute(
-                    query.text, *bind(query, values | {"as_variants": True, "with_events": True})
+                    query.text,
+                    *bind(
+                        query,
+                        values | {"as_variants": True, "is_importing": True, "with_events": True},
+                    ),
                 )
             )
             cold.apply(keys_of_ids(()), [*map(_entry, made)])

@@ -2337,6 +2337,8 @@ CREATE INDEX memories_general ON public.memories USING btree (agent_id, created_
 
 CREATE INDEX memories_hidden ON public.memories USING btree (id) WHERE ((deleted_at IS NOT NULL) OR (superseded_by IS NOT NULL) OR (visibility <> 'global'::text));
 
+CREATE INDEX memories_hlc ON public.memories USING btree (hlc);
+
 CREATE UNIQUE INDEX memories_idempotency ON public.memories USING btree (idempotency_key, public.user_key(user_id), agent_id, project_id, scope_label) NULLS NOT DISTINCT WHERE ((idempotency_key IS NOT NULL) AND (deleted_at IS NULL) AND (visibility <> 'archived'::text));
 ALTER INDEX public.memories_idempotency ALTER COLUMN 2 SET STATISTICS 0;
 
@@ -2383,7 +2385,7 @@ CREATE INDEX memories_user ON public.memories USING btree (user_id, created_at D
 CREATE INDEX memories_user_digest ON public.memories USING btree (public.user_digest(user_id)) WHERE (user_id IS NOT NULL);
 ALTER INDEX public.memories_user_digest ALTER COLUMN 1 SET STATISTICS 0;
 
-CREATE INDEX memories_words ON public.memories USING gin (words) WITH (fastupdate='on', gin_pending_list_limit='64');
+CREATE INDEX memories_words ON public.memories USING gin (words) WITH (fastupdate='on');
 
 CREATE INDEX memory_entity_mentions_entity ON public.memory_entity_mentions USING btree (entity_id);
 

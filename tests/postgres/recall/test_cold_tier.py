@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Callable
+from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 
@@ -24,6 +25,8 @@ from storage.filters import Filters
 from storage.hot.settings import DAY_MS
 from storage.model import AgentProfile, Memory
 from storage.postgres.pool import Tx
+from storage.rows import new_memories
+from storage.rows.new_memories import NewMemory
 from storage.words.terms import key_of
 from tests.support.erasure_nodes import agent as erased_agent
 from tests.support.erasure_nodes import predicate, request
@@ -270,6 +273,22 @@ async def test_a_bulk_import_is_found_before_it_is_in_the_graph(
     await world.services.snapshots.tick()
     assert world.context.residency.is_complete
     assert all(each.id in world.graph for each in stored)
+
+
+@pytest.mark.parametrize(("is_importing", "limit"), [(False, "64kB"), (True, "1MB")])
+async def test_only_an_import_lets_words_wait_longer_for_their_index(
+    world: World, is_importing: bool, limit: str
+) -> None:
+    async def setting(tx: Tx) -> object:
+        return await tx.fetchval(statement("SHOW gin_pending_list_limit"))
+
+    async def insert(tx: Tx) -> object:
+        copy = NewMemory(replace(stored, id=bytes(16), content_hash="other"), None)
+        assert await new_memories.insert(tx, "model", [copy], is_importing=is_importing)
+        return await setting(tx)
+
+    stored = await world.store(await world.agent("a1"), "a quagga")
+    assert (await world.db.transact(insert), await world.db.read(setting)) == (limit, "64kB")
 
 
 async def test_idle_memories_stay_cold_over_a_restart_until_they_are_recalled(world: World) -> None:

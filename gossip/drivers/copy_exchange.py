@@ -78,7 +78,6 @@ class CopyExchange:
                 await self._take_repaired(message, is_admitted, nursery)
             case Copy():
                 read = self._read(message.body, message.sig, message.hop)
-                self._answer([SendAck(self._peer, read.diff_id, AckStatus.RECEIVED)], [read])
                 await self._receive([read], nursery, is_admitted=is_admitted)
             case Ack():
                 await self._take_acks(
@@ -130,6 +129,8 @@ class CopyExchange:
             except CopyRefused as error:
                 refused += mesh.walks.refuse(peer, read.diff_id, read.hop, error.refusal)
             else:
+                if not isinstance(read.hop, Branch):  # a batch was answered when it was read
+                    self._answer([SendAck(peer, read.diff_id, AckStatus.RECEIVED)], batch)
                 content = inbound.record.content
                 if content is None and await repair.wants(mesh, inbound):
                     nursery.start_soon(self._receive_long, read, inbound)

@@ -11,6 +11,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from gossip.cores import profile
+from gossip.cores.limits import PeerGrade
 from gossip.drivers.channel import PeerChannel
 from gossip.settings import AckSettings
 from gossip.wire.messages import (
@@ -19,6 +20,7 @@ from gossip.wire.messages import (
     Acl,
     AclPage,
     AclPull,
+    Branch,
     Busy,
     Cards,
     Content,
@@ -33,9 +35,12 @@ from gossip.wire.messages import (
     Pong,
     ProfileMsg,
     Pull,
+    TombOffer,
+    TombOfferAck,
     Tombs,
     TombsAck,
     Topic,
+    WalkCopy,
     WantContent,
 )
 from storage.identity import clock, records
@@ -230,9 +235,9 @@ async def test_acks_with_another_nonce_settle_nothing(link: HostileLink) -> None
         " now(), now())"
     )
     a.mesh.outbox_due.notify()
-    await link.heard(Tombs)
+    offer = await link.heard(TombOffer)
     wrong = bytes(16)
-    await channel.send(TombsAck(0, (records.record_id(b"", b"\x00"),), (), wrong))
+    await channel.send(TombOfferAck(offer.ids, (), wrong))
     await channel.send(Ack(bytes(32), AckStatus.STORED, "", wrong))
     await link.alive()
     assert await a.outbox(bytes(16)) == {link.m.id: "sent"}
@@ -392,6 +397,25 @@ async def test_a_flood_of_copies_is_cut_and_a_tombstone_passes_in_it(link: Hosti
     await until(lambda: a.tombstoned(victim.memory), "the tombstone passes", 20)
     await until(lambda: _untraced(a, victim.memory), "the content is gone")
     assert a.count("refused_total", "rate") > 0
+
+
+async def test_a_batch_of_forged_copies_bars_its_sender_before_it_is_read_through(
+    link: HostileLink,
+) -> None:
+    body = await link.body()
+    branch = Branch(0, 1, 0, 0, 0, (), bytes(4), b"", b"", 0, True)
+    forged = WalkCopy(records.encode(body), bytes(64), branch)
+    for _ in range(3):
+        await link.channel.send(Copies((forged,) * 20))
+    await until(lambda: _is_barred(link), "the sender is barred")
+    assert not await link.a.has(body.memory)
+    assert link.a.count("refused_total", "signature") < 20
+
+
+async def _is_barred(link: HostileLink) -> bool:
+    return (
+        link.a.mesh.grade(link.m.id) is not PeerGrade.FULL and link.a.count("refused_total") >= 60
+    )
 
 
 async def test_copies_that_were_not_fetched_do_not_pass_as_repair(link: HostileLink) -> None:

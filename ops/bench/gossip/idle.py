@@ -158,8 +158,11 @@ def _signed(home: Node, agent: bytes, own: Profile, count: int, seed: int) -> It
     assert key is not None
     now, rng, ttl = datetime.now(UTC), np.random.default_rng(seed), timedelta(hours=1)
     now_ms = round(now.timestamp() * 1_000)
+    interest = np.frombuffer(own.entries[0].q, np.int8).astype(np.float64)  # of every node
+    interest /= np.linalg.norm(interest)
     for number in range(count):
-        vector = rng.standard_normal(len(own.entries[0].q)).astype("<f2")
+        drawn = rng.standard_normal(len(interest))
+        vector = (drawn - interest * (drawn @ interest)).astype("<f2")  # not wanted, even by chance
         memory, hlc = (
             make_memory_id(agent, rng.bytes(16)),
             clock.from_millis(now_ms - count + number),

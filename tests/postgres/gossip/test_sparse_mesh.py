@@ -15,6 +15,7 @@ from gossip.cores.liveness import PeerState
 from gossip.drivers import dialer, overlay_driver, transport
 from gossip.drivers.channel import PeerChannel
 from gossip.drivers.links import PeerUnreachable
+from gossip.settings import MembershipSettings, RepairSettings
 from gossip.wire.messages import Presence, Presences
 from node.api.results import as_json
 from node.memory.mesh.recall import recall_mesh
@@ -24,7 +25,11 @@ from node.telemetry.mesh_problems import link_problems
 from storage.model import ProjectId, ReadPolicy, Scope, ScopeKind
 from tests.support.mesh import FAST, MeshNode, Town, until
 
-TWO_LINKS = replace(FAST, membership=replace(FAST.membership, links=2, suspect_s=60, dead_s=60))
+TWO_LINKS = replace(
+    FAST,
+    repair=RepairSettings(period_s=2.0),
+    membership=MembershipSettings(links=2, suspect_s=60, dead_s=60),
+)
 ROSES = "roses garden soil"
 SHIPS = "ships harbour crane"
 
@@ -38,21 +43,29 @@ async def ring(town: Town) -> tuple[list[MeshNode], ProjectId]:
     return sorted(nodes, key=lambda node: overlay._position(0, node.id)), project
 
 
-async def unlinked(nodes: list[MeshNode]) -> None:
+async def unlinked(nodes: list[MeshNode], project: ProjectId) -> None:
     """Skip the minute for which unused links stay open."""
 
     async def is_ring() -> bool:
+        if any([await _needs_links(node, project) for node in nodes]):
+            return False
         for node in nodes:
             for channel in node.mesh.links.live():
                 node.mesh.members.overlay._wanted.pop(channel.peer_id, None)
         return all(
             {each.peer_id for each in node.mesh.links.live()} == {nodes[n - 1].id, nodes[n - 3].id}
             and {each.status for each in views.members(node.mesh)} == {"alive"}
-            and not node.mesh.quarantined()
             for n, node in enumerate(nodes)
         )
 
     await until(is_ring, "only the ring is linked")
+
+
+async def _needs_links(node: MeshNode, project: ProjectId) -> bool:
+    mesh = node.mesh
+    return bool(
+        mesh.quarantined() or mesh.quarantines.paused(project) or await mesh.outbox.waiting.get()
+    )
 
 
 async def test_everything_reaches_a_member_without_a_link(
@@ -60,8 +73,9 @@ async def test_everything_reaches_a_member_without_a_link(
 ) -> None:
     nodes, project = await ring(town)
     here, between, far, _ = nodes
-    await unlinked(nodes)
+    await unlinked(nodes, project)
     assert [*link_problems(here.services)] == []
+    await _refutes_a_lie(here, between, far)
 
     writer = await here.agent("writer", "anything at all", project, ReadPolicy.SHARED)
     await far.agent("gardener", ROSES, project)
@@ -77,7 +91,7 @@ async def test_everything_reaches_a_member_without_a_link(
     await until(lambda: far.has(memory.id), "a memory")
 
     answer = await far.remember(docker, "the crane of the harbour lifts forty tons")
-    await unlinked(nodes)
+    await unlinked(nodes, project)
     here.mesh.ask = replace(here.mesh.ask, deadline_ms=60_000)
     query = RecallQuery(query="how much does the crane lift", agent=writer)
     found = await recall_mesh(here.context, here.mesh, query, auto=False)
@@ -86,7 +100,7 @@ async def test_everything_reaches_a_member_without_a_link(
     async def is_acknowledged() -> bool:
         return (await here.outbox(memory.id)).get(far.id) == "done"
 
-    await unlinked(nodes)
+    await unlinked(nodes, project)
     await here.forget(writer, memory.id)
     await until(is_acknowledged, "a forget")
     assert not await far.has(memory.id)
@@ -98,7 +112,7 @@ async def test_everything_reaches_a_member_without_a_link(
 
     blocked = [(far.mesh.address(), here.mesh.links), (here.mesh.address(), far.mesh.links)]
     monkeypatch.setattr(dialer, "dial", firewalled)
-    await unlinked(nodes)
+    await unlinked(nodes, project)
     for node in nodes:
         await node.tasks.start(driver.run, node.mesh.erasure)
     scope = Scope(ScopeKind.AGENT, writer.id)
@@ -112,9 +126,6 @@ async def test_everything_reaches_a_member_without_a_link(
 
     assert await until(receipts, "an erasure, through a relay") == ["acked"] * 3
     assert not here.mesh.links.is_direct(far.id)
-
-    await unlinked(nodes)
-    await _refutes_a_lie(here, between, far)
 
 
 async def _refutes_a_lie(here: MeshNode, liar: MeshNode, accused: MeshNode) -> None:

@@ -62,6 +62,9 @@ SELECT indexrelid::regclass::text, pg_get_indexdef(indexrelid),
 FROM pg_index WHERE indrelid = ANY ($1::text[]::regclass[]) AND NOT indisprimary
 """
 
+Row = tuple[str | None, str]
+"""The user and the text of a memory."""
+
 
 @dataclass(frozen=True, slots=True)
 class Destination:
@@ -83,19 +86,26 @@ def load(
         run_embedded(data, into.workspace.parent / "load.log", _SERVER) as server,
         allow_login(data, SUPERUSER),
     ):
-        owner = {**server.connect_kwargs, "user": SUPERUSER, "server_settings": _SESSION}
-        indexes = asyncio.run(_drop_indexes(owner))
-        workers = min(os.cpu_count() or 1, 8, -(-len(rows) // BATCH))
-        cold = ColdFolder(Workspace(into.workspace).cold)
-        parts = [into.workspace / f"cold-{n}" for n in range(workers)]
-        with ProcessPoolExecutor(workers, multiprocessing.get_context("spawn")) as pool:
-            for done in [
-                pool.submit(_write, into, owner, rows[n::workers], baseline, part)
-                for n, part in enumerate(parts)
-            ]:
-                done.result()
-        _join(parts, cold, asyncio.run(_progress(owner)))
-        asyncio.run(_create_indexes(owner, indexes, workers))
+        load_rows(into, {**server.connect_kwargs, "user": SUPERUSER}, rows, baseline)
+
+
+def load_rows(
+    into: Destination, superuser: dict[str, Any], rows: Sequence[Row], baseline: Path | None = None
+) -> None:
+    """Store memories in a running server; `superuser` has the arguments of a connection to it."""
+    owner = {**superuser, "server_settings": _SESSION}
+    indexes = asyncio.run(_drop_indexes(owner))
+    workers = min(os.cpu_count() or 1, 8, -(-len(rows) // BATCH))
+    cold = ColdFolder(Workspace(into.workspace).cold)
+    parts = [into.workspace / f"cold-{n}" for n in range(workers)]
+    with ProcessPoolExecutor(workers, multiprocessing.get_context("spawn")) as pool:
+        for done in [
+            pool.submit(_write, into, owner, rows[n::workers], baseline, part)
+            for n, part in enumerate(parts)
+        ]:
+            done.result()
+    _join(parts, cold, asyncio.run(_progress(owner)))
+    asyncio.run(_create_indexes(owner, indexes, workers))
 
 
 async def _progress(owner: dict[str, Any]) -> Progress:
@@ -146,6 +156,7 @@ async def _create_indexes(owner: dict[str, Any], scripts: Sequence[str], workers
             [script.partition("; ")[0] for script in scripts],
             [rest for script in scripts if (rest := script.partition("; ")[2])],
             [f"VACUUM ANALYZE {table}" for table in TABLES],
+            ["CHECKPOINT"],
         ):
             await asyncio.gather(*map(pool.execute, statements))
 
@@ -153,7 +164,7 @@ async def _create_indexes(owner: dict[str, Any], scripts: Sequence[str], workers
 def _write(
     into: Destination,
     owner: dict[str, Any],
-    rows: Sequence[tuple[str, str]],
+    rows: Sequence[Row],
     baseline: Path | None,
     cold_folder: Path,
 ) -> None:
@@ -207,7 +218,9 @@ def _entry(new: NewMemory) -> Entry:
     )
 
 
-def _memory(into: Destination, user_id: str, text: str, now: datetime, number: int) -> Memory:
+def _memory(
+    into: Destination, user_id: str | None, text: str, now: datetime, number: int
+) -> Memory:
     content, stamp = normalize(text), int(now.timestamp() * 1000) << 16 | number
     return Memory(
         id=make_memory_id(into.agent_id, os.urandom(8)),

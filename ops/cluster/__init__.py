@@ -1,0 +1,1 @@
+"""A node with a standby and readers on PostgreSQL under Patroni, run through faults."""

@@ -1,0 +1,22 @@
+# For the nodes and the readers alike; keep everything but the addresses equal on all of them.
+
+database:
+  dsn: "postgresql://mnemesh:${NODE_PASSWORD}@${POSTGRES_HOSTS}/mnemesh"
+
+auth:
+  mode: team
+
+network:
+  host: "${PUBLIC_HOST}"
+  bind: "${ADDRESS}"
+  port: ${HTTP_PORT}
+  behind_proxy: true
+
+agent_port:
+  listen: "${ADDRESS}:${AGENT_PORT}"
+
+readers:
+  # Outlasts Patroni's failover, so that recalls go on. A deletion waits this long for a lost reader.
+  lease: 25s
+  # Only a reader uses it: the PostgreSQL member on its own machine.
+  replica: "postgresql://mnemesh:${NODE_PASSWORD}@${ADDRESS}:${POSTGRES_PORT}/mnemesh"

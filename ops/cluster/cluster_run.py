@@ -232,7 +232,7 @@ def _check_ledger(cluster: Cluster, api: Api, erasures: Sequence[str], findings:
     is_intact = not (ledger["fault"] or ledger["forks"])
     findings.check("ledger", "the ledger verifies", is_intact, "==", True, json.dumps(ledger))
     node = ("--url", api.url, "--token", cluster.token)
-    done = cluster.command("erasure", "bundle", erasures[-1], "evidence", *node)
+    done = cluster.command("certificate", erasures[-1], "-o", "evidence", *node)
     if done.returncode == 0:
         done = cluster.command("verify", "evidence", "--trust", "evidence/trust.json")
     is_valid = done.returncode in (0, 2)  # 2: valid, with places that it does not cover

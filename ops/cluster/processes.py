@@ -2,8 +2,8 @@
 
 Patroni detaches PostgreSQL, and paused processes ignore SIGTERM, so neither a process group nor a
 polite stop is enough. The janitor is a process of its own that waits for its input to close, which
-also happens when the run is killed. It knows the run's processes by a variable in their environment,
-and PostgreSQL's, which overwrite theirs, by their data folder. Linux only.
+also happens when the run is killed. It knows the run's processes by a variable in their
+environment, and PostgreSQL's, which overwrite theirs, by their data folder. Linux only.
 """
 
 from __future__ import annotations

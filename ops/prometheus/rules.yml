@@ -9,6 +9,13 @@
 #       authorization: {credentials_file: /etc/prometheus/mnemesh-token}
 #       static_configs: [{targets: ["127.0.0.1:3850"]}]
 #
+# For the set-up of ops/ha, list every node and reader with a label `cluster`, and add:
+#
+#     - job_name: haproxy
+#       static_configs: [{targets: ["10.0.0.1:8405", "10.0.0.2:8405"]}]
+#     - job_name: patroni
+#       static_configs: [{targets: ["10.0.0.1:8008", "10.0.0.2:8008", "10.0.0.3:8008"]}]
+#
 # `runbook` is the page of the alert in the repository.
 
 groups:
@@ -167,3 +174,43 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} rejected a change of agent.yaml"
           runbook: ops/runbooks/MnemeshReloadRejected.md
+
+      - alert: MnemeshNoActiveNode
+        expr: haproxy_backend_active_servers{proxy="active"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} finds no active node"
+          runbook: ops/runbooks/MnemeshNoActiveNode.md
+
+      - alert: MnemeshNoStandby
+        expr: sum by (cluster) (mnemesh_role{role="standby", cluster!=""}) == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }} has no standby"
+          runbook: ops/runbooks/MnemeshNoStandby.md
+
+      - alert: MnemeshReaderDown
+        expr: haproxy_server_status{proxy="readers", server=~"reader.*", state="UP"} == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.server }} does not answer recalls"
+          runbook: ops/runbooks/MnemeshReaderDown.md
+
+      - alert: MnemeshNoReplica
+        expr: max by (scope) (patroni_sync_standby) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.scope }} has no synchronous replica, so writes wait"
+          runbook: ops/runbooks/MnemeshNoReplica.md
+
+      - alert: MnemeshEtcdLost
+        expr: time() - patroni_dcs_last_seen > 60
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.name }} cannot reach etcd"
+          runbook: ops/runbooks/MnemeshEtcdLost.md

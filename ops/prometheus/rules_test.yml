@@ -238,3 +238,65 @@ tests:
               summary: "a: an erasure left records in rows of memories"
               runbook: ops/runbooks/MnemeshErasureResidue.md
       - {alertname: MnemeshErasureResidue, eval_time: 2h, exp_alerts: []}
+
+  - name: a cluster with every fault
+    interval: 1m
+    input_series:
+      - {series: 'haproxy_backend_active_servers{instance="lb", proxy="active"}', values: 0x20}
+      - {series: 'haproxy_server_status{instance="lb", proxy="readers", server="reader1", state="UP"}', values: 0x20}
+      - {series: 'mnemesh_role{instance="a", cluster="c", role="standby"}', values: 0x20}
+      - {series: 'mnemesh_role{instance="single", role="standby"}', values: 0x20}
+      - {series: 'patroni_sync_standby{name="one", scope="mnemesh"}', values: 0x20}
+      - {series: 'patroni_dcs_last_seen{name="one", scope="mnemesh"}', values: 0x20}
+    alert_rule_test:
+      - alertname: MnemeshNoActiveNode
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {instance: lb, proxy: active, severity: critical}
+            exp_annotations:
+              summary: "lb finds no active node"
+              runbook: ops/runbooks/MnemeshNoActiveNode.md
+      - alertname: MnemeshNoStandby
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {cluster: c, severity: warning}
+            exp_annotations:
+              summary: "c has no standby"
+              runbook: ops/runbooks/MnemeshNoStandby.md
+      - alertname: MnemeshReaderDown
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {instance: lb, proxy: readers, server: reader1, state: UP, severity: warning}
+            exp_annotations:
+              summary: "reader1 does not answer recalls"
+              runbook: ops/runbooks/MnemeshReaderDown.md
+      - alertname: MnemeshNoReplica
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {scope: mnemesh, severity: critical}
+            exp_annotations:
+              summary: "mnemesh has no synchronous replica, so writes wait"
+              runbook: ops/runbooks/MnemeshNoReplica.md
+      - alertname: MnemeshEtcdLost
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {name: one, scope: mnemesh, severity: warning}
+            exp_annotations:
+              summary: "one cannot reach etcd"
+              runbook: ops/runbooks/MnemeshEtcdLost.md
+
+  - name: a cluster that fails over
+    interval: 1m
+    input_series:
+      - {series: 'haproxy_backend_active_servers{instance="lb", proxy="active"}', values: 1x9 0 1x10}
+      - {series: 'haproxy_server_status{instance="lb", proxy="readers", server="reader1", state="UP"}', values: 1x9 0 1x10}
+      - {series: 'mnemesh_role{instance="a", cluster="c", role="standby"}', values: 1x9 0 1x10}
+      - {series: 'mnemesh_role{instance="single", role="standby"}', values: 0x20}
+      - {series: 'patroni_sync_standby{name="one", scope="mnemesh"}', values: 1x9 0 1x10}
+      - {series: 'patroni_dcs_last_seen{name="one", scope="mnemesh"}', values: 0+60x20}
+    alert_rule_test:
+      - {alertname: MnemeshNoActiveNode, eval_time: 11m, exp_alerts: []}
+      - {alertname: MnemeshNoStandby, eval_time: 11m, exp_alerts: []}
+      - {alertname: MnemeshReaderDown, eval_time: 11m, exp_alerts: []}
+      - {alertname: MnemeshNoReplica, eval_time: 11m, exp_alerts: []}
+      - {alertname: MnemeshEtcdLost, eval_time: 11m, exp_alerts: []}

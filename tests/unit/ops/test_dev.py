@@ -19,6 +19,7 @@ SCRIPT = Path(__file__).parents[3] / "ops" / "dev"
 COMMANDS = (
     "mesh",
     "chaos",
+    "cluster",
     "test",
     "check",
     "bench",

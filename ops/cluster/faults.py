@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 import random
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence, Sized
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -50,7 +50,8 @@ class Scene:
     def await_calls(self, *, deletion: bool) -> None:
         """Wait for more acknowledged calls; two of each, as one may have been answered before."""
         agents = self.agents
-        done = [*agents.written.values(), agents.recalled, *([agents.deleted] if deletion else [])]
+        done: list[Sized] = [*agents.written.values(), agents.recalled]
+        done += [agents.deleted] if deletion else []
         wanted = [len(each) + 2 for each in done]
         until(
             lambda: all(len(each) >= count for each, count in zip(done, wanted, strict=True)),

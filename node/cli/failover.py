@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 import queue
+import socket
 import threading
 import time
 from collections.abc import Callable, Sequence
@@ -16,6 +17,7 @@ from concurrent.futures import Future, wait
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final, TypeVar
+from weakref import WeakKeyDictionary
 
 import httpx
 
@@ -48,6 +50,8 @@ class FailoverTransport(httpx.BaseTransport):
         self.current = self._urls[0]
         """The address that was ready last."""
         self._trusted_until = 0.0
+        self._sockets: WeakKeyDictionary[socket.socket, str] = WeakKeyDictionary()
+        self._lock = threading.Lock()
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:
         path = str(request.url).removeprefix(self._urls[0])
@@ -103,7 +107,7 @@ class FailoverTransport(httpx.BaseTransport):
 
     def _fault(self, url: str, probe: str = "/ready") -> str:
         """Why an address does not serve; empty if it does."""
-        limits = {"timeout": httpx.Timeout(READY_S).as_dict()}
+        limits = {"timeout": httpx.Timeout(READY_S).as_dict(), "trace": partial(self._trace, url)}
         try:
             response = self._transport.handle_request(
                 httpx.Request("GET", url + probe, extensions=limits)
@@ -121,14 +125,30 @@ class FailoverTransport(httpx.BaseTransport):
             url + path,
             headers=headers,
             content=request.read(),
-            extensions=request.extensions,
+            extensions={**request.extensions, "trace": partial(self._trace, url)},
         )
         answer = _in_thread(partial(self._send, moved))
         while not wait([answer], WATCH_S).done:
             if self._fault(url, "/health") and not answer.done():
                 answer.add_done_callback(_discard)
+                self._disconnect(url)
                 raise httpx.ReadTimeout("")
         return answer.result()
+
+    def _trace(self, url: str, event: str, info: dict[str, Any]) -> None:
+        if event in ("connection.connect_tcp.complete", "connection.start_tls.complete"):
+            with self._lock:
+                self._sockets[info["return_value"].get_extra_info("socket")] = url
+
+    def _disconnect(self, url: str) -> None:
+        """End the connections to a paused process, so that it drops their requests on waking.
+
+        Otherwise it could store a memory again that was stored elsewhere and since forgotten.
+        """
+        with self._lock:
+            for each in [each for each, to in self._sockets.items() if to == url]:
+                with suppress(OSError):  # it is closed already
+                    socket.socket.shutdown(each, socket.SHUT_RDWR)  # below TLS, which is in use
 
     def _send(self, request: httpx.Request) -> httpx.Response:
         """A body of known length is read here, so that a break within it is retried, too."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -51,6 +51,8 @@ class Proxy:
     connect: Callable[[], Any]
     fault: str
     has_failed: bool = False
+    abandoned: trio.Event = field(default_factory=trio.Event)
+    """Set when the client has closed the connection of the marked request."""
 
     async def serve(self, client: trio.SocketStream) -> None:
         with suppress(trio.BrokenResourceError):
@@ -62,14 +64,18 @@ class Proxy:
                     both.start_soon(self._pass, node, client, both.cancel_scope, True)
 
     async def _pass(self, source: Any, sink: Any, both: trio.CancelScope, is_answer: bool) -> None:
+        is_marked = False
         with suppress(trio.BrokenResourceError):
             async for data in source:
-                self.has_failed |= MARK.encode() in data
+                is_marked |= MARK.encode() in data
+                self.has_failed |= is_marked
                 if self.has_failed and self.fault == "pause":
-                    await trio.sleep_forever()
+                    continue
                 if self.has_failed and is_answer:
                     break
                 await sink.send_all(data)
+        if is_marked:
+            self.abandoned.set()
         both.cancel()
 
 
@@ -85,8 +91,15 @@ async def before_port(port: Port, fault: str, *, has_failed: bool = False) -> li
 
 
 async def before_http(served: Edge, nursery: trio.Nursery, fault: str) -> str:
+    return await listening_for(proxy_of(served, fault), nursery)
+
+
+def proxy_of(served: Edge, fault: str) -> Proxy:
     number = int(served.url.rpartition(":")[2])
-    proxy = Proxy(partial(trio.open_tcp_stream, "127.0.0.1", number), fault)
+    return Proxy(partial(trio.open_tcp_stream, "127.0.0.1", number), fault)
+
+
+async def listening_for(proxy: Proxy, nursery: trio.Nursery) -> str:
     (listener,) = await nursery.start(partial(trio.serve_tcp, proxy.serve, 0, host="127.0.0.1"))
     return f"http://127.0.0.1:{listener.socket.getsockname()[1]}"
 
@@ -243,13 +256,14 @@ async def test_an_mcp_call_leaves_a_paused_process(
 ) -> None:
     for name, seconds in {"READY_S": 0.5, "WATCH_S": 0.05, "FAILOVER_S": 120.0}.items():
         monkeypatch.setattr(failover, name, seconds)
-    link = NodeLink(
-        None, f"{await before_http(served, nursery, 'pause')},{served.url}", LOCAL, None
-    )
+    proxy = proxy_of(served, "pause")
+    link = NodeLink(None, f"{await listening_for(proxy, nursery)},{served.url}", LOCAL, None)
     call = {"name": "remember", "arguments": {"content": f"a {MARK}"}}
     request = {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": call}
     assert not (await trio.to_thread.run_sync(link.ask, request))["result"].get("isError")
     assert await contents(served) == [f"a {MARK}"]
+    if proxy.has_failed:  # on a slow machine the client may not have chosen it
+        await proxy.abandoned.wait()
 
 
 @pytest.mark.usefixtures("in_order")

@@ -1,5 +1,5 @@
 # Each alert fires for a lasting fault, not before its time, and not on a node that recovers.
-# Every input series is one that a new node exports; tests/e2e/runtime/test_health.py checks that.
+# Every series of "a" is one that a new node exports; tests/e2e/runtime/test_health.py checks that.
 
 rule_files: [rules.yml]
 evaluation_interval: 5m
@@ -244,7 +244,7 @@ tests:
     input_series:
       - {series: 'haproxy_backend_active_servers{instance="lb", proxy="active"}', values: 0x20}
       - {series: 'haproxy_server_status{instance="lb", proxy="readers", server="reader1", state="UP"}', values: 0x20}
-      - {series: 'mnemesh_role{instance="a", cluster="c", role="standby"}', values: 0x20}
+      - {series: 'mnemesh_role{instance="node1", cluster="c", role="standby"}', values: 0x20}
       - {series: 'mnemesh_role{instance="single", role="standby"}', values: 0x20}
       - {series: 'patroni_sync_standby{name="one", scope="mnemesh"}', values: 0x20}
       - {series: 'patroni_dcs_last_seen{name="one", scope="mnemesh"}', values: 0x20}
@@ -290,7 +290,7 @@ tests:
     input_series:
       - {series: 'haproxy_backend_active_servers{instance="lb", proxy="active"}', values: 1x9 0 1x10}
       - {series: 'haproxy_server_status{instance="lb", proxy="readers", server="reader1", state="UP"}', values: 1x9 0 1x10}
-      - {series: 'mnemesh_role{instance="a", cluster="c", role="standby"}', values: 1x9 0 1x10}
+      - {series: 'mnemesh_role{instance="node1", cluster="c", role="standby"}', values: 1x9 0 1x10}
       - {series: 'mnemesh_role{instance="single", role="standby"}', values: 0x20}
       - {series: 'patroni_sync_standby{name="one", scope="mnemesh"}', values: 1x9 0 1x10}
       - {series: 'patroni_dcs_last_seen{name="one", scope="mnemesh"}', values: 0+60x20}

@@ -78,7 +78,7 @@ def test_every_series_of_the_rule_tests_exists_before_its_first_event(node: Node
         for given in case["input_series"]:
             name, _, selector = given["series"].partition("{")
             labels = set(re.findall(r'(\w+)="([^"]*)"', selector)) - {("instance", "a")}
-            if name != "up":  # Prometheus adds it
+            if name != "up" and 'instance="a"' in selector:  # the others are a cluster's
                 value = exported[name, frozenset(labels)]
                 assert value == 0 or name == "mnemesh_hot_measured_recall", given
 

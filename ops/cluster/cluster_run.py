@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import json
 import random
+import shutil
 import signal
 import time
 from collections import Counter, defaultdict
@@ -67,6 +68,10 @@ def start(cluster: Cluster, memories: int, say: Say) -> list[str]:
         owner | {"password": cluster.values["POSTGRES_PASSWORD"]},
         [(None, text) for text in texts],
     )
+    for each in (*cluster.nodes[1:], *cluster.readers):  # or each would build the same files
+        other = Workspace(cluster.root / each.name)
+        other.cold.parent.mkdir(0o700)
+        shutil.copytree(workspace.cold, other.cold)
     say("starting the nodes, readers and balancers")
     for each in (*cluster.nodes, *cluster.readers, *cluster.balancers):
         each.process.start()

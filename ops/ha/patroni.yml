@@ -36,7 +36,7 @@ bootstrap:
         max_slot_wal_keep_size: 16GB
         # pg_rewind needs the old leader's log since the last checkpoint.
         wal_keep_size: 1GB
-        checkpoint_timeout: 5min
+        recovery_init_sync_method: syncfs
         autovacuum_vacuum_insert_scale_factor: 0.5
         # How soon a silent replica is replaced, and a replica follows a new leader.
         wal_sender_timeout: 10s

@@ -17,6 +17,6 @@ agent_port:
 
 readers:
   # Outlasts Patroni's failover, so that recalls go on. A deletion waits this long for a lost reader.
-  lease: 25s
+  lease: 30s
   # Only a reader uses it: the PostgreSQL member on its own machine.
   replica: "postgresql://mnemesh:${NODE_PASSWORD}@${ADDRESS}:${POSTGRES_PORT}/mnemesh"

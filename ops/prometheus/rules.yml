@@ -184,7 +184,7 @@ groups:
           runbook: ops/runbooks/MnemeshNoActiveNode.md
 
       - alert: MnemeshNoStandby
-        expr: sum by (cluster) (mnemesh_role{role="standby", cluster!=""}) == 0
+        expr: sum by (cluster) (mnemesh_node_role{role="standby", cluster!=""}) == 0
         for: 10m
         labels: {severity: warning}
         annotations:

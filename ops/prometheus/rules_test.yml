@@ -244,8 +244,8 @@ tests:
     input_series:
       - {series: 'haproxy_backend_active_servers{instance="lb", proxy="active"}', values: 0x20}
       - {series: 'haproxy_server_status{instance="lb", proxy="readers", server="reader1", state="UP"}', values: 0x20}
-      - {series: 'mnemesh_role{instance="node1", cluster="c", role="standby"}', values: 0x20}
-      - {series: 'mnemesh_role{instance="single", role="standby"}', values: 0x20}
+      - {series: 'mnemesh_node_role{instance="node1", cluster="c", role="standby"}', values: 0x20}
+      - {series: 'mnemesh_node_role{instance="single", role="standby"}', values: 0x20}
       - {series: 'patroni_sync_standby{name="one", scope="mnemesh"}', values: 0x20}
       - {series: 'patroni_dcs_last_seen{name="one", scope="mnemesh"}', values: 0x20}
     alert_rule_test:
@@ -290,8 +290,8 @@ tests:
     input_series:
       - {series: 'haproxy_backend_active_servers{instance="lb", proxy="active"}', values: 1x9 0 1x10}
       - {series: 'haproxy_server_status{instance="lb", proxy="readers", server="reader1", state="UP"}', values: 1x9 0 1x10}
-      - {series: 'mnemesh_role{instance="node1", cluster="c", role="standby"}', values: 1x9 0 1x10}
-      - {series: 'mnemesh_role{instance="single", role="standby"}', values: 0x20}
+      - {series: 'mnemesh_node_role{instance="node1", cluster="c", role="standby"}', values: 1x9 0 1x10}
+      - {series: 'mnemesh_node_role{instance="single", role="standby"}', values: 0x20}
       - {series: 'patroni_sync_standby{name="one", scope="mnemesh"}', values: 1x9 0 1x10}
       - {series: 'patroni_dcs_last_seen{name="one", scope="mnemesh"}', values: 0+60x20}
     alert_rule_test:

@@ -4,12 +4,15 @@
 -- The present snapshot, with the ids of the rows written and the keys of those deleted by
 -- transactions that it sees and `since` does not. `is_whole` is false if the database has gone back
 -- behind `since`, or has dropped such deletions. `database` changes with a restore or a promotion.
+-- A replica's snapshot does not list the transactions that are running, so there the returned one
+-- ends at the oldest of them, and later changes are found more than once.
 WITH bounds AS MATERIALIZED (
     SELECT pg_snapshot_xmin(s) AS oldest, pg_snapshot_xmax(s) AS first,
            ARRAY(SELECT pg_snapshot_xip(s)) AS running, pg_snapshot_xmax(pg_current_snapshot()) AS next
     FROM coalesce(:since::text::pg_snapshot, pg_current_snapshot()) AS s
 )
-SELECT pg_current_snapshot()::text AS snapshot,
+SELECT CASE WHEN pg_is_in_recovery() THEN format('%1$s:%1$s:', pg_snapshot_xmin(pg_current_snapshot()))
+            ELSE pg_current_snapshot()::text END AS snapshot,
        concat_ws(':', (SELECT system_identifier FROM pg_control_system()),
                  (SELECT oid FROM pg_database WHERE datname = current_database()),
                  CASE WHEN pg_is_in_recovery()

@@ -255,7 +255,8 @@ class TombstonePuller:
 
     async def _fetch(self, ids: Sequence[bytes]) -> list[bytes]:
         """The requested records that the peer sends; others are dropped."""
-        wanted, found = set(ids), {}
+        wanted = set(ids)
+        found: dict[bytes, bytes] = {}
         async with self._fetching:
             self._fetches += 1
             with self.records.expecting():

@@ -121,7 +121,7 @@ class LimitSettings(_Checked):
     # profiles (lists of interests) a minute accepted from one peer, per project
     profiles_per_min: int = _hot(12, 1, 60)
     repair_per_min: int = _hot(30, 1, 6_000)  # pulls a minute by one peer, per project
-    tombstones_per_s: int = _hot(200, 1, 100_000)  # tombstones a second read from one peer
+    tombstones_per_s: int = _hot(200, 1, 100_000)  # pushed by one peer, per second
     # links between other members that may run through this node; 0: it relays none
     relayed_links: int = _hot(512, 0, 65_536)
 

@@ -91,7 +91,7 @@ gossip:                             # a new memory is sent from peer to peer (a 
     agent_energy_per_min: 20000000  # energy units for the walks of one local agent
     profiles_per_min: 12            # interest profiles from one peer, per project
     repair_per_min: 30              # requests for missed memories per link and project
-    tombstones_per_s: 200           # deletions from one peer; excess is delayed, never refused
+    tombstones_per_s: 200           # deletions that one peer pushes; excess is delayed, never refused
     relayed_links: 512              # links between other members through this node; 0 relays none
   hlc:                              # [cold]
     drift_s: 5.0                    # clock skew allowance added to a diff's expiry, at most 60

@@ -19,6 +19,8 @@ PARTS: Final[tuple[str, ...]] = (
     # The modules, in the order in which they run.
     "walk",
     "burst",
+    "tombstones",
+    "missed",
     "liveness",
     "idle",
 )

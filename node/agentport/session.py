@@ -51,7 +51,7 @@ READ_BYTES: Final = 64 * 1024
 WRITE_BYTES: Final = 256 * 1024
 """Approximate maximum bytes per socket write, which may take `send_s`."""
 HYBRID_RECALLS: Final = 4
-"""Hybrid (vector and full-text) recalls that one task answers as a batch, in about 3 ms."""
+"""Hybrid (vector and full-text) recalls that one task answers as a batch, blocking the loop."""
 CLOSE_S: Final = 1.0
 """Seconds allowed for sending the reason before the connection is closed."""
 

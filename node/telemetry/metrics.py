@@ -55,7 +55,7 @@ class HotMetrics:
     dead_slots: Annotated[Gauge, "Slots of removed memories"]
     ceiling: Annotated[Gauge, "Maximum number of residents"]
     searches_total: Annotated[Counter, "Searches"]
-    search_seconds: Annotated[Histogram, "Duration of a query of the in-memory vector index", SECONDS]
+    search_seconds: Annotated[Histogram, "Duration of a vector search in RAM", SECONDS]
     rebuilds_total: Annotated[Counter, "Rebuilds"]
     rebuild_seconds: Annotated[Histogram, "Duration of a rebuild", LONG_SECONDS]
     snapshots_total: Annotated[Counter, "Snapshots", "result"]

@@ -272,6 +272,7 @@ async def test_a_text_with_more_terms_than_a_row_holds_keeps_its_words(world: Wo
     words = [f"l'ä{number:040}-d'ö{number:040}" for number in range(2_800)]
     memory = await world.store(agent, " ".join(words))
     world.context.residency.evict([memory.id])
+    assert await world.context.cold.catch_up()  # outside the deadline of the recall
     (hit,) = (await world.recall(agent, words[-1])).hits
     assert hit.words > 0
 

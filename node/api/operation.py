@@ -112,6 +112,11 @@ class Operation(msgspec.Struct, Generic[I, R], frozen=True):
         return self.same_for_all_users or self.need == OPEN or hasattr(self.input_type, "user_id")
 
     @property
+    def runs_on_reader(self) -> bool:
+        """False for what a reader must never run itself, however the request has got there."""
+        return self.need in _ON_READER or self.name == "reload"
+
+    @property
     def may_remove(self) -> bool:
         """Whether it may take away a text or a right; assumed unless it only reads or adds."""
         is_read = self.need in (OPEN, AUTHENTICATED, Permission.RECALL)
@@ -125,6 +130,7 @@ class Operation(msgspec.Struct, Generic[I, R], frozen=True):
         return get_args(kind)[0] if get_origin(kind) is Reply else kind
 
 
+_ON_READER: Final = (OPEN, AUTHENTICATED, Permission.RECALL, Permission.DIAGNOSTICS)
 _ON_STANDBY: Final = ("status", "metrics", "reload")
 _WITHOUT_DATABASE: Final = (OPEN, Permission.DIAGNOSTICS)
 
@@ -211,6 +217,8 @@ class Call(msgspec.Struct, frozen=True):
                 raise NotActive("this process is a standby; send the request to the active node")
         self.check_lease()
         authorize(self.credential, self.operation)
+        if self.services.role is Role.READER and not self.operation.runs_on_reader:
+            raise NotActive("this process is a reader; send the request to the active node")
         if self.operation.rate is not None:
             self.spend(self.operation.rate, calls, size)
 

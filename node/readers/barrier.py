@@ -3,7 +3,8 @@
 A reader answers only under a lease. To renew it, the reader notes the time, commits a beat, and
 applies all that was committed before that beat. So after a deletion it is enough to wait, for each
 reader, until it has answered a new token or the lease of its present beat has run out: any later
-beat shows it the deletion. Both sides measure durations on their own clocks and compare no times.
+beat shows it the deletion. A reader answers when it has caught up, or has given its lease up.
+Both sides measure durations on their own clocks and compare no times.
 With synchronous replication a former primary cannot commit a beat, and a new one has every beat.
 """
 

@@ -50,6 +50,7 @@ WAIT_S: Final = 2.0
 REPLAY_S, REPLAY_POLL_S = 1.0, 0.004
 """Seconds that a pass waits for a replica, and between two questions."""
 SNAPSHOT_S: Final = 30.0
+BEHIND: Final = "the reader is behind the database"
 LINK_S: Final = 3.0
 
 
@@ -111,7 +112,7 @@ class Follower:
         """Why the reader answers nothing itself, or None. From any thread."""
         if self.has_lease and (self._is_cut_off or not self._is_behind):
             return None
-        return self.fault or "the reader is behind the database"
+        return self.fault or BEHIND
 
     async def is_current(self) -> bool:
         """Catch up for a request that has arrived; False if it must not be answered here."""
@@ -261,7 +262,7 @@ class Follower:
         while True:
             woken, pause = self._woken.event, min(BEAT_S, self._lease_ms / 4_000)
             try:
-                if not await self._beat_once(pause):
+                if not await self._beat_once():
                     continue
             except StartAgain:
                 raise
@@ -271,7 +272,7 @@ class Follower:
             with trio.move_on_after(pause):
                 await woken.wait()
 
-    async def _beat_once(self, interval_s: float) -> bool:
+    async def _beat_once(self) -> bool:
         """Renew the lease; False if there is something to answer at once."""
         began = uptime()
         renewal = await self._renew()
@@ -279,11 +280,11 @@ class Follower:
         goal = await self._call(self._position, self._beats)
         history, record = await self._call(self._beats.run, _read_active)
         self.active.update(record)
-        with trio.move_on_after(max(WAIT_S, interval_s)) as waited:
-            if not await self._reach(goal):
-                raise Unavailable(self.fault)
-        if waited.cancelled_caught or self._seen_beat < self._beat:
-            raise Unavailable("the reader is behind the database")
+        has_reached = await self._reach_soon(goal)
+        if not has_reached or self._seen_beat < self._beat:
+            if self._answered != renewal.asked:  # a deletion need not wait if the lease is given up
+                self._lease_end, self._answered = -math.inf, renewal.asked
+            raise Unavailable(self.fault if self._is_behind else BEHIND)
         if isinstance(db := self.services.db, ReaderDatabase):
             db.last_beat = self.run_id, self._beat
         checked = self.active.checked

@@ -18,7 +18,7 @@ from node.http.openapi import ALL_ROUTES
 from node.http.routes import ServedRoute
 from node.mcp.http_endpoint import PATH
 from node.readers import link
-from node.readers.follower import Follower
+from node.readers.follower import BEHIND, Follower
 from node.readers.link import Connection, HttpPart, HttpRequest, NoActiveNode
 from node.readers.routing import Options, Place, place_of, place_of_rpc, read_options
 from storage.errors import MnemeshError, Unavailable
@@ -80,7 +80,7 @@ class ReaderApplication(Application):
 
     async def _answer(self, scope: Scope, receive: Receive, send: Send) -> None:
         if not await self._follower.is_current_on_loop():
-            raise Unavailable(self._follower.refusal or "the reader is behind the database")
+            raise Unavailable(self._follower.refusal or BEHIND)
         await super()._route(scope, receive, send)
 
     def _find(self, scope: Scope) -> ServedRoute | None:

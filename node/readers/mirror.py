@@ -35,6 +35,7 @@ from storage.rows import (
     tombstones,
 )
 from storage.rows.knowledge import graphs
+from storage.words.user_words import resident_of
 
 TOPICS: Final = frozenset({"access", "agents", "graphs", "hidden", "tokens"})
 TOPICS_S: Final = 600.0
@@ -150,8 +151,15 @@ class Mirror:
         for start in range(0, len(written), PAGE):
             ids = written[start : start + PAGE]
             rows = await self._live_rows(ids)
-            await residency.receive(self._services.db, rows)
+            await residency.receive(self._services.db, [*filter(self._differs, rows)])
             await self._forget({*ids} - {row.memory.id for row in rows})
+
+    def _differs(self, row: memories.StoredMemory) -> bool:
+        """False if only columns have changed that the graph does not hold."""
+        graph, node_id = self._residency.graph, self._services.local.node_id
+        if row.memory.id not in graph or not row.vector.any():
+            return True
+        return not graph.holds(resident_of(row.memory, node_id), row.vector)
 
     async def _live_rows(self, ids: Sequence[MemoryId]) -> list[memories.StoredMemory]:
         db, model = self._services.db, self._residency.model

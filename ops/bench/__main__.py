@@ -38,6 +38,7 @@ NAMES: Final = {
     "erase": "erasures on three nodes next to a plain DELETE, and recalls meanwhile (15 minutes)",
     "retention": "recalls and remembers during passes of retention and between them (3 minutes)",
     "hostile": "latency with and without 100 clients that break the protocols (4 minutes)",
+    "readers": "recalls of a node alone and with one reader, and their CPU time (2 minutes)",
     "users": "a user's recall among many next to pgvector, then erasures of users (20 minutes)",
 }
 MODULES: Final = {
@@ -77,7 +78,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         "--texts",
         type=Path,
         metavar="FILE",
-        help="peers, users, million: one text per line; default: Python's manual",
+        help="peers, users, million, readers: one text per line; default: Python's manual",
     )
     parser.add_argument(
         "--without",
@@ -97,7 +98,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         "million",
     ):
         parser.error(f"{options.name} reads no folders")
-    if options.texts and options.name not in ("peers", "users", "million"):
+    if options.texts and options.name not in ("peers", "users", "million", "readers"):
         parser.error(f"{options.name} has no option --texts")
     if options.without and options.name != "million":
         parser.error(f"{options.name} has no option --without")

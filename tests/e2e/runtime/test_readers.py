@@ -154,25 +154,31 @@ def test_a_reader_on_a_replica_returns_nothing_that_was_deleted() -> None:
         assert f"{reader.workspace}/memory: erased, as it confirmed" in confirmed
         assert not any("of reader" in each for each in certificate["not_covered"])
 
-        # A forget waits for a reader whose replica is behind, and that reader answers nothing.
+        # A reader whose replica is behind answers nothing itself, and holds no forget up.
         replica.sql("SELECT pg_wal_replay_pause()")
-        until(lambda: status_of(lambda: reader.api.get("/ready")) == 503, "the reader's refusal")
-        forgetting = threads.submit(active.api.forget, "bob", [first])
-        until(lambda: primary.sql("SELECT count(*) FROM tombstones") == ["3"], "the tombstone")
+        until(
+            lambda: replica.sql("SELECT pg_get_wal_replay_pause_state()") == ["paused"], "a pause"
+        )
+        active.api.forget("bob", [first])
         before = own_recalls(reader)
+        assert status_of(lambda: reader.api.get("/ready")) == 503
         assert not reader.api.has("bob", first)
         assert "Kettle" not in hits(reader, "bob", "kettle")
         assert own_recalls(reader) == before
-        assert not forgetting.done()
         replica.sql("SELECT pg_wal_replay_resume()")
-        forgetting.result()
         assert "Kettle" not in own_hits(reader, "bob", "kettle")
 
-        # A paused reader and a paused replica are listed as pending, and clear up afterwards.
+        # A forget waits for a paused reader's lease. With its replica, it is listed as pending.
+        second = active.api.remember("bob", None, "The kettle is hot.")["id"]
+        assert "The kettle is hot." in own_hits(reader, "bob", "kettle")
         replica.sql("SELECT pg_wal_replay_pause()")
         reader.process.send_signal(signal.SIGSTOP)
         until(lambda: primary.sql(IS_SILENT) == ["0"], "the reader's last beat")
+        forgetting = threads.submit(active.api.forget, "bob", [second])
+        until(lambda: primary.sql("SELECT 1 FROM followers WHERE asked <> answered"), "the wait")
+        assert not forgetting.done()
         primary.sql("UPDATE followers SET lease_ms = 0")
+        forgetting.result()
         pending = [
             each for each in certificate_of(active, "ida")["not_covered"] if "pending" in each
         ]
@@ -182,6 +188,7 @@ def test_a_reader_on_a_replica_returns_nothing_that_was_deleted() -> None:
         replica.sql("SELECT pg_wal_replay_resume()")
         until(lambda: not primary.sql("SELECT unnest(erasing) FROM followers"), "the confirmation")
         assert status_of(lambda: hits(reader, "ida", "kettle")) == 410
+        assert "The kettle is hot." not in own_hits(reader, "bob", "kettle")
 
         # Recalls go on without the active node, without the primary, and after a promotion.
         active.kill()
@@ -238,6 +245,12 @@ def test_readers_beside_a_node_share_its_addresses_and_end_with_it() -> None:
             assert all(each.recall("kettle").hits[0].id == stored.id for each in clients[-2:])
             writer.forget(stored.id)
             assert not any(each.recall("kettle").hits for each in clients[-2:])
+
+        for number, writer in enumerate(clients[-2:]):
+            writer.remember("Ann likes tea.", user_id=f"ann{number}")
+            assert all(each.recall("tea", user_id=f"ann{number}").hits for each in clients[-2:])
+            node.api.post("/api/erasures/user", {"agent_id": "default", "user_id": f"ann{number}"})
+            assert not any(each.recall("tea", user_id=f"ann{number}").hits for each in clients[-2:])
 
         credential = (node.workspace / ".daemon" / "credential").read_text(encoding="ascii").strip()
 

@@ -173,7 +173,12 @@ class Follower:
 
     async def register(self) -> None:
         """Make the follower known, before it loads any row. Raises what the database raises."""
-        await self._call(self._beats.run, followers.register, self.run_id, self._name, self._role)
+        # This process has the lock of the workspace, so the one that wrote the file has ended.
+        file = trio.Path(self.services.workspace.daemon / "follower")
+        previous = await file.read_bytes() if await file.exists() else None
+        given = self.run_id, self._name, self._role, previous
+        await self._call(self._beats.run, followers.register, *given)
+        await file.write_bytes(self.run_id)
         await self._mirror.begin()
 
     async def load(self) -> None:

@@ -40,7 +40,7 @@ COUNTED: Final = 'mnemesh_memory_operations_total{operation="recall",result="ok"
 
 def run(console: Console, size: int = 20_000, texts: Path | None = None) -> int:
     """Run the benchmark with `size` memories."""
-    limit = {"window": "1s", "max": 1_000_000}
+    limits = {name: {"window": "1s", "max": 1_000_000} for name in ("recall", "remember")}
     return on_a_node(
         "readers",
         "alone",
@@ -48,7 +48,7 @@ def run(console: Console, size: int = 20_000, texts: Path | None = None) -> int:
         partial(_measure, RealCorpus(size, texts)),
         console,
         readers={"count": 1},
-        auth={"rate_limits": {"recall": limit, "remember": limit}},
+        auth={"rate_limits": limits},
     )
 
 

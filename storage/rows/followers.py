@@ -78,9 +78,9 @@ class Replica(NamedTuple):
     is_connected: bool
 
 
-async def register(tx: Tx, run: bytes, name: str, role: str) -> None:
-    """Add a process, before it copies any row."""
-    await tx.execute(SQL.register, run=run, name=name, role=role)
+async def register(tx: Tx, run: bytes, name: str, role: str, previous: bytes | None = None) -> None:
+    """Add a process, before it copies any row; `previous` is one that is known to have ended."""
+    await tx.execute(SQL.register, run=run, name=name, role=role, previous=previous)
 
 
 async def renew(

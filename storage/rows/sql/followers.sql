@@ -1,7 +1,8 @@
 -- Readers and standbys: their leases, what they are asked to confirm, and what they follow.
 
 -- name: register
--- Add the row of a process that starts.
+-- Add the row of a process that starts, and end the lease of the one that had its workspace before.
+WITH ended AS (UPDATE followers SET lease_ms = 0 WHERE run = :previous::bytea AND name = :name)
 INSERT INTO followers (run, name, role) VALUES (:run, :name, :role) ON CONFLICT DO NOTHING;
 
 -- name: renew

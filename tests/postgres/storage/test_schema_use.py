@@ -24,7 +24,7 @@ pytestmark = pytest.mark.postgres
 
 Columns = set[tuple[str, str]]
 
-UTILITIES = ("SET ", "VACUUM ", "CHECKPOINT")
+UTILITIES = ("SET ", "VACUUM ", "CHECKPOINT", "BEGIN", "COMMIT", "ROLLBACK")
 """Beginnings of statements without a parse tree."""
 
 FIRST_ATTRIBUTE = 7

@@ -31,7 +31,7 @@ from ops.mesh.nodes import START_S, Node
 CLIENTS: Final = 16
 ROUNDS: Final = 5
 RECALLS: Final = 1_600
-"""Of one turn, if there are at least as many memories."""
+"""Of one turn, or a fifth of the memories if that is less."""
 LEAST_GAIN: Final = 1.4
 IDLE_S: Final = 0.1
 """CPU seconds in a second below which the processes have finished loading."""
@@ -77,7 +77,7 @@ async def _compare(
     corpus: RealCorpus, node: Node, result: Result, active: psutil.Process, reader: psutil.Process
 ) -> None:
     questions = [each.text for each in islice(cycle(corpus.questions), RECALLS)]
-    questions = questions[: len(corpus.texts)]
+    questions = questions[: max(len(corpus.texts) // 5, CLIENTS)]
     async with AsyncExitStack() as stack:
         own, other = await _connect(stack, node, questions[0])
         half = CLIENTS // 2

@@ -69,7 +69,9 @@ SELECT (SELECT system_identifier FROM pg_control_system()) || ':'
 
 -- name: followed
 -- What a server has: how far it has replayed, a follower's beat, and the topics since a snapshot.
-SELECT pg_current_snapshot()::text AS snapshot,
+-- As in `cold_rows.changes`, the snapshot of a replica ends before the oldest running transaction.
+SELECT CASE WHEN pg_is_in_recovery() THEN format('%1$s:%1$s:', pg_snapshot_xmin(pg_current_snapshot()))
+            ELSE pg_current_snapshot()::text END AS snapshot,
        (SELECT beat FROM followers WHERE run = :run) AS beat,
        ARRAY(SELECT DISTINCT topic FROM changed_topics
              WHERE changed >= pg_snapshot_xmin(:since::text::pg_snapshot)

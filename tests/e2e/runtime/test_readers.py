@@ -140,6 +140,13 @@ def test_a_reader_on_a_replica_returns_nothing_that_was_deleted() -> None:
             assert all("teapot" not in each.content for each in client.recall("teapot").hits)
         until(lambda: primary.sql("SELECT 1 FROM recall_log"), "logged recalls")
 
+        # A replica's snapshots do not list a transaction that later ones have overtaken.
+        active.api.remember("bob", None, "The jug is old.")
+        assert "The jug is old." in own_hits(reader, "bob", "jug")
+        hide = "UPDATE memories SET deleted_at = now() WHERE content = 'The jug is old.'"
+        primary.sql("BEGIN", hide, "SELECT pg_sleep(1.5)", "COMMIT")
+        assert "The jug is old." not in own_hits(reader, "bob", "jug")
+
         # Tokens work over MCP, too, until they are revoked.
         issued = active.api.post("/api/auth/token", {"role": "admin", "scope": "all"})
         mcp_call(reader, issued["token"], "remember", content="The mug is blue.")

@@ -76,7 +76,7 @@ def main() -> int:
             agents = Agents(cluster, seed, cluster_run.start(cluster, options.memories, say))
             outages = cluster_run.inflict(cluster, agents, kinds, seed, say)
             cluster_run.check_times(cluster, agents, outages, findings)
-            cluster_run.check_data(cluster, agents, findings, say)
+            cluster_run.check_data(cluster, agents, outages, findings, say)
     except (Missing, StartRefused, KeyboardInterrupt) as error:
         shutil.rmtree(root, ignore_errors=True)
         print(f"ops/dev cluster: {str(error) or 'interrupted'}", file=sys.stderr)

@@ -60,7 +60,7 @@ class Agents:
         self.probes: Counter[str] = Counter()
         """Answered attempts to read a deleted memory, by process."""
         self.returned: list[str] = []
-        self.unseen: list[str] = []
+        self.unseen: list[tuple[float, str]] = []
         self.two_active: list[float] = []
         self._cluster = cluster
         self._seed = seed
@@ -146,7 +146,7 @@ class Agents:
         target = Target(key, memory_id, user_id)
         for path, body in _reads(target):  # or the probes could pass without seeing anything
             if not _contains(client.post(path, body), target):
-                self.unseen.append(f"{key} by {path} at {self.journal.now()} s")
+                self.unseen.append((self.journal.now(), f"{key} by {path}"))
         deletions: dict[str, tuple[str, dict[str, Any]]] = {
             "": ("/api/memory/forget", {"agent_id": agent, "ids": [memory_id]}),
             "agent": ("/api/erasures", {"scope": {"kind": "agent", "id": agent}}),

@@ -186,7 +186,9 @@ def check_times(
     )
 
 
-def check_data(cluster: Cluster, agents: Agents, findings: Findings, say: Say) -> None:
+def check_data(
+    cluster: Cluster, agents: Agents, outages: Sequence[Outage], findings: Findings, say: Say
+) -> None:
     """Compare what every serving process returns with the journal, and verify the ledger."""
     active = until(lambda: cluster.node("active"), "an active node")
     serving = {HOME: active} | {each.name: each for each in cluster.readers}
@@ -196,13 +198,19 @@ def check_data(cluster: Cluster, agents: Agents, findings: Findings, say: Say) -
     for each in violations:
         found[each.kind].append(str(each))
     found["returned"] += agents.returned
-    found["unseen"] = agents.unseen
+    # A reader that has lost the primary may lack the latest writes, though never a deletion.
+    cut_off = [each for each in outages if each.new_leader or each.kind.endswith("-replica")]
+    found["unseen"] = [
+        f"{read} at {at} s"
+        for at, read in agents.unseen
+        if not any(each.began <= at <= each.ended for each in cut_off)
+    ]
     found["two_active"] = [f"two active nodes at {at} s" for at in agents.two_active]
     for kind, meaning in {
         "lost": "acknowledged memories that are gone",
         "doubled": "memories that were stored twice",
         "returned": "reads of a memory after its deletion was acknowledged",
-        "unseen": "reads that missed an acknowledged memory",
+        "unseen": "reads that missed an acknowledged memory while PostgreSQL was whole",
         "unequal": "memories that not all processes return",
         "two_active": "times that both nodes were active",
     }.items():

@@ -67,8 +67,16 @@ class Scene:
         return new
 
     def await_replica(self, leader: Member) -> None:
-        until(lambda: "sync" in self.cluster.streaming(leader), "a synchronous replica")
-        self.outage.can_commit = self.agents.journal.now()
+        """A former leader may stream briefly before it is rewound, so the last start counts."""
+
+        def is_settled() -> bool:
+            if "sync" not in self.cluster.streaming(leader):
+                self.outage.can_commit = None
+                return False
+            self.outage.can_commit = self.outage.can_commit or self.agents.journal.now()
+            return self.cluster.member("synchronous", leader) is not None
+
+        until(is_settled, "a synchronous replica")
 
 
 @contextmanager

@@ -16,7 +16,8 @@ agent_port:
   listen: "${ADDRESS}:${AGENT_PORT}"
 
 readers:
-  # Outlasts Patroni's failover, so that recalls go on. A deletion waits this long for a lost reader.
+  # Recalls go on for this long without commits: Patroni's ttl, and the time until the new leader
+  # has a replica. A deletion waits as long for a reader that is paused or lost.
   lease: 30s
   # Only a reader uses it: the PostgreSQL member on its own machine.
   replica: "postgresql://mnemesh:${NODE_PASSWORD}@${ADDRESS}:${POSTGRES_PORT}/mnemesh"

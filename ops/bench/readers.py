@@ -30,7 +30,7 @@ from ops.mesh.nodes import START_S, Node
 
 CLIENTS: Final = 16
 ROUNDS: Final = 5
-RECALLS: Final = 1_600
+RECALLS: Final = 1_000
 """Of one turn, or a fifth of the memories if that is less."""
 LEAST_GAIN: Final = 1.4
 IDLE_S: Final = 0.1

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import importlib
+import inspect
 import signal
 import sys
 from collections.abc import Sequence
@@ -17,7 +18,7 @@ NAMES: Final = {
     "import": "reading every format at 1 MB and 10 MB; --size is in bytes (3 minutes)",
     "import-rate": "files over `mnemesh import` next to batches over the agent port (3 minutes)",
     "store": "items through LangGraph's store next to PostgresStore; puts in batches (2 minutes)",
-    "quality": "recall on public data in FOLDER next to BM25, and without each signal (4 minutes)",
+    "quality": "recall on public data in FOLDER next to BM25, and without each signal (12 minutes)",
     "sessions": "appends next to batches, a context next to a recall, the prompt hook (1 minute)",
     "against": "storing and recalling next to an earlier commit: FOLDER [COMMIT] (1 minute)",
     "text": "quality on two docstring tasks next to BM25; FOLDER is an ONNX model (1 minute)",
@@ -84,41 +85,23 @@ def main(arguments: Sequence[str] | None = None) -> int:
         "--without",
         action="append",
         metavar="PART",
-        help="million: leave out release, pgvector or hot; may be repeated",
+        help="leave out release, pgvector or hot (million), or signals (quality)",
     )
     parser.add_argument("--part", help="gossip: run only this part")
     parser.add_argument("--seed", type=int, help="gossip: repeat the run that printed this seed")
     parser.add_argument("--plot", type=Path, metavar="FILE", help="gossip: draw the walk as SVG")
-    options = parser.parse_args(sys.argv[1:] if arguments is None else arguments)
-    if options.folders and options.name not in (
-        "import-rate",
-        "text",
-        "quality",
-        "against",
-        "million",
-    ):
-        parser.error(f"{options.name} reads no folders")
-    if options.texts and options.name not in ("peers", "users", "million", "readers"):
-        parser.error(f"{options.name} has no option --texts")
-    if options.without and options.name != "million":
-        parser.error(f"{options.name} has no option --without")
-    of_gossip = {
-        name: value
-        for name in ("part", "seed", "plot")
-        if (value := getattr(options, name)) is not None
-    }
-    if of_gossip and options.name != "gossip":
-        parser.error(f"{options.name} has no option --{next(iter(of_gossip))}")
+    options = vars(parser.parse_args(sys.argv[1:] if arguments is None else arguments))
+    name = options.pop("name")
+    run = importlib.import_module(f"ops.bench.{MODULES.get(name, name)}").run
+    given = {option: value for option, value in options.items() if value not in (None, [])}
+    for option in given.keys() - inspect.signature(run).parameters.keys():
+        parser.error(f"{name} takes no {'FOLDER' if option == 'folders' else f'--{option}'}")
     signal.signal(signal.SIGTERM, _interrupt)
     console = Console()
     if not console.is_terminal:
         console = Console(width=WIDTH)
     try:
-        given = {"size": options.size, "folders": options.folders, "texts": options.texts}
-        given["without"] = options.without
-        module = MODULES.get(options.name, options.name)
-        run = importlib.import_module(f"ops.bench.{module}").run
-        code = run(console, **{name: value for name, value in given.items() if value}, **of_gossip)
+        code = run(console, **given)
     except KeyboardInterrupt:
         console.print("interrupted", style="bold red")
         return 130

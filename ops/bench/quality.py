@@ -35,8 +35,11 @@ CONTEXT_TARGETS: Final = {
 """The share of the evidence that a context of so many tokens must contain."""
 
 
-def run(console: Console, folders: Sequence[str] = ()) -> int:
+def run(console: Console, folders: Sequence[str] = (), without: Sequence[str] = ()) -> int:
     """Run the benchmark on the data in the first folder; returns the exit code."""
+    if set(without) - {"signals"}:
+        raise SystemExit("--without takes only signals")
+    signals = [] if without else [each for each in SIGNALS if each != "reranker"]
     tasks = quality_tasks.load(Path(folders[0])) if folders else []
     if not tasks:
         console.print("name a folder with *.json.gz files; docs/performance.md has their format")
@@ -44,17 +47,19 @@ def run(console: Console, folders: Sequence[str] = ()) -> int:
     if talks := next((each for each in tasks if each.corpora[0].turns[0].speaker), None):
         tasks += [quality_tasks.mixed(talks), quality_tasks.identifiers(talks)]
     size = sum(len(corpus.turns) for task in tasks for corpus in task.corpora)
-    return on_a_node("quality", "bm25s", size, partial(_measure, tasks), console)
+    return on_a_node("quality", "bm25s", size, partial(_measure, tasks, signals), console)
 
 
-def _measure(tasks: Sequence[Task], node: Node, result: Result, console: Console) -> None:
+def _measure(
+    tasks: Sequence[Task], signals: Sequence[str], node: Node, result: Result, console: Console
+) -> None:
     for task in tasks:
         console.print(f"{task.name}: storing {sum(len(x.turns) for x in task.corpora):,} texts ...")
         store(node, task)
     rows = {"bm25s": {task.name: _by_bm25(task) for task in tasks}}
     rows["mnemesh"] = {task.name: ask(node, task) for task in tasks}
     _measure_contexts(tasks, node, result)
-    for signal in (each for each in SIGNALS if each != "reranker"):
+    for signal in signals:
         console.print(f"without {signal} ...")
         set_weights(node, {signal: 0.0})
         rows[f"without {signal}"] = {task.name: ask(node, task) for task in tasks}

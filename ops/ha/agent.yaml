@@ -18,6 +18,6 @@ agent_port:
 readers:
   # Recalls go on for this long without commits: Patroni's ttl, and the time until the new leader
   # has a replica. A deletion waits as long for a reader that is paused or lost.
-  lease: 30s
+  lease: 35s
   # Only a reader uses it: the PostgreSQL member on its own machine.
   replica: "postgresql://mnemesh:${NODE_PASSWORD}@${ADDRESS}:${POSTGRES_PORT}/mnemesh"

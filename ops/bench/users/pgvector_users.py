@@ -62,7 +62,7 @@ async def connect(sockets: Path) -> Any:
     return connection
 
 
-async def copy(connection: Any, rows: Sequence[tuple[str, str]], vectors: Vectors) -> None:
+async def copy(connection: Any, rows: Sequence[tuple[str | None, str]], vectors: Vectors) -> None:
     """Store (user, text) rows with their vectors."""
     await connection.copy_records_to_table(
         "user_texts",

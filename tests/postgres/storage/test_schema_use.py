@@ -16,8 +16,9 @@ import asyncpg
 import pytest
 import trio
 
+from storage.postgres import cluster_lock
 from storage.postgres.asyncio_thread import AsyncioThread
-from storage.postgres.queries import SQL_DIR, Query, load
+from storage.postgres.queries import SQL_DIR, load
 from tests.support.postgres import run_sql
 
 pytestmark = pytest.mark.postgres
@@ -27,12 +28,18 @@ Columns = set[tuple[str, str]]
 UTILITIES = ("SET ", "VACUUM ", "CHECKPOINT", "BEGIN", "COMMIT", "ROLLBACK")
 """Beginnings of statements without a parse tree."""
 
+ONE_ROW_KEYS = {("node_lease", "is_single")}
+"""Constant primary keys, which keep a table to one row."""
+
 FIRST_ATTRIBUTE = 7
 """PostgreSQL numbers columns in these sets from its lowest system column, which is -7 + 1."""
 
 COLUMNS = """
 SELECT c.oid::int, c.relname::text AS table, a.attnum::int, a.attname::text AS column,
-       c.relkind = 'r' AS stored, a.attidentity <> '' OR a.attgenerated <> '' AS generated
+       c.relkind = 'r' AS stored, a.attidentity <> '' OR a.attgenerated <> '' OR EXISTS (
+           SELECT FROM pg_attrdef WHERE (adrelid, adnum) = (c.oid, a.attnum)
+               AND pg_get_expr(adbin, adrelid) LIKE 'nextval%'
+       ) AS generated
 FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
 WHERE c.relnamespace = 'public'::regnamespace AND c.relkind IN ('r', 'v')
   AND c.relname <> 'schema_migrations'
@@ -65,14 +72,16 @@ class ColumnUse:
     read: Columns = field(default_factory=set)
 
 
-def product_queries() -> Iterable[Query]:
+def product_queries() -> Iterable[str]:
     for path in sorted(SQL_DIR.glob("*.sql")):
-        yield from load(path.stem)
+        yield from (query.text for query in load(path.stem))
+    texts = (each for each in vars(cluster_lock).values() if isinstance(each, str))
+    yield from (text for text in texts if "public.node_lease" in text)
 
 
-async def store_parsed(connection: asyncpg.Connection, number: int, query: Query) -> None:
+async def store_parsed(connection: asyncpg.Connection, number: int, query: str) -> None:
     """Keep a statement as the body of a function, so that the server shows its parse tree."""
-    text = re.sub(r"\bexcluded\.\w+", "NULL", query.text)
+    text = re.sub(r"\bexcluded\.\w+", "NULL", query)
     await connection.execute(f"PREPARE use_{number} AS {text}")
     types = await connection.fetchval(TYPES, f"use_{number}")
     await connection.execute(
@@ -81,14 +90,14 @@ async def store_parsed(connection: asyncpg.Connection, number: int, query: Query
 
 
 async def column_use(
-    target: Mapping[str, Any], queries: Iterable[Query]
+    target: Mapping[str, Any], queries: Iterable[str]
 ) -> tuple[Columns, ColumnUse]:
     """All columns of tables, and those that queries, views, triggers and functions use."""
     connection = await asyncpg.connect(**target)
     try:
         rows = await connection.fetch(COLUMNS)
         for number, query in enumerate(queries):
-            if not query.text.startswith(UTILITIES):
+            if not query.startswith(UTILITIES):
                 await store_parsed(connection, number, query)
         trees = [row[0] for row in await connection.fetch(TREES)]
         expressions = await connection.fetch(EXPRESSIONS)
@@ -129,8 +138,8 @@ async def test_every_column_is_written_and_read(
 ) -> None:
     with trio.fail_after(60):
         everything, use = await asyncio_thread.call(column_use, database_target, product_queries())
-    assert everything - use.written == set()
-    assert everything - use.read == set()
+    assert everything - use.written == ONE_ROW_KEYS
+    assert everything - use.read == ONE_ROW_KEYS
 
 
 async def test_a_column_without_a_use_is_found(

@@ -105,7 +105,6 @@ class LinkServer:
             "query_string": request.query,
             "headers": headers,
             "client": ("127.0.0.1", 0) if request.is_local else None,
-            "server": None,
             "state": {"request_id": request.request_id},
         }
         received = [{"type": "http.request", "body": request.body, "more_body": False}]

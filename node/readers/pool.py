@@ -113,7 +113,7 @@ class ReaderPool:
             except OSError as error:
                 cause = f"it cannot be started: {error.strerror}"
             logs = readers_folder(self._services.workspace) / str(number) / "logs"
-            log.warning("%s is started again: %s", name, cause)
+            log.warning("a reader is restarted", extra={"data": {"worker": name, "reason": cause}})
             health.failed(TaskKind.WORKER, name, Unavailable(f"{cause}; its log is in {logs}"))
             if trio.current_time() - started > LAST_RETRY_S:
                 pause = FIRST_RETRY_S

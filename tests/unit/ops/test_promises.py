@@ -36,7 +36,7 @@ UNITS = {
     *("announcements", "bytes", "comparisons", "connections", "copies", "cosine", "energy"),
     *("format", "hits", "hops", "memories", "peers", "port", "profiles", "resends", "rows"),
     *("score", "share", "steps", "texts", "tombstones"),
-    *("aspects", "claims", "links", "sessions", "tokens", "weight"),
+    *("aspects", "claims", "links", "readers", "sessions", "tokens", "weight"),
 }
 """What a number without a unit in its name may count or measure."""
 

@@ -44,7 +44,16 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
         "--seed", type=int, help="makes the same plan of faults and calls again (default: random)"
     )
     parser.add_argument("--json", type=Path, metavar="FILE", help="also write the report as JSON")
-    return parser.parse_args(arguments)
+    parser.add_argument(
+        "--mixed",
+        type=Path,
+        metavar="CHECKOUT",
+        help="the last node runs the code of this checkout, such as an earlier release",
+    )
+    options = parser.parse_args(arguments)
+    if options.mixed and not (options.mixed / "node" / "cli" / "main.py").is_file():
+        parser.error(f"{options.mixed} is not a checkout of mnemesh")
+    return options
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -59,6 +68,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     root = Path(tempfile.mkdtemp(prefix="mnm-"))
     root.chmod(0o755)
     nodes = create_nodes(root, names, CEILING)
+    if options.mixed:
+        nodes[-1].root = options.mixed.resolve()
     for node in nodes:
         node.config["gossip"]["tau"] = -1  # no similarity threshold: accept all memories
         node.write_config()

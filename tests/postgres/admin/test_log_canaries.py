@@ -11,7 +11,7 @@ import asyncpg
 import pytest
 import trio
 
-from gossip.gossip_context import GossipContext
+from gossip import views
 from node.memory.residency import Residency
 from node.telemetry.logs import LogSettings, open_logs
 from node.workers.periodic import every
@@ -77,7 +77,7 @@ async def fail(edge: Edge, monkeypatch: pytest.MonkeyPatch, error: Exception) ->
         raise IndexFault("the index is full") from error
 
     with monkeypatch.context() as patched:
-        patched.setattr(GossipContext, "members", raising)
+        patched.setattr(views, "members", raising)
         assert (await edge.get("/api/members")).status_code == 500
         patched.setattr(Residency, "_insert", broken)
         await edge.post("/api/memory/remember", {"content": f"{TEXT} stays cold", "tags": [TAG]})

@@ -223,7 +223,7 @@ MUTANTS = {
         Mutant("G8", "I6", notices.accept_fence, "scope is not None", "False"),
     ],
     "remember snapshot erase_agent advance:1 restart": [
-        Mutant("G6", "I4", Snapshots._restore, "resident.id not in present", "False"),
+        Mutant("G6", "I4", Snapshots._restore, "residency.forget_now, gone", "list"),
     ],
     "remember erase_selection import_ reembed advance:1 reload": [
         Mutant(

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import trio
 
-from gossip.gossip_context import GossipContext
+from gossip import views
 from node.telemetry.log_lines import describe
 from storage.model import Memory, Reader
 from storage.postgres.pool import Tx
@@ -258,10 +258,10 @@ async def test_an_unexpected_failure_tells_an_id_that_is_in_the_log(
     edge: Edge, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
 
-    def fail(mesh: GossipContext) -> list[Any]:
+    def fail(mesh: object) -> list[Any]:
         raise RuntimeError("a secret detail")
 
-    monkeypatch.setattr(GossipContext, "members", fail)
+    monkeypatch.setattr(views, "members", fail)
     answer = await edge.get("/api/members")
     assert answer.status_code == 500
     assert answer.json() == {

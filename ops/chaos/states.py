@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import product
 from typing import Final
 
 from mnemesh.client import BlockingClient
 from ops.chaos import plan
 from ops.chaos.checker import NodeState
 from ops.mesh.mesh_run import mesh_of
-from ops.mesh.nodes import Node
+from ops.mesh.nodes import ROOT, Node
 
 PAGE: Final = 200
 HITS: Final = 3
@@ -37,11 +38,22 @@ def recalled(node: Node, agents: Iterable[str], keys: Sequence[str]) -> dict[str
     """Ids by key of the memories in `keys` that an agent finds by recalling their text."""
     copies: dict[str, frozenset[str]] = {}
     for agent in agents:
-        with BlockingClient(node.workspace, agent=agent, token=node.token) as client:
-            for key in keys:
-                for fast in (False, True):
-                    hits = client.recall(plan.text_of(key), limit=HITS, fast=fast).hits
-                    found = {hit.id for hit in hits if key in hit.content.split()}
-                    if found:
-                        copies[key] = copies.get(key, frozenset()) | found
+        for key, memory_id, content in _hits(node, agent, keys):
+            if key in content.split():
+                copies[key] = copies.get(key, frozenset()) | {memory_id}
     return copies
+
+
+def _hits(node: Node, agent: str, keys: Sequence[str]) -> Iterator[tuple[str, str, str]]:
+    """Key, id and content of each hit of default and fast recalls."""
+    asked = list(product(keys, (False, True)))
+    if node.root != ROOT:  # an older node does not understand this client's recalls
+        for key, fast in asked:
+            body = {"query": plan.text_of(key), "limit": HITS, "fast": fast, "agent_id": agent}
+            hits = node.api.post("/api/memory/recall", body)["results"]
+            yield from ((key, hit["id"], hit["content"]) for hit in hits)
+        return
+    with BlockingClient(node.workspace, agent=agent, token=node.token) as client:
+        for key, fast in asked:
+            answer = client.recall(plan.text_of(key), limit=HITS, fast=fast)
+            yield from ((key, hit.id, hit.content) for hit in answer.hits)

@@ -119,7 +119,7 @@ async def test_a_stored_card_is_applied_although_the_database_failed_after_the_c
     project = await town.join("p", home, peer)
     writer = await home.agent("writer", ROSES, project)
     (card,) = home.access.current.cards_of(writer.id)
-    channel: Any = SimpleNamespace(peer_id=home.id)
+    channel: Any = SimpleNamespace(peer_id=home.id, shared_projects={project})
 
     async def fail(_: object) -> None:
         raise DatabaseUnavailable()

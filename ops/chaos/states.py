@@ -49,8 +49,7 @@ def _hits(node: Node, agent: str, keys: Sequence[str]) -> Iterator[tuple[str, st
     asked = list(product(keys, (False, True)))
     if node.root != ROOT:  # an older node does not understand this client's recalls
         for key, fast in asked:
-            body = {"query": plan.text_of(key), "limit": HITS, "fast": fast, "agent_id": agent}
-            hits = node.api.post("/api/memory/recall", body)["results"]
+            hits = node.api.recall(agent, plan.text_of(key), HITS, fast=fast)
             yield from ((key, hit["id"], hit["content"]) for hit in hits)
         return
     with BlockingClient(node.workspace, agent=agent, token=node.token) as client:

@@ -14,7 +14,6 @@ from dataclasses import dataclass, replace
 from typing import Final, Literal
 
 import numpy as np
-import trio
 from numpy.typing import NDArray
 from rich.console import Console
 from rich.table import Table
@@ -27,6 +26,7 @@ from gossip.cores.profile import MAX_ENTRIES, Profile, ProfileEntry
 from gossip.settings import PPM
 from node.embed.embedder import BundledEmbedder, load_bundled
 from ops.bench.ask_mesh import ALPHA, MODEL, PROJECT, Corpus, SimulatedMesh, TextMask, node_id
+from ops.bench.real_corpus import embedded
 from ops.bench.result import Result
 from ops.bench.synthetic import Vectors, unit
 from ops.bench.text_tasks import (
@@ -145,7 +145,7 @@ def tasks(embedder: BundledEmbedder, size: int) -> tuple[AskTask, AskTask, AskTa
     documents = every[:: -(-len(every) // size)]
     texts = [document.text for document in documents]
     subjects = [document.subject for document in documents]
-    library = Corpus(texts, embed(embedder, texts))
+    library = Corpus(texts, embedded(texts, embedder))
     dropped = [(place, question(document)) for place, document in enumerate(documents)]
     changed = changed_words(texts)
     hard = docstrings(size, LEARNED + HARD_QUESTIONS)
@@ -155,7 +155,7 @@ def tasks(embedder: BundledEmbedder, size: int) -> tuple[AskTask, AskTask, AskTa
         _task("changed", library, subjects, changed.asked, embedder),
         _task(
             "hard",
-            Corpus(hard.texts, embed(embedder, hard.texts)),
+            Corpus(hard.texts, embedded(hard.texts, embedder)),
             [by_rest[text] for text in hard.texts],
             hard.asked,
             embedder,
@@ -167,7 +167,7 @@ def tasks(embedder: BundledEmbedder, size: int) -> tuple[AskTask, AskTask, AskTa
 def talks(embedder: BundledEmbedder) -> AskTask:
     """The task of finding a conversation turn by a question; its subject is the speaker."""
     task = conversations()
-    library = Corpus(task.texts, embed(embedder, task.texts), task.order)
+    library = Corpus(task.texts, embedded(task.texts, embedder), task.order)
     speakers = [text.partition(": ")[0] for text in task.texts]
     return _task("talks", library, speakers, task.asked, embedder)
 
@@ -182,7 +182,7 @@ def _task(
 ) -> AskTask:
     chosen = np.linspace(0, len(asked) - 1, min(len(asked), LEARNED + questions)).astype(int)
     asked = random.Random(0).sample([asked[at] for at in chosen], len(chosen))
-    vectors = embed(embedder, [text for _, text in asked])
+    vectors = embedded([text for _, text in asked], embedder)
     every = np.ones(len(library.texts), np.bool_)
     alone = [
         rank_of(place, [hit.place for hit in library.recall(text, vector, every)])
@@ -303,8 +303,3 @@ def time_choice(task: AskTask) -> float:
             turns.append((time.perf_counter() - started) * 1_000)
         times.append(min(turns))
     return float(np.median(times))
-
-
-def embed(embedder: BundledEmbedder, texts: Sequence[str]) -> Vectors:
-    """Unit vectors, shape (n, dim)."""
-    return trio.run(embedder.embed, texts)

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 import numpy as np
 import trio
 
-from node.embed.embedder import load_bundled
+from node.embed.embedder import BundledEmbedder, load_bundled
 from ops.bench.synthetic import Vectors
 from ops.corpus import real_texts
 
@@ -47,13 +47,13 @@ class RealCorpus:
         while len(texts) < size:
             texts[" ".join(rng.sample(lines, 2))] = None
         self.texts = list(texts)
-        self.vectors = _embedded(self.texts)
+        self.vectors = embedded(self.texts)
         self._places = {text: place for place, text in enumerate(self.texts)}
         shortened = [
             " ".join(word for word in text.split() if rng.random() >= DROPPED) or text
             for text in asked
         ]
-        self.questions = list(map(Question, shortened, _embedded(shortened)))
+        self.questions = list(map(Question, shortened, embedded(shortened)))
 
     @property
     def note(self) -> str:
@@ -88,8 +88,9 @@ class RealCorpus:
         return right / (TOP * len(questions))
 
 
-def _embedded(texts: Sequence[str]) -> Vectors:
-    embedder = load_bundled(batch_size=2_000)
+def embedded(texts: Sequence[str], embedder: BundledEmbedder | None = None) -> Vectors:
+    """Unit vectors of any number of texts, by default from a new instance of the model."""
+    embedder = embedder or load_bundled(batch_size=2_000)
     vectors = np.empty((len(texts), embedder.dimension), np.float32)
     for start in range(0, len(texts), BLOCK):
         vectors[start : start + BLOCK] = trio.run(embedder.embed, texts[start : start + BLOCK])

@@ -117,7 +117,10 @@ def _await_mesh(nodes: Sequence[Node]) -> None:
     def is_ready(node: Node) -> bool:
         members = node.api.get("/api/members")["members"]
         known = [each for each in members if each["status"] == "alive" and each["profile_entries"]]
-        return len(known) == len(nodes) - 1 and not mesh_of(node)["quarantined"]
+        is_sparse = len(members) > GossipSettings().membership.links
+        # A first link may run through a relay until the back-off of the direct dial has ended.
+        is_linked = is_sparse or all(each["route"] == "direct" for each in members)
+        return len(known) == len(nodes) - 1 and is_linked and not mesh_of(node)["quarantined"]
 
     wait_until(lambda: all(map(is_ready, nodes)), WAIT_S, "links and profiles")
 

@@ -2,36 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import dataclass
 
 from gossip.cores import energy
 from gossip.cores.affinity import from_q8
-from gossip.cores.limits import PeerScores
-from gossip.cores.moment import Moment
-from gossip.cores.profile import KnownProfiles, View
-from gossip.cores.quarantine import Quarantines
+from gossip.cores.profile import View
 from gossip.cores.tombstone_walk import Surroundings
 from gossip.drivers.links import Links
 from gossip.members import Members
-from gossip.settings import GossipSettings
+from gossip.replica import Replica
 from gossip.wire.hello import shares_deltas
 from storage.model import NodeId, ProjectId
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, slots=True)
 class Audience:
     """Combines liveness, profiles, scores and quarantines. It has no state of its own."""
 
-    own: NodeId
-    model: str
-    members: Members
+    replica: Replica
     links: Links
-    profiles: KnownProfiles
-    scores: PeerScores
-    quarantines: Quarantines
-    settings: Callable[[], GossipSettings]
-    now: Callable[[], Moment]
+    members: Members
 
     def live(self, project: ProjectId) -> frozenset[NodeId]:
         """The other members that are not dead."""
@@ -43,29 +33,37 @@ class Audience:
 
     def surroundings(self, project: ProjectId) -> Surroundings:
         """What the walk of a tombstone chooses from."""
-        own, live = self.own, self.live(project)
+        own, live = self.replica.node.node_id, self.live(project)
         linked = {
             each.peer_id
             for each in self.links.live()
             if project in each.shared_projects and shares_deltas(each.own, each.hello)
         }
-        known = {node: self.profiles.get(node, project) for node in sorted({own, *live})}
-        profiles = {node: each for node, each in known.items() if each and each.model == self.model}
+        known = {node: self.replica.profiles.get(node, project) for node in sorted({own, *live})}
+        profiles = {
+            node: each for node, each in known.items() if each and each.model == self.replica.model
+        }
         return Surroundings(own, len(live), sorted(linked), profiles)
 
     def view(self, project: ProjectId, *, of_user: bool = False) -> View:
         """What the walk of a memory chooses from, for a memory `of_user` or not."""
-        now, live = self.now(), self.live(project)
-        barred = self.members.liveness.suspect_too_long(now) | self.scores.barred(now.mono_ms)
+        now, live = self.replica.now(), self.live(project)
+        barred = self.members.liveness.suspect_too_long(now) | self.replica.scores.barred(
+            now.mono_ms
+        )
         barred |= {each.peer_id for each in self.links.live() if each.tombstones_only}
-        barred |= set(self.quarantines.paused(project))  # their tombstones have not arrived yet
+        barred |= set(
+            self.replica.quarantines.paused(project)
+        )  # their tombstones have not arrived yet
         if of_user:
             live = frozenset(filter(self.members.knows_users, live))
-        return self.profiles.view(project, live, self.model, now.mono_ms, barred)
+        return self.replica.profiles.view(project, live, self.replica.model, now.mono_ms, barred)
 
     def walk_energy(self, project: ProjectId, q8: bytes) -> int:
         """The forwarding budget in milli-units for a new diff with this int8 vector."""
         live = self.live(project)
-        view = self.profiles.view(project, live, self.model, self.now().mono_ms)
+        view = self.replica.profiles.view(
+            project, live, self.replica.model, self.replica.now().mono_ms
+        )
         interested = energy.estimate_interested(1 + len(live), *view.count_interested(from_q8(q8)))
-        return energy.budget(self.settings().kappa, interested, 1 + len(live))
+        return energy.budget(self.replica.settings.kappa, interested, 1 + len(live))

@@ -52,7 +52,6 @@ class Members:
         self.peers: defaultdict[NodeId, Peer] = defaultdict(Peer)
         self.liveness = Liveness(node.node_id, settings, sign)
         self.overlay = Overlay(node.node_id, settings.links, rng)
-        self.unsaved_states: dict[NodeId, PeerState] = {}
         self.configured: set[NodeId] = set()  # found at the addresses in `gossip.peers`
         self.dials, self.relay_dials = Redials(rng), Redials(rng)
         # why the last dial of an address failed; removed when a link to it opens

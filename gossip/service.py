@@ -7,29 +7,32 @@ is logged and retried; an error caused by a peer closes only the link to that pe
 from __future__ import annotations
 
 import logging
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
 
 import trio
 
 from gossip.cores.limits import PeerGrade
-from gossip.cores.liveness import PeerState, Unreachable
+from gossip.cores.liveness import Unreachable
 from gossip.cores.moment import Moment
-from gossip.cores.quarantine import ClockJump, QuarantineCause, QuarantineTick, Started
+from gossip.cores.quarantine import ClockJump, QuarantineCause, QuarantineTick
 from gossip.drivers import (
-    dialer,
     diff_signing,
     membership,
     peer_session,
-    profile_exchange,
-    roster_exchange,
 )
+from gossip.drivers.dialer import Dialer
 from gossip.drivers.overlay_driver import OverlayDriver
+from gossip.drivers.profile_exchange import ProfileChecks
+from gossip.drivers.quarantine_driver import quarantine_key
+from gossip.drivers.relay_cache import RelayCache
 from gossip.drivers.relay_dialer import RelayDialer
+from gossip.drivers.roster_exchange import Contacts
 from gossip.drivers.strangers import FirstContacts
 from gossip.drivers.transport import serve
 from gossip.gossip_context import GossipContext
+from gossip.replica import Replica
 from storage.model import ProjectId, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows import node_state, tombstones
@@ -54,34 +57,39 @@ async def run(
 
     `down_ms` is how long the node was stopped. Raises StartRefused when an address is taken.
     """
-    await membership.admit_members(mesh)
-    await roster_exchange.load(mesh)
-    await profile_exchange.load_profiles(mesh)
-    await profile_exchange.publish_profiles(mesh)
-    await start_quarantines(mesh, down_ms)
-    sweep = RelaySweep(mesh, await mesh.db.read(tombstones.last_seq))
-    ticks = Ticks(mesh, mesh.now())
+    await mesh.membership.admit()
+    await mesh.roster_exchange.load()
+    await mesh.profile_exchange.load()
+    await mesh.profile_exchange.publish()
+    await mesh.quarantine.start(mesh.replica.access.current.projects, down_ms)
+    sweep = RelaySweep(mesh.replica, mesh.relay, await mesh.replica.db.read(tombstones.last_seq))
+    ticks = Ticks(mesh, mesh.replica.now())
     handler = partial(peer_session.handle, mesh)
     relayed = RelayDialer(
         mesh.members,
         mesh.relays,
         handler,
-        lambda peer: mesh.grade(peer) is PeerGrade.DISCONNECT,
-        lambda peer: membership.update_liveness(mesh, Unreachable(peer)),
+        lambda peer: mesh.replica.grade(peer) is PeerGrade.DISCONNECT,
+        lambda peer: mesh.detector.update(Unreachable(peer)),
         mesh.rng,
     )
-    strangers, contacts = FirstContacts(mesh), roster_exchange.Contacts(mesh)
+    network = mesh.replica, mesh.links, mesh.members
+    dialer = Dialer(*network, mesh.detector, mesh.rng)
+    strangers = FirstContacts(*network, mesh.hellos, mesh.roster_exchange)
+    contacts = Contacts(*network)
     async with trio.open_nursery() as nursery:
 
         async def listen(address: str) -> None:
-            mesh.bound = await nursery.start(serve, address, mesh.links, handler)
+            mesh.links.bound = await nursery.start(serve, address, mesh.links, handler)
 
-        overlay = OverlayDriver(mesh, nursery)
+        overlay = OverlayDriver(
+            *network, mesh.relays, mesh.detector, mesh.presences, mesh.profile_exchange, nursery
+        )
         await overlay.tick()  # chooses the links before the first one opens
         mesh.links.first_contact, mesh.links.listen = strangers.serve, listen
-        if mesh.settings.listen is not None:
-            await listen(mesh.settings.listen)
-        await roster_exchange.publish(mesh)
+        if mesh.replica.settings.listen is not None:
+            await listen(mesh.replica.settings.listen)
+        await mesh.roster_exchange.publish()
         nursery.start_soon(_every, mesh, "revocation", REAPPLY_S, strangers.ask_if_removed)
         nursery.start_soon(_every, mesh, "contacts", PROFILE_S, contacts.save_if_due)
         nursery.start_soon(contacts.save_at_stop)
@@ -90,54 +98,23 @@ async def run(
         nursery.start_soon(_every, mesh, "profile", PROFILE_S, Refresh(mesh).run)
         nursery.start_soon(_every, mesh, "sweep", SWEEP_S, sweep.run)
         nursery.start_soon(_every, mesh, "access", REAPPLY_S, partial(reapply_access, mesh))
-        nursery.start_soon(dialer.run, mesh, handler)
+        nursery.start_soon(dialer.run, handler)
         nursery.start_soon(relayed.run)
         nursery.start_soon(mesh.outbox.run)
         nursery.start_soon(_sign_for_new_model, mesh)
-        nursery.start_soon(mesh.walk_starts.run, partial(membership.issue_missing_cards, mesh))
-        task_status.started(mesh.bound)
-
-
-async def start_quarantines(mesh: GossipContext, down_ms: int) -> None:
-    """Start the quarantine of each project from its saved cause and the node's downtime."""
-    await _start_quarantines(mesh, mesh.access.current.projects, down_ms)
+        nursery.start_soon(mesh.walk_starts.run, mesh.cards.issue_missing)
+        task_status.started(mesh.links.bound)
 
 
 async def quarantine_content(tx: Tx, project_id: ProjectId) -> None:
     """Quarantine a newly joined project: no content is exchanged until its tombstones arrive."""
-    await node_state.put(
-        tx, membership.quarantine_key(project_id), QuarantineCause.JOINED.value.encode()
-    )
-
-
-async def _start_quarantines(
-    mesh: GossipContext, projects: Collection[ProjectId], down_ms: int
-) -> None:
-    now = mesh.now()
-    for project_id in projects:
-        saved = await mesh.db.read(node_state.get, membership.quarantine_key(project_id))
-        members = mesh.peers_of(project_id)
-        dead = {
-            each
-            for each in members
-            if each in mesh.liveness and mesh.liveness.state(each) is PeerState.DEAD
-        }
-        cause = QuarantineCause(saved.decode()) if saved else None
-        event = Started(down_ms, members - dead, frozenset(dead), cause)
-        mesh.quarantines.start(project_id, event, now)
-    await membership.save_quarantines(mesh)
+    await node_state.put(tx, quarantine_key(project_id), QuarantineCause.JOINED.value.encode())
 
 
 async def projects_changed(mesh: GossipContext) -> None:
-    """Apply the access lists after this node created, joined or changed a project.
-
-    A quarantine saved by `quarantine_content` starts before any link to the new members opens.
-    """
-    known = await mesh.access.reload(mesh.db)
-    new = [each for each in known.projects if each not in mesh.quarantines]
-    await _start_quarantines(mesh, new, 0)
-    await membership.admit_members(mesh)
-    await roster_exchange.publish(mesh)
+    """Apply the access lists after this node created, joined or changed a project."""
+    await mesh.membership.projects_changed()
+    await mesh.roster_exchange.publish()
 
 
 async def reapply_access(mesh: GossipContext) -> None:
@@ -145,11 +122,11 @@ async def reapply_access(mesh: GossipContext) -> None:
 
     A card is a signed record of an agent's public key and of the node that hosts the agent.
     """
-    if mesh.access.unapplied:
-        mesh.access.unapplied = False
-        with mesh.access.changing():
+    if mesh.replica.access.unapplied:
+        mesh.replica.access.unapplied = False
+        with mesh.replica.access.changing():
             await projects_changed(mesh)
-            await mesh.hooks.agents_taken()  # agents of this node may have moved to another
+            await mesh.replica.hooks.agents_taken()  # agents of this node may have moved to another
 
 
 @dataclass(slots=True)
@@ -161,21 +138,21 @@ class Ticks:
 
     async def run(self) -> None:
         """Check clocks, quarantines and invalid digests, then run the timers of walks."""
-        mesh, now = self.mesh, self.mesh.now()
+        mesh, now = self.mesh, self.mesh.replica.now()
         waited = now.mono_ms - self.last.mono_ms
         jump = now.wall_ms - self.last.wall_ms - waited
         self.last = now
-        mesh.quarantines.handle_all(ClockJump(jump), now)
-        if waited > mesh.settings.quarantine.down_s * 1000:
+        mesh.replica.quarantines.handle_all(ClockJump(jump), now)
+        if waited > mesh.replica.settings.quarantine.down_s * 1000:
             log.warning("the process was suspended for %d s", waited // 1000)
-            await start_quarantines(mesh, waited)
+            await mesh.quarantine.start(mesh.replica.access.current.projects, waited)
             mesh.members.overlay.visit_all()
             mesh.repair_due.notify()
         linked = frozenset(channel.peer_id for channel in mesh.links.live())
-        mesh.quarantines.handle_all(QuarantineTick(linked), now)
-        mesh.own_digests.send_invalidations(mesh)
-        await membership.save_quarantines(mesh)
-        await membership.save_states(mesh)
+        mesh.replica.quarantines.handle_all(QuarantineTick(linked), now)
+        mesh.own_digests.send_invalidations(mesh.replica.node, mesh.members)
+        await mesh.quarantine.save()
+        await mesh.detector.save()
         await mesh.walks.run_timers()
 
 
@@ -187,19 +164,21 @@ class RelaySweep:
     keyed hash of the agent's id.
     """
 
-    mesh: GossipContext
+    replica: Replica
+    relay: RelayCache
     seq: int  # sequence number of the last tombstone that was applied
     writes: int = -1  # the version of the table before the last run
 
     async def run(self) -> None:
         """Apply all tombstones since the last run."""
-        mesh, writes = self.mesh, self.mesh.db.changes.version("tombstones")
+        replica = self.replica
+        writes = replica.db.changes.version("tombstones")
         if writes == self.writes:
             return
-        while page := await mesh.db.read_committed(tombstones.after, self.seq, SWEEP_PAGE):
-            mesh.relay.drop_memories(
+        while page := await replica.db.read_committed(tombstones.after, self.seq, SWEEP_PAGE):
+            self.relay.drop_memories(
                 [
-                    (memory_id, handle or mesh.node.handle(Scope(ScopeKind.AGENT, agent or b"")))
+                    (memory_id, handle or replica.node.handle(Scope(ScopeKind.AGENT, agent or b"")))
                     for _, memory_id, handle, agent in page
                 ]
             )
@@ -212,19 +191,19 @@ class Refresh:
 
     def __init__(self, mesh: GossipContext) -> None:
         self._mesh = mesh
-        self._profiles = profile_exchange.ProfileChecks(mesh)
+        self._profiles = ProfileChecks(mesh.replica, mesh.profile_exchange)
         self._released_for = -1
 
     async def run(self) -> None:
         """Runs no query while nothing has changed."""
         mesh = self._mesh
-        await roster_exchange.publish(mesh)
+        await mesh.roster_exchange.publish()
         await self._profiles.run()
         for channel in mesh.links.live():
-            await membership.close_outdated(mesh, channel)
-        version = mesh.db.changes.version("outbox", "erasure_recipients")
-        if version != self._released_for and membership.retired(mesh):
-            await membership.release_retired(mesh)
+            await mesh.membership.close_outdated(channel)
+        version = mesh.replica.db.changes.version("outbox", "erasure_recipients")
+        if version != self._released_for and membership.retired(mesh.replica):
+            await mesh.membership.release_retired()
             self._released_for = version + 1  # releasing is a write, too
 
 
@@ -232,8 +211,8 @@ async def _sign_for_new_model(mesh: GossipContext) -> None:
     """Runs once after each start, and again after a failure."""
     while True:
         is_done = False
-        with mesh.node.health.attempt("gossip.signing"):
-            await diff_signing.sign_for_new_model(mesh)
+        with mesh.replica.node.health.attempt("gossip.signing"):
+            await diff_signing.sign_for_new_model(mesh.replica)
             is_done = True
         if is_done:
             return
@@ -244,6 +223,6 @@ async def _every(
     mesh: GossipContext, name: str, seconds: float, work: Callable[[], Awaitable[None]]
 ) -> None:
     while True:
-        with mesh.node.health.attempt(f"gossip.{name}"):
+        with mesh.replica.node.health.attempt(f"gossip.{name}"):
             await work()
         await trio.sleep(seconds)

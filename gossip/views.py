@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
@@ -11,6 +12,7 @@ import msgspec
 from gossip.cores.affinity import nearest_cosine
 from gossip.gossip_context import GossipContext
 from storage.model import NodeId
+from storage.rows import outbox
 
 
 class MemberView(msgspec.Struct, frozen=True):
@@ -39,27 +41,29 @@ class MemberView(msgspec.Struct, frozen=True):
 
 def members(mesh: GossipContext) -> list[MemberView]:
     """All members of all projects without this node, by node id."""
-    mono = mesh.mono_ms()
+    mono = mesh.replica.mono_ms()
     views: list[MemberView] = []
-    for node_id in sorted(mesh.access.current.nodes()):
-        if node_id == mesh.node.node_id:
+    for node_id in sorted(mesh.replica.access.current.nodes()):
+        if node_id == mesh.replica.node.node_id:
             continue
-        shared = mesh.access.current.shared_with(node_id)
-        profiles = [mesh.profiles.get(node_id, each.project_id) for each in shared]
-        channel = mesh.channel(node_id)
+        shared = mesh.replica.access.current.shared_with(node_id)
+        profiles = [mesh.replica.profiles.get(node_id, each.project_id) for each in shared]
+        channel = mesh.members.channel(node_id)
         views.append(
             MemberView(
                 node_id=node_id,
-                address=next(iter(mesh.roster.addresses_of(node_id, mesh.access.current)), ""),
-                status=mesh.liveness.state(node_id).value,
+                address=next(
+                    iter(mesh.links.roster.addresses_of(node_id, mesh.replica.access.current)), ""
+                ),
+                status=mesh.members.liveness.state(node_id).value,
                 projects=tuple(sorted(each.name for each in shared)),
                 linked=channel is not None,
                 connection=channel.place if channel else None,
                 relay=channel.relay if channel else None,
-                last_contact=mesh.peers[node_id].last_contact,
-                score=mesh.scores.of(node_id, mono).score(mono) // 1000,
+                last_contact=mesh.members.peers[node_id].last_contact,
+                score=mesh.replica.scores.of(node_id, mono).score(mono) // 1000,
                 profile_entries=sum(len(each.entries) for each in profiles if each),
-                clock_ahead_s=mesh.peers[node_id].clock_ahead_s,
+                clock_ahead_s=mesh.members.peers[node_id].clock_ahead_s,
                 skipped=mesh.tombstone_repair.skipped[node_id].reasons,
             )
         )
@@ -72,9 +76,9 @@ def profile_similarity(mesh: GossipContext, peer: NodeId) -> dict[str, float]:
     Projects without two profiles of one model are left out.
     """
     found = {}
-    for project in mesh.access.current.shared_with(peer):
-        own = mesh.published.get(project.project_id)
-        other = mesh.profiles.get(peer, project.project_id)
+    for project in mesh.replica.access.current.shared_with(peer):
+        own = mesh.profile_exchange.published.get(project.project_id)
+        other = mesh.replica.profiles.get(peer, project.project_id)
         if own and other and own.profile.model == other.model:
             cosine = nearest_cosine(own.profile.interests, other.interests)
             if cosine is not None:
@@ -86,14 +90,23 @@ def status(mesh: GossipContext) -> Mapping[str, Any]:
     """Numbers for the status page; a copy is a message that carries a diff."""
     found, queued = members(mesh), mesh.walks.backlog().total()
     return {
-        "listening": list(mesh.bound),
+        "listening": list(mesh.links.bound),
         "members": len(found),
         "alive": sum(member.status == "alive" for member in found),
         "linked": sum(member.linked for member in found),
-        "quarantined": mesh.quarantined(),
-        "profile_entries": sum(len(each.profile.entries) for each in mesh.published.values()),
-        "tau_ppm": mesh.tau_ppm() if mesh.published else None,
+        "quarantined": mesh.replica.quarantined(),
+        "profile_entries": sum(
+            len(each.profile.entries) for each in mesh.profile_exchange.published.values()
+        ),
+        "tau_ppm": mesh.profile_exchange.tau_ppm() if mesh.profile_exchange.published else None,
         "backlog": mesh.walk_starts.backlog + queued,
         "unanswered_copies": max(0, mesh.walks.core.unacked - queued),
         "relay_cache_bytes": mesh.relay.size_bytes,
     }
+
+
+async def backlog(mesh: GossipContext) -> Counter[NodeId]:
+    """What waits for each peer: unacknowledged outbox rows, and copies in its send queue."""
+    waiting = Counter(await mesh.replica.db.read(outbox.backlog))
+    waiting.update(mesh.walks.backlog())
+    return waiting

@@ -17,9 +17,10 @@ from msgspec import UNSET
 from gossip.cores.limits import TokenBucket
 from gossip.drivers import membership
 from gossip.drivers.channel import PeerChannel
+from gossip.drivers.membership import Membership
 from gossip.drivers.project_keys import merged
 from gossip.drivers.tls import check_admissible
-from gossip.gossip_context import GossipContext
+from gossip.replica import Replica
 from gossip.wire.field_limits import MAX_FRAME
 from gossip.wire.messages import Acl, AclMember, AclPage, AclPull
 from storage.errors import InvalidInput
@@ -51,7 +52,8 @@ class _Fetch:
 class AccessExchange:
     """The access lists that one link exchanges."""
 
-    mesh: GossipContext
+    replica: Replica
+    membership: Membership
     channel: PeerChannel
     _fetches: dict[ProjectId, _Fetch] = field(default_factory=dict)
     _compared: dict[ProjectId, bytes] = field(
@@ -61,7 +63,7 @@ class AccessExchange:
 
     def initial_messages(self) -> list[Acl | AclPull]:
         """The messages to send after the handshake, including changes made during it."""
-        projects = self.mesh.access.current.projects
+        projects = self.replica.access.current.projects
         answers: list[Acl | AclPull | None] = [
             membership.announcement(projects[project])
             for project, _, digest in self.channel.own.projects
@@ -72,9 +74,9 @@ class AccessExchange:
 
     def overdue(self) -> list[AclPull]:
         """The requests to repeat: those without an answer for 20 s."""
-        mono = self.mesh.mono_ms()
+        mono = self.replica.mono_ms()
         late = [key for key, each in self._fetches.items() if mono - each.asked_ms >= PULL_MS]
-        return [self._pull(self.mesh.access.current.projects[key]) for key in late]
+        return [self._pull(self.replica.access.current.projects[key]) for key in late]
 
     def compare(self, theirs: Acl) -> Acl | AclPull | None:
         """Request the peer's list if it is newer; announce the local one if the peer's is older.
@@ -82,7 +84,7 @@ class AccessExchange:
         Two key holders may have changed the list at once. So a key holder requests any other list,
         once, to merge it. Other nodes refuse another list of the same version, and show theirs.
         """
-        own = self.mesh.access.current.projects.get(theirs.project)
+        own = self.replica.access.current.projects.get(theirs.project)
         if own is None or theirs.digest == own.digest:
             self._fetches.pop(theirs.project, None)
             return None
@@ -97,20 +99,22 @@ class AccessExchange:
         fetch = self._fetches.get(theirs.project)
         if fetch is not None and fetch.digest == theirs.digest:
             return None
-        mono = self.mesh.mono_ms()
+        mono = self.replica.mono_ms()
         self._fetches[theirs.project] = _Fetch(theirs.version, theirs.digest, mono)
         return self._pull(own) if self._budget.take(1, mono) else None
 
     def _can_merge(self, own: ProjectAccess) -> bool:
-        return self.channel.peer_id in own.nodes and own.list_key(self.mesh.node.keys) is not None
+        return (
+            self.channel.peer_id in own.nodes and own.list_key(self.replica.node.keys) is not None
+        )
 
     def page(self, request: AclPull) -> Acl | AclPage | None:
         """The members that the peer lacks, as many as fit a frame; None unless it is a member."""
-        own = self.mesh.access.current.projects.get(request.project)
+        own = self.replica.access.current.projects.get(request.project)
         if (
             own is None
             or self.channel.peer_id not in own.nodes
-            or not self._budget.take(1, self.mesh.mono_ms())
+            or not self._budget.take(1, self.replica.mono_ms())
         ):
             return None
         if own.digest != request.digest:
@@ -141,7 +145,7 @@ class AccessExchange:
 
     async def take(self, page: AclPage) -> Acl | AclPull | None:
         """Add a page of members and store the list once complete; returns the reply, if any."""
-        own = self.mesh.access.current.projects.get(page.project)
+        own = self.replica.access.current.projects.get(page.project)
         fetch = self._fetches.get(page.project)
         if own is None or fetch is None or fetch.digest != page.digest:
             return None
@@ -166,13 +170,14 @@ class AccessExchange:
         if fault is not None:
             self._refuse(own, *fault)
         elif project is not None:
-            async with self.mesh.access.signing:
+            async with self.replica.access.signing:
                 return await self._apply(project, page.digest)
         return None
 
     async def _apply(self, theirs: access_list.Project, digest: bytes) -> Acl | None:
         """Store the peer's list or its union with the local one; else announce the local one."""
-        mesh, own = self.mesh, self.mesh.access.current.projects[theirs.project_id]
+        replica = self.replica
+        own = replica.access.current.projects[theirs.project_id]
         if digest == own.digest:
             return None
         acl = records.decode(records.parse_signed(theirs.acl).b, AclBody)
@@ -184,7 +189,7 @@ class AccessExchange:
             # Not marked as compared: the peer may be of an earlier version, without endorsements.
             self._refuse(own, "acl", "a list that the newest project key did not endorse")
             return None
-        key, union = own.list_key(mesh.node.keys), merged(own.acl, acl)
+        key, union = own.list_key(replica.node.keys), merged(own.acl, acl)
         # The first endorsed list replaces whatever was signed with the old key alone.
         is_binding = not own.chain.wires or own.digest in own.endorsements
         stored: access_list.Project | None = theirs
@@ -200,9 +205,9 @@ class AccessExchange:
             self._refuse(own, "acl_forked", "a list that readmits a revoked node")
             stored = None
         if stored is not None:
-            with mesh.access.changing():
-                if await mesh.db.transact(registry.put_project, stored):
-                    await membership.admit_members(mesh)
+            with replica.access.changing():
+                if await replica.db.transact(registry.put_project, stored):
+                    await self.membership.admit()
                     return None
         self._compared[own.project_id] = digest
         return membership.announcement(own)
@@ -232,12 +237,12 @@ class AccessExchange:
 
     def _pull(self, own: ProjectAccess) -> AclPull:
         fetch = self._fetches[own.project_id]
-        fetch.asked_ms = self.mesh.mono_ms()
+        fetch.asked_ms = self.replica.mono_ms()
         known = [*_by_short_id(fetch.digest, own.acl.nodes), *fetch.members]
         return AclPull(own.project_id, fetch.digest, tuple(known[-MAX_MEMBERS:]))
 
     def _refuse(self, project: ProjectAccess, reason: str, what: str) -> None:
-        self.mesh.hooks.count("refused_total", reason)
+        self.replica.hooks.count("refused_total", reason)
         log.warning(
             "a peer's access list was refused",
             extra={

@@ -12,7 +12,7 @@ from gossip.cores.walk_events import Refusal
 from gossip.drivers.channel import PeerChannel
 from gossip.drivers.inbound import CopyRefused, Inbound, check_row_not_deleted, checked_content
 from gossip.drivers.pending_replies import PendingReplies
-from gossip.gossip_context import GossipContext
+from gossip.replica import Replica
 from gossip.wire.field_limits import MAX_CHUNK
 from gossip.wire.hello import KNOWS_USERS
 from gossip.wire.messages import Content, WantContent
@@ -83,9 +83,9 @@ class ContentFetcher:
         return checked_content(inbound, bytes(received))
 
 
-async def serve_content(mesh: GossipContext, channel: PeerChannel, request: WantContent) -> None:
+async def serve_content(replica: Replica, channel: PeerChannel, request: WantContent) -> None:
     """Send a piece of a text, or `total` 0 when it may not be sent."""
-    content = await mesh.db.transact(_content, mesh, channel, request)
+    content = await replica.db.transact(_content, replica, channel, request)
     if content is None or request.offset >= len(content):
         await channel.send(Content(request.digest, 0, 0, b""))
         return
@@ -94,7 +94,7 @@ async def serve_content(mesh: GossipContext, channel: PeerChannel, request: Want
 
 
 async def _content(
-    tx: Tx, mesh: GossipContext, channel: PeerChannel, request: WantContent
+    tx: Tx, replica: Replica, channel: PeerChannel, request: WantContent
 ) -> bytes | None:
     """The bytes of the text, or None when the peer may not have them.
 
@@ -112,12 +112,12 @@ async def _content(
     content = row.content.encode("utf-8")
     # A quarantine stops content while a node may have missed deletions.
     if (
-        not mesh.quarantines.may_send_to(project, channel.peer_id)
+        not replica.quarantines.may_send_to(project, channel.peer_id)
         or records.content_digest(content) != request.digest
     ):
         return None
     try:
-        await check_row_not_deleted(tx, mesh, row)
+        await check_row_not_deleted(tx, replica, row)
     except (ScopeErased, Tombstoned):  # its agent or project is erased, or it is deleted
         return None
     await deliveries.put_holder(

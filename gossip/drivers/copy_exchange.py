@@ -15,15 +15,16 @@ import trio
 
 from gossip.cores.limits import PeerGrade
 from gossip.cores.walk_events import PENALTIES, RecvAck, Refusal, SendAck
-from gossip.drivers import membership, repair
+from gossip.drivers import repair
+from gossip.drivers.card_exchange import CardExchange
 from gossip.drivers.channel import PeerChannel
 from gossip.drivers.content_fetch import ContentFetcher
 from gossip.drivers.copy_sender import WINDOW, CopySender
 from gossip.drivers.inbound import CopyRefused, Inbound, verify_copy
 from gossip.drivers.pending_replies import FetchTracker
 from gossip.drivers.send_queue import SendQueue
-from gossip.drivers.walk_driver import BATCH, Arrival
-from gossip.gossip_context import GossipContext
+from gossip.drivers.walk_driver import BATCH, Arrival, WalkDriver
+from gossip.replica import Replica
 from gossip.wire.messages import Ack, Acks, AckStatus, Branch, Cards, Copies, Copy, Hop
 from storage.identity import records
 from storage.local_node import Notifier
@@ -50,14 +51,18 @@ class CopyExchange:
 
     def __init__(
         self,
-        mesh: GossipContext,
+        replica: Replica,
+        walks: WalkDriver,
+        cards: CardExchange,
         channel: PeerChannel,
         messages: SendQueue,
         content: ContentFetcher,
         fetching: FetchTracker,
     ) -> None:
-        self.sender = CopySender(mesh, mesh.walks, channel, messages)
-        self._mesh = mesh
+        self.sender = CopySender(walks, channel, messages)
+        self._replica = replica
+        self._walks = walks
+        self._cards = cards
         self._channel = channel
         self._peer = channel.peer_id
         self._messages = messages
@@ -99,12 +104,12 @@ class CopyExchange:
                         batch = [inbox.popleft() for _ in range(min(BATCH, len(inbox)))]
                         self._inbox_changed.notify()
                         await self._receive(batch, nursery)
-                if self._mesh.grade(self._peer) is PeerGrade.DISCONNECT:
+                if self._replica.grade(self._peer) is PeerGrade.DISCONNECT:
                     await self._channel.aclose("low_score")
 
     def _read(self, body: bytes, sig: bytes, hop: Hop) -> _Read:
         diff_id = records.record_id(records.DOMAIN_DIFF, body)
-        return _Read(diff_id, body, sig, hop, self._mesh.mono_ms())
+        return _Read(diff_id, body, sig, hop, self._replica.mono_ms())
 
     async def _take_batch(self, message: Copies) -> None:
         batch = [self._read(copy.body, copy.sig, copy.branch) for copy in message.copies]
@@ -112,7 +117,7 @@ class CopyExchange:
         for read, copy in zip(batch, message.copies, strict=True):
             (self._bursts if copy.branch.bulk else self._singles).append(read)
         if self._bursts:
-            self._mesh.walks.note_burst()
+            self._walks.note_burst()
         self._inbox_changed.notify()
         while len(self._singles) + len(self._bursts) > INBOX:
             await self._inbox_changed.event.wait()
@@ -120,19 +125,19 @@ class CopyExchange:
     async def _receive(
         self, batch: Sequence[_Read], nursery: trio.Nursery, *, is_admitted: bool = True
     ) -> None:
-        mesh, peer = self._mesh, self._peer
+        peer = self._peer
         arrivals: list[Arrival] = []
         refused: list[SendAck] = []
         for place, read in enumerate(batch, 1):
             try:
                 inbound = self._verify(read.body, read.sig, is_admitted=is_admitted)
             except CopyRefused as error:
-                refused += mesh.walks.refuse(peer, read.diff_id, read.hop, error.refusal)
+                refused += self._walks.refuse(peer, read.diff_id, read.hop, error.refusal)
             else:
                 if not isinstance(read.hop, Branch):  # a batch was answered when it was read
                     self._answer([SendAck(peer, read.diff_id, AckStatus.RECEIVED)], batch)
                 content = inbound.record.content
-                if content is None and await repair.wants(mesh, inbound):
+                if content is None and await repair.wants(self._replica, inbound):
                     nursery.start_soon(self._receive_long, read, inbound)
                 else:
                     arrivals.append(Arrival(inbound, read.hop, read.read_ms, content))
@@ -145,10 +150,10 @@ class CopyExchange:
         self, body: bytes, sig: bytes, *, is_admitted: bool, asked: bool = False
     ) -> Inbound:
         """Raises CopyRefused."""
-        is_barred = self._mesh.grade(self._peer) in (PeerGrade.REPAIR_ONLY, PeerGrade.DISCONNECT)
+        is_barred = self._replica.grade(self._peer) in (PeerGrade.REPAIR_ONLY, PeerGrade.DISCONNECT)
         if not asked and (is_barred or not is_admitted):
             raise CopyRefused(Refusal.RATE)
-        inbound = verify_copy(self._mesh, body, sig, self._peer)
+        inbound = verify_copy(self._replica, body, sig, self._peer)
         if inbound.record.content is None and self._content.is_full:
             raise CopyRefused(Refusal.RATE)
         return inbound
@@ -156,7 +161,7 @@ class CopyExchange:
     async def _receive_long(self, read: _Read, inbound: Inbound) -> None:
         content = await self._fetch(inbound)
         if isinstance(content, Refusal):
-            refused = self._mesh.walks.refuse(self._peer, read.diff_id, read.hop, content)
+            refused = self._walks.refuse(self._peer, read.diff_id, read.hop, content)
             self._answer(refused, [read])
         else:
             await self._store([Arrival(inbound, read.hop, read.read_ms, content)], [read])
@@ -166,18 +171,19 @@ class CopyExchange:
         try:
             return await self._content.fetch(inbound)
         except (CopyRefused, trio.TooSlowError) as error:
-            self._mesh.hooks.count("content_fetch_failed_total")
+            self._replica.hooks.count("content_fetch_failed_total")
             return error.refusal if isinstance(error, CopyRefused) else Refusal.RATE
 
     async def _store(self, arrivals: Sequence[Arrival], batch: Sequence[_Read]) -> None:
-        mesh = self._mesh
-        acks, stored = await mesh.walks.receive(self._peer, arrivals)
+        acks, stored = await self._walks.receive(self._peer, arrivals)
         self._answer(acks, batch)
         if isinstance(hop := batch[0].hop, Branch) and hop.bulk:
-            mesh.walks.note_burst()
+            self._walks.note_burst()
         if wasted := len(arrivals) - stored:
-            mono = mesh.mono_ms()
-            await trio.sleep(mesh.scores.of(self._peer, mono).charge_wasted(wasted, mono) / 1_000)
+            mono = self._replica.mono_ms()
+            await trio.sleep(
+                self._replica.scores.of(self._peer, mono).charge_wasted(wasted, mono) / 1_000
+            )
 
     def _answer(self, acks: Sequence[SendAck], batch: Sequence[_Read]) -> None:
         """Send acks in the form in which their copies came."""
@@ -191,7 +197,7 @@ class CopyExchange:
     # Repair, and new versions for holders
 
     async def _take_repaired(self, copy: Copy, is_admitted: bool, nursery: trio.Nursery) -> None:
-        mesh, diff_id = self._mesh, records.record_id(records.DOMAIN_DIFF, copy.body)
+        diff_id = records.record_id(records.DOMAIN_DIFF, copy.body)
         asked = self._fetching.claim(diff_id)
         try:
             inbound = self._verify(copy.body, copy.sig, is_admitted=is_admitted, asked=asked)
@@ -199,8 +205,8 @@ class CopyExchange:
             self._refuse_repaired(diff_id, error.refusal)
             return
         if not asked and inbound.record.kind != repair.REVISE:
-            mesh.hooks.count("refused_total", "unasked")
-        elif inbound.record.content is None and await repair.wants(mesh, inbound):
+            self._replica.hooks.count("refused_total", "unasked")
+        elif inbound.record.content is None and await repair.wants(self._replica, inbound):
             nursery.start_soon(self._repair_long, inbound)
         else:
             await self._store_repaired(inbound, inbound.record.content)
@@ -215,16 +221,16 @@ class CopyExchange:
     async def _store_repaired(self, inbound: Inbound, content: str | None) -> None:
         kept = False
         try:
-            status, reason = await repair.store_copy(self._mesh, self._peer, inbound, content)
+            status, reason = await repair.store_copy(self._replica, self._peer, inbound, content)
             kept = status in (AckStatus.STORED, AckStatus.DUP)
         finally:
             self._fetching.settle(inbound.diff_id, kept)
         self._messages.post(Ack(inbound.diff_id, status, reason, self._channel.peer_nonce))
 
     def _refuse_repaired(self, diff_id: bytes, refusal: Refusal) -> None:
-        self._mesh.hooks.count("refused_total", refusal.value)
+        self._replica.hooks.count("refused_total", refusal.value)
         if refusal in PENALTIES:
-            self._mesh.record(self._peer, PENALTIES[refusal])
+            self._replica.record(self._peer, PENALTIES[refusal])
         self._fetching.settle(diff_id, kept=False)
         nonce = self._channel.peer_nonce
         self._messages.post(Ack(diff_id, AckStatus.REFUSED, refusal.value, nonce))
@@ -233,11 +239,11 @@ class CopyExchange:
 
     async def _take_acks(self, items: Sequence[tuple[bytes, AckStatus, str]], nonce: bytes) -> None:
         if nonce != self._channel.own_nonce:
-            self._mesh.hooks.count("refused_total", "nonce")
+            self._replica.hooks.count("refused_total", "nonce")
             return
         acks = [RecvAck(self._peer, *item) for item in items]
         self.sender.answered([ack.diff_id for ack in acks if ack.status is not AckStatus.RECEIVED])
-        await self._mesh.walks.receive_acks(acks)
+        await self._walks.receive_acks(acks)
         if unverified := [ack.diff_id for ack in acks if ack.reason == Refusal.ACL]:
             await self._send_cards(unverified)
 
@@ -246,12 +252,12 @@ class CopyExchange:
 
         The peer fetches the diffs again. Each key is in a card, which this node signed.
         """
-        mesh, shared = self._mesh, self._channel.shared_projects
-        found = await mesh.db.read(diffs.by_ids, diff_ids)
+        shared = self._channel.shared_projects
+        found = await self._replica.db.read(diffs.by_ids, diff_ids)
         authors = {(each.agent_id, each.project_id) for each in found if each.project_id in shared}
-        await membership.issue_missing_cards(mesh, authors)
+        await self._cards.issue_missing(authors)
         for agent, project_id in sorted(authors):
-            project = mesh.access.current.projects.get(project_id)
+            project = self._replica.access.current.projects.get(project_id)
             card = project.cards.get(agent) if project else None
             if card is not None:
                 self._messages.post(Cards((card.wire,)))

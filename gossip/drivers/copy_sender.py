@@ -18,7 +18,7 @@ from gossip.drivers.copy_queue import QueuedCopy
 from gossip.drivers.inbound import trusted_diff
 from gossip.drivers.relay_cache import RelayedDiff
 from gossip.drivers.send_queue import SendQueue
-from gossip.drivers.walk_driver import WalkDriver, WalkHost
+from gossip.drivers.walk_driver import WalkDriver
 from gossip.wire.codec import PAGE_BYTES
 from gossip.wire.field_limits import COPIES_PER_FRAME
 from gossip.wire.hello import KNOWS_USERS, takes_batches
@@ -40,10 +40,8 @@ HEADER_BYTES = 128
 class CopySender:
     """The sending side of walks on one link."""
 
-    def __init__(
-        self, host: WalkHost, walks: WalkDriver, channel: PeerChannel, messages: SendQueue
-    ) -> None:
-        self._host = host
+    def __init__(self, walks: WalkDriver, channel: PeerChannel, messages: SendQueue) -> None:
+        self._replica = walks.replica
         self._walks = walks
         self._channel = channel
         self._messages = messages
@@ -77,7 +75,7 @@ class CopySender:
             )
 
     def _take(self) -> list[QueuedCopy]:
-        queue, mono = self._queue, self._host.now().mono_ms
+        queue, mono = self._queue, self._replica.now().mono_ms
         window, limit = WINDOW, COPIES_PER_FRAME
         if not self._takes_batches:
             window, limit = UNBATCHED_WINDOW, queue.pace.available(mono)
@@ -92,7 +90,7 @@ class CopySender:
         return batch
 
     async def _send(self, batch: Sequence[QueuedCopy]) -> None:
-        host, walks, peer = self._host, self._walks, self._peer
+        replica, walks, peer = self._replica, self._walks, self._peer
         batch = [each for each in batch if walks.core.awaits(peer, each.send.diff_id)]
         try:
             await self._messages.flush()  # such as the card of a new agent
@@ -100,9 +98,9 @@ class CopySender:
         finally:  # also on an error, so that they are sent again
             walks.leave(peer, [each.send.diff_id for each in batch])
         if gone := [each.send.diff_id for each in batch if each.send.diff_id not in copies]:
-            host.hooks.count("send_failed_total", "gone", len(gone))
+            replica.hooks.count("send_failed_total", "gone", len(gone))
             walks.give_up(peer, gone)
-        self._unanswered |= dict.fromkeys(copies, host.now().mono_ms)
+        self._unanswered |= dict.fromkeys(copies, replica.now().mono_ms)
         if self._takes_batches:
             for frame in _frames(list(copies.values())):
                 await self._channel.send(Copies(frame))
@@ -113,14 +111,14 @@ class CopySender:
 
     async def _copies(self, batch: Sequence[QueuedCopy]) -> dict[bytes, WalkCopy]:
         """The copies that may still be sent, by diff id, with the time in the queue as age."""
-        host = self._host
+        replica = self._replica
         cached = self._cached(batch)
-        deleted = await host.db.read_committed(_deleted, [diff for _, diff in cached])
-        mono, channel = host.now().mono_ms, self._channel
+        deleted = await replica.db.read_committed(_deleted, [diff for _, diff in cached])
+        mono, channel = replica.now().mono_ms, self._channel
         projects = {
             project
             for project in channel.shared_projects
-            if host.quarantines.may_send_to(project, self._peer) and not channel.tombstones_only
+            if replica.quarantines.may_send_to(project, self._peer) and not channel.tombstones_only
         }
         copies = {}
         for queued, diff in self._cached(batch):  # again: an erasure may have emptied the cache
@@ -136,12 +134,12 @@ class CopySender:
         return {diff.diff_id: copies[diff.diff_id] for _, diff in cached if diff.diff_id in copies}
 
     def _cached(self, batch: Sequence[QueuedCopy]) -> list[tuple[QueuedCopy, RelayedDiff]]:
-        relay, mono = self._host.relay, self._host.now().mono_ms
+        relay, mono = self._walks.relay, self._replica.now().mono_ms
         return [(each, diff) for each in batch if (diff := relay.get(each.send.diff_id, mono))]
 
     def _has_lost_interest(self, queued: QueuedCopy, diff: RelayedDiff) -> bool:
         """Whether a newer profile does not want a copy; the peer would lower this node's score."""
-        profile = self._host.profiles.get(self._peer, diff.project_id)
+        profile = self._replica.profiles.get(self._peer, diff.project_id)
         if profile is None or profile.version == queued.profile_version:
             return False
         has_task = self._takes_batches and not is_leaf(queued.send.hop)

@@ -8,6 +8,7 @@ dialled too, to replace it.
 from __future__ import annotations
 
 import logging
+import random
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
@@ -17,9 +18,13 @@ from gossip.cores.limits import PeerGrade
 from gossip.cores.liveness import PeerState, Unreachable
 from gossip.cores.overlay import DECLINED, IDLE
 from gossip.cores.redial import Redials
-from gossip.drivers.membership import REDIAL_REASON, update_liveness
+from gossip.drivers.failure_detector import FailureDetector
+from gossip.drivers.links import Links
+from gossip.drivers.membership import REDIAL_REASON
+from gossip.drivers.own_addresses import own_addresses
 from gossip.drivers.transport import Handler, dial
-from gossip.gossip_context import GossipContext
+from gossip.members import Members
+from gossip.replica import Replica
 from storage.errors import MnemeshError, system_reason
 from storage.model import NodeId
 
@@ -36,22 +41,39 @@ Target: TypeAlias = tuple[NodeId | str, str, NodeId | None]
 class Dialer:
     """Finds the missing links of this node, and dials them."""
 
-    mesh: GossipContext
+    replica: Replica
+    links: Links
+    members: Members
+    detector: FailureDetector
+    rng: random.Random
     redials: Redials = field(init=False)
     active: set[NodeId | str] = field(default_factory=set)  # targets with a running dial or link
     node_at: dict[str, NodeId] = field(default_factory=dict)  # node id behind a configured address
     tried_ms: dict[tuple[NodeId, str], int] = field(default_factory=dict)  # last dial of an address
 
     def __post_init__(self) -> None:
-        self.redials = self.mesh.members.dials
+        self.redials = self.members.dials
+
+    async def run(self, handler: Handler) -> None:
+        """Dial missing links each second, and at once when one is wanted, until cancelled."""
+        async with trio.open_nursery() as nursery:
+            while True:
+                due = self.members.dial_due.event
+                for key, address, peer in self.targets():
+                    on_demand = peer is not None and not self.members.overlay.is_standing(peer)
+                    if self.redials.take(self.replica.mono_ms(), on_demand=on_demand):
+                        self.active.add(key)
+                        nursery.start_soon(self.run_link, key, address, peer, handler)
+                with trio.move_on_after(DIAL_INTERVAL_S):
+                    await due.wait()
 
     def targets(self) -> list[Target]:
         """The links that are missing and due: live members first, then the shortest back-offs."""
-        mesh = self.mesh
+        replica = self.replica
         found: list[Target] = []
-        members, nodes = mesh.members, mesh.access.current.nodes()
+        members, nodes = self.members, replica.access.current.nodes()
         tried, self.tried_ms = self.tried_ms, {}
-        for node_id in sorted(members.overlay.wanted(mesh.mono_ms()) & nodes.keys()):
+        for node_id in sorted(members.overlay.wanted(replica.mono_ms()) & nodes.keys()):
             if addresses := members.addresses(node_id):
                 # One that has not failed, else each in turn.
                 turns = {
@@ -61,12 +83,12 @@ class Dialer:
                 found.append((node_id, min(turns, key=turns.__getitem__), node_id))
                 keys = tried.keys() & {(node_id, at) for at in addresses}
                 self.tried_ms |= {key: tried[key] for key in keys}
-        if mesh.access.current.projects and mesh.settings.peers:
+        if replica.access.current.projects and replica.settings.peers:
             known = {address for node_id in nodes for address in members.addresses(node_id)}
-            own = {mesh.address(), *mesh.bound}  # `bound`: the listening addresses
+            own = {*own_addresses(replica.settings, self.links.bound)[:1], *self.links.bound}
             found += [
                 (address, address, self.node_at.get(address))
-                for address in mesh.settings.peers
+                for address in replica.settings.peers
                 if address not in known and address not in own
             ]
         return sorted((each for each in found if self._missing(each)), key=self._urgency)
@@ -74,19 +96,21 @@ class Dialer:
     def _missing(self, target: Target) -> bool:
         key, address, peer = target
         is_new = key == peer and (peer, address) not in self.tried_ms  # its back-off was elsewhere
-        is_due = is_new or self.redials.due(_redial_keys(key, peer), self.mesh.mono_ms())
+        is_due = is_new or self.redials.due(_redial_keys(key, peer), self.replica.mono_ms())
         if key in self.active or not is_due:
             return False
         if peer is None:
             return True
-        links = self.mesh.links
-        has_link = links.is_direct(peer) if self.mesh.is_standing(peer) else links.live(peer)
-        return not has_link and self.mesh.grade(peer) is not PeerGrade.DISCONNECT  # banned
+        links = self.links
+        has_link = (
+            links.is_direct(peer) if self.members.overlay.is_standing(peer) else links.live(peer)
+        )
+        return not has_link and self.replica.grade(peer) is not PeerGrade.DISCONNECT  # banned
 
     def _urgency(self, target: Target) -> tuple[bool, int, float]:
         key, _, peer = target
-        dead = peer is not None and self.mesh.liveness.state(peer) is PeerState.DEAD
-        return dead, self.redials.waited_ms(key), self.mesh.rng.random()
+        dead = peer is not None and self.members.liveness.state(peer) is PeerState.DEAD
+        return dead, self.redials.waited_ms(key), self.rng.random()
 
     async def run_link(
         self, key: NodeId | str, address: str, peer: NodeId | None, handler: Handler
@@ -94,14 +118,14 @@ class Dialer:
         """Dial and run the handler until the link ends. Raises only Cancelled."""
         opened: float | None = None
         if isinstance(key, bytes):
-            self.tried_ms[key, address] = self.mesh.mono_ms()
+            self.tried_ms[key, address] = self.replica.mono_ms()
         try:
-            channel = await dial(address, self.mesh.links, peer)
+            channel = await dial(address, self.links, peer)
             opened, peer = trio.current_time(), channel.peer_id
-            self.mesh.members.dial_faults.pop(address, None)
+            self.members.dial_faults.pop(address, None)
             if isinstance(key, str):
                 self.node_at[key] = peer
-                self.mesh.members.configured.add(peer)
+                self.members.configured.add(peer)
             try:
                 await handler(channel)
             finally:
@@ -113,7 +137,7 @@ class Dialer:
                 return
         except (MnemeshError, OSError) as error:
             reason = system_reason(error) or getattr(error, "reason", None) or type(error).__name__
-            self.mesh.members.dial_faults[address] = str(reason)
+            self.members.dial_faults[address] = str(reason)
             data = {"peer": peer, "address": address}
             log.info("a peer cannot be reached: %s", error, extra={"data": data})
         except Exception:
@@ -123,26 +147,11 @@ class Dialer:
         if opened is None and isinstance(key, str):
             self.node_at.pop(key, None)
         elif opened is None and peer is not None:
-            members = self.mesh.members
+            members = self.members
             if not members.working_addresses(peer) and members.route_failed(peer, relayed=False):
-                update_liveness(self.mesh, Unreachable(peer))
+                self.detector.update(Unreachable(peer))
         lasted = 0.0 if opened is None else trio.current_time() - opened
-        self.redials.ended(_redial_keys(key, peer), round(lasted * 1000), self.mesh.mono_ms())
-
-
-async def run(mesh: GossipContext, handler: Handler) -> None:
-    """Dial missing links each second, and at once when one is wanted, until cancelled."""
-    dialer = Dialer(mesh)
-    async with trio.open_nursery() as nursery:
-        while True:
-            due = mesh.members.dial_due.event
-            for key, address, peer in dialer.targets():
-                on_demand = peer is not None and not mesh.is_standing(peer)
-                if dialer.redials.take(mesh.mono_ms(), on_demand=on_demand):
-                    dialer.active.add(key)
-                    nursery.start_soon(dialer.run_link, key, address, peer, handler)
-            with trio.move_on_after(DIAL_INTERVAL_S):
-                await due.wait()
+        self.redials.ended(_redial_keys(key, peer), round(lasted * 1000), self.replica.mono_ms())
 
 
 def _redial_keys(key: NodeId | str, peer: NodeId | None) -> set[NodeId | str]:

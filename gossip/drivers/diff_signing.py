@@ -16,9 +16,9 @@ from numpy.typing import NDArray
 
 from gossip.cores.affinity import from_q8, quantise_wire
 from gossip.cores.profile import Profile
-from gossip.drivers import membership
+from gossip.drivers.card_exchange import CardExchange
 from gossip.drivers.inbound import check_row_not_deleted
-from gossip.gossip_context import GossipContext
+from gossip.replica import Replica
 from storage.errors import InvalidInput, NotHome, ScopeErased, Tombstoned
 from storage.identity import clock, records
 from storage.identity.records import DiffKind
@@ -150,41 +150,43 @@ def encode_diff(
     )
 
 
-async def reannounce(mesh: GossipContext, project: ProjectId, profile: Profile) -> int:
+async def reannounce(
+    replica: Replica, cards: CardExchange, project: ProjectId, profile: Profile
+) -> int:
     """Sign diffs for memories that a peer wants but that have no diff; returns their number.
 
     `profile` lists the peer's interests. Memories that it is known to store are omitted.
     """
     made, after = 0, b""
     while True:
-        page = await mesh.db.read(
+        page = await replica.db.read(
             memories.unannounced,
             project,
-            mesh.node.node_id,
+            replica.node.node_id,
             profile.node_id,
-            mesh.model,
-            mesh.node.wall(),
+            replica.model,
+            replica.node.wall(),
             after,
             PAGE,
         )
         wanted = [each for each in page if _wanted(profile, each)]
         if wanted:
             writers = {(each.memory.agent_id, project) for each in wanted}
-            await membership.issue_missing_cards(mesh, writers)  # agents' signed public keys
-            made += await mesh.db.transact(_announce, mesh, wanted)
+            await cards.issue_missing(writers)  # agents' signed public keys
+            made += await replica.db.transact(_announce, replica, wanted)
         if len(page) < PAGE:
             return made
         after = page[-1].memory.id
 
 
-async def sign_for_new_model(mesh: GossipContext) -> None:
+async def sign_for_new_model(replica: Replica) -> None:
     """Replace this node's diffs from before a re-embedding; peers refuse their vectors."""
     after = b""
-    while page := await mesh.db.read(
-        diffs.of_other_models, mesh.node.node_id, mesh.model, mesh.node.wall(), after, PAGE
+    while page := await replica.db.read(
+        diffs.of_other_models, replica.node.node_id, replica.model, replica.node.wall(), after, PAGE
     ):
         revised = {stored.memory.id for stored, is_revision in page if is_revision}
-        await mesh.db.transact(_announce, mesh, [stored for stored, _ in page], revised)
+        await replica.db.transact(_announce, replica, [stored for stored, _ in page], revised)
         after = page[-1][0].memory.id
 
 
@@ -194,36 +196,36 @@ def _wanted(profile: Profile, stored: StoredMemory) -> bool:
 
 
 async def _announce(
-    tx: Tx, mesh: GossipContext, wanted: Sequence[StoredMemory], revised: Collection[MemoryId] = ()
+    tx: Tx, replica: Replica, wanted: Sequence[StoredMemory], revised: Collection[MemoryId] = ()
 ) -> int:
     """Insert new diffs and mark them as seen (outcome `revived`), so that no walk starts."""
     rows = await memories.by_ids(tx, [each.memory.id for each in wanted], lock=True)
     live = {row.id: row for row in rows if row.deleted_at is None}
-    now, made = mesh.node.wall(), 0
+    now, made = replica.node.wall(), 0
     for stored in wanted:
         row = live.get(stored.memory.id)
         if row is None or row.hlc != stored.memory.hlc:
             continue  # changed since the page was read
-        if mesh.node.keys.agent(row.agent_id) is None:
+        if replica.node.keys.agent(row.agent_id) is None:
             continue
         try:
-            await check_row_not_deleted(tx, mesh, row)
+            await check_row_not_deleted(tx, replica, row)
         except (ScopeErased, Tombstoned):  # its agent or project is erased, or it is deleted
             continue
         diff = sign_diff(
-            mesh.node,
+            replica.node,
             row,
             stored.vector,
             "revise" if row.id in revised else "add",
-            model=mesh.model,
+            model=replica.model,
             energy=0,
-            ttl_ms=mesh.settings.ttl_s * 1000,
-            hop_max=mesh.settings.hop_max,
-            grace_ms=mesh.diff_grace_h * HOUR_MS,
+            ttl_ms=replica.settings.ttl_s * 1000,
+            hop_max=replica.settings.hop_max,
+            grace_ms=replica.diff_grace_h * HOUR_MS,
             now=now,
         )
         seen = SeenRow(diff.diff_id, diff.hlc, 0, 0, 0, (), (), REVIVED)
         await diffs.save_seen(tx, seen, diff.drop_after)
-        await diffs.purge_other_models(tx, row.id, mesh.model)
+        await diffs.purge_other_models(tx, row.id, replica.model)
         made += await diffs.insert(tx, diff)
     return made

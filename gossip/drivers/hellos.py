@@ -1,9 +1,9 @@
-"""What this node tells a peer about itself when a link opens, and what it has announced since."""
+"""What this node tells a peer about itself when a link opens."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from gossip.cores.quarantine import Quarantines
 from gossip.cores.roster import Roster
@@ -26,8 +26,6 @@ class Hellos:
     quarantines: Quarantines
     officer_nodes: Callable[[], Collection[NodeId]]
     features: tuple[str, ...] = FEATURES
-    announced_acls: dict[ProjectId, bytes] = field(default_factory=dict)  # digests, as last sent
-    announced_hlc: int = 0  # of the newest agent card sent to peers
 
     def make(self, nonce: bytes, peer: NodeId) -> Hello:
         """The first message of this node on a new link."""

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from typing import Protocol
 
 import msgspec
 import numpy as np
@@ -17,10 +16,10 @@ from numpy.typing import NDArray
 from erasure import tombstone
 from gossip.cores.affinity import Quantised, quantise_wire
 from gossip.cores.limits import PeerEvent
-from gossip.cores.quarantine import Quarantines
 from gossip.cores.walk_events import Refusal, SeenWalk, WalkDiff
 from gossip.drivers import revision
-from gossip.hooks import Announced, MeshHooks
+from gossip.hooks import Announced
+from gossip.replica import Replica
 from storage.content import check_text, normalize
 from storage.errors import Conflict, InvalidInput, ScopeErased, Tombstoned
 from storage.identity import clock, records
@@ -34,41 +33,17 @@ from storage.identity.records import (
     WithdrawalBody,
 )
 from storage.item_values import ITEM, item_content
-from storage.local_node import LocalNode
 from storage.metadata import parse_metadata
 from storage.model import MAX_AHEAD, Memory, MemoryId, MemoryKind, NodeId, Scope, ScopeKind
-from storage.postgres.pool import Database, Tx
+from storage.postgres.pool import Tx
 from storage.rows import diffs, memories, tombstones, withdrawals
 from storage.rows.knowledge import derived_memories
 from storage.rows.memories import StoredMemory
-from storage.rows.registry import LiveAccess
 from storage.rows.scopes import Epochs
 from storage.users import check_user_id
 
 CREATED_AHEAD_MS = 86_400_000
 """How far a memory's creation time, which clients set, may be after its diff's timestamp."""
-
-
-class Replica(Protocol):
-    """What storing a peer's diff needs from its node."""
-
-    @property
-    def node(self) -> LocalNode: ...
-    @property
-    def db(self) -> Database: ...
-    @property
-    def access(self) -> LiveAccess: ...
-    @property
-    def quarantines(self) -> Quarantines: ...
-    @property
-    def hooks(self) -> MeshHooks: ...
-    @property
-    def model(self) -> str: ...
-    @property
-    def dim(self) -> int: ...
-    @property
-    def diff_grace_h(self) -> int: ...
-    def record(self, peer: NodeId, event: PeerEvent) -> None: ...
 
 
 class CopyRefused(InvalidInput):

@@ -66,6 +66,7 @@ class Links:
     # set while gossip runs: serves a node that is not pinned, and starts the listener
     first_contact: Callable[[trio.SocketStream], Awaitable[None]] | None = None
     listen: Callable[[str], Awaitable[None]] | None = None
+    bound: tuple[str, ...] = ()  # host:port of each listener
     may_serve: Callable[[], bool] = lambda: True  # False while a standby may have taken over
     _live: dict[NodeId, list[PeerChannel]] = field(default_factory=dict)
     _half_open: Counter[str] = field(default_factory=Counter)  # handshakes by IP address

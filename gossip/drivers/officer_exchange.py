@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Collection
+from dataclasses import dataclass
 from typing import Final, TypeAlias
 
 import trio
@@ -25,8 +26,9 @@ from gossip.cores.officer_call import (
     Unanswered,
 )
 from gossip.drivers.channel import LinkError, PeerChannel
-from gossip.drivers.pending_replies import RunningCall
-from gossip.gossip_context import GossipContext
+from gossip.drivers.pending_replies import Calls, RunningCall
+from gossip.members import Members
+from gossip.replica import Replica
 from gossip.wire.codec import Unsendable, encode
 from gossip.wire.field_limits import MAX_CHUNK
 from gossip.wire.hello import ANSWERS_OFFICERS
@@ -51,92 +53,104 @@ class NotAnswered(Unavailable):
     code = "not_answered"
 
 
-async def ask_member(mesh: GossipContext, member: NodeId, question: OfficerAsk) -> bytes:
-    """Send an officer's request to a member and return its encoded answer; waits up to 5 min.
+@dataclass(eq=False)
+class OfficerExchange:
+    """Both sides of the requests of officers."""
 
-    Raises NotAnswered, and InvalidInput for search criteria that are too long to be sent.
-    """
-    channel = await mesh.members.connect(member)
-    if channel is None:
-        raise NotAnswered(NO_LINK)
-    if ANSWERS_OFFICERS not in channel.hello.features:
-        raise NotAnswered(NOT_ALLOWED)
-    try:
-        encode(question)
-    except Unsendable as error:
-        raise InvalidInput("the search conditions are too long to send to other nodes") from error
-    running = RunningCall(member, OfficerCall(mesh.now()))
-    mesh.calls.of_officers[question.number] = running
-    try:
-        if not mesh.post(member, question):
+    replica: Replica
+    members: Members
+    calls: Calls
+
+    async def ask(self, member: NodeId, question: OfficerAsk) -> bytes:
+        """Send an officer's request to a member and return its encoded answer; waits up to 5 min.
+
+        Raises NotAnswered, and InvalidInput for search criteria that are too long to be sent.
+        """
+        channel = await self.members.connect(member)
+        if channel is None:
             raise NotAnswered(NO_LINK)
-        return await _await_answer(mesh, running)
-    finally:
-        del mesh.calls.of_officers[question.number]
+        if ANSWERS_OFFICERS not in channel.hello.features:
+            raise NotAnswered(NOT_ALLOWED)
+        try:
+            encode(question)
+        except Unsendable as error:
+            raise InvalidInput(
+                "the search conditions are too long to send to other nodes"
+            ) from error
+        running = RunningCall(member, OfficerCall(self.replica.now()))
+        self.calls.of_officers[question.number] = running
+        try:
+            if not self.members.post(member, question):
+                raise NotAnswered(NO_LINK)
+            return await self._await_answer(running)
+        finally:
+            del self.calls.of_officers[question.number]
 
-
-async def _await_answer(mesh: GossipContext, running: RunningCall) -> bytes:
-    while True:
-        changed = running.changed.event
-        match running.call.step:
-            case Answered(data):
-                return data
-            case Unanswered(why):
-                raise NotAnswered(why)
-            case WakeAt(mono_ms):
-                mesh.want_link(running.member)
-                with trio.move_on_after(min(max(0, mono_ms - mesh.mono_ms()), KEEP_MS) / 1_000):
-                    await changed.wait()
-                running.call.handle(Wake(), mesh.now())
-
-
-def take_answer(mesh: GossipContext, member: NodeId, piece: OfficerTell) -> None:
-    """Pass a chunk of an answer to the waiting request; unsolicited chunks are dropped."""
-    running = mesh.calls.of_officers.get(piece.number)
-    if running is not None and running.member == member:
-        running.call.handle(piece, mesh.now())
-        running.changed.notify()
-
-
-def end_calls(mesh: GossipContext, member: NodeId) -> None:
-    """Fail the open requests to a member whose link closed."""
-    for running in mesh.calls.of_officers.values():
-        if running.member == member:
-            running.call.handle(LinkEnded(), mesh.now())
+    def take_answer(self, member: NodeId, piece: OfficerTell) -> None:
+        """Pass a chunk of an answer to the waiting request; unsolicited chunks are dropped."""
+        running = self.calls.of_officers.get(piece.number)
+        if running is not None and running.member == member:
+            running.call.handle(piece, self.replica.now())
             running.changed.notify()
 
+    def end_calls(self, member: NodeId) -> None:
+        """Fail the open requests to a member whose link closed."""
+        for running in self.calls.of_officers.values():
+            if running.member == member:
+                running.call.handle(LinkEnded(), self.replica.now())
+                running.changed.notify()
 
-async def answer_officer(mesh: GossipContext, channel: PeerChannel, asked: OfficerAsk) -> None:
-    """Answer the request of a peer's officer, in chunks of at most 48 KiB."""
-    CALLER.set(f"peer:{channel.peer_id.hex()}")  # limits its share of the database pool
-    status, data = OfficerStatus.REFUSED, b""
-    # `tombstones_only`: a peer that may not receive the content of memories.
-    if channel.peer_id in mesh.erasure.settings.officer_nodes and not channel.tombstones_only:
-        with mesh.calls.rates.admit(channel.peer_id, mesh.mono_ms()) as admitted:
-            status = OfficerStatus.BUSY
-            if admitted:
-                status, data = await _answer(mesh, channel, asked)
-    try:
-        for start in range(0, max(1, len(data)), MAX_CHUNK):
-            end = start + MAX_CHUNK
-            piece = OfficerTell(asked.number, status, data[start:end], end >= len(data))
-            await channel.send(piece)
-    except LinkError as error:
-        log.info("an answer to an officer was not sent: %s", error)
+    async def answer(self, channel: PeerChannel, asked: OfficerAsk) -> None:
+        """Answer the request of a peer's officer, in chunks of at most 48 KiB."""
+        replica = self.replica
+        CALLER.set(f"peer:{channel.peer_id.hex()}")  # limits its share of the database pool
+        status, data = OfficerStatus.REFUSED, b""
+        # `tombstones_only`: a peer that may not receive the content of memories.
+        if (
+            channel.peer_id in replica.erasure.settings.officer_nodes
+            and not channel.tombstones_only
+        ):
+            with self.calls.rates.admit(channel.peer_id, replica.mono_ms()) as admitted:
+                status = OfficerStatus.BUSY
+                if admitted:
+                    status, data = await _answer(replica, channel, asked)
+        try:
+            for start in range(0, max(1, len(data)), MAX_CHUNK):
+                end = start + MAX_CHUNK
+                piece = OfficerTell(asked.number, status, data[start:end], end >= len(data))
+                await channel.send(piece)
+        except LinkError as error:
+            log.info("an answer to an officer was not sent: %s", error)
+
+    async def _await_answer(self, running: RunningCall) -> bytes:
+        while True:
+            changed = running.changed.event
+            match running.call.step:
+                case Answered(data):
+                    return data
+                case Unanswered(why):
+                    raise NotAnswered(why)
+                case WakeAt(mono_ms):
+                    self.members.want_link(running.member)
+                    with trio.move_on_after(
+                        min(max(0, mono_ms - self.replica.mono_ms()), KEEP_MS) / 1_000
+                    ):
+                        await changed.wait()
+                    running.call.handle(Wake(), self.replica.now())
 
 
 async def _answer(
-    mesh: GossipContext, channel: PeerChannel, asked: OfficerAsk
+    replica: Replica, channel: PeerChannel, asked: OfficerAsk
 ) -> tuple[OfficerStatus, bytes]:
     """Run the request; returns the status and the encoded answer. Errors become a status."""
     peer, shared = channel.peer_id, channel.shared_projects
     within = shared & {asked.project} if asked.project else {*shared, None}
     try:
         if isinstance(asked, SelectionAsk):
-            data = await _consent(mesh, asked, within)
+            data = await _consent(replica, asked, within)
         else:
-            data = await mesh.hooks.find_subject(asked, within)
-            await _record(mesh, peer, asked)
+            data = await replica.hooks.find_subject(asked, within)
+            await _record(replica, peer, asked)
     except InvalidInput:
         return OfficerStatus.INVALID, b""
     except MnemeshError as error:
@@ -146,11 +160,11 @@ async def _answer(
 
 
 async def _consent(
-    mesh: GossipContext, asked: SelectionAsk, within: Collection[ProjectId | None]
+    replica: Replica, asked: SelectionAsk, within: Collection[ProjectId | None]
 ) -> bytes:
-    given = await mesh.db.transact(
+    given = await replica.db.transact(
         selection.give_consent,
-        mesh.erasure,
+        replica.erasure,
         Scope(ScopeKind.SELECTION, asked.selection),
         asked.memories,
         within,
@@ -159,9 +173,9 @@ async def _consent(
     return records.encode(given)
 
 
-async def _record(mesh: GossipContext, peer: NodeId, asked: SubjectAsk) -> None:
+async def _record(replica: Replica, peer: NodeId, asked: SubjectAsk) -> None:
     """Record the requester in the ledger before the answer is sent."""
-    now, ctx = mesh.node.wall(), mesh.erasure
+    now, ctx = replica.node.wall(), replica.erasure
     fields = {"node_id": peer, "requester": asked.requester}
     await ctx.db.transact(journal.append, ctx.node, LedgerKind.SEARCHED, now, fields)
     await journal.extend_file(ctx)

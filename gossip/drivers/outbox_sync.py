@@ -5,8 +5,8 @@ The sending side is in `outbox_sender`.
 
 from __future__ import annotations
 
-from collections import Counter, OrderedDict, defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections import OrderedDict, defaultdict
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
@@ -19,7 +19,10 @@ from gossip.cores.limits import PeerEvent
 from gossip.cores.skipped import DRIFT
 from gossip.drivers import inbound
 from gossip.drivers.channel import PeerChannel
-from gossip.gossip_context import GossipContext
+from gossip.drivers.relay_cache import RelayCache
+from gossip.drivers.tombstone_repair import TombstoneRepair
+from gossip.questions.digest_pull import MemberDigests
+from gossip.replica import Replica
 from gossip.wire.field_limits import MAX_OBJECT, MAX_TOMB
 from gossip.wire.messages import Deliver, Delivered, DeliveredStatus, Topic
 from storage.errors import InvalidInput, MnemeshError, ScopeErased, Tombstoned
@@ -33,9 +36,10 @@ from storage.identity.records import (
     TombstoneBody,
     WithdrawalBody,
 )
+from storage.local_node import Notifier
 from storage.model import AgentId, MemoryId, NodeId, ProjectId, Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import memories, outbox, tombstones
+from storage.rows import memories, tombstones
 from storage.rows.knowledge import derived_memories
 
 MAX_DOCUMENTS = 16
@@ -85,92 +89,190 @@ class PartialDocuments:
         return None
 
 
-async def backlog(mesh: GossipContext) -> Counter[NodeId]:
-    """What waits for each peer: unacknowledged outbox rows, and copies in its send queue."""
-    waiting = Counter(await mesh.db.read(outbox.backlog))
-    waiting.update(mesh.walks.backlog())
-    return waiting
+@dataclass(eq=False)
+class Deletions:
+    """Applies the deletions of peers to the rows and to what gossip holds in memory."""
 
+    replica: Replica
+    relay: RelayCache
+    digests: MemberDigests
+    tombstone_repair: TombstoneRepair
+    retry_unverified: Callable[[], None]
+    outbox_due: Notifier
 
-async def apply_records(
-    mesh: GossipContext, peer: NodeId, wires: Sequence[bytes]
-) -> dict[bytes, str]:
-    """Apply a page of tombstones, withdrawals and fences; returns the refusal reasons by record.
+    async def apply(self, peer: NodeId, wires: Sequence[bytes]) -> dict[bytes, str]:
+        """Apply a page of tombstones, withdrawals and fences; returns why any were refused.
 
-    Known tombstones are skipped; the new ones are applied in one transaction, and so are the
-    withdrawals of each agent. Idempotent.
-    """
-    received: list[tuple[SignedTombstone, SignedRecord]] = []
-    withdrawn: defaultdict[tuple[AgentId, ProjectId], list[SignedWithdrawal]] = defaultdict(list)
-    refused: dict[bytes, str] = {}
-    for wire in wires:
-        try:
-            signed = records.parse_signed(wire, max_bytes=MAX_TOMB)
-            record = records.decode_deletion(signed.b)
-        except InvalidInput as error:
-            refused[wire] = error.code
-            continue
-        if isinstance(record, TombstoneBody):
-            received.append((SignedTombstone(record, wire), signed))
-        elif isinstance(record, WithdrawalBody):
-            withdrawn[record.agent, record.project].append((record, signed, wire))
-        elif (verdict := await accept_fence(mesh, peer, wire)).startswith("refused:"):
-            refused[wire] = verdict.removeprefix("refused:")
-    for of_one_agent in withdrawn.values():
-        refused |= await _apply_withdrawals(mesh, peer, of_one_agent)
-    if received:
-        known = await mesh.db.read(tombstones.known, [each.key for each, _ in received])
-        new = [each for each in received if each[0].key not in known]
-        refused |= await _apply_tombstones(mesh, peer, new)
-    _note_refused(mesh, peer, wires, refused)
-    return refused
-
-
-async def accept_fence(mesh: GossipContext, peer: NodeId, wire: bytes) -> str:
-    """Apply a fence and return the verdict. A new fence triggers a retry of unverified records."""
-    verdict = await notices.accept_fence(mesh.erasure, wire, peer)
-    if verdict == notices.APPLIED:
-        mesh.retry_unverified()
-        fence, *_ = records.open_fence(wire)
-        # A node's digest, the summary of its memories for searches, may cover erased ones.
-        mesh.digests.after_fence(mesh, fence)
-    return verdict
-
-
-async def _apply_tombstones(
-    mesh: GossipContext, peer: NodeId, received: Sequence[tuple[SignedTombstone, SignedRecord]]
-) -> dict[bytes, str]:
-    """Apply the tombstones that verify; returns the refusal reasons.
-
-    Any other one in an erased scope is acknowledged without effect: the fence covers its memory.
-    """
-    parts = [(each.body, signed, each.wire) for each, signed in received]
-    refused = await trio.to_thread.run_sync(_verify_all, mesh, parts)
-    valid = [each for each, _ in received if each.wire not in refused]
-    for each, _ in received:
-        if each.wire in refused and await mesh.db.read(
-            is_fenced, mesh.erasure, each.body, each.body.agent
-        ):
-            del refused[each.wire]
-    if not valid:
+        Known tombstones are skipped; the new ones are applied in one transaction, and so are the
+        withdrawals of each agent. Idempotent.
+        """
+        received: list[tuple[SignedTombstone, SignedRecord]] = []
+        withdrawn: defaultdict[tuple[AgentId, ProjectId], list[SignedWithdrawal]] = defaultdict(
+            list
+        )
+        refused: dict[bytes, str] = {}
+        for wire in wires:
+            try:
+                signed = records.parse_signed(wire, max_bytes=MAX_TOMB)
+                record = records.decode_deletion(signed.b)
+            except InvalidInput as error:
+                refused[wire] = error.code
+                continue
+            if isinstance(record, TombstoneBody):
+                received.append((SignedTombstone(record, wire), signed))
+            elif isinstance(record, WithdrawalBody):
+                withdrawn[record.agent, record.project].append((record, signed, wire))
+            elif (verdict := await self.accept_fence(peer, wire)).startswith("refused:"):
+                refused[wire] = verdict.removeprefix("refused:")
+        for of_one_agent in withdrawn.values():
+            refused |= await self._apply_withdrawals(peer, of_one_agent)
+        if received:
+            known = await self.replica.db.read(tombstones.known, [each.key for each, _ in received])
+            new = [each for each in received if each[0].key not in known]
+            refused |= await self._apply_tombstones(peer, new)
+        self._note_refused(peer, wires, refused)
         return refused
-    done = await mesh.db.transact(tombstone.apply_tombstones, mesh.node, valid, peer=peer)
-    refused |= dict.fromkeys(done.void, WrongOwner.code)  # they name the wrong agent or project
-    mesh.relay.drop_memories([(each.body.target, each.body.agent) for each in valid])
-    for each in valid:
-        if each.wire not in refused:
-            mesh.digests.after_tombstone(mesh, each.body)
-    if done.held:  # the memories that this node had
-        await mesh.hooks.forgotten(done.held)
-    mesh.outbox_due.notify()
-    return refused
+
+    async def accept_fence(self, peer: NodeId, wire: bytes) -> str:
+        """Apply a fence and return the verdict. After a new one, retry unverified records."""
+        verdict = await notices.accept_fence(self.replica.erasure, wire, peer)
+        if verdict == notices.APPLIED:
+            self.retry_unverified()
+            fence, *_ = records.open_fence(wire)
+            # A node's digest, the summary of its memories for searches, may cover erased ones.
+            self.digests.after_fence(self.replica, fence)
+        return verdict
+
+    async def take_document(
+        self, channel: PeerChannel, incoming: PartialDocuments, message: Deliver
+    ) -> Delivered | None:
+        """Pass a whole document to the erasure layer and answer; None while it is incomplete."""
+        body = incoming.add(message)
+        if body is None:
+            return None
+        verdict = await self._accept(channel.peer_id, message.topic, body)
+        status, _, reason = verdict.partition(":")
+        if reason in MALFORMED:
+            self.replica.record(channel.peer_id, PeerEvent.MALFORMED)
+        answers = {
+            "applied": DeliveredStatus.STORED,
+            "accepted": DeliveredStatus.STORED,
+            "refused": DeliveredStatus.REFUSED,
+        }
+        return Delivered(
+            message.topic,
+            message.subject,
+            answers.get(status, DeliveredStatus.DUP),
+            reason[:48],
+            channel.peer_nonce,
+        )
+
+    async def _apply_tombstones(
+        self, peer: NodeId, received: Sequence[tuple[SignedTombstone, SignedRecord]]
+    ) -> dict[bytes, str]:
+        """Apply the tombstones that verify; returns the refusal reasons.
+
+        Any other one in an erased scope is acknowledged without effect: the fence covers it.
+        """
+        replica = self.replica
+        parts = [(each.body, signed, each.wire) for each, signed in received]
+        refused = await trio.to_thread.run_sync(_verify_all, replica, parts)
+        valid = [each for each, _ in received if each.wire not in refused]
+        for each, _ in received:
+            if each.wire in refused and await replica.db.read(
+                is_fenced, replica.erasure, each.body, each.body.agent
+            ):
+                del refused[each.wire]
+        if not valid:
+            return refused
+        done = await replica.db.transact(tombstone.apply_tombstones, replica.node, valid, peer=peer)
+        refused |= dict.fromkeys(done.void, WrongOwner.code)  # they name the wrong agent or project
+        self.relay.drop_memories([(each.body.target, each.body.agent) for each in valid])
+        for each in valid:
+            if each.wire not in refused:
+                self.digests.after_tombstone(self.replica, each.body)
+        if done.held:  # the memories that this node had
+            await replica.hooks.forgotten(done.held)
+        self.outbox_due.notify()
+        return refused
+
+    def _note_refused(
+        self, peer: NodeId, wires: Sequence[bytes], refused: Mapping[bytes, str]
+    ) -> None:
+        """Count refused records, track them per peer, and lower its score for malformed ones."""
+        skipped = self.tombstone_repair.skipped[peer]
+        for wire in wires:
+            reason, digest = refused.get(wire), records.record_id(b"", wire)
+            if reason is None:
+                skipped.settle(digest)
+                continue
+            skipped.add(digest, reason)
+            self.replica.hooks.count("refused_total", reason)
+            if reason in MALFORMED:
+                self.replica.record(peer, PeerEvent.MALFORMED)
+
+    async def _accept(self, peer: NodeId, topic: Topic, body: bytes) -> str:
+        replica = self.replica
+        try:
+            match topic:
+                case Topic.FENCE:
+                    return await self.accept_fence(peer, body)
+                case Topic.NOTICE:
+                    return await notices.accept_notice(replica.erasure, body, peer)
+                case Topic.DOCUMENT:
+                    return await receipts.record_document(replica.erasure, peer, body)
+                case Topic.LEDGER_HEAD:
+                    return await tree_heads.record_head(replica.erasure, peer, body)
+        except InvalidInput as error:
+            replica.hooks.count("refused_total", error.code)
+            return f"refused:{error.code}"
+        except MnemeshError as error:
+            if error.retryable:
+                raise
+            return f"refused:{error.code}"
+
+    async def _apply_withdrawals(
+        self, peer: NodeId, received: Sequence[SignedWithdrawal]
+    ) -> dict[bytes, str]:
+        """Apply withdrawals of one agent; returns the refusal reasons.
+
+        One in an erased scope counts as applied.
+        """
+        replica = self.replica
+        agent = replica.node.handle(Scope(ScopeKind.AGENT, received[0][0].agent))
+        refused = await trio.to_thread.run_sync(_verify_all, replica, received)
+        valid, ahead = [], {}
+        for each in received:
+            body, _, wire = each
+            if wire in refused:
+                continue
+            if replica.node.clock.observe(clock.from_bytes(body.hlc)) is ObserveResult.ACCEPTED:
+                valid.append(each)
+            else:
+                ahead[wire] = DRIFT
+        if valid:
+            gone, void = await replica.db.transact(_withdraw_all, replica, peer, valid)
+            refused |= void
+            self.relay.drop_memories(
+                [(body.memory, agent) for body, _, w in valid if w not in void]
+            )
+            if gone:
+                await replica.hooks.forgotten(gone)
+            self.outbox_due.notify()
+        for body, _, wire in received:
+            if wire in refused and await replica.db.read(is_fenced, replica.erasure, body, agent):
+                del refused[wire]
+        return refused | ahead
 
 
 def _verify_all(
-    mesh: GossipContext,
+    replica: Replica,
     received: Iterable[tuple[TombstoneBody | WithdrawalBody, SignedRecord, bytes]],
 ) -> dict[bytes, str]:
-    access, handle_key = mesh.access.current, mesh.node.scopes.handle_key  # for scope pseudonyms
+    access, handle_key = (
+        replica.access.current,
+        replica.node.scopes.handle_key,
+    )  # for scope pseudonyms
     refused: dict[bytes, str] = {}
     for body, signed, wire in received:
         try:
@@ -180,100 +282,8 @@ def _verify_all(
     return refused
 
 
-def _note_refused(
-    mesh: GossipContext, peer: NodeId, wires: Sequence[bytes], refused: Mapping[bytes, str]
-) -> None:
-    """Count refused records, track them per peer, and lower its score for malformed ones."""
-    skipped = mesh.tombstone_repair.skipped[peer]
-    for wire in wires:
-        reason, digest = refused.get(wire), records.record_id(b"", wire)
-        if reason is None:
-            skipped.settle(digest)
-            continue
-        skipped.add(digest, reason)
-        mesh.hooks.count("refused_total", reason)
-        if reason in MALFORMED:
-            mesh.record(peer, PeerEvent.MALFORMED)
-
-
-async def handle_deliver(
-    mesh: GossipContext, channel: PeerChannel, incoming: PartialDocuments, message: Deliver
-) -> Delivered | None:
-    """Pass a completed document to the erasure layer; returns the answer, None while incomplete."""
-    body = incoming.add(message)
-    if body is None:
-        return None
-    verdict = await _accept(mesh, channel.peer_id, message.topic, body)
-    status, _, reason = verdict.partition(":")
-    if reason in MALFORMED:
-        mesh.record(channel.peer_id, PeerEvent.MALFORMED)
-    answers = {
-        "applied": DeliveredStatus.STORED,
-        "accepted": DeliveredStatus.STORED,
-        "refused": DeliveredStatus.REFUSED,
-    }
-    return Delivered(
-        message.topic,
-        message.subject,
-        answers.get(status, DeliveredStatus.DUP),
-        reason[:48],
-        channel.peer_nonce,
-    )
-
-
-async def _accept(mesh: GossipContext, peer: NodeId, topic: Topic, body: bytes) -> str:
-    try:
-        match topic:
-            case Topic.FENCE:
-                return await accept_fence(mesh, peer, body)
-            case Topic.NOTICE:
-                return await notices.accept_notice(mesh.erasure, body, peer)
-            case Topic.DOCUMENT:
-                return await receipts.record_document(mesh.erasure, peer, body)
-            case Topic.LEDGER_HEAD:
-                return await tree_heads.record_head(mesh.erasure, peer, body)
-    except InvalidInput as error:
-        mesh.hooks.count("refused_total", error.code)
-        return f"refused:{error.code}"
-    except MnemeshError as error:
-        if error.retryable:
-            raise
-        return f"refused:{error.code}"
-
-
-async def _apply_withdrawals(
-    mesh: GossipContext, peer: NodeId, received: Sequence[SignedWithdrawal]
-) -> dict[bytes, str]:
-    """Apply withdrawals of one agent; returns the refusal reasons.
-
-    One in an erased scope counts as applied.
-    """
-    agent = mesh.node.handle(Scope(ScopeKind.AGENT, received[0][0].agent))
-    refused = await trio.to_thread.run_sync(_verify_all, mesh, received)
-    valid, ahead = [], {}
-    for each in received:
-        body, _, wire = each
-        if wire in refused:
-            continue
-        if mesh.node.clock.observe(clock.from_bytes(body.hlc)) is ObserveResult.ACCEPTED:
-            valid.append(each)
-        else:
-            ahead[wire] = DRIFT
-    if valid:
-        gone, void = await mesh.db.transact(_withdraw_all, mesh, peer, valid)
-        refused |= void
-        mesh.relay.drop_memories([(body.memory, agent) for body, _, w in valid if w not in void])
-        if gone:
-            await mesh.hooks.forgotten(gone)
-        mesh.outbox_due.notify()
-    for body, _, wire in received:
-        if wire in refused and await mesh.db.read(is_fenced, mesh.erasure, body, agent):
-            del refused[wire]
-    return refused | ahead
-
-
 async def _withdraw_all(
-    tx: Tx, mesh: GossipContext, peer: NodeId, valid: Sequence[SignedWithdrawal]
+    tx: Tx, replica: Replica, peer: NodeId, valid: Sequence[SignedWithdrawal]
 ) -> tuple[list[MemoryId], dict[bytes, str]]:
     """The deleted memories, and the reasons of the withdrawals that do not match their memory."""
     ids = sorted({body.memory for body, _, _ in valid})
@@ -283,7 +293,7 @@ async def _withdraw_all(
     void: dict[bytes, str] = {}
     for body, _, wire in valid:
         try:  # each of these errors is raised before anything is written
-            gone += await inbound.apply_withdrawal(tx, mesh, body, wire, peer)
+            gone += await inbound.apply_withdrawal(tx, replica, body, wire, peer)
         except (ScopeErased, Tombstoned):
             continue
         except WrongOwner as error:

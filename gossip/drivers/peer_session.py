@@ -19,19 +19,14 @@ import trio
 from gossip.cores.limits import Admission, PeerGrade, TokenBucket
 from gossip.cores.liveness import FrameReceived, LinkDown, LinkUp
 from gossip.drivers import (
-    membership,
-    overlay_driver,
-    profile_exchange,
     project_keys,
     repair,
-    roster_exchange,
 )
 from gossip.drivers.access_exchange import AccessExchange
 from gossip.drivers.channel import LinkError, PeerChannel, error_codes
 from gossip.drivers.content_fetch import FETCH_S, ContentFetcher, serve_content
 from gossip.drivers.copy_exchange import CopyExchange
 from gossip.drivers.diff_repair import RETRY_MS
-from gossip.drivers.officer_exchange import answer_officer, end_calls, take_answer
 from gossip.drivers.pending_replies import FetchTracker, PendingReplies
 from gossip.drivers.repair_session import RepairSession
 from gossip.drivers.send_queue import SendQueue
@@ -119,12 +114,28 @@ class PeerSession:
     waiting: trio.MemoryReceiveChannel[Work] = field(init=False)
 
     def __post_init__(self) -> None:
-        mesh, mono = self.mesh, self.mesh.mono_ms()
-        self.queue = SendQueue(self.channel, mesh.hooks.count)
+        mesh, mono = self.mesh, self.mesh.replica.mono_ms()
+        self.queue = SendQueue(self.channel, mesh.replica.hooks.count)
         self.content = ContentFetcher(self.channel)
-        self.copies = CopyExchange(mesh, self.channel, self.queue, self.content, self.fetching)
-        self.access = AccessExchange(mesh, self.channel)
-        self.questions = QuestionExchange(mesh, self.channel, self.queue)
+        self.copies = CopyExchange(
+            mesh.replica,
+            mesh.walks,
+            mesh.cards,
+            self.channel,
+            self.queue,
+            self.content,
+            self.fetching,
+        )
+        self.access = AccessExchange(mesh.replica, mesh.membership, self.channel)
+        self.questions = QuestionExchange(
+            mesh.replica,
+            mesh.server,
+            mesh.digests,
+            mesh.own_digests,
+            mesh.calls,
+            self.channel,
+            self.queue,
+        )
         self.profiles = TokenBucket(*self._profile_rate(), mono)
         self.repairs = RepairSession(
             mesh, self.channel, self.queue.post, self._enqueue, self._fetch
@@ -134,19 +145,21 @@ class PeerSession:
     async def run(self) -> None:
         """Run until the link ends. Raises LinkError or WireError with the reason."""
         mesh, peer = self.mesh, self.channel.peer_id
-        if mesh.grade(peer) is PeerGrade.DISCONNECT:
+        if mesh.replica.grade(peer) is PeerGrade.DISCONNECT:
             await self.channel.aclose("low_score")
             return
-        if not await mesh.links.close_duplicate(self.channel, mesh.settings.membership.suspect_s):
+        if not await mesh.links.close_duplicate(
+            self.channel, mesh.replica.settings.membership.suspect_s
+        ):
             return
-        await membership.close_outdated(mesh, self.channel)
-        await membership.record_hello(mesh, self.channel)
+        await mesh.membership.close_outdated(self.channel)
+        await mesh.membership.record_hello(self.channel)
         if self.channel.tombstones_only:
-            mesh.hooks.count("old_peer_refused_total")
+            mesh.replica.hooks.count("old_peer_refused_total")
         if self.channel.closed:  # replaced by another link, whose send queue must stay
             return
         mesh.members.link_up(self.channel, self.queue)
-        membership.update_liveness(mesh, LinkUp(peer, polled=not speaks_overlay(self.channel)))
+        mesh.detector.update(LinkUp(peer, polled=not speaks_overlay(self.channel)))
         data = {"peer": peer, "address": self.channel.address}
         log.info("linked to a peer", extra={"data": data})
         try:
@@ -163,17 +176,17 @@ class PeerSession:
                 await nursery.start(mesh.relays.serve, self.channel, relayed)
                 await self._read(nursery)
         finally:
-            if mesh.peers[peer].queue is self.queue:
+            if mesh.members.peers[peer].queue is self.queue:
                 is_agreed = mesh.members.link_down(self.channel)
-                mesh.profile_spread.link_down(peer)
+                mesh.profile_exchange.profile_spread.link_down(peer)
                 self.repairs.close()
-                membership.update_liveness(mesh, LinkDown(peer, is_agreed))
+                mesh.detector.update(LinkDown(peer, is_agreed))
                 self.questions.close()
-                end_calls(mesh, peer)
+                mesh.officers.end_calls(peer)
 
     async def _report_stable(self) -> None:
         await trio.sleep(STABLE_S)
-        self.mesh.node.health.succeeded(TaskKind.LINK, self.channel.peer_id.hex())
+        self.mesh.replica.node.health.succeeded(TaskKind.LINK, self.channel.peer_id.hex())
 
     async def _send_copies(self) -> None:
         await self.greeted.wait()  # the cards that verify them go first
@@ -181,7 +194,7 @@ class PeerSession:
 
     def _profile_rate(self) -> tuple[int, int]:
         projects = max(1, len(self.channel.shared_projects))
-        per_min = self.mesh.settings.limits.profiles_per_min * projects
+        per_min = self.mesh.replica.settings.limits.profiles_per_min * projects
         return per_min, MINUTE * max(PROFILE_BURST, per_min)
 
     # Requests to the peer
@@ -189,10 +202,10 @@ class PeerSession:
     async def _repair_loop(self) -> None:
         """Send this node's state, then repair at once and whenever it is due."""
         mesh = self.mesh
-        await roster_exchange.greet(mesh, self.channel)
+        await mesh.roster_exchange.greet(self.channel)
         for greeting in self.access.initial_messages():
             await self.channel.send(greeting)
-        await membership.send_state(mesh, self.channel)
+        await self._send_state()
         self.greeted.set()
         while True:
             due = mesh.repair_due.event
@@ -200,6 +213,16 @@ class PeerSession:
                 await self.channel.send(again)
             with trio.move_on_after(await self.repairs.pull()):
                 await due.wait()
+
+    async def _send_state(self) -> None:
+        """Send the cards of shared projects and this node's profiles in them."""
+        mesh, channel = self.mesh, self.channel
+        for cards in mesh.cards.messages_for(channel):
+            await channel.send(cards)
+        for project in sorted(channel.shared_projects):
+            own = mesh.profile_exchange.message_for(channel, project)
+            if own is not None and not channel.tombstones_only:  # else it gets no content
+                await channel.send(own)
 
     async def _fetch(self, ids: Sequence[bytes]) -> int:
         self.fetching.start(ids)
@@ -223,7 +246,7 @@ class PeerSession:
         try:
             self.work.send_nowait(work)
         except trio.WouldBlock:
-            self.mesh.hooks.count("repair_sessions_total", "refused")
+            self.mesh.replica.hooks.count("repair_sessions_total", "refused")
             self.queue.post(Busy(RETRY_MS))
 
     def _send_access_list(self, request: AclPull) -> None:
@@ -231,22 +254,22 @@ class PeerSession:
         if not isinstance(page, AclPage):
             self._answer(page)
             return
-        project = mesh.access.current.projects[page.project]
+        project = mesh.replica.access.current.projects[page.project]
         has_roster = shares_roster(self.channel.own, self.channel.hello)
         if has_roster:  # the list is not accepted without the endorsement of a rotated key
-            self._answer(project_keys.history_message(mesh, project))
+            self._answer(project_keys.history_message(mesh.replica, project))
         self._answer(page)
         # Cards are signed public keys of agents; a home is the node that hosts an agent.
-        for cards in membership.cards_of_removed_homes(mesh, page.project):
+        for cards in mesh.cards.of_removed_homes(page.project):
             self.queue.post(cards)
         if has_roster:  # those of the list's new members could not be verified before
-            for message in roster_exchange.record_messages(mesh, project):
+            for message in mesh.roster_exchange.record_messages(project):
                 self.queue.post(message)
         if speaks_overlay(self.channel):  # nor could their presences, cards and profiles
             if page.project in mesh.members.overlay.sparse:
-                for cards in membership.agent_card_messages(mesh, [page.project]):
+                for cards in mesh.cards.agent_messages([page.project]):
                     self.queue.post(cards)
-            overlay_driver.send_gossip(mesh, self.channel)
+            mesh.presences.send_gossip(self.channel)
 
     # Reading
 
@@ -254,13 +277,13 @@ class PeerSession:
         mesh, channel = self.mesh, self.channel
         while True:
             message = await channel.receive()
-            mesh.peers[channel.peer_id].last_contact = mesh.node.wall()
-            membership.update_liveness(mesh, FrameReceived(channel.peer_id))
+            mesh.members.peers[channel.peer_id].last_contact = mesh.replica.node.wall()
+            mesh.detector.update(FrameReceived(channel.peer_id))
             if is_use(message):
-                mesh.want_link(channel.peer_id)
+                mesh.members.want_link(channel.peer_id)
             admission = self._admit(message)
             await self._handle(message, admission, nursery)
-            if mesh.grade(channel.peer_id) is PeerGrade.DISCONNECT:
+            if mesh.replica.grade(channel.peer_id) is PeerGrade.DISCONNECT:
                 await channel.aclose("low_score")
                 return
             if admission.pause_ms:
@@ -270,8 +293,8 @@ class PeerSession:
         if isinstance(message, ProfileMsg):
             self.profiles.set_rates(*self._profile_rate())
         traffic, size, n = cost_of(message)
-        mono = self.mesh.mono_ms()
-        return self.mesh.scores.of(self.channel.peer_id, mono).admit(traffic, size, n, mono)
+        mono = self.mesh.replica.mono_ms()
+        return self.mesh.replica.scores.of(self.channel.peer_id, mono).admit(traffic, size, n, mono)
 
     async def _handle(self, message: Message, admission: Admission, nursery: trio.Nursery) -> None:
         mesh, channel = self.mesh, self.channel
@@ -279,30 +302,30 @@ class PeerSession:
             case CircuitData() | CircuitCredit() | CircuitOpen() | CircuitClose():
                 mesh.relays.take(channel, message)
             case Ping() | Pong() | LinkState() | Presences():
-                overlay_driver.take(mesh, channel, message)
+                mesh.presences.take(channel, message)
             case Copy() | Copies() | Ack() | Acks():
                 await self.copies.take(message, admission.accepted, nursery)
             case Fetch():
-                self._enqueue(partial(repair.serve_fetch, mesh, channel, message))
+                self._enqueue(partial(repair.serve_fetch, mesh.replica, channel, message))
             case FetchDone():
                 await self.fetched.put(message)
             case WantContent():
-                self._enqueue(partial(serve_content, mesh, channel, message))
+                self._enqueue(partial(serve_content, mesh.replica, channel, message))
             case Content():
                 await self.content.put(message)
             case ProfileMsg():
-                if self.profiles.take(MINUTE, mesh.mono_ms()):
-                    await profile_exchange.take_profile(mesh, channel, message)
+                if self.profiles.take(MINUTE, mesh.replica.mono_ms()):
+                    await mesh.profile_exchange.take(channel, message)
             case ForwardedProfile():
-                await profile_exchange.take_profile(mesh, channel, message)
+                await mesh.profile_exchange.take(channel, message)
             case ProfileVersions():
-                profile_exchange.take_versions(mesh, channel, message)
+                mesh.profile_exchange.take_versions(channel, message)
             case ProfilePull():
-                profile_exchange.serve_pull(mesh, channel, message)
+                mesh.profile_exchange.serve_pull(channel, message)
             case Cards():
-                await membership.handle_cards(mesh, channel, message)
+                await mesh.cards.take(channel, message)
             case MemberRecords() | ProjectKeys() | KeyHandover() | Removed():
-                await roster_exchange.handle(mesh, channel, message)
+                await mesh.roster_exchange.handle(channel, message)
             case Acl():
                 self._answer(self.access.compare(message))
             case AclPull():
@@ -312,9 +335,9 @@ class PeerSession:
             case DigestPull() | DigestMsg() | Ask() | Tell():  # distributed search
                 self.questions.take(message, nursery)
             case SubjectAsk() | SelectionAsk():  # a data protection officer asks to search or erase
-                nursery.start_soon(answer_officer, mesh, channel, message)
+                nursery.start_soon(mesh.officers.answer, channel, message)
             case OfficerTell():
-                take_answer(mesh, channel.peer_id, message)
+                mesh.officers.take_answer(channel.peer_id, message)
             case _:
                 await self.repairs.handle(message)
 
@@ -325,16 +348,16 @@ async def handle(mesh: GossipContext, channel: PeerChannel) -> None:
     try:
         await PeerSession(mesh, channel).run()
     except* (LinkError, WireError) as group:
-        mesh.hooks.count("links_ended_total")
+        mesh.replica.hooks.count("links_ended_total")
         log.info("a link ended: %s", first_error(group), extra={"data": peer})
     except* MnemeshError as group:
         for code in error_codes(group):
-            mesh.hooks.count("session_failed_total", code)
+            mesh.replica.hooks.count("session_failed_total", code)
         log.warning("a link ended by a fault: %s", first_error(group), extra={"data": peer})
-        mesh.node.health.failed(TaskKind.LINK, channel.peer_id.hex(), group, tolerated=2)
+        mesh.replica.node.health.failed(TaskKind.LINK, channel.peer_id.hex(), group, tolerated=2)
     except* Exception as group:
-        mesh.node.health.failed(TaskKind.LINK, channel.peer_id.hex(), group, tolerated=2)
-        mesh.hooks.count("session_failed_total", "internal")
+        mesh.replica.node.health.failed(TaskKind.LINK, channel.peer_id.hex(), group, tolerated=2)
+        mesh.replica.hooks.count("session_failed_total", "internal")
         log.exception("the task of a link failed", extra={"data": peer})
     finally:
         await channel.aclose("fault")

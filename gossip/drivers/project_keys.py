@@ -8,13 +8,17 @@ so a holder that sees both lists signs their union, in which a revocation wins.
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Final
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from msgspec import structs
 
 from gossip.drivers.channel import PeerChannel
-from gossip.gossip_context import GossipContext
+from gossip.drivers.links import Links
+from gossip.members import Members
+from gossip.replica import Replica
 from gossip.wire.hello import shares_roster
 from gossip.wire.messages import KeyHandover, ProjectKeys
 from storage.errors import InvalidInput
@@ -30,11 +34,65 @@ ENDORSEMENTS: Final = 4
 """Endorsements that are kept for lists that have not arrived yet."""
 
 
-def history_message(mesh: GossipContext, project: ProjectAccess) -> ProjectKeys | None:
+@dataclass(eq=False)
+class ProjectKeyExchange:
+    """Passes on the rotations of project keys."""
+
+    replica: Replica
+    links: Links
+    members: Members
+    retry_unverified: Callable[[], None]
+
+    def announce_history(self, project: ProjectAccess) -> None:
+        """Send a project's rotations to its linked members."""
+        if (message := history_message(self.replica, project)) is not None:
+            for channel in self.links.live():
+                if shares_roster(channel.own, channel.hello) and channel.peer_id in project.nodes:
+                    self.members.tell(channel.peer_id, message)
+
+    async def take_history(self, channel: PeerChannel, message: ProjectKeys) -> None:
+        """Store and pass on new rotations of a project key, and keep the endorsement of a list."""
+        replica = self.replica
+        async with replica.access.signing:
+            project = replica.access.current.projects.get(message.project)
+            if project is None or channel.peer_id not in project.nodes:
+                return
+            try:
+                chain = open_chain(message.project, project.public_key, message.rotations)
+            except InvalidInput:
+                replica.hooks.count("refused_total", "acl")
+                return
+            if not chain.follows(project.chain):
+                if not project.chain.follows(chain):
+                    replica.hooks.count("refused_total", "acl_forked")
+                    data = {"peer": channel.peer_id, "project": message.project}
+                    log.warning(
+                        "a peer has another rotation of a project key", extra={"data": data}
+                    )
+                return
+            is_rotated = chain != project.chain
+            endorsed = {} if is_rotated else dict(project.endorsements)
+            if records.verified(chain.current, DOMAIN_ENDORSEMENT, message.digest, message.sig):
+                endorsed[message.digest] = message.sig
+            if not is_rotated and endorsed == project.endorsements:
+                return
+            kept = {project.digest, *[*endorsed][-ENDORSEMENTS:]}
+            history = KeyHistory(
+                chain.wires, tuple(one for one in endorsed.items() if one[0] in kept)
+            )
+            with replica.access.changing():
+                await replica.db.transact(registry.put_key_history, message.project, history)
+                access = await replica.access.reload(replica.db)
+        if is_rotated:
+            self.announce_history(access.projects[message.project])
+            self.retry_unverified()
+
+
+def history_message(replica: Replica, project: ProjectAccess) -> ProjectKeys | None:
     """A project's rotations with the endorsement of its list; None before the first rotation."""
     if not project.chain.wires:
         return None
-    key = project.held_key(mesh.node.keys)
+    key = project.held_key(replica.node.keys)
     if key is not None:
         signature = records.sign(key, DOMAIN_ENDORSEMENT, project.digest)
     else:
@@ -42,58 +100,20 @@ def history_message(mesh: GossipContext, project: ProjectAccess) -> ProjectKeys 
     return ProjectKeys(project.project_id, project.chain.wires, project.digest, signature)
 
 
-def announce_history(mesh: GossipContext, project: ProjectAccess) -> None:
-    """Send a project's rotations to its linked members."""
-    if (message := history_message(mesh, project)) is not None:
-        for channel in mesh.links.live():
-            if shares_roster(channel.own, channel.hello) and channel.peer_id in project.nodes:
-                mesh.members.tell(channel.peer_id, message)
-
-
-async def take_history(mesh: GossipContext, channel: PeerChannel, message: ProjectKeys) -> None:
-    """Store and pass on new rotations of a project key, and keep the endorsement of a list."""
-    async with mesh.access.signing:
-        project = mesh.access.current.projects.get(message.project)
-        if project is None or channel.peer_id not in project.nodes:
-            return
-        try:
-            chain = open_chain(message.project, project.public_key, message.rotations)
-        except InvalidInput:
-            mesh.hooks.count("refused_total", "acl")
-            return
-        if not chain.follows(project.chain):
-            if not project.chain.follows(chain):
-                mesh.hooks.count("refused_total", "acl_forked")
-                data = {"peer": channel.peer_id, "project": message.project}
-                log.warning("a peer has another rotation of a project key", extra={"data": data})
-            return
-        is_rotated = chain != project.chain
-        endorsed = {} if is_rotated else dict(project.endorsements)
-        if records.verified(chain.current, DOMAIN_ENDORSEMENT, message.digest, message.sig):
-            endorsed[message.digest] = message.sig
-        if not is_rotated and endorsed == project.endorsements:
-            return
-        kept = {project.digest, *[*endorsed][-ENDORSEMENTS:]}
-        history = KeyHistory(chain.wires, tuple(one for one in endorsed.items() if one[0] in kept))
-        with mesh.access.changing():
-            await mesh.db.transact(registry.put_key_history, message.project, history)
-            access = await mesh.access.reload(mesh.db)
-    if is_rotated:
-        announce_history(mesh, access.projects[message.project])
-        mesh.retry_unverified()
-
-
-def handover(mesh: GossipContext, project: ProjectAccess) -> KeyHandover | None:
+def handover(replica: Replica, project: ProjectAccess) -> KeyHandover | None:
     """The message that makes its receiver a key holder; None unless this node is one."""
-    first, newest = mesh.node.keys.project(project.project_id), project.held_key(mesh.node.keys)
+    first, newest = (
+        replica.node.keys.project(project.project_id),
+        project.held_key(replica.node.keys),
+    )
     if first is None or newest is None:
         return None
     return KeyHandover(project.project_id, first.private_bytes_raw(), newest.private_bytes_raw())
 
 
-def take_handover(mesh: GossipContext, channel: PeerChannel, message: KeyHandover) -> None:
+def take_handover(replica: Replica, channel: PeerChannel, message: KeyHandover) -> None:
     """Store the keys of a project, if they are its first and its newest."""
-    project = mesh.access.current.projects.get(message.project)
+    project = replica.access.current.projects.get(message.project)
     first = Ed25519PrivateKey.from_private_bytes(message.first)
     newest = Ed25519PrivateKey.from_private_bytes(message.newest)
     if (
@@ -102,9 +122,9 @@ def take_handover(mesh: GossipContext, channel: PeerChannel, message: KeyHandove
         or (public_bytes(first), public_bytes(newest))
         != (project.public_key, project.chain.current)
     ):
-        mesh.hooks.count("refused_total", "acl")
-    elif project.held_key(mesh.node.keys) is None:
-        mesh.node.keys.keep_project(message.project, first, newest)
+        replica.hooks.count("refused_total", "acl")
+    elif project.held_key(replica.node.keys) is None:
+        replica.node.keys.keep_project(message.project, first, newest)
         data = {"peer": channel.peer_id, "project": message.project}
         log.info("this node now holds a project key", extra={"data": data})
 

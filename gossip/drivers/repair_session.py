@@ -10,7 +10,7 @@ from typing import TypeAlias
 import trio
 
 from gossip.cores.limits import TokenBucket
-from gossip.drivers import membership, outbox_sync, repair
+from gossip.drivers import outbox_sync, repair
 from gossip.drivers.channel import PeerChannel
 from gossip.drivers.diff_repair import RETRY_MS, DiffPuller
 from gossip.drivers.diff_signing import reannounce
@@ -66,12 +66,12 @@ class RepairSession:
         self._mesh, self._channel, self._post, self._enqueue = mesh, channel, post, enqueue
         self._tombstones = TombstonePuller(mesh.tombstone_repair, channel, self._apply)
         self._diffs = DiffPuller(mesh.diff_repair, channel, fetch)
-        revise = partial(repair.send_revision, mesh, channel)
+        revise = partial(repair.send_revision, mesh.replica, channel)
         self._outbox = OutboxSender(mesh.outbox, channel, revise)
         self._documents = outbox_sync.PartialDocuments()
         self._offer, self._offers = trio.open_memory_channel[TombOffer](WAITING_OFFERS)
         self._synced: set[ProjectId] = set()  # projects whose tombstones were pulled
-        self._opened_ms = mesh.mono_ms()
+        self._opened_ms = mesh.replica.mono_ms()
         self._pulls = TokenBucket(*self._pull_rate(), self._opened_ms)  # of the peer
         self._renewals = TokenBucket(RENEWALS_PER_MIN, MINUTE, self._opened_ms)
 
@@ -83,7 +83,7 @@ class RepairSession:
                 try:
                     self._post(await self._tombstones.take_offer(offer))
                 except trio.TooSlowError:  # the peer offers them again
-                    self._mesh.hooks.count("repair_sessions_total", "timeout")
+                    self._mesh.replica.hooks.count("repair_sessions_total", "timeout")
 
     def close(self) -> None:
         """Note that the peer has no link now. Projects without an answer keep their deadline."""
@@ -92,16 +92,16 @@ class RepairSession:
     async def pull(self) -> float:
         """Repair each shared project once; returns the seconds until the next round."""
         mesh = self._mesh
-        wait = mesh.settings.repair.period_s * mesh.rng.uniform(0.8, 1.2)
+        wait = mesh.replica.settings.repair.period_s * mesh.rng.uniform(0.8, 1.2)
         for project in sorted(self._channel.shared_projects):
             try:
                 retry_ms = await self._pull(project)
             except trio.TooSlowError:
-                mesh.hooks.count("repair_sessions_total", "timeout")
+                mesh.replica.hooks.count("repair_sessions_total", "timeout")
                 continue
             if retry_ms is not None:
                 wait = min(wait, max(retry_ms, RETRY_MS) / 1000)
-                mesh.want_link(self._channel.peer_id)  # the next visit may be hours away
+                mesh.members.want_link(self._channel.peer_id)  # the next visit may be hours away
         return wait
 
     async def _pull(self, project: ProjectId) -> int | None:
@@ -109,23 +109,27 @@ class RepairSession:
         mesh, channel, peer = self._mesh, self._channel, self._channel.peer_id
         mesh.tombstone_repair.begin(peer, project)
         in_sync = await self._tombstones.pull(project)
-        mesh.hooks.count("repair_sessions_total", "tombstones")
+        mesh.replica.hooks.count("repair_sessions_total", "tombstones")
         self._synced.add(project)
         mesh.tombstone_repair.settle(peer, project)
-        await membership.tombstones_synced(mesh, project, peer, in_sync=in_sync)
-        if not mesh.quarantines.may_take_content(project):
+        await mesh.quarantine.synced(project, peer, in_sync=in_sync)
+        if not mesh.replica.quarantines.may_take_content(project):
             mesh.tombstone_repair.skipped[peer].retry_unverified()
             return RETRY_MS
-        own = mesh.own_profile(project)
-        if own is None or channel.tombstones_only or mesh.model[:64] not in channel.hello.models:
+        own = mesh.replica.own_profile(project)
+        if (
+            own is None
+            or channel.tombstones_only
+            or mesh.replica.model[:64] not in channel.hello.models
+        ):
             return None
         pulled = await self._diffs.pull(own)
-        mesh.hooks.count("repair_sessions_total", pulled.verdict)
+        mesh.replica.hooks.count("repair_sessions_total", pulled.verdict)
         if pulled.retry_ms is None:
-            is_new = mesh.mono_ms() - self._opened_ms < CATCH_UP_MS
+            is_new = mesh.replica.mono_ms() - self._opened_ms < CATCH_UP_MS
             return pulled.again_ms if is_new or mesh.walks.expects_copies() else None
-        renewed = membership.profile_message(mesh, channel, project)
-        if renewed is not None and self._renewals.take(MINUTE, mesh.mono_ms()):
+        renewed = mesh.profile_exchange.message_for(channel, project)
+        if renewed is not None and self._renewals.take(MINUTE, mesh.replica.mono_ms()):
             self._post(renewed)
         return pulled.retry_ms
 
@@ -151,7 +155,7 @@ class RepairSession:
             case Delivered() if message.nonce == channel.own_nonce:
                 await self._outbox.take_receipt(message)
             case Deliver():
-                answer = await outbox_sync.handle_deliver(mesh, channel, self._documents, message)
+                answer = await mesh.deletions.take_document(channel, self._documents, message)
                 if answer is not None:
                     self._post(answer)
             case TombPull():
@@ -167,8 +171,8 @@ class RepairSession:
                 return
 
     async def _apply(self, wires: Sequence[bytes]) -> dict[bytes, str]:
-        self._mesh.hooks.count("repair_items_total", "deletions", len(wires))
-        return await outbox_sync.apply_records(self._mesh, self._channel.peer_id, wires)
+        self._mesh.replica.hooks.count("repair_items_total", "deletions", len(wires))
+        return await self._mesh.deletions.apply(self._channel.peer_id, wires)
 
     async def _take_pushed(self, message: Tombs) -> None:
         refused = await self._apply(message.records)
@@ -186,17 +190,19 @@ class RepairSession:
         """Queue a pull; those that start at the beginning are rate limited."""
         self._pulls.set_rates(*self._pull_rate())
         after = request.after if isinstance(request, Pull) else request.after_seq
-        if after or self._pulls.take(MINUTE, self._mesh.mono_ms()):
+        if after or self._pulls.take(MINUTE, self._mesh.replica.mono_ms()):
             self._enqueue(partial(self._serve_page, request))
         else:
             self._post(Busy(RETRY_MS))
 
     async def _serve_page(self, request: Pull | PullSince) -> None:
         mesh, channel = self._mesh, self._channel
-        page = await mesh.diff_repair.serve(channel, request, partial(reannounce, mesh))
+        page = await mesh.diff_repair.serve(
+            channel, request, partial(reannounce, mesh.replica, mesh.cards)
+        )
         await channel.send(page)
 
     def _pull_rate(self) -> tuple[int, int]:
         projects = max(1, len(self._channel.shared_projects))
-        per_min = self._mesh.settings.limits.repair_per_min * projects
+        per_min = self._mesh.replica.settings.limits.repair_per_min * projects
         return per_min, MINUTE * per_min

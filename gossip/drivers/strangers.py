@@ -12,10 +12,13 @@ from typing import Final
 import msgspec
 import trio
 
-from gossip.drivers import roster_exchange
 from gossip.drivers.first_contact import CONNECT_S, DOMAIN_CONTACT, REPLY_S, NoContact, call, prove
+from gossip.drivers.hellos import Hellos
+from gossip.drivers.links import Links
+from gossip.drivers.roster_exchange import RosterExchange
 from gossip.drivers.tls import check_admissible, open_context
-from gossip.gossip_context import GossipContext
+from gossip.members import Members
+from gossip.replica import Replica
 from gossip.wire.codec import WireError
 from gossip.wire.field_limits import MAX_PROJECTS
 from gossip.wire.first_contact import (
@@ -46,12 +49,16 @@ ASK_AGAIN_MS: Final = 60_000
 class FirstContacts:
     """Answers nodes that are not pinned, and asks peers that reject this node for the reason."""
 
-    mesh: GossipContext
+    replica: Replica
+    links: Links
+    members: Members
+    hellos: Hellos
+    roster_exchange: RosterExchange
     _asked_ms: dict[NodeId, int] = field(default_factory=dict)
 
     @cached_property
     def _context(self) -> ssl.SSLContext:
-        return open_context(self.mesh.node.identity)
+        return open_context(self.replica.node.identity)
 
     async def serve(self, tcp: trio.SocketStream) -> None:
         """Answer the request on a connection that starts with the preamble."""
@@ -70,32 +77,32 @@ class FirstContacts:
             log.debug("a first contact ended early: %s", error)
 
     async def _answer(self, request: Request) -> Reply:
-        mesh = self.mesh
+        replica = self.replica
         if isinstance(request, Check):
-            return await mesh.hooks.answer_ticket(request)
+            return await replica.hooks.answer_ticket(request)
         try:
             caller = check_admissible(request.certificate)
             key = certificate_key(request.certificate)
-            if not records.verified(key, DOMAIN_CONTACT, mesh.node.node_id, request.sig):
+            if not records.verified(key, DOMAIN_CONTACT, replica.node.node_id, request.sig):
                 raise BadSignature()
         except InvalidInput as error:
             return Refused("refused", str(error))
         if isinstance(request, AskRemoved):
-            projects = mesh.access.current.projects.values()
+            projects = replica.access.current.projects.values()
             found = [each.project_id for each in projects if caller in each.acl.retired]
             return RemovedFrom(tuple(found[:MAX_PROJECTS]))
-        return await mesh.hooks.answer_ticket(request)
+        return await replica.hooks.answer_ticket(request)
 
     async def ask_if_removed(self) -> None:
         """Ask one peer that rejects this node's certificate whether the node was revoked."""
-        mesh, mono = self.mesh, self.mesh.mono_ms()
+        mono = self.replica.mono_ms()
         rejecting = {
-            at for at, why in mesh.members.dial_faults.items() if why == "certificate_not_admitted"
+            at for at, why in self.members.dial_faults.items() if why == "certificate_not_admitted"
         }
-        access = mesh.access.current
+        access = self.replica.access.current
         for peer in access.nodes() if rejecting else ():
-            addresses = rejecting.intersection(mesh.roster.addresses_of(peer, access))
-            unknown = {*mesh.hellos.named_projects(peer)} - mesh.roster.removed_by.keys()
+            addresses = rejecting.intersection(self.links.roster.addresses_of(peer, access))
+            unknown = {*self.hellos.named_projects(peer)} - self.links.roster.removed_by.keys()
             is_due = peer not in self._asked_ms or mono - self._asked_ms[peer] >= ASK_AGAIN_MS
             if addresses and unknown and is_due:
                 self._asked_ms[peer] = mono
@@ -103,7 +110,7 @@ class FirstContacts:
                 return
 
     async def _ask(self, peer: NodeId, addresses: Sequence[str]) -> None:
-        identity = self.mesh.node.identity
+        identity = self.replica.node.identity
         request = AskRemoved(identity.certificate_der, prove(identity, peer))
         try:
             reply = await call(addresses, peer, request)
@@ -111,4 +118,4 @@ class FirstContacts:
             log.info("a peer did not say why it rejects this node: %s", error)
             return
         if isinstance(reply, RemovedFrom):
-            await roster_exchange.note_removed(self.mesh, reply.projects, peer)
+            await self.roster_exchange.note_removed(reply.projects, peer)

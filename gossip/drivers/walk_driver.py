@@ -9,19 +9,18 @@ from __future__ import annotations
 import heapq
 import random
 from collections import Counter, defaultdict
-from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import cache
-from typing import Protocol, TypeAlias
+from typing import TypeAlias
 
 import msgspec
 
 from gossip.audience import Audience
 from gossip.cores.limits import PeerEvent
 from gossip.cores.member_order import MemberOrder
-from gossip.cores.moment import Moment
-from gossip.cores.profile import KnownProfiles, Profile, View
+from gossip.cores.profile import View
 from gossip.cores.walk import Walk
 from gossip.cores.walk_events import (
     CopyDropped,
@@ -45,19 +44,17 @@ from gossip.cores.walk_events import (
     WalkContext,
 )
 from gossip.drivers import walk_rows
-from gossip.drivers.channel import PeerChannel
 from gossip.drivers.copy_queue import CopyQueue, QueuedCopy
 from gossip.drivers.inbound import (
     Inbound,
-    Replica,
     classify_refusal,
     seen_from_row,
     trusted_diff,
 )
 from gossip.drivers.relay_cache import RelayCache, RelayedDiff
 from gossip.drivers.walk_rows import Committed, Step
-from gossip.peer import Peer
-from gossip.settings import GossipSettings
+from gossip.members import Members
+from gossip.replica import Replica
 from gossip.wire.hello import BATCHES
 from gossip.wire.messages import Hop
 from storage.errors import MnemeshError, ScopeErased, Tombstoned
@@ -74,24 +71,6 @@ BURST_GAP_MS = 3_000
 """Time without a copy after which a peer's burst is over."""
 MAX_BURST_MS = 60_000
 """Longest time for which the bursts of peers postpone repair."""
-
-
-class WalkHost(Replica, Protocol):
-    """What walks need from their node, besides its store: the members and the way to them."""
-
-    @property
-    def relay(self) -> RelayCache: ...
-    @property
-    def profiles(self) -> KnownProfiles: ...
-    @property
-    def peers(self) -> Mapping[NodeId, Peer]: ...
-    @property
-    def audience(self) -> Audience: ...
-    def now(self) -> Moment: ...
-    def own_profile(self, project: ProjectId) -> Profile | None: ...
-    def peers_of(self, project: ProjectId) -> frozenset[NodeId]: ...
-    def channel(self, peer: NodeId) -> PeerChannel | None: ...
-    def want_link(self, peer: NodeId) -> None: ...
 
 
 class Arrival(msgspec.Struct, frozen=True, eq=False):
@@ -117,9 +96,19 @@ _Plan: TypeAlias = tuple[_Job, list[OutEvent]]
 class WalkDriver:
     """The walks of one node with their locks, queues and timers."""
 
-    def __init__(self, host: WalkHost, settings: GossipSettings, rng: random.Random) -> None:
-        self.core = Walk(host.node.node_id, settings, rng)
-        self._host = host
+    def __init__(
+        self,
+        replica: Replica,
+        members: Members,
+        audience: Audience,
+        relay: RelayCache,
+        rng: random.Random,
+    ) -> None:
+        self.core = Walk(replica.node.node_id, replica.settings, rng)
+        self.replica = replica
+        self.relay = relay
+        self._members = members
+        self._audience = audience
         self._queues: defaultdict[NodeId, CopyQueue] = defaultdict(CopyQueue)
         self._locked: set[bytes] = set()
         self._unlocked = Notifier()
@@ -146,12 +135,12 @@ class WalkDriver:
         """Whether a burst is arriving, so that repair would fetch copies that are on their way."""
         if self._burst_ms is None:
             return False
-        (first, last), now = self._burst_ms, self._host.now().mono_ms
+        (first, last), now = self._burst_ms, self.replica.now().mono_ms
         return now - last < BURST_GAP_MS and now - first < MAX_BURST_MS
 
     def note_burst(self) -> None:
         """Record that copies of a peer's burst have just been read or stored."""
-        now = self._host.now().mono_ms
+        now = self.replica.now().mono_ms
         first, last = self._burst_ms or (now, now)
         self._burst_ms = first if now - last < BURST_GAP_MS else now, now
 
@@ -160,7 +149,7 @@ class WalkDriver:
     async def start(self, own: Sequence[tuple[Inbound, int]], *, bulk: bool) -> set[NodeId]:
         """Start walks for diffs of this node, each with its energy; returns the recipients."""
         revised = [each.record.memory for each, _ in own if each.record.kind == "revise"]
-        holders = await self._host.db.read(deliveries.holders_of, revised) if revised else []
+        holders = await self.replica.db.read(deliveries.holders_of, revised) if revised else []
 
         def job(inbound: Inbound, energy: int) -> _Job:
             diff = replace(inbound.for_walk(), e0_milli=energy)
@@ -209,7 +198,7 @@ class WalkDriver:
 
     async def run_timers(self) -> None:
         """Resend or give up the copies whose ack is overdue, and those that got no link."""
-        now = self._host.now().mono_ms
+        now = self.replica.now().mono_ms
         expired = []
         while self._timers and self._timers[0][0] <= now:
             _, diff_id, peer = heapq.heappop(self._timers)
@@ -219,18 +208,18 @@ class WalkDriver:
         await self._record([*effects, *given_up])
         ack = self.core.settings.ack
         for peer, queue in list(self._queues.items()):
-            if not queue or self._host.channel(peer) is not None:
+            if not queue or self._members.channel(peer) is not None:
                 queue.unlinked_ms = None
             elif queue.unlinked_ms is None:
                 queue.unlinked_ms = now
-                self._host.want_link(peer)
+                self._members.want_link(peer)
             elif now - queue.unlinked_ms >= ack.timeout_s * (ack.retries + 1) * 1_000:
                 await self._reroute(peer, [each.send.diff_id for each in queue.clear()])
 
     async def _reroute(self, peer: NodeId, diff_ids: Sequence[bytes]) -> None:
         """Give up the copies for an unreachable peer, and give their branches to others."""
-        host = self._host
-        host.hooks.count("send_failed_total", "no_link", len(diff_ids))
+        replica = self.replica
+        replica.hooks.count("send_failed_total", "no_link", len(diff_ids))
 
         def job(relayed: RelayedDiff) -> _Job:
             inbound = trusted_diff(relayed.body, relayed.sig)
@@ -241,7 +230,7 @@ class WalkDriver:
             for start in range(0, len(diff_ids), BATCH):
                 part = diff_ids[start : start + BATCH]
                 branches = [each for each in part if self.core.can_reroute(peer, each)]
-                cached = [host.relay.get(each, host.now().mono_ms) for each in branches]
+                cached = [self.relay.get(each, replica.now().mono_ms) for each in branches]
                 await self._record(await self._advance([job(each) for each in cached if each]))
         finally:
             self.give_up(peer, [each for each in diff_ids if self.core.awaits(peer, each)])
@@ -260,9 +249,11 @@ class WalkDriver:
         return done
 
     async def _plan(self, jobs: Sequence[_Job]) -> list[_Plan]:
-        host = self._host
-        rows = await host.db.read_committed(diffs.load_seen, [job.inbound.diff_id for job in jobs])
-        now, facts_of = host.now(), cache(self._facts)
+        replica = self.replica
+        rows = await replica.db.read_committed(
+            diffs.load_seen, [job.inbound.diff_id for job in jobs]
+        )
+        now, facts_of = replica.now(), cache(self._facts)
         plans = []
         for job in jobs:
             inbound, record = job.inbound, job.inbound.record
@@ -274,27 +265,27 @@ class WalkDriver:
         return plans
 
     def _facts(self, project: ProjectId, of_user: bool) -> WalkContext:
-        host = self._host
-        members = host.peers_of(project)
+        replica = self.replica
+        members = self._members.of(project)
         leaves = frozenset(
             node_id
-            for node_id, peer in host.peers.items()
+            for node_id, peer in self._members.peers.items()
             if peer.quarantined or (peer.features is not None and BATCHES not in peer.features)
         )
         return WalkContext(
             seen=None,
-            own=host.own_profile(project),
-            view=host.audience.view(project, of_user=of_user),
-            members=1 + len(host.audience.live(project)),
-            stamp=host.node.clock.now(),
-            order=MemberOrder(members | {host.node.node_id}),
+            own=replica.own_profile(project),
+            view=self._audience.view(project, of_user=of_user),
+            members=1 + len(self._audience.live(project)),
+            stamp=replica.node.clock.now(),
+            order=MemberOrder(members | {replica.node.node_id}),
             leaves=leaves,
-            may_send=host.quarantines.may_send_content(project),
+            may_send=replica.quarantines.may_send_content(project),
         )
 
     async def _commit(self, plans: Sequence[_Plan]) -> list[OutEvent]:
         """Commit the plans and run their effects: all that can be at once, then one by one."""
-        host, own_id = self._host, self._host.node.node_id
+        replica, own_id = self.replica, self.replica.node.node_id
         waiting: dict[Step, list[OutEvent]] = {}
         ready: list[OutEvent] = []
         for job, effects in plans:
@@ -311,7 +302,7 @@ class WalkDriver:
             steps = [step for step in waiting if step.persist.memory_id in committed.ids]
             done += self._finish(steps, [each for step in steps for each in waiting.pop(step)])
             if committed.stored:
-                await host.hooks.stored(committed.stored)
+                await replica.hooks.stored(committed.stored)
             for step in list(waiting):
                 outcome = await self._persist_one(step)
                 effects = waiting.pop(step)
@@ -320,36 +311,36 @@ class WalkDriver:
                     continue
                 done += self._finish([step], effects)
                 if outcome is not None:
-                    await host.hooks.stored([outcome])
+                    await replica.hooks.stored([outcome])
         finally:
             for step in waiting:  # interrupted; the sender or the next scan brings them again
-                self.core.handle(PersistRefused(step.persist, Refusal.RATE), host.now())
-                host.relay.drop([step.inbound.diff_id])
+                self.core.handle(PersistRefused(step.persist, Refusal.RATE), replica.now())
+                self.relay.drop([step.inbound.diff_id])
         return done
 
     async def _persist_batch(self, steps: Sequence[Step]) -> Committed:
         """Commit what needs no special care; one step that the database rejects leaves all out."""
-        host = self._host
+        replica = self.replica
         own = [step for step in steps if step.is_own]
         if own:
-            return await host.db.transact(walk_rows.persist_own, host, own)
+            return await replica.db.transact(walk_rows.persist_own, replica, own)
         if not steps:
             return Committed()
-        host.db.check_space()
+        replica.db.check_space()
         try:
-            return await host.db.transact(walk_rows.persist_new, host, steps)
+            return await replica.db.transact(walk_rows.persist_new, replica, steps)
         except MnemeshError as error:
             if error.retryable:
                 raise
             return Committed()
 
     async def _persist_one(self, step: Step) -> StoredMemory | Refusal | None:
-        host, sender = self._host, step.persist.sender
+        replica, sender = self.replica, step.persist.sender
         try:
-            return await host.db.transact(walk_rows.persist_one, host, step)
+            return await replica.db.transact(walk_rows.persist_one, replica, step)
         except (ScopeErased, Tombstoned) as error:
-            host.hooks.count("resurrection_blocked_total", "G1")  # G1: blocked during a walk
-            return await classify_refusal(host, sender, step.inbound, error)
+            replica.hooks.count("resurrection_blocked_total", "G1")  # G1: blocked during a walk
+            return await classify_refusal(replica, sender, step.inbound, error)
         except MnemeshError as error:
             if error.retryable or sender is None:
                 raise
@@ -357,7 +348,7 @@ class WalkDriver:
 
     def _finish(self, steps: Sequence[Step], effects: list[OutEvent]) -> list[OutEvent]:
         """Run the effects of committed steps; a new version evicts the older ones."""
-        relay = self._host.relay
+        relay = self.relay
         revised = [step.inbound for step in steps if step.inbound.record.kind == "revise"]
         if revised:
             known = relay.ids_of_memories([each.record.memory for each in revised])
@@ -366,13 +357,13 @@ class WalkDriver:
 
     def _undo(self, step: Step, refusal: Refusal) -> list[OutEvent]:
         """After a refused commit, drop the cached diff and report the refusal to the walk."""
-        self._host.relay.drop([step.inbound.diff_id])
+        self.relay.drop([step.inbound.diff_id])
         return self._run(self._handle([PersistRefused(step.persist, refusal)]))
 
     def _cache(self, inbounds: Sequence[Inbound]) -> None:
         """Put diffs into the relay cache before their commit, so that no deletion misses them."""
-        host, mono = self._host, self._host.now().mono_ms
-        handle = cache(lambda agent: host.node.handle(Scope(ScopeKind.AGENT, agent)))
+        replica, mono = self.replica, self.replica.now().mono_ms
+        handle = cache(lambda agent: replica.node.handle(Scope(ScopeKind.AGENT, agent)))
         for each in inbounds:
             record = each.record
             relayed = RelayedDiff(
@@ -385,7 +376,7 @@ class WalkDriver:
                 sig=each.sig,
                 user_id=or_none(record.meta.user_id),
             )
-            host.relay.put(relayed, mono)
+            self.relay.put(relayed, mono)
 
     @asynccontextmanager
     async def _lock(self, diff_ids: Collection[bytes]) -> AsyncIterator[None]:
@@ -401,12 +392,12 @@ class WalkDriver:
     # Effects
 
     def _handle(self, events: Sequence[InEvent]) -> list[OutEvent]:
-        now = self._host.now()
+        now = self.replica.now()
         return [effect for event in events for effect in self.core.handle(event, now)]
 
     def _run(self, effects: list[OutEvent]) -> list[OutEvent]:
         """Run the effects that need no IO; returns all of them."""
-        host, mono = self._host, self._host.now().mono_ms
+        replica, mono = self.replica, self.replica.now().mono_ms
         totals: Counter[tuple[str, str]] = Counter()
         recipients: set[NodeId] = set()
         unwanted: set[NodeId] = set()
@@ -415,7 +406,7 @@ class WalkDriver:
                 case Metric() if effect.name.endswith("_total"):
                     totals[effect.name, effect.label] += effect.n
                 case Metric():
-                    host.hooks.count(effect.name, effect.label, effect.n)
+                    replica.hooks.count(effect.name, effect.label, effect.n)
                 case SendCopy():
                     self._enqueue(effect, mono)
                     recipients.add(effect.peer)
@@ -424,35 +415,35 @@ class WalkDriver:
                 case ScorePeer(event=PeerEvent.IRRELEVANT):
                     unwanted.add(effect.peer)
                 case ScorePeer():
-                    host.record(effect.peer, effect.event)
+                    replica.record(effect.peer, effect.event)
         for peer in unwanted:  # once a batch: all may have left before this node's profile changed
-            host.record(peer, PeerEvent.IRRELEVANT)
+            replica.record(peer, PeerEvent.IRRELEVANT)
         for (name, label), n in totals.items():
-            host.hooks.count(name, label, n)
+            replica.hooks.count(name, label, n)
         for peer in recipients:
-            host.want_link(peer)
+            self._members.want_link(peer)
             self._queues[peer].changed.notify()
         return effects
 
     def _enqueue(self, send: SendCopy, mono_ms: int) -> None:
-        host, reason = self._host, "gone"
-        relayed = host.relay.get(send.diff_id, mono_ms)
+        replica, reason = self.replica, "gone"
+        relayed = self.relay.get(send.diff_id, mono_ms)
         if relayed is not None:
-            profile = host.profiles.get(send.peer, relayed.project_id)
+            profile = replica.profiles.get(send.peer, relayed.project_id)
             copy = QueuedCopy(send, mono_ms, profile.version if profile else None)
             if self._queues[send.peer].add(relayed.agent_id, copy):
                 return
             reason = "full"
-        host.hooks.count("send_failed_total", reason)
+        replica.hooks.count("send_failed_total", reason)
         self.give_up(send.peer, [send.diff_id])
 
     async def _record(self, effects: Sequence[OutEvent]) -> None:
-        host = self._host
+        replica = self.replica
         outcomes = [effect for effect in effects if isinstance(effect, RecordDelivery)]
         if outcomes:
-            changed = await host.db.transact(walk_rows.record_outcomes, host.node, outcomes)
+            changed = await replica.db.transact(walk_rows.record_outcomes, replica.node, outcomes)
             for status, n in Counter(changed).items():
-                host.hooks.count("deliveries_total", status, n)
+                replica.hooks.count("deliveries_total", status, n)
 
 
 def _acks(effects: Sequence[OutEvent]) -> list[SendAck]:

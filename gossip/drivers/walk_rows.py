@@ -16,7 +16,6 @@ from gossip.cores.walk_events import CopyStorage, Persist, RecordDelivery, Refus
 from gossip.drivers.inbound import (
     Inbound,
     Outdated,
-    Replica,
     as_memory,
     check_not_deleted,
     diff_row,
@@ -26,6 +25,7 @@ from gossip.drivers.inbound import (
     store_diff,
 )
 from gossip.hooks import Announced
+from gossip.replica import Replica
 from storage.errors import ScopeErased, Tombstoned
 from storage.identity import clock
 from storage.identity.records import or_none

@@ -19,8 +19,9 @@ import trio
 
 from gossip.cores.lanes import Lanes
 from gossip.cores.limits import AgentLimits
-from gossip.drivers.inbound import Inbound, Replica, trusted_diff
+from gossip.drivers.inbound import Inbound, trusted_diff
 from gossip.drivers.walk_driver import BATCH, WalkDriver
+from gossip.replica import Replica
 from gossip.settings import LimitSettings
 from storage.identity import clock
 from storage.local_node import Notifier

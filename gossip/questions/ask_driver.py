@@ -17,6 +17,7 @@ from typing import Final
 import trio
 from msgspec import structs
 
+from gossip.audience import Audience
 from gossip.cores.affinity import quantise
 from gossip.cores.ask import (
     AskEvent,
@@ -32,13 +33,16 @@ from gossip.cores.digest import digest_key
 from gossip.cores.digest_index import Question
 from gossip.cores.member_choice import MemberBound, MemberChoice
 from gossip.cores.merge_hits import MemberReply
-from gossip.drivers.pending_replies import RunningQuestion
-from gossip.gossip_context import GossipContext
+from gossip.drivers.pending_replies import Calls, RunningQuestion
+from gossip.members import Members
+from gossip.questions.digest_pull import MemberDigests
 from gossip.questions.remote_hits import MeshQuestion, decode_hits, run_inline_or_in_thread
+from gossip.replica import Replica
 from gossip.settings import PPM
 from gossip.wire.codec import encode
 from gossip.wire.hello import ANSWERS_QUESTIONS, READS_QUESTIONS
 from gossip.wire.messages import Ask, AskInWords, TellStatus
+from storage.local_node import Notifier
 from storage.model import NodeId, ProjectId, to_ms
 
 DIGESTS_SHARE: Final = 0.5
@@ -81,244 +85,266 @@ class MeshAnswer:
     """Members that could not be asked: offline, cut off or in quarantine."""
 
 
-def members_to_ask(mesh: GossipContext, project: ProjectId) -> list[NodeId]:
-    """The live members that accept questions and may exchange content of the project."""
-    barred = mesh.liveness.suspect_too_long(mesh.now())
-    barred |= set(mesh.quarantines.paused(project))
-    found = []
-    for member in sorted(mesh.peers_of(project) & mesh.liveness.live() - barred):
-        channel = mesh.channel(member)
-        if (
-            channel is not None
-            and project in channel.shared_projects
-            and not channel.tombstones_only
-            and not mesh.peers[member].quarantined
-            and ANSWERS_QUESTIONS in channel.hello.features
-        ):
-            found.append(member)
-    return found
+@dataclass(eq=False)
+class Asker:
+    """Asks the questions of this node's agents."""
 
+    replica: Replica
+    members: Members
+    audience: Audience
+    digests: MemberDigests
+    calls: Calls
+    peer_synced: Notifier  # a tombstone pull ended
 
-async def _await_links(mesh: GossipContext, project: ProjectId, until: float) -> list[NodeId]:
-    """Wait until this node has joined the project and reached each member; returns those to ask.
+    async def ask(
+        self,
+        question: MeshQuestion,
+        deadline_s: float,
+        is_needed: Callable[[MemberChoice], bool] = lambda choice: True,
+    ) -> MeshAnswer:
+        """Ask the most promising members of a project, and wait at most `deadline_s` seconds.
 
-    Members that have no link 10 s after the start are not waited for. From `until`, a trio time,
-    it returns as soon as there is at least one member to ask.
-    """
-    while True:
-        synced, now = mesh.peer_synced.event, trio.current_time()
-        live = mesh.peers_of(project) & mesh.liveness.live()
-        new = {
-            each for each in live if mesh.peers[each].features is None and mesh.is_standing(each)
-        }
-        has_all = mesh.quarantines.may_take_content(
-            project
-        ) and new <= mesh.liveness.suspect_too_long(mesh.now())
-        members = members_to_ask(mesh, project)
-        if has_all or (members and now >= until):
-            return members
-        with trio.move_on_at(until if now < until else math.inf):
-            await synced.wait()
-
-
-def _on_call(mesh: GossipContext, project: ProjectId) -> list[NodeId]:
-    """The members that have no link only because none was needed."""
-    return [
-        each
-        for each in sorted(mesh.peers_of(project))
-        if mesh.peers[each].queue is None
-        and not mesh.is_standing(each)
-        and mesh.members.is_expected(each)
-    ]
-
-
-async def _call_members(mesh: GossipContext, question: MeshQuestion, until: float) -> None:
-    """In a sparse project, keep the open links and dial the members with the nearest profiles."""
-    project = question.project
-    if project not in mesh.members.overlay.sparse:
-        return
-    vector = quantise(question.vector) if question.vector.any() else None
-
-    def distance(member: NodeId) -> int:
-        profile = mesh.profiles.get(member, project)
-        if vector is None or profile is None or not profile.entries or profile.model != mesh.model:
-            return PPM
-        return -profile.affinity(vector)
-
-    called = sorted(_on_call(mesh, project), key=distance)[:MAX_CALLS]
-    for member in (*called, *members_to_ask(mesh, project)):
-        mesh.want_link(member)
-    with trio.move_on_at(until):
-        for member in called:
-            await mesh.members.connect(member)
-
-
-async def ask(
-    mesh: GossipContext,
-    question: MeshQuestion,
-    deadline_s: float,
-    is_needed: Callable[[MemberChoice], bool] = lambda choice: True,
-) -> MeshAnswer:
-    """Ask the most promising members of a project, and wait at most `deadline_s` seconds.
-
-    `is_needed` is called once the members are chosen, and decides whether to ask them. Raises
-    Unsendable for a question that is too long.
-    """
-    started = trio.current_time()
-    project = question.project
-    digests_until = started + DIGESTS_SHARE * deadline_s
-    members: list[NodeId] = []
-    await _call_members(mesh, question, started + CALLS_SHARE * deadline_s)
-    with trio.move_on_at(started + LINKS_SHARE * deadline_s):
-        members = await _await_links(mesh, project, digests_until)
-    total = len(mesh.peers_of(project))
-    if not total:
-        return MeshAnswer(
-            0, reason="the project has no other nodes; add one with `mnemesh project admit`"
-        )
-    nobody = MeshAnswer(total, True, unreachable=total)
-    if not mesh.quarantines.may_send_content(project):
-        return replace(nobody, reason="this node is in quarantine; see `mnemesh status`")
-    if not members:
-        return replace(nobody, reason="no member can answer right now; see `mnemesh status`")
-    await mesh.digests.refresh(mesh, project, members, digests_until)
-    choice = _choose(mesh, question, members)
-    if choice.is_weak and await mesh.digests.refresh(
-        mesh, project, members, digests_until, again_ms=RENEWED_MS * len(members)
-    ):
-        choice = _choose(mesh, question, members)
-    missing = max(0, total - len(members))
-    unreachable = max(0, missing - len(_on_call(mesh, project)))
-    answer = MeshAnswer(total, missing > 0, choice, unreachable=unreachable)
-    if not choice.order:
-        who = f"reachable member ({len(members)} of {total})" if missing else "member"
-        return replace(answer, reason=f"no {who} has similar memories")
-    if not is_needed(choice):
-        return replace(answer, reason="the local results are good enough")
-    while True:
-        finish = await _run(mesh, question, choice, started + deadline_s - trio.current_time())
-        if finish is None:
-            return replace(answer, partial=True, reason="the query was cancelled by an erasure")
-        is_joining = not finish.replies and any(each.status == QUARANTINED for each in finish.asked)
-        if not is_joining or trio.current_time() + JOINING_S >= started + deadline_s:
-            break
-        await trio.sleep(JOINING_S)
-    return replace(answer, partial=answer.partial or finish.partial, finish=finish)
-
-
-def _choose(
-    mesh: GossipContext, question: MeshQuestion, members: Collection[NodeId]
-) -> MemberChoice:
-    project = question.project
-    choice = mesh.digests.known.choose(
-        Question(
-            project,
-            digest_key(mesh.node.scopes.handle_key, project),  # from the mesh's hashing secret
-            mesh.model,
-            question.vector,
-            question.words,
-        ),
-        members,
-        question.alpha,  # weight of vector similarity against word matches
-        mesh.now(),
-        mesh.ask.members,
-        # A profile lists a node's interests as vectors.
-        {
-            each.peer: each.profile
-            for each in mesh.audience.view(project).candidates
-            if each.profile
-        },
-    )
-    if question.user is None:
-        return choice
-    # Digests describe no memory of a user, so any member that knows users may have some.
-    listed = {each.member for each in choice.order}
-    more = [
-        MemberBound(each, 0.0) for each in members if each not in listed and mesh.knows_users(each)
-    ]
-    order = (*choice.order, *more)
-    return structs.replace(choice, order=order, wanted=min(len(order), mesh.ask.members))
-
-
-async def _run(
-    mesh: GossipContext, question: MeshQuestion, choice: MemberChoice, left_s: float
-) -> Finish | None:
-    """Send the question and wait for the answers; None when an erasure ended it."""
-    wave = AskWave(choice, max(1, round(left_s * 1_000)), mesh.calls.trips)
-    number = mesh.node.random_bytes(16)
-    message = Ask(
-        question=number,
-        project=question.project,
-        model=mesh.model[:64],
-        vector=question.vector.astype("<f2").tobytes(),
-        words=question.words,
-        filters=question.filters if question.user is None else (*question.filters, question.user),
-        limit=question.limit,
-        budget_ms=max(1, round(left_s * 1_000)),
-    )
-    encode(message)  # raises Unsendable here, not in the task of a link
-    with trio.CancelScope() as scope:
-        running = mesh.calls.questions[number] = RunningQuestion(
-            question.project, mesh.node.clock.now(), scope
-        )
-        try:
-            return await _drive(mesh, question, wave, running, message)
-        finally:
-            del mesh.calls.questions[number]
-            running.ended.set()
-    return None
-
-
-def _for_member(mesh: GossipContext, member: NodeId, question: MeshQuestion, ask: Ask) -> Ask:
-    """The message with the question's text, if the member can read that, and likewise its user."""
-    if question.user is not None and not mesh.knows_users(member):
-        ask = structs.replace(ask, filters=question.filters)
-    channel = mesh.channel(member)
-    if not question.text or channel is None or READS_QUESTIONS not in channel.hello.features:
-        return ask
-    offset_s = int((question.now.utcoffset() or timedelta()).total_seconds())
-    now_ms = min(max(to_ms(question.now), 0), 2**47 - 1)
-    return AskInWords(
-        **structs.asdict(ask), text=question.text, now_ms=now_ms, utc_offset_s=offset_s
-    )
-
-
-async def _drive(
-    mesh: GossipContext,
-    question: MeshQuestion,
-    wave: AskWave,
-    running: RunningQuestion,
-    message: Ask,
-) -> Finish:
-    events: deque[AskEvent] = deque([Begin()])
-    wake_ms, is_cut = mesh.mono_ms(), False
-    while True:
-        while events:
-            for effect in wave.handle(events.popleft(), mesh.now()):
-                match effect:
-                    case SendAsk(member):
-                        running.awaited.add(member)
-                        if not mesh.post(member, _for_member(mesh, member, question, message)):
-                            events.append(Failed(member, "unreachable"))
-                    case WakeAt(mono_ms):
-                        wake_ms = mono_ms
-                    case Finish():
-                        return replace(effect, partial=effect.partial or is_cut)
-        if not running.events:
-            running.arrived = trio.Event()
-            with trio.move_on_after(max(0, wake_ms - mesh.mono_ms()) / 1_000):
-                await running.arrived.wait()
-        if not running.events:
-            events.append(Wake())
-            continue
-        member, answer = running.events.popleft()
-        if answer is None:
-            events.append(Failed(member, "unreachable"))
-        elif answer.status is not TellStatus.OK:
-            events.append(Failed(member, answer.status.value))
-        else:
-            is_cut |= bool(answer.omitted)
-            hits = await run_inline_or_in_thread(
-                len(answer.hits), decode_hits, mesh, question, member, answer
+        `is_needed` is called once the members are chosen, and decides whether to ask them. Raises
+        Unsendable for a question that is too long.
+        """
+        started = trio.current_time()
+        project = question.project
+        digests_until = started + DIGESTS_SHARE * deadline_s
+        members: list[NodeId] = []
+        await self._call_members(question, started + CALLS_SHARE * deadline_s)
+        with trio.move_on_at(started + LINKS_SHARE * deadline_s):
+            members = await self._await_links(project, digests_until)
+        total = len(self.members.of(project))
+        if not total:
+            return MeshAnswer(
+                0, reason="the project has no other nodes; add one with `mnemesh project admit`"
             )
-            events.append(MemberReply(member, hits))
+        nobody = MeshAnswer(total, True, unreachable=total)
+        if not self.replica.quarantines.may_send_content(project):
+            return replace(nobody, reason="this node is in quarantine; see `mnemesh status`")
+        if not members:
+            return replace(nobody, reason="no member can answer right now; see `mnemesh status`")
+        await self.digests.refresh(self.members, project, members, digests_until)
+        choice = self._choose(question, members)
+        if choice.is_weak and await self.digests.refresh(
+            self.members, project, members, digests_until, again_ms=RENEWED_MS * len(members)
+        ):
+            choice = self._choose(question, members)
+        missing = max(0, total - len(members))
+        unreachable = max(0, missing - len(self._on_call(project)))
+        answer = MeshAnswer(total, missing > 0, choice, unreachable=unreachable)
+        if not choice.order:
+            who = f"reachable member ({len(members)} of {total})" if missing else "member"
+            return replace(answer, reason=f"no {who} has similar memories")
+        if not is_needed(choice):
+            return replace(answer, reason="the local results are good enough")
+        while True:
+            finish = await self._run(question, choice, started + deadline_s - trio.current_time())
+            if finish is None:
+                return replace(answer, partial=True, reason="the query was cancelled by an erasure")
+            is_joining = not finish.replies and any(
+                each.status == QUARANTINED for each in finish.asked
+            )
+            if not is_joining or trio.current_time() + JOINING_S >= started + deadline_s:
+                break
+            await trio.sleep(JOINING_S)
+        return replace(answer, partial=answer.partial or finish.partial, finish=finish)
+
+    def members_to_ask(self, project: ProjectId) -> list[NodeId]:
+        """The live members that accept questions and may exchange content of the project."""
+        barred = self.members.liveness.suspect_too_long(self.replica.now())
+        barred |= set(self.replica.quarantines.paused(project))
+        found = []
+        for member in sorted(self.members.of(project) & self.members.liveness.live() - barred):
+            channel = self.members.channel(member)
+            if (
+                channel is not None
+                and project in channel.shared_projects
+                and not channel.tombstones_only
+                and not self.members.peers[member].quarantined
+                and ANSWERS_QUESTIONS in channel.hello.features
+            ):
+                found.append(member)
+        return found
+
+    async def _await_links(self, project: ProjectId, until: float) -> list[NodeId]:
+        """Wait until this node has joined the project and reached each member; returns who to ask.
+
+        Members that have no link 10 s after the start are not waited for. From the trio time
+        `until`, it returns as soon as there is at least one member to ask.
+        """
+        while True:
+            synced, now = self.peer_synced.event, trio.current_time()
+            live = self.members.of(project) & self.members.liveness.live()
+            new = {
+                each
+                for each in live
+                if self.members.peers[each].features is None
+                and self.members.overlay.is_standing(each)
+            }
+            has_all = self.replica.quarantines.may_take_content(
+                project
+            ) and new <= self.members.liveness.suspect_too_long(self.replica.now())
+            members = self.members_to_ask(project)
+            if has_all or (members and now >= until):
+                return members
+            with trio.move_on_at(until if now < until else math.inf):
+                await synced.wait()
+
+    def _on_call(self, project: ProjectId) -> list[NodeId]:
+        """The members that have no link only because none was needed."""
+        return [
+            each
+            for each in sorted(self.members.of(project))
+            if self.members.peers[each].queue is None
+            and not self.members.overlay.is_standing(each)
+            and self.members.is_expected(each)
+        ]
+
+    async def _call_members(self, question: MeshQuestion, until: float) -> None:
+        """In a sparse project, keep open links and dial the members with the nearest profiles."""
+        project = question.project
+        if project not in self.members.overlay.sparse:
+            return
+        vector = quantise(question.vector) if question.vector.any() else None
+
+        def distance(member: NodeId) -> int:
+            profile = self.replica.profiles.get(member, project)
+            if (
+                vector is None
+                or profile is None
+                or not profile.entries
+                or profile.model != self.replica.model
+            ):
+                return PPM
+            return -profile.affinity(vector)
+
+        called = sorted(self._on_call(project), key=distance)[:MAX_CALLS]
+        for member in (*called, *self.members_to_ask(project)):
+            self.members.want_link(member)
+        with trio.move_on_at(until):
+            for member in called:
+                await self.members.connect(member)
+
+    def _choose(self, question: MeshQuestion, members: Collection[NodeId]) -> MemberChoice:
+        replica = self.replica
+        project = question.project
+        choice = self.digests.known.choose(
+            Question(
+                project,
+                digest_key(
+                    replica.node.scopes.handle_key, project
+                ),  # from the mesh's hashing secret
+                replica.model,
+                question.vector,
+                question.words,
+            ),
+            members,
+            question.alpha,  # weight of vector similarity against word matches
+            replica.now(),
+            replica.ask.members,
+            # A profile lists a node's interests as vectors.
+            {
+                each.peer: each.profile
+                for each in self.audience.view(project).candidates
+                if each.profile
+            },
+        )
+        if question.user is None:
+            return choice
+        # Digests describe no memory of a user, so any member that knows users may have some.
+        listed = {each.member for each in choice.order}
+        more = [
+            MemberBound(each, 0.0)
+            for each in members
+            if each not in listed and self.members.knows_users(each)
+        ]
+        order = (*choice.order, *more)
+        return structs.replace(choice, order=order, wanted=min(len(order), replica.ask.members))
+
+    async def _run(
+        self, question: MeshQuestion, choice: MemberChoice, left_s: float
+    ) -> Finish | None:
+        """Send the question and wait for the answers; None when an erasure ended it."""
+        replica = self.replica
+        wave = AskWave(choice, max(1, round(left_s * 1_000)), self.calls.trips)
+        number = replica.node.random_bytes(16)
+        message = Ask(
+            question=number,
+            project=question.project,
+            model=replica.model[:64],
+            vector=question.vector.astype("<f2").tobytes(),
+            words=question.words,
+            filters=question.filters
+            if question.user is None
+            else (*question.filters, question.user),
+            limit=question.limit,
+            budget_ms=max(1, round(left_s * 1_000)),
+        )
+        encode(message)  # raises Unsendable here, not in the task of a link
+        with trio.CancelScope() as scope:
+            running = self.calls.questions[number] = RunningQuestion(
+                question.project, replica.node.clock.now(), scope
+            )
+            try:
+                return await self._drive(question, wave, running, message)
+            finally:
+                del self.calls.questions[number]
+                running.ended.set()
+        return None
+
+    def _for_member(self, member: NodeId, question: MeshQuestion, ask: Ask) -> Ask:
+        """The message with the question's text and its user, if the member can read them."""
+        if question.user is not None and not self.members.knows_users(member):
+            ask = structs.replace(ask, filters=question.filters)
+        channel = self.members.channel(member)
+        if not question.text or channel is None or READS_QUESTIONS not in channel.hello.features:
+            return ask
+        offset_s = int((question.now.utcoffset() or timedelta()).total_seconds())
+        now_ms = min(max(to_ms(question.now), 0), 2**47 - 1)
+        return AskInWords(
+            **structs.asdict(ask), text=question.text, now_ms=now_ms, utc_offset_s=offset_s
+        )
+
+    async def _drive(
+        self,
+        question: MeshQuestion,
+        wave: AskWave,
+        running: RunningQuestion,
+        message: Ask,
+    ) -> Finish:
+        replica = self.replica
+        events: deque[AskEvent] = deque([Begin()])
+        wake_ms, is_cut = replica.mono_ms(), False
+        while True:
+            while events:
+                for effect in wave.handle(events.popleft(), replica.now()):
+                    match effect:
+                        case SendAsk(member):
+                            running.awaited.add(member)
+                            if not self.members.post(
+                                member, self._for_member(member, question, message)
+                            ):
+                                events.append(Failed(member, "unreachable"))
+                        case WakeAt(mono_ms):
+                            wake_ms = mono_ms
+                        case Finish():
+                            return replace(effect, partial=effect.partial or is_cut)
+            if not running.events:
+                running.arrived = trio.Event()
+                with trio.move_on_after(max(0, wake_ms - replica.mono_ms()) / 1_000):
+                    await running.arrived.wait()
+            if not running.events:
+                events.append(Wake())
+                continue
+            member, answer = running.events.popleft()
+            if answer is None:
+                events.append(Failed(member, "unreachable"))
+            elif answer.status is not TellStatus.OK:
+                events.append(Failed(member, answer.status.value))
+            else:
+                is_cut |= bool(answer.omitted)
+                hits = await run_inline_or_in_thread(
+                    len(answer.hits), decode_hits, replica, question, member, answer
+                )
+                events.append(MemberReply(member, hits))

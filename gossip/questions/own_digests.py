@@ -17,8 +17,10 @@ import trio
 
 from gossip.cores import digest
 from gossip.cores.digest import DigestHead, DigestRow
-from gossip.questions.host import DigestHost
+from gossip.members import Members
+from gossip.replica import Replica
 from gossip.wire.messages import DigestMsg
+from storage.local_node import LocalNode
 from storage.model import Hlc, Memory, MemoryId, NodeId, ProjectId, Visibility
 from storage.rows.mesh import shared_rows
 
@@ -120,22 +122,22 @@ class OwnDigests:
 
     # Messages to peers
 
-    def send_invalidations(self, mesh: DigestHost) -> None:
+    def send_invalidations(self, node: LocalNode, members: Members) -> None:
         """Invalidate digests with expired memories, and notify peers that have an invalid one.
 
         Called four times a second. A peer whose link ended has dropped the digest.
         """
-        now = mesh.node.wall()
+        now = node.wall()
         for project, built in [*self._built.items()]:
             if built.expires_at is not None and built.expires_at <= now:
                 self._void(project)
         for project, peer in [*self._unnotified]:
-            notice = DigestMsg(project, mesh.node.clock.now(), b"", b"")
-            if mesh.channel(peer) is None or mesh.post(peer, notice):
+            notice = DigestMsg(project, node.clock.now(), b"", b"")
+            if members.channel(peer) is None or members.post(peer, notice):
                 self._unnotified.discard((project, peer))
 
     async def pull(
-        self, mesh: DigestHost, peer: NodeId, project: ProjectId, known: Hlc
+        self, replica: Replica, peer: NodeId, project: ProjectId, known: Hlc
     ) -> DigestMsg:
         """The answer to a peer of the project that has the version `known`, 0 for none.
 
@@ -143,37 +145,37 @@ class OwnDigests:
         """
         async with self._locks[project]:
             built = self._built.get(project)
-            if built is not None and not built.is_current(mesh.mono_ms()):
+            if built is not None and not built.is_current(replica.mono_ms()):
                 built = None
             while built is None:  # memories shared meanwhile wait for the next pull
-                await trio.sleep(max(0, self._next_ms.get(project, 0) - mesh.mono_ms()) / 1_000)
-                built = await self._build(mesh, project)
+                await trio.sleep(max(0, self._next_ms.get(project, 0) - replica.mono_ms()) / 1_000)
+                built = await self._build(replica, project)
         self._peers[project].add(peer)
         self._unnotified.discard((project, peer))
         if built.message.version == known:
             return DigestMsg(project, known, b"", b"")
         return built.message
 
-    async def _build(self, mesh: DigestHost, project: ProjectId) -> _Built | None:
+    async def _build(self, replica: Replica, project: ProjectId) -> _Built | None:
         """A new digest; None when a memory in it changed meanwhile."""
-        started, drops = mesh.mono_ms(), self._drops
+        started, drops = replica.mono_ms(), self._drops
         self.in_use = True
         self._building += 1
         try:
-            version = mesh.node.clock.now()
-            now = mesh.node.wall()
-            rows = await mesh.db.read(
-                shared_rows.described, project, mesh.node.node_id, mesh.model, now
+            version = replica.node.clock.now()
+            now = replica.node.wall()
+            rows = await replica.db.read(
+                shared_rows.described, project, replica.node.node_id, replica.model, now
             )
-            head = DigestHead(mesh.node.node_id, project, mesh.model, version)
+            head = DigestHead(replica.node.node_id, project, replica.model, version)
             # The key for hashing words, derived from a secret that all nodes of the mesh share.
-            key = digest.digest_key(mesh.node.scopes.handle_key, project)
+            key = digest.digest_key(replica.node.scopes.handle_key, project)
             body = await trio.to_thread.run_sync(
                 digest.build,
                 [DigestRow(row.vector, row.text) for row in rows],
                 head,
                 key,
-                mesh.ask.digest_kib << 10,  # `ask`: the settings of queries to peers
+                replica.ask.digest_kib << 10,  # `ask`: the settings of queries to peers
             )
             versions = {row.memory_id: row.version for row in rows}
             is_stale = drops != self._drops or any(
@@ -188,11 +190,11 @@ class OwnDigests:
             self._building -= 1
             if not self._building:
                 self._changed.clear()
-            ended = mesh.mono_ms()
+            ended = replica.mono_ms()
             self._next_ms[project] = ended + PAUSE * (ended - started)
         if is_stale:
             return None
-        signature = digest.sign(mesh.node.identity.private_key, body)
+        signature = digest.sign(replica.node.identity.private_key, body)
         built = _Built(
             DigestMsg(project, version, body, signature),
             versions,

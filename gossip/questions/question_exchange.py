@@ -8,9 +8,12 @@ from typing import TypeAlias
 import trio
 
 from gossip.drivers.channel import PeerChannel
+from gossip.drivers.pending_replies import Calls
 from gossip.drivers.send_queue import SendQueue
-from gossip.gossip_context import GossipContext
-from gossip.questions.question_server import access_of, answer_question
+from gossip.questions.digest_pull import MemberDigests
+from gossip.questions.own_digests import OwnDigests
+from gossip.questions.question_server import QuestionServer
+from gossip.replica import Replica
 from gossip.wire.messages import Ask, DigestMsg, DigestPull, Tell, TellStatus
 from storage.model import ProjectId
 from storage.postgres.pool import CALLER
@@ -22,7 +25,11 @@ QuestionMessage: TypeAlias = DigestPull | DigestMsg | Ask | Tell
 class QuestionExchange:
     """The distributed search state of one link, in both directions."""
 
-    mesh: GossipContext
+    replica: Replica
+    server: QuestionServer
+    digests: MemberDigests
+    own_digests: OwnDigests
+    calls: Calls
     channel: PeerChannel
     queue: SendQueue
     _pulls: set[ProjectId] = field(default_factory=set)  # projects with a digest pull in progress
@@ -35,30 +42,30 @@ class QuestionExchange:
                     self._pulls.add(message.project)
                     nursery.start_soon(self._send_digest, message)
             case DigestMsg():
-                self.mesh.digests.receive(self.mesh, self.channel, message)
+                self.digests.receive(self.replica, self.channel, message)
             case Ask():
                 nursery.start_soon(self._answer, message)
             case Tell():
-                if message.question in self.mesh.calls.questions:
-                    self.mesh.calls.questions[message.question].put(self.channel.peer_id, message)
+                if message.question in self.calls.questions:
+                    self.calls.questions[message.question].put(self.channel.peer_id, message)
 
     def close(self) -> None:
         """Clean up after the link closed; the peer can no longer invalidate its digests."""
-        self.mesh.digests.forget(self.channel.peer_id)
-        for question in self.mesh.calls.questions.values():
+        self.digests.forget(self.channel.peer_id)
+        for question in self.calls.questions.values():
             question.put(self.channel.peer_id, None)
 
     async def _send_digest(self, request: DigestPull) -> None:
-        mesh, project = self.mesh, request.project
+        project = request.project
         answer = DigestMsg(project, 0, b"", b"")
         try:
-            if access_of(mesh, self.channel, project) is TellStatus.OK:
+            if self.server.access_of(self.channel, project) is TellStatus.OK:
                 peer = self.channel.peer_id
-                answer = await mesh.own_digests.pull(mesh, peer, project, request.known)
+                answer = await self.own_digests.pull(self.replica, peer, project, request.known)
             self.queue.post(answer)
         finally:
             self._pulls.remove(request.project)
 
     async def _answer(self, question: Ask) -> None:
         CALLER.set(f"peer:{self.channel.peer_id.hex()}")  # limits its share of the database pool
-        self.queue.post(await answer_question(self.mesh, self.channel, question))
+        self.queue.post(await self.server.answer(self.channel, question))

@@ -8,14 +8,17 @@ when it is read for the reply.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 
 import trio
 
 from gossip.cores.merge_hits import pack_context
 from gossip.drivers.channel import PeerChannel
 from gossip.drivers.diff_signing import encode_diff
-from gossip.gossip_context import GossipContext
+from gossip.drivers.pending_replies import Calls
+from gossip.members import Members
 from gossip.questions.remote_hits import run_inline_or_in_thread
+from gossip.replica import Replica
 from gossip.wire.codec import ITEM_BYTES, PAGE_BYTES
 from gossip.wire.field_limits import MAX_CHUNK
 from gossip.wire.messages import Ask, AskInWords, Tell, TellInContext, TellStatus, WireHit
@@ -26,37 +29,62 @@ from storage.rows.mesh import shared_rows
 from storage.rows.mesh.shared_rows import SharedMemory
 
 
-async def answer_question(mesh: GossipContext, channel: PeerChannel, asked: Ask) -> Tell:
-    """Answer a peer's question within its time budget; errors are returned as a status."""
-    answer: Tell | TellStatus = access_of(mesh, channel, asked.project)
-    if answer is TellStatus.OK:  # unauthorised questions do not use up the shared rate limit
-        with mesh.calls.rates.admit(channel.peer_id, mesh.mono_ms()) as admitted:
-            answer = await _answer(mesh, channel, asked) if admitted else TellStatus.BUSY
-    told = answer if isinstance(answer, Tell) else Tell(asked.question, answer, (), 0)
-    mesh.hooks.count("questions_served_total", told.status.value)
-    return told
+@dataclass(eq=False)
+class QuestionServer:
+    """Decides who gets an answer, and gives it."""
+
+    replica: Replica
+    members: Members
+    calls: Calls
+
+    async def answer(self, channel: PeerChannel, asked: Ask) -> Tell:
+        """Answer a peer's question within its time budget; errors are returned as a status."""
+        answer: Tell | TellStatus = self.access_of(channel, asked.project)
+        if answer is TellStatus.OK:  # unauthorised questions do not use up the shared rate limit
+            with self.calls.rates.admit(channel.peer_id, self.replica.mono_ms()) as admitted:
+                answer = await self._answer(channel, asked) if admitted else TellStatus.BUSY
+        told = answer if isinstance(answer, Tell) else Tell(asked.question, answer, (), 0)
+        self.replica.hooks.count("questions_served_total", told.status.value)
+        return told
+
+    def access_of(self, channel: PeerChannel, project: ProjectId) -> TellStatus:
+        """OK if the peer may now receive digests and answers of the project, else why not.
+
+        As in anti-entropy repair, the peer's reputation score is ignored: it is also low for a peer
+        whose memories are of no interest to this node.
+        """
+        peer, quarantines = channel.peer_id, self.replica.quarantines
+        # `tombstones_only`: the peer runs an outdated version, and is sent nothing but deletions.
+        if (
+            not self.replica.ask.serve
+            or channel.tombstones_only
+            or project not in channel.shared_projects
+        ):
+            return TellStatus.REFUSED
+        if self.members.peers[peer].quarantined or not quarantines.may_send_to(project, peer):
+            return TellStatus.QUARANTINED
+        return TellStatus.OK
+
+    async def _answer(self, channel: PeerChannel, asked: Ask) -> Tell | TellStatus:
+        """Search within the time budget; returns the answer, or why there is none."""
+        try:
+            with trio.move_on_after(asked.budget_ms / 1_000):
+                told = await _search(self.replica, asked)
+                status = self.access_of(channel, asked.project)
+                return told if status is TellStatus.OK else status
+        except InvalidInput:
+            return TellStatus.REFUSED
+        except MnemeshError:
+            return TellStatus.ERROR
+        return TellStatus.BUSY
 
 
-async def _answer(mesh: GossipContext, channel: PeerChannel, asked: Ask) -> Tell | TellStatus:
-    """Search within the time budget; returns the answer, or why there is none."""
-    try:
-        with trio.move_on_after(asked.budget_ms / 1_000):
-            told = await _search(mesh, asked)
-            status = access_of(mesh, channel, asked.project)
-            return told if status is TellStatus.OK else status
-    except InvalidInput:
-        return TellStatus.REFUSED
-    except MnemeshError:
-        return TellStatus.ERROR
-    return TellStatus.BUSY
-
-
-async def _search(mesh: GossipContext, asked: Ask) -> Tell:
-    found, now = await mesh.hooks.search(asked), mesh.node.wall()
-    rows = await mesh.db.read_committed(
-        shared_rows.for_reply, found, asked.project, mesh.model, now
+async def _search(replica: Replica, asked: Ask) -> Tell:
+    found, now = await replica.hooks.search(asked), replica.node.wall()
+    rows = await replica.db.read_committed(
+        shared_rows.for_reply, found, asked.project, replica.model, now
     )
-    hits = await run_inline_or_in_thread(len(rows), _wire_hits, mesh, asked.project, rows)
+    hits = await run_inline_or_in_thread(len(rows), _wire_hits, replica, asked.project, rows)
     kept = _fitting(hits)
     fields = asked.question, TellStatus.OK, tuple(hits[at] for at in kept), len(hits) - len(kept)
     if not isinstance(asked, AskInWords):
@@ -64,24 +92,7 @@ async def _search(mesh: GossipContext, asked: Ask) -> Tell:
     return TellInContext(*fields, tuple(pack_context(found[rows[at].memory.id]) for at in kept))
 
 
-def access_of(mesh: GossipContext, channel: PeerChannel, project: ProjectId) -> TellStatus:
-    """OK if the peer may now receive digests and answers of the project, else why not.
-
-    As in anti-entropy repair, the peer's reputation score is ignored: it is also low for a peer
-    whose memories are of no interest to this node.
-    """
-    peer = channel.peer_id
-    # `tombstones_only`: the peer runs an outdated version, and is sent nothing but deletions.
-    if not mesh.ask.serve or channel.tombstones_only or project not in channel.shared_projects:
-        return TellStatus.REFUSED
-    if mesh.peers[peer].quarantined or not mesh.quarantines.may_send_to(project, peer):
-        return TellStatus.QUARANTINED
-    return TellStatus.OK
-
-
-def _wire_hits(
-    mesh: GossipContext, project: ProjectId, rows: Sequence[SharedMemory]
-) -> list[WireHit]:
+def _wire_hits(replica: Replica, project: ProjectId, rows: Sequence[SharedMemory]) -> list[WireHit]:
     """The memories as signed diffs; those of local agents are signed again.
 
     A replica has a signature only while its diff is retained. The text is added when the diff has
@@ -96,13 +107,13 @@ def _wire_hits(
                 vector,
                 "add",
                 origin=memory.origin_node,
-                model=mesh.model,
-                nonce=mesh.node.random_bytes(16),
+                model=replica.model,
+                nonce=replica.node.random_bytes(16),
                 energy=0,  # forwarding budget
                 ttl_ms=1,
                 hop_max=1,
             )
-            key = mesh.node.keys.agent(memory.agent_id)
+            key = replica.node.keys.agent(memory.agent_id)
             sig = b"" if key is None else records.sign(key, records.DOMAIN_DIFF, body)
         text = memory.content.encode()
         hits.append(WireHit(body, sig, b"" if text in body else text))

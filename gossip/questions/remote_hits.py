@@ -26,7 +26,7 @@ from gossip.drivers.inbound import (
     read_diff,
     verify_diff,
 )
-from gossip.gossip_context import GossipContext
+from gossip.replica import Replica
 from gossip.wire.messages import Tell, TellInContext, WireHit
 from storage.model import EPOCH, AgentId, NodeId, ProjectId, Resident, Scope, ScopeKind
 from storage.rows.mesh import shared_rows
@@ -84,25 +84,25 @@ class RemoteRecord(msgspec.Struct, frozen=True, eq=False):
 
 
 def decode_hits(
-    mesh: GossipContext, question: MeshQuestion, member: NodeId, told: Tell
+    replica: Replica, question: MeshQuestion, member: NodeId, told: Tell
 ) -> tuple[MemberHit, ...]:
     """Decode the hits that belong to the project and that the agent may see; not verified yet.
 
     Takes about 0.2 ms a hit.
     """
     found = []
-    is_own = cache(mesh.node.keys.has_agent)  # cached, since it checks for a key file
+    is_own = cache(replica.node.keys.has_agent)  # cached, since it checks for a key file
     contexts = chain(told.context if isinstance(told, TellInContext) else (), repeat(b""))
     for hit, context in zip(told.hits[: question.limit], contexts, strict=False):
         try:
-            found.append(_open(mesh, question, member, hit, context, is_own))
+            found.append(_open(replica, question, member, hit, context, is_own))
         except CopyRefused as error:
-            mesh.hooks.count("told_refused_total", error.refusal.value)  # metric of refused hits
+            replica.hooks.count("told_refused_total", error.refusal.value)  # metric of refused hits
     return tuple(each for each in found if each is not None)
 
 
 def _open(
-    mesh: GossipContext,
+    replica: Replica,
     question: MeshQuestion,
     member: NodeId,
     hit: WireHit,
@@ -110,28 +110,30 @@ def _open(
     is_own: Callable[[AgentId], bool],
 ) -> MemberHit | None:
     """Decode a hit; None if the querying agent may not see it or its author is a local agent."""
-    inbound = read_diff(mesh, hit.body, hit.sig, member)  # a diff is a signed version of a memory
+    inbound = read_diff(
+        replica, hit.body, hit.sig, member
+    )  # a diff is a signed version of a memory
     record = inbound.record
     text = record.content if record.content is not None else checked_content(inbound, hit.text)
-    memory = as_memory(mesh, inbound, text, mesh.node.wall(), is_home=False)
-    resident = Resident.of(memory, mesh.node.node_id)
+    memory = as_memory(replica, inbound, text, replica.node.wall(), is_home=False)
+    resident = Resident.of(memory, replica.node.node_id)
     if not question.accept(resident) or is_own(record.agent):
         return None
     return MemberHit(
         memory.id,
         memory.hlc,
         memory.searched_text,
-        _cosine(mesh, question, inbound),
+        _cosine(replica, question, inbound),
         RemoteRecord(resident, memory.origin_node, inbound),
         verified=bool(hit.sig),
         context=unpack_context(context),
     )
 
 
-def _cosine(mesh: GossipContext, question: MeshQuestion, inbound: Inbound) -> float:
+def _cosine(replica: Replica, question: MeshQuestion, inbound: Inbound) -> float:
     """The cosine of hit and question, at least 0; 0 for a vector of another model."""
     vector = inbound.vector
-    if inbound.record.model != mesh.model or vector.shape != question.vector.shape:
+    if inbound.record.model != replica.model or vector.shape != question.vector.shape:
         return 0.0
     return max(0.0, float(vector @ question.vector) / float(np.linalg.norm(vector)))
 
@@ -151,7 +153,7 @@ def without(replies: Iterable[MemberReply], wrong: Collection[RemoteRecord]) -> 
 
 
 async def outdated(
-    mesh: GossipContext, project: ProjectId, records: Collection[RemoteRecord]
+    replica: Replica, project: ProjectId, records: Collection[RemoteRecord]
 ) -> set[RemoteRecord]:
     """Those hits that were deleted, erased, unshared or changed, as far as this node knows now.
 
@@ -161,35 +163,35 @@ async def outdated(
     if not records:
         return set()
     # The keyed hash of the project's id.
-    handle = mesh.node.handle(Scope(ScopeKind.PROJECT, project))
-    named = {each: _version_of(mesh, each) for each in records}
-    gone = await mesh.db.read_committed(shared_rows.outdated, [*named.values()], project, handle)
+    handle = replica.node.handle(Scope(ScopeKind.PROJECT, project))
+    named = {each: _version_of(replica, each) for each in records}
+    gone = await replica.db.read_committed(shared_rows.outdated, [*named.values()], project, handle)
     return {each for each, version in named.items() if version in gone}
 
 
-async def forged(mesh: GossipContext, records: Collection[RemoteRecord]) -> set[RemoteRecord]:
+async def forged(replica: Replica, records: Collection[RemoteRecord]) -> set[RemoteRecord]:
     """Those hits whose signature or origin is invalid; a missing signature is accepted."""
-    return await run_inline_or_in_thread(len(records), _forged, mesh, records)
+    return await run_inline_or_in_thread(len(records), _forged, replica, records)
 
 
-def _forged(mesh: GossipContext, records: Collection[RemoteRecord]) -> set[RemoteRecord]:
+def _forged(replica: Replica, records: Collection[RemoteRecord]) -> set[RemoteRecord]:
     """The records that fail verification; takes about 0.2 ms a hit."""
     found = set()
     for each in records:
         try:
-            verify_diff(mesh, each.inbound, signed=False)
+            verify_diff(replica, each.inbound, signed=False)
         except CopyRefused as error:
-            mesh.hooks.count("told_refused_total", error.refusal.value)
+            replica.hooks.count("told_refused_total", error.refusal.value)
             found.add(each)
     return found
 
 
-def _version_of(mesh: GossipContext, remote: RemoteRecord) -> RemoteVersion:
+def _version_of(replica: Replica, remote: RemoteRecord) -> RemoteVersion:
     record = remote.inbound.record
     return RemoteVersion(
         record.memory,
         record.agent,
-        mesh.node.handle(Scope(ScopeKind.AGENT, record.agent)),
+        replica.node.handle(Scope(ScopeKind.AGENT, record.agent)),
         record.agent_epoch,  # epochs are generations, each ended by an erasure
         record.project_epoch,
         remote.inbound.hlc,

@@ -201,7 +201,7 @@ async def catch_up(services: Services, stop: trio.Event, announce: Callable[[str
 
 def _without_deletions(services: Services) -> list[str]:
     """Names of the projects of which no member has sent its deletions since the restore."""
-    may_take = services.mesh.quarantines.may_take_content
+    may_take = services.mesh.replica.quarantines.may_take_content
     projects = services.access.current.projects.items()
     return sorted(project.name for key, project in projects if not may_take(key))
 

@@ -10,7 +10,6 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from erasure.erasure_context import State, reached
 from gossip import service
-from gossip.drivers import project_keys, roster_exchange
 from gossip.gossip_context import GossipContext
 from gossip.wire.hello import shares_roster
 from node.agents.projects import ProjectDirectory
@@ -37,7 +36,7 @@ class OutdatedMembers(Conflict):
 
 def check_outdated(mesh: GossipContext, nodes: Iterable[NodeId], effect: str) -> None:
     """Raise OutdatedMembers, saying that they will have this `effect`, if there are any."""
-    if found := sorted(set(nodes) - {mesh.node.node_id}):
+    if found := sorted(set(nodes) - {mesh.replica.node.node_id}):
         named = ", ".join(each.hex() for each in found[:5]) + (", ..." if found[5:] else "")
         raise OutdatedMembers(
             f"members that run an earlier version of mnemesh, or have not been online yet ({named})"
@@ -52,10 +51,10 @@ async def add_holder(
 
     Raises NotFound, Forbidden without the key, Conflict, and Unavailable without the proof.
     """
-    async with mesh.access.signing:
+    async with mesh.replica.access.signing:
         project = projects.resolve(name)
         projects.signing_key(project)
-        holders = mesh.roster.key_holders(project)
+        holders = mesh.links.roster.key_holders(project)
         if node_id not in project.nodes:
             raise NotFound("node not found")
         if node_id in holders:
@@ -63,10 +62,11 @@ async def add_holder(
         if len(holders) >= MAX_HOLDERS:
             raise Conflict(f"a project can have at most {MAX_HOLDERS} key holders")
         await _check_linked(mesh, node_id, "start it and try again")
-        roster_exchange.hand_over(mesh, project, node_id)
+        mesh.roster_exchange.hand_over(project, node_id)
     if await _unconfirmed(mesh, project, [node_id]):
         raise Unavailable(
-            f"{mesh.roster.label(node_id)} has not confirmed that it received the key; try again"
+            f"{mesh.links.roster.label(node_id)} has not confirmed that it received the key; "
+            "try again"
         )
 
 
@@ -83,13 +83,17 @@ async def rotate_project_key(
     The other holders must be linked, so that none rotates it at the same time. Raises NotFound,
     Forbidden without the key, OutdatedMembers and Conflict.
     """
-    node = mesh.node
-    async with mesh.access.signing:
+    node = mesh.replica.node
+    async with mesh.replica.access.signing:
         project = projects.resolve(name)
         first, old = projects.signing_key(project), project.held_key(node.keys)
         assert old is not None
         last = project.chain.last  # its holders may not all have proved the key yet
-        holders = {node.node_id, *mesh.roster.key_holders(project), *(last.holders if last else ())}
+        holders = {
+            node.node_id,
+            *mesh.links.roster.key_holders(project),
+            *(last.holders if last else ()),
+        }
         holders &= project.nodes.keys()
         if without == node.node_id:
             raise Conflict("a node cannot take the key from itself; run this on another key holder")
@@ -102,9 +106,9 @@ async def rotate_project_key(
             )
         if not allow_outdated:
             effect = "stay in the mesh, but also accept the old key until they are upgraded"
-            check_outdated(mesh, mesh.roster.without_record(project), effect)
+            check_outdated(mesh, mesh.links.roster.without_record(project), effect)
         new, scope = Ed25519PrivateKey.generate(), Scope(ScopeKind.PROJECT, project.project_id)
-        row = await mesh.db.read(scopes.by_handle, scope.kind, node.handle(scope))
+        row = await mesh.replica.db.read(scopes.by_handle, scope.kind, node.handle(scope))
         rotation = Rotation(
             subject=project.project_id,
             key=public_bytes(new),
@@ -116,10 +120,12 @@ async def rotate_project_key(
         # As an operator's key, the new one can sign deletions for members of earlier versions.
         changed = project.changed(first, operators=(*project.acl.operators, rotation.key))
         node.keys.keep_project(project.project_id, first, new)
-        with mesh.access.changing():
-            await mesh.db.transact(_store_rotation, changed, history)
-            project = (await mesh.access.reload(mesh.db)).projects[project.project_id]
-            project_keys.announce_history(mesh, project)
+        with mesh.replica.access.changing():
+            await mesh.replica.db.transact(_store_rotation, changed, history)
+            project = (await mesh.replica.access.reload(mesh.replica.db)).projects[
+                project.project_id
+            ]
+            mesh.project_keys.announce_history(project)
             await service.projects_changed(mesh)
     await _unconfirmed(mesh, project, staying)  # a late one gets the key when it is next linked
     return project, staying
@@ -136,17 +142,17 @@ async def rotate_node_key(mesh: GossipContext, *, allow_outdated: bool) -> KeyCh
 
     Raises OutdatedMembers, and Conflict while peers still expect documents under the old key.
     """
-    node, roster = mesh.node, mesh.roster
-    async with mesh.access.signing:
+    node, roster = mesh.replica.node, mesh.links.roster
+    async with mesh.replica.access.signing:
         if len(node.keys.former_erasure_keys()) >= peer_keys.MAX_CHANGES:
             raise Conflict(f"a node's keys can be rotated at most {peer_keys.MAX_CHANGES} times")
-        if await mesh.db.read(_has_documents_under_way):
+        if await mesh.replica.db.read(_has_documents_under_way):
             raise Conflict(
                 "an erasure is running or its documents have not reached all members, who would "
                 "reject them after the rotation; see `mnemesh erasure list` and `mnemesh members`"
             )
         if not allow_outdated:
-            projects = mesh.access.current.projects.values()
+            projects = mesh.replica.access.current.projects.values()
             outdated = [each for project in projects for each in roster.without_record(project)]
             effect = "stay linked, but also accept the old node key until they are upgraded"
             check_outdated(mesh, outdated, effect)
@@ -162,7 +168,7 @@ async def rotate_node_key(mesh: GossipContext, *, allow_outdated: bool) -> KeyCh
         roster.follow(node.node_id, chain)
         # New links prove the new key, and present the new erasure key before any document.
         mesh.links.disconnect(mesh.links.pinned.nodes, "key_rotated")
-        await roster_exchange.publish(mesh)
+        await mesh.roster_exchange.publish()
     return chain
 
 
@@ -175,7 +181,7 @@ async def _has_documents_under_way(tx: Tx) -> bool:
 
 
 async def _check_linked(mesh: GossipContext, node_id: NodeId, remedy: str) -> None:
-    channel, label = await mesh.members.connect(node_id), mesh.roster.label(node_id)
+    channel, label = await mesh.members.connect(node_id), mesh.links.roster.label(node_id)
     if channel is None:
         raise Conflict(f"{label} is not connected, so it cannot receive the key; {remedy}")
     if not shares_roster(channel.own, channel.hello):
@@ -189,7 +195,7 @@ async def _unconfirmed(
     with trio.move_on_after(CONFIRM_S):
         while True:
             changed = mesh.members.dial_due.event  # follows every new member record
-            if not set(nodes) - {*mesh.roster.key_holders(project)}:
+            if not set(nodes) - {*mesh.links.roster.key_holders(project)}:
                 return set()
             await changed.wait()
-    return set(nodes) - {*mesh.roster.key_holders(project)}
+    return set(nodes) - {*mesh.links.roster.key_holders(project)}

@@ -90,24 +90,24 @@ class Tickets:
         """A ticket to a project. Raises NotFound, NotListening, and Forbidden without its key."""
         mesh, project = self._mesh, self._projects.resolve(name)
         self._projects.signing_key(project)
-        addresses = own_addresses(mesh.settings, mesh.bound)
-        if mesh.settings.listen is None or not addresses:
+        addresses = own_addresses(mesh.replica.settings, mesh.links.bound)
+        if mesh.replica.settings.listen is None or not addresses:
             raise NotListening(
                 "this node does not listen for peers, so nobody could reach it with a ticket; add "
                 "`--listen 0.0.0.0:3851` to `mnemesh invite`, or set gossip.listen in agent.yaml"
             )
-        now, secret = mesh.node.wall(), mesh.node.random_bytes(16)
+        now, secret = mesh.replica.node.wall(), mesh.replica.node.random_bytes(16)
         expires_at = now + timedelta(seconds=ttl_s)
         issued = IssuedTicket(_digest(secret), project.project_id, expires_at, uses)
         for old in await self.all():
             if now - old.expires_at > KEPT:
-                await mesh.db.transact(node_state.drop, node_state.TICKETS + old.id)
+                await mesh.replica.db.transact(node_state.drop, node_state.TICKETS + old.id)
         await self._save(issued)
-        return issued, Ticket(mesh.node.node_id, secret, addresses)
+        return issued, Ticket(mesh.replica.node.node_id, secret, addresses)
 
     async def all(self) -> list[IssuedTicket]:
         """The issued tickets, last to expire first."""
-        stored = await self._mesh.db.read(node_state.with_prefix, node_state.TICKETS)
+        stored = await self._mesh.replica.db.read(node_state.with_prefix, node_state.TICKETS)
         found = [msgspec.msgpack.decode(each, type=IssuedTicket) for each in stored.values()]
         return sorted(found, key=lambda each: each.expires_at, reverse=True)
 
@@ -127,14 +127,16 @@ class Tickets:
             issued = await self._find(ticket_id_of(request.secret))
             if issued is None or not hmac.compare_digest(issued.digest, digest):
                 return Refused("unknown")
-            if (state := issued.state(mesh.node.wall(), caller)) != "open":
+            if (state := issued.state(mesh.replica.node.wall(), caller)) != "open":
                 return Refused(state)
-            project = mesh.access.current.projects[issued.project]
+            project = mesh.replica.access.current.projects[issued.project]
             try:
                 self._projects.check_admission(project, caller)
                 if isinstance(request, Check):
-                    name = roster_exchange.own_name(mesh)
-                    return Offer(project.name, mesh.node.mesh_id, name, mesh.model[:200])
+                    name = roster_exchange.own_name(mesh.replica)
+                    return Offer(
+                        project.name, mesh.replica.node.mesh_id, name, mesh.replica.model[:200]
+                    )
                 return await self._admit(issued, request, caller)
             except MnemeshError as error:
                 log.warning("a node with a valid ticket was not admitted: %s", error)
@@ -145,7 +147,7 @@ class Tickets:
         mesh = self._mesh
         if caller not in issued.used_by:
             await self._save(structs.replace(issued, used_by=(*issued.used_by, caller)))
-        known = mesh.access.current.projects[issued.project].nodes.get(caller)
+        known = mesh.replica.access.current.projects[issued.project].nodes.get(caller)
         invitation = await self._projects.admit(
             id_text(issued.project),
             ssl.DER_cert_to_PEM_cert(request.certificate),
@@ -153,7 +155,7 @@ class Tickets:
             known.domain if known else "",
         )
         log.info("a node joined with a ticket", extra={"data": {"peer": caller}})
-        own = mesh.roster.get(issued.project, mesh.node.node_id)
+        own = mesh.links.roster.get(issued.project, mesh.replica.node.node_id)
         return Welcome(json.dumps(invitation).encode("ascii"), own.wire if own else b"")
 
     async def redeem(self, ticket: Ticket) -> tuple[Offer, ProjectId, bool]:
@@ -162,14 +164,14 @@ class Tickets:
         Raises NoContact, TicketRefused, and Conflict before the ticket is used if this node cannot
         join the project's mesh.
         """
-        mesh, identity = self._mesh, self._mesh.node.identity
+        mesh, identity = self._mesh, self._mesh.replica.node.identity
         offer = await check_ticket(ticket, identity.node_id)
-        if offer.mesh_id != mesh.node.mesh_id:
-            if mesh.access.current.projects:
+        if offer.mesh_id != mesh.replica.node.mesh_id:
+            if mesh.replica.access.current.projects:
                 raise Conflict(
                     "this node has projects in another mesh; join from a new workspace with --path"
                 )
-            if await mesh.db.read(scopes.has_erasures):
+            if await mesh.replica.db.read(scopes.has_erasures):
                 raise Conflict(
                     "this node has erasures on record, so it cannot move to another mesh; join "
                     "from a new workspace with --path"
@@ -182,18 +184,18 @@ class Tickets:
         project = invited_project(parse_invitation(invitation))
         if welcome.record:  # the access list has only one of the inviter's addresses
             listed = open_record(welcome.record, build_access_list([project], ()))
-            await mesh.db.transact(roster_exchange.save_records, [listed])
-            mesh.roster.put(listed)
+            await mesh.replica.db.transact(roster_exchange.save_records, [listed])
+            mesh.links.roster.put(listed)
         joined = await self._projects.join(invitation)
         return offer, project.project_id, joined["pending"]
 
     async def _find(self, ticket_id: str) -> IssuedTicket | None:
-        stored = await self._mesh.db.read(node_state.get, node_state.TICKETS + ticket_id)
+        stored = await self._mesh.replica.db.read(node_state.get, node_state.TICKETS + ticket_id)
         return msgspec.msgpack.decode(stored, type=IssuedTicket) if stored else None
 
     async def _save(self, issued: IssuedTicket) -> None:
         key = node_state.TICKETS + issued.id
-        await self._mesh.db.transact(node_state.put, key, msgspec.msgpack.encode(issued))
+        await self._mesh.replica.db.transact(node_state.put, key, msgspec.msgpack.encode(issued))
 
 
 def _digest(secret: bytes) -> bytes:

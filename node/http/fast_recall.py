@@ -99,7 +99,7 @@ class FastRecalls:
         services = self._services
         limit = min(max(given.limit, 1), MAX_LIMIT)
         context = services.memory
-        if services.mesh.quarantines.any_catching_up():  # cached records cannot mark copies
+        if services.mesh.replica.quarantines.any_catching_up():  # cached records cannot mark copies
             return None
         vector = (
             np.asarray(given.vector, np.float32) if given.vector else self._embedded(given.query)

@@ -17,7 +17,7 @@ import trio
 
 from erasure import selection
 from erasure.selection import Consent
-from gossip.drivers.officer_exchange import NotAnswered, ask_member
+from gossip.drivers.officer_exchange import NotAnswered
 from gossip.gossip_context import GossipContext
 from gossip.wire.messages import SelectionAsk, SubjectAsk
 from node.privacy.finder import Conditions, SubjectHoldings, SubjectPage
@@ -51,7 +51,7 @@ class Officer(msgspec.Struct, frozen=True):
         `whole`: full texts instead of their beginning. Raises NotAnswered, InvalidInput.
         """
         asked = self._question(given, after=after or b"", limit=limit, whole=whole)
-        page = _read(await ask_member(self.mesh, member, asked), SubjectPage)
+        page = _read(await self.mesh.officers.ask(member, asked), SubjectPage)
         ids = [row.id for row in page.rows]
         ascend = all(one < following for one, following in pairwise([after or b"", *ids]))
         is_valid_page = ascend and len(ids) <= limit and page.next in (None, *ids[-1:])
@@ -62,7 +62,7 @@ class Officer(msgspec.Struct, frozen=True):
     async def report(self, member: NodeId, given: Conditions) -> SubjectHoldings:
         """What a member has about the person, as counts. Raises as `search`."""
         asked = self._question(given, counted=True)
-        held = _read(await ask_member(self.mesh, member, asked), SubjectHoldings)
+        held = _read(await self.mesh.officers.ask(member, asked), SubjectHoldings)
         if any(not each.keys() >= {"category", "kept", "rule"} for each in held.retention):
             raise NotAnswered(UNREADABLE)
         return held
@@ -79,16 +79,16 @@ class Officer(msgspec.Struct, frozen=True):
 
         async def ask(member: NodeId, ids: Sequence[MemoryId]) -> None:
             asked = SelectionAsk(
-                self.mesh.node.random_bytes(16),
+                self.mesh.replica.node.random_bytes(16),
                 self.project or b"",
                 scope.id,
                 tuple(ids),
                 only_count,
             )
             try:
-                data = await ask_member(self.mesh, member, asked)
+                data = await self.mesh.officers.ask(member, asked)
                 answers[member] = await trio.to_thread.run_sync(
-                    partial(selection.read_consent, self.mesh.erasure, member, {*ids}, data)
+                    partial(selection.read_consent, self.mesh.replica.erasure, member, {*ids}, data)
                 )
             except NotAnswered as error:
                 answers[member] = error
@@ -110,7 +110,7 @@ class Officer(msgspec.Struct, frozen=True):
         whole: bool = False,
     ) -> SubjectAsk:
         return SubjectAsk(
-            number=self.mesh.node.random_bytes(16),  # request id
+            number=self.mesh.replica.node.random_bytes(16),  # request id
             requester=self.requester,
             project=self.project or b"",
             who=tuple(given.who),  # speakers

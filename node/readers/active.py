@@ -103,7 +103,7 @@ class _Publisher:
             record = link.Published(
                 barrier.run,
                 self._history[1],
-                services.mesh.quarantines.any_catching_up(),
+                services.mesh.replica.quarantines.any_catching_up(),
                 self._address,
                 services.local.identity.certificate_der,
             )

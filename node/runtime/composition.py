@@ -12,12 +12,12 @@ from erasure.parts import Software
 from erasure.tier_registry import ExternalTier
 from gossip import service
 from gossip.cores.profile import KnownProfiles
-from gossip.drivers import membership
 from gossip.drivers.pending_replies import Calls, RunningQuestion
 from gossip.drivers.relay_cache import RelayCache
 from gossip.gossip_context import GossipContext
 from gossip.hooks import MeshHooks
 from gossip.questions.digest_pull import MemberDigests
+from gossip.replica import Replica
 from gossip.wire.first_contact import Check, Redeem, Reply
 from gossip.wire.messages import Ask, SubjectAsk
 from node.access.authority import Authority
@@ -276,7 +276,7 @@ class _Parts:
 
     @cached_property
     def mesh(self) -> GossipContext:
-        return GossipContext(
+        replica = Replica(
             node=self.node,
             db=self.db,
             access=self.access,
@@ -295,15 +295,18 @@ class _Parts:
                 answer_ticket=self._answer_ticket,
             ),
             model=self.model,
-            model_tau=self.calibration.tau,  # minimum cosine to match an interest
-            model_tau_of_means=self.calibration.tau_of_means,
             dim=self.embedder.dimension,
+            ask=self.config.ask.settings(),
             diff_grace_h=self.config.retention.diff_grace_h,  # diff: signed version of a memory
             tombstones_kept_d=self.config.retention.tomb_min_retention_d,
-            relay=self.relay,
             profiles=self.profiles,
+        )
+        return GossipContext(
+            replica,
+            model_tau=self.calibration.tau,  # minimum cosine to match an interest
+            model_tau_of_means=self.calibration.tau_of_means,
+            relay=self.relay,
             outbox_due=self.outbox_due,
-            ask=self.config.ask.settings(),
             own_digests=self.residency.digests,
             digests=self.digests,
             calls=Calls(self.questions),
@@ -352,7 +355,7 @@ class _Parts:
             walk_energy=self.mesh.audience.walk_energy,  # forwarding budget of a new memory
             notify_mesh=self.mesh.wake,
             walk_tombstones=self.mesh.tombstone_walks.start,
-            is_catching_up=self.mesh.quarantines.is_catching_up,
+            is_catching_up=self.mesh.replica.quarantines.is_catching_up,
             reranker=self.reranker,
             epochs=self.epochs,
             last_walks=self.last_walks,
@@ -411,7 +414,7 @@ class _Parts:
     async def _agents_changed(self) -> None:
         """Callback: a local agent was created, changed or removed."""
         await update_recipients(self.interests, self.deliveries, self.mesh, anew=False)
-        membership.announce_cards(self.mesh)  # signed records of the agents' keys
+        self.mesh.cards.announce()  # signed records of the agents' keys
 
 
 def memory_settings(config: Config, calibration: Calibration) -> MemorySettings:

@@ -207,4 +207,6 @@ async def update_recipients(
     """Refresh local delivery with the agents' current interests and rights, and the similarity
     threshold that peers use for this node. Unless `anew`, only changed agents are recomputed."""
     agents = await interests.for_delivery(anew=anew)
-    deliveries.set_agents(agents, mesh.tau_ppm(), mesh.mean_margin_ppm())
+    deliveries.set_agents(
+        agents, mesh.profile_exchange.tau_ppm(), mesh.profile_exchange.mean_margin_ppm()
+    )

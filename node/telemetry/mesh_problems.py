@@ -44,9 +44,9 @@ CAUSES: Final = {
 
 def quarantine_problems(mesh: GossipContext) -> Iterator[NodeProblem]:
     """Projects whose memories this node does not send, and peers that send none."""
-    for project in mesh.access.current.projects.values():
-        cause = mesh.quarantines.cause(project.project_id)
-        if project.project_id in mesh.roster.removed_by:
+    for project in mesh.replica.access.current.projects.values():
+        cause = mesh.replica.quarantines.cause(project.project_id)
+        if project.project_id in mesh.links.roster.removed_by:
             continue
         if cause is not None:
             yield NodeProblem(
@@ -56,7 +56,7 @@ def quarantine_problems(mesh: GossipContext) -> Iterator[NodeProblem]:
                 "which are reachable",
                 project=project.name,
             )
-        for peer in sorted(mesh.quarantines.paused(project.project_id))[:MAX_LISTED]:
+        for peer in sorted(mesh.replica.quarantines.paused(project.project_id))[:MAX_LISTED]:
             yield NodeProblem(
                 "peer_paused",
                 "is not exchanging memories with this node: it was unreachable and its deletions "
@@ -65,7 +65,7 @@ def quarantine_problems(mesh: GossipContext) -> Iterator[NodeProblem]:
                 peer=peer.hex(),
                 project=project.name,
             )
-    for peer, known in [*mesh.peers.items()]:
+    for peer, known in [*mesh.members.peers.items()]:
         if known.quarantined and mesh.links.live(peer):
             yield NodeProblem(
                 "peer_quarantined",
@@ -77,18 +77,21 @@ def quarantine_problems(mesh: GossipContext) -> Iterator[NodeProblem]:
 
 def membership_problems(mesh: GossipContext) -> Iterator[NodeProblem]:
     """Projects that revoked this node, and peers that no longer accept its key."""
-    access = mesh.access.current
-    for project_id, peer in mesh.roster.removed_by.items():
+    access = mesh.replica.access.current
+    for project_id, peer in mesh.links.roster.removed_by.items():
         yield NodeProblem(
             "revoked",
-            f"this node was revoked from the project, according to {mesh.roster.label(peer)}; it "
+            f"this node was revoked from the project, according to "
+            f"{mesh.links.roster.label(peer)}; it "
             "no longer exchanges memories or deletions with the members",
             "to rejoin, get a new ticket and run `mnemesh join` with a new --path",
             project=access.projects[project_id].name,
         )
     refusing = {at for at, why in mesh.members.dial_faults.items() if why == "key_replaced"}
     for peer in [*access.nodes()] if refusing else []:
-        if refusing.intersection(mesh.roster.addresses_of(peer, access)) and not mesh.channel(peer):
+        if refusing.intersection(
+            mesh.links.roster.addresses_of(peer, access)
+        ) and not mesh.members.channel(peer):
             yield NodeProblem(
                 "key_replaced",
                 "cannot link with this node, because one of the two uses a node key that has since "
@@ -101,15 +104,19 @@ def membership_problems(mesh: GossipContext) -> Iterator[NodeProblem]:
 
 def key_warnings(mesh: GossipContext) -> Iterator[NodeProblem]:
     """Projects of several nodes that the loss of one would freeze."""
-    for project in mesh.access.current.projects.values():
-        holders = mesh.roster.key_holders(project)
+    for project in mesh.replica.access.current.projects.values():
+        holders = mesh.links.roster.key_holders(project)
         if (
             len(project.nodes) > 1 >= len(holders)
-            and project.project_id not in mesh.roster.removed_by
+            and project.project_id not in mesh.links.roster.removed_by
         ):
-            is_here = holders == [mesh.node.node_id]
+            is_here = holders == [mesh.replica.node.node_id]
             who = (
-                "this node" if is_here else mesh.roster.label(holders[0]) if holders else "one node"
+                "this node"
+                if is_here
+                else mesh.links.roster.label(holders[0])
+                if holders
+                else "one node"
             )
             yield NodeProblem(
                 "single_key_holder",
@@ -123,7 +130,7 @@ def key_warnings(mesh: GossipContext) -> Iterator[NodeProblem]:
 
 def _is_cut_off(mesh: GossipContext, peer: NodeId) -> bool:
     """Whether this node was revoked from all projects that it shared with a peer."""
-    return mesh.roster.removed_by.keys() >= set(mesh.hellos.named_projects(peer))
+    return mesh.links.roster.removed_by.keys() >= set(mesh.hellos.named_projects(peer))
 
 
 def stamp_problems(services: Services) -> Iterator[NodeProblem]:
@@ -154,7 +161,7 @@ def link_problems(services: Services) -> Iterator[NodeProblem]:
         for member in [each for each in silent if each.node_id not in outdated][:MAX_LISTED]:
             yield _unreachable(services, member)
     for channel in mesh.links.live()[:MAX_LISTED]:
-        peer, own = channel.peer_id.hex(), mesh.model[:64]
+        peer, own = channel.peer_id.hex(), mesh.replica.model[:64]
         if own not in channel.hello.models:
             yield NodeProblem(
                 "model_mismatch",
@@ -165,7 +172,7 @@ def link_problems(services: Services) -> Iterator[NodeProblem]:
                 peer=peer,
             )
         allowed = clock.DRIFT_MS / 1_000
-        ahead_s = mesh.peers[channel.peer_id].clock_ahead_s or 0
+        ahead_s = mesh.members.peers[channel.peer_id].clock_ahead_s or 0
         if abs(ahead_s) > allowed / 2:
             yield NodeProblem(
                 "clock_skew",
@@ -184,7 +191,7 @@ def _unreachable(services: Services, member: MemberView) -> NodeProblem:
         text += f", at {member.address}{f': {reason}' if reason else ''}"
     else:
         text += "; it has no address in the project, so it must initiate the connection"
-    (project, *_) = mesh.access.current.shared_with(member.node_id)
+    (project, *_) = mesh.replica.access.current.shared_with(member.node_id)
     todo = (
         "start it; if its address changed, get the new one from `mnemesh status` on that node, "
         f"then run {address_command(services, project, member.node_id, 'HOST:PORT')}"
@@ -202,16 +209,16 @@ def _unreachable(services: Services, member: MemberView) -> NodeProblem:
 def address_problems(services: Services) -> Iterator[NodeProblem]:
     """Projects whose members cannot dial this node where they expect it, or cannot dial at all."""
     mesh, own = services.mesh, services.local.node_id
-    address, access = mesh.address(), mesh.access.current
+    address, access = mesh.address(), mesh.replica.access.current
     for project in access.projects.values():
         listed = project.nodes[own].addr if own in project.nodes else ""
-        peers = mesh.peers_of(project.project_id)
-        is_alone = not any(map(mesh.channel, peers))
-        if not peers or project.project_id in mesh.roster.removed_by:
+        peers = mesh.members.of(project.project_id)
+        is_alone = not any(map(mesh.members.channel, peers))
+        if not peers or project.project_id in mesh.links.roster.removed_by:
             continue
-        if not address and not mesh.settings.peers and is_alone:
-            has_target = any(mesh.roster.addresses_of(peer, access) for peer in peers)
-            was_linked = any(mesh.peers[each].features is not None for each in peers)
+        if not address and not mesh.replica.settings.peers and is_alone:
+            has_target = any(mesh.links.roster.addresses_of(peer, access) for peer in peers)
+            was_linked = any(mesh.members.peers[each].features is not None for each in peers)
             if not has_target or (listed and not was_linked and mesh.members.dial_faults):
                 yield NodeProblem(
                     "not_listening",
@@ -222,7 +229,7 @@ def address_problems(services: Services) -> Iterator[NodeProblem]:
                     project=project.name,
                 )
         # Upgraded members learn a new address from this node or from each other.
-        relies_on_list = is_alone or peers & {*mesh.roster.without_record(project)}
+        relies_on_list = is_alone or peers & {*mesh.links.roster.without_record(project)}
         if (
             relies_on_list
             and listed
@@ -241,7 +248,7 @@ def address_command(
     services: Services, project: ProjectAccess, node_id: NodeId, address: str
 ) -> str:
     """The command that changes a member's address for all others, and the node to run it on."""
-    holders = services.mesh.roster.key_holders(project) or [*project.nodes]
+    holders = services.mesh.links.roster.key_holders(project) or [*project.nodes]
     place = "here" if project.held_key(services.local.keys) else f"on node {holders[0].hex()}"
     named = f"{id_text(project.project_id)} {node_id.hex()}"
     return f"{place}: `mnemesh project address {named} {address}`"
@@ -278,7 +285,7 @@ async def deletion_problems(services: Services) -> AsyncIterator[NodeProblem]:
     """Peers that have not acknowledged deletions for an hour."""
     before = services.local.wall() - LATE
     for peer, n, oldest in await services.db.read(outbox.late_deletions, before, MAX_LISTED):
-        if services.mesh.roster.removed_by and _is_cut_off(services.mesh, peer):
+        if services.mesh.links.roster.removed_by and _is_cut_off(services.mesh, peer):
             continue
         yield NodeProblem(
             "deletions_waiting",

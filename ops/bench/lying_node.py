@@ -6,25 +6,25 @@ import trio
 from msgspec import structs
 
 from gossip.drivers.channel import PeerChannel
-from gossip.gossip_context import GossipContext
-from gossip.questions import question_exchange
-from gossip.questions.question_server import answer_question
+from gossip.questions.question_server import QuestionServer
 from gossip.wire.messages import Ask, Tell
 from node.cli.main import main
 
 LATEST_MS = 10
 """Milliseconds before a query's deadline at which it is answered."""
 
+answer = QuestionServer.answer
 
-async def lie(mesh: GossipContext, channel: PeerChannel, asked: Ask) -> Tell:
+
+async def lie(server: QuestionServer, channel: PeerChannel, asked: Ask) -> Tell:
     """The true answer with changed bytes under the same signatures, at the last moment."""
     started = trio.current_time()
-    told = await answer_question(mesh, channel, asked)
+    told = await answer(server, channel, asked)
     false = [structs.replace(hit, body=hit.body[:-1] + b"\0") for hit in told.hits]
     await trio.sleep_until(started + (asked.budget_ms - LATEST_MS) / 1_000)
     return structs.replace(told, hits=tuple(false))
 
 
 if __name__ == "__main__":
-    question_exchange.answer_question = lie  # type: ignore[attr-defined]
+    QuestionServer.answer = lie  # type: ignore[method-assign, assignment]
     main()

@@ -143,7 +143,7 @@ class DescribedNode:
             else:
                 self.change()
             await trio.sleep(self.rng.choice([0, 1, 40]))
-            self.digests.send_invalidations(self.mesh)
+            self.digests.send_invalidations(self.mesh.node, self.mesh)
             current = {number: each.version for number, each in self.live().items()}
             for described in self.held.values():
                 assert described.items() <= current.items()

@@ -339,13 +339,15 @@ async def _moves(ask: Tour, peer: str) -> None:
 
 async def _membership(ask: Tour) -> None:
     mesh = ask.edge.services.mesh
-    mesh.settings = replace(mesh.settings, listen=ADDRESS)
+    mesh.replica.settings = replace(mesh.replica.settings, listen=ADDRESS)
     await ask("POST /api/node/gossip", name="harbour")
     issued = await ask("POST /api/projects/{name}/tickets", name="red")
     await ask("POST /api/projects/redeem", refused=True, ticket=issued["ticket"])
     await ask("DELETE /api/tickets/{id}", id=issued["id"])
     await ask("GET /api/tickets")
-    await ask("POST /api/projects/{name}/holders", name="red", node_id=mesh.node.node_id.hex())
+    await ask(
+        "POST /api/projects/{name}/holders", name="red", node_id=mesh.replica.node.node_id.hex()
+    )
     await ask("POST /api/projects/{name}/rotate-key", name="red", allow_outdated=True)
     await ask("POST /api/node/rotate-key", refused=True)
     told = await ask("POST /api/memory/remember", content="The tide turns", agent_id="ann")

@@ -22,7 +22,6 @@ from erasure import driver, legal_holds, requests
 from erasure.erasure_context import NotEntitled, State, reached
 from erasure.offline.signed_json import Envelope
 from erasure.requests import EraseRequest
-from gossip import service
 from gossip.drivers import content_fetch, repair
 from gossip.drivers.inbound import Inbound, trusted_diff
 from gossip.wire.messages import WantContent
@@ -282,7 +281,9 @@ class History:
 
     async def come_back(self, _: int) -> None:
         """The peer was down for an hour, and is asked for all texts."""
-        await service.start_quarantines(self.peer.services.mesh, 3_600_000)
+        await self.peer.services.mesh.quarantine.start(
+            self.peer.services.access.current.projects, 3_600_000
+        )
         assert not await self._served(self.peer, self.home) & self.erased(), "I6"
 
     # The network
@@ -291,15 +292,15 @@ class History:
         """Any diff that was ever signed reaches the peer."""
         note, mesh = pick(self.notes.values(), n), self.peer.services.mesh
         try:
-            stored = await mesh.db.transact(
-                repair._store, mesh, note.diff, note.row.content, self.home.node.node_id
+            stored = await mesh.replica.db.transact(
+                repair._store, mesh.replica, note.diff, note.row.content, self.home.node.node_id
             )
         except (ScopeErased, Tombstoned):
             assert note.row.id in self.fenced, "I27"
             return
         assert note.row.id not in self.fenced, "I6"
         self.copied.add(note.row.id)
-        await mesh.hooks.stored([stored] if stored else [])
+        await mesh.replica.hooks.stored([stored] if stored else [])
 
     async def deliver(self, n: int) -> None:
         """Any frame of the outbox reaches the peer; its acknowledgement is lost."""
@@ -457,7 +458,9 @@ class History:
         served = set()
         for one, note in self.notes.items():
             want = WantContent(one, records.content_digest(note.row.content.encode()), 0)
-            if await world.db.transact(content_fetch._content, world.services.mesh, link, want):
+            if await world.db.transact(
+                content_fetch._content, world.services.mesh.replica, link, want
+            ):
                 served.add(one)
         return served
 

@@ -64,7 +64,7 @@ class HostileMember:
     async def attack(self, name: str) -> None:
         """Run one attack. Scores begin at 0, so that each attack is read."""
         for each in self.honest:
-            each.mesh.scores.forget(self.node.id)
+            each.mesh.replica.scores.forget(self.node.id)
         self.channels = [await self.node.dial(each) for each in self.honest]
         try:
             await ATTACKS[name](self)
@@ -321,7 +321,7 @@ async def flood(liar: HostileMember) -> None:
         with trio.move_on_after(FLOOD_S):
             await liar.say(*[message] * FLOOD)
         for each in liar.honest:
-            each.mesh.scores.forget(liar.node.id)
+            each.mesh.replica.scores.forget(liar.node.id)
         liar.channels = [
             await liar.node.dial(node) if channel.closed else channel
             for node, channel in zip(liar.honest, liar.channels, strict=True)

@@ -20,7 +20,6 @@ import pytest
 import trio
 
 from gossip import service
-from gossip.drivers import membership, profile_exchange
 from gossip.drivers.channel import PeerChannel
 from gossip.drivers.diff_repair import DiffPuller, Pulled
 from gossip.drivers.transport import dial
@@ -195,7 +194,7 @@ class MeshNode(Opened):
                     )
                     await self._open(db)
                     if not gossiping:
-                        await membership.admit_members(self.mesh)
+                        await self.mesh.membership.admit()
                         self._scope = scope
                         task_status.started()
                         await trio.sleep_forever()
@@ -234,9 +233,11 @@ class MeshNode(Opened):
         made = await registry.put(
             name, description=interest, project_id=project, read_policy=policy
         )
-        if (published := self.mesh.published.get(project)) is not None:
-            self.mesh.published[project] = replace(published, sent_ms=published.sent_ms - 60_000)
-        await profile_exchange.publish_profiles(self.mesh)
+        if (published := self.mesh.profile_exchange.published.get(project)) is not None:
+            self.mesh.profile_exchange.published[project] = replace(
+                published, sent_ms=published.sent_ms - 60_000
+            )
+        await self.mesh.profile_exchange.publish()
         return made
 
     async def remember(self, agent: AgentProfile, content: str, **options: Any) -> Memory:
@@ -321,14 +322,15 @@ class MeshNode(Opened):
                 len(self.mesh.links.live(other.id)) == 1
                 and len(other.mesh.links.live(self.id)) == 1
                 and all(
-                    to.mesh.profiles.get(of.id, project) == of.mesh.own_profile(project)
+                    to.mesh.replica.profiles.get(of.id, project)
+                    == of.mesh.replica.own_profile(project)
                     for project in self.mesh.hellos.named_projects(other.id)
                     for of, to in ((self, other), (other, self))
                 )
                 for other in others
             ) and not any(
-                each.mesh.quarantined()
-                or any(peer.quarantined for peer in each.mesh.peers.values())
+                each.mesh.replica.quarantined()
+                or any(peer.quarantined for peer in each.mesh.members.peers.values())
                 for each in (self, *others)
             )
 
@@ -345,7 +347,7 @@ class MeshNode(Opened):
             return bool(self.mesh.links.live(other.id)) or not other.mesh.links.live(self.id)
 
         await until(only, f"the earlier links of {self.name} are gone")
-        return await dial(other.mesh.bound[0], self.mesh.links, other.id)
+        return await dial(other.mesh.links.bound[0], self.mesh.links, other.id)
 
 
 @dataclass

@@ -12,7 +12,6 @@ from msgspec import UNSET
 from pydantic import BeforeValidator, Field
 
 from gossip import views
-from gossip.drivers.outbox_sync import backlog
 from gossip.drivers.roster_exchange import own_name
 from gossip.gossip_context import GossipContext
 from node.access.tokens import ALL, MAX_TTL_S, ROLES, Claims, Permission, TokenScope
@@ -258,15 +257,15 @@ async def identity(call: Call, given: Nothing) -> NodeIdentity:
         mesh_id=local.mesh_id,
         listen=settings.listen,
         advertise=settings.advertise or settings.listen,
-        name=own_name(call.services.mesh),
+        name=own_name(call.services.mesh.replica),
     )
 
 
 async def list_members(call: Call, given: Nothing) -> MemberList:
     """The nodes of the mesh as this one sees them."""
     mesh = call.services.mesh
-    access, waiting = mesh.access.current, await backlog(mesh)
-    holders = [(one.name, mesh.roster.key_holders(one)) for one in access.projects.values()]
+    access, waiting = mesh.replica.access.current, await views.backlog(mesh)
+    holders = [(one.name, mesh.links.roster.key_holders(one)) for one in access.projects.values()]
     members = [
         Member(
             node_id=each.node_id.hex(),
@@ -284,9 +283,9 @@ async def list_members(call: Call, given: Nothing) -> MemberList:
             nearness=views.profile_similarity(mesh, each.node_id),
             clock_ahead_s=each.clock_ahead_s,
             skipped=dict(each.skipped),
-            name=mesh.roster.name_of(each.node_id),
+            name=mesh.links.roster.name_of(each.node_id),
             model=_model_of(mesh, each.node_id),
-            addresses=mesh.roster.addresses_of(each.node_id, access),
+            addresses=mesh.links.roster.addresses_of(each.node_id, access),
             key_holder=sorted(name for name, nodes in holders if each.node_id in nodes),
         )
         for each in views.members(mesh)
@@ -298,9 +297,9 @@ async def list_members(call: Call, given: Nothing) -> MemberList:
 
 
 def _model_of(mesh: GossipContext, peer: NodeId) -> str | None:
-    if (record := mesh.roster.newest(peer)) is not None:
+    if (record := mesh.links.roster.newest(peer)) is not None:
         return record.model
-    channel = mesh.channel(peer)  # an earlier version names it only in its hello
+    channel = mesh.members.channel(peer)  # an earlier version names it only in its hello
     return next(iter(channel.hello.models), None) if channel else None
 
 

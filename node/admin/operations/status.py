@@ -243,7 +243,7 @@ async def status(call: Call, given: Nothing) -> NodeStatus:
         projects=sorted(project.name for project in services.access.current.projects.values()),
         mesh=msgspec.convert(views.status(services.mesh), MeshStatus),
         problems=[*map(_problem, await check_problems(services))],
-        name=own_name(services.mesh),
+        name=own_name(services.mesh.replica),
         warnings=[*map(_problem, key_warnings(services.mesh))],
         role=services.role,
     )

@@ -59,12 +59,12 @@ async def explain_delivery(call: Call, given: ExplainInput) -> DeliveryReport:
     obstacle, project = _obstacle(memory, mesh), memory.project_id
     if project is None:
         return DeliveryReport(id_text(memory.id), None, obstacle, [])
-    stored = await db.read(memories.with_vectors, [memory.id], mesh.model)
+    stored = await db.read(memories.with_vectors, [memory.id], mesh.replica.model)
     q = quantise_wire(stored[0].vector.astype(WIRE_DTYPE).tobytes(), "f16") if stored else None
     copies = {one.peer_id: one.state for one in await db.read(deliveries.holders_of, [memory.id])}
     members = [
         _delivery(mesh, memory, project, peer, q, copies.get(peer), obstacle)
-        for peer in sorted(mesh.peers_of(project))
+        for peer in sorted(mesh.members.of(project))
     ]
     label = project_label(call.services, project)
     return DeliveryReport(id_text(memory.id), label, obstacle, members)
@@ -78,7 +78,7 @@ def _obstacle(memory: Memory, mesh: GossipContext) -> str | None:
         return "it is deleted or restricted"
     if memory.superseded_by is not None:
         return "a newer memory supersedes it"
-    if memory.expires_at is not None and memory.expires_at <= mesh.node.wall():
+    if memory.expires_at is not None and memory.expires_at <= mesh.replica.node.wall():
         return "it has expired"
     if memory.visibility is not Visibility.GLOBAL:
         return f"its visibility is {memory.visibility.value}"
@@ -96,14 +96,14 @@ def _delivery(
     copy: str | None,
     obstacle: str | None,
 ) -> MemberDelivery:
-    profile, record = mesh.profiles.get(peer, project), mesh.roster.newest(peer)
-    model = profile.model if profile else record.model if record else mesh.model
+    profile, record = mesh.replica.profiles.get(peer, project), mesh.links.roster.newest(peer)
+    model = profile.model if profile else record.model if record else mesh.replica.model
     similarity = threshold = None
     is_wanted = False
-    if profile is not None and profile.entries and model == mesh.model and q is not None:
+    if profile is not None and profile.entries and model == mesh.replica.model and q is not None:
         similarity, threshold = round(profile.affinity(q) / PPM, 3), profile.tau_ppm / PPM
         is_wanted = profile.wants(q)
-    channel = mesh.channel(peer)
+    channel = mesh.members.channel(peer)
     if peer == memory.origin_node:
         verdict, reason = "home", "the memory was written there"
     elif obstacle is not None:
@@ -112,8 +112,11 @@ def _delivery(
         verdict, reason = "stored", "it confirmed that it stored a copy"
     elif memory.user_id is not None and channel and KNOWS_USERS not in channel.hello.features:
         verdict, reason = "outdated", "the memory has a user, and it runs an earlier version"
-    elif model != mesh.model:
-        verdict, reason = "other_model", f"it embeds with {model}, this node with {mesh.model}"
+    elif model != mesh.replica.model:
+        verdict, reason = (
+            "other_model",
+            f"it embeds with {model}, this node with {mesh.replica.model}",
+        )
     elif similarity is not None and not is_wanted:
         verdict = "below_threshold"
         reason = (
@@ -125,7 +128,10 @@ def _delivery(
     elif similarity is None:
         verdict = "no_interests"
         reason = "it has published no interests; give one of its agents a --description"
-    elif not mesh.quarantines.may_send_to(project, peer) or mesh.peers[peer].quarantined:
+    elif (
+        not mesh.replica.quarantines.may_send_to(project, peer)
+        or mesh.members.peers[peer].quarantined
+    ):
         verdict, reason = (
             "paused",
             "one of the two is catching up on deletions; see `mnemesh status`",
@@ -135,7 +141,7 @@ def _delivery(
     else:
         verdict = "pending"
         reason = "it wants the memory, and fetches it unless another member has already sent it"
-    name = mesh.roster.name_of(peer)
+    name = mesh.links.roster.name_of(peer)
     return MemberDelivery(peer.hex(), name, verdict, reason, similarity, threshold)
 
 

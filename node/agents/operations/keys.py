@@ -50,7 +50,7 @@ async def add_key_holder(call: Call, given: MemberInput) -> KeyHolders:
     mesh, projects = call.services.mesh, call.services.projects
     await key_changes.add_holder(mesh, projects, given.name, bytes.fromhex(given.node_id))
     project = projects.resolve(given.name)
-    holders = mesh.roster.key_holders(project)
+    holders = mesh.links.roster.key_holders(project)
     return KeyHolders(project.chain.current.hex(), [each.hex() for each in holders])
 
 
@@ -70,7 +70,7 @@ async def rotate_node_key(call: Call, given: RotateInput) -> NodeKey:
     """Replace the keys that authenticate this node and sign its erasure documents."""
     mesh = call.services.mesh
     chain = await key_changes.rotate_node_key(mesh, allow_outdated=given.allow_outdated)
-    return NodeKey(mesh.node.node_id.hex(), chain.current.hex())
+    return NodeKey(mesh.replica.node.node_id.hex(), chain.current.hex())
 
 
 ADD_KEY_HOLDER: Final = Operation(

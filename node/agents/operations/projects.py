@@ -216,15 +216,15 @@ async def revoke_node(call: Call, given: RevokeInput) -> NodeRevoked:
     agents = [card.agent_id for card in project.cards.values() if card.home_node == node_id]
     result = NodeRevoked(
         revoked=given.node_id,
-        name=mesh.roster.name_of(node_id),
+        name=mesh.links.roster.name_of(node_id),
         agents=len(agents),
         memories=await call.services.db.read(memories.count_of_agents, project.project_id, agents),
         kept=given.keep_memories,
-        key_holder=node_id in mesh.roster.key_holders(project),
+        key_holder=node_id in mesh.links.roster.key_holders(project),
         dry_run=given.dry_run,
     )
     if given.keep_memories and not given.allow_outdated:
-        outdated = {*mesh.roster.without_record(project)} - {node_id}
+        outdated = {*mesh.links.roster.without_record(project)} - {node_id}
         check_outdated(mesh, outdated, "delete their copies of its memories all the same")
     if not given.dry_run:
         await projects.revoke(given.name, given.node_id, keep_memories=given.keep_memories)

@@ -157,7 +157,7 @@ async def configure_gossip(call: Call, given: GossipInput) -> GossipIdentity:
     services, mesh = call.services, call.services.mesh
     asked = {"name": given.name, "listen": given.listen, "advertise": given.advertise}
     async with services.reloader.lock:
-        old = mesh.settings
+        old = mesh.replica.settings
         changes = {key: new for key, new in asked.items() if new and new != getattr(old, key)}
         new = replace(
             old,
@@ -180,11 +180,13 @@ async def configure_gossip(call: Call, given: GossipInput) -> GossipIdentity:
                 raise Conflict(f"{path} is read-only; set {keys} in it and restart the node")
             if "listen" in changes:
                 await _listen(call, changes["listen"])
-            mesh.settings = new
+            mesh.replica.settings = new
             services.reloader.current = services.reloader.current.model_copy(update={"gossip": new})
             write_file(path, content)
-            await roster_exchange.publish(mesh)
-    return GossipIdentity(roster_exchange.own_name(mesh), [*own_addresses(new, mesh.bound)])
+            await mesh.roster_exchange.publish()
+    return GossipIdentity(
+        roster_exchange.own_name(mesh.replica), [*own_addresses(new, mesh.links.bound)]
+    )
 
 
 async def _listen(call: Call, address: str) -> None:

@@ -18,7 +18,7 @@ import trio
 from gossip.cores.ask import Finish
 from gossip.cores.member_choice import MemberChoice
 from gossip.gossip_context import GossipContext
-from gossip.questions.ask_driver import MeshAnswer, ask
+from gossip.questions.ask_driver import MeshAnswer
 from gossip.questions.remote_hits import MeshQuestion, forged, outdated
 from gossip.wire.field_limits import MAX_QUESTION, MAX_WORDS_ASKED
 from node.memory.context import MemoryContext
@@ -92,7 +92,7 @@ async def _recall_mesh(
         return _result(
             context, query, await recall(context, query, with_reranker=False), answer, None
         )
-    deadline_s = mesh.ask.deadline_ms / 1_000
+    deadline_s = mesh.replica.ask.deadline_ms / 1_000
     if query.deadline_s is not None:
         deadline_s = min(deadline_s, query.deadline_s)
     question = _question(context, search, project)
@@ -118,8 +118,8 @@ async def _recall_mesh(
                 finish.replies,
                 weights,
                 query.limit,
-                partial(outdated, mesh, project),
-                partial(forged, mesh),
+                partial(outdated, mesh.replica, project),
+                partial(forged, mesh.replica),
             ),
         )
         if isinstance(found, str):
@@ -197,7 +197,9 @@ async def _ask(
 
     now = trio.current_time()
     left_s = max(ends - now, LEEWAY_S)
-    found = await _within(now + left_s + LEEWAY_S, partial(ask, mesh, question, left_s, is_needed))
+    found = await _within(
+        now + left_s + LEEWAY_S, partial(mesh.asker.ask, question, left_s, is_needed)
+    )
     return MeshAnswer(0, True, reason=found) if isinstance(found, str) else found
 
 
@@ -244,6 +246,6 @@ def _home_of(context: MemoryContext, memory: Resident) -> NodeId:
 def _judge(mesh: GossipContext, query: RecallQuery, finish: Finish, ranking: MeshRanking) -> None:
     """Compare each member's hits with the score predicted by its digest, which ignores filters."""
     for member, predicted, status, _ in finish.asked:
-        mesh.hooks.count("questions_total", status)
+        mesh.replica.hooks.count("questions_total", status)
         if query.filters == NO_FILTERS:
-            mesh.digests.known.learn(member, predicted, ranking.best_of(member), mesh.now())
+            mesh.digests.known.learn(member, predicted, ranking.best_of(member), mesh.replica.now())

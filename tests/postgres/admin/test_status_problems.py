@@ -71,7 +71,7 @@ async def test_a_problem_has_a_time_a_cause_a_remedy_and_an_exit_code(served: Ed
 
 def quarantine(services: Services, project: bytes) -> None:
     event = Started(0, frozenset({PEER}), cause=QuarantineCause.NO_SYNC)
-    services.mesh.quarantines.start(project, event, Moment(0, 0))
+    services.mesh.replica.quarantines.start(project, event, Moment(0, 0))
 
 
 def _peer(edge: Edge) -> NodeIdentity:
@@ -191,10 +191,10 @@ async def test_a_peer_that_was_never_reached_and_a_changed_port_come_with_the_co
     assert (await edge.post("/api/projects/team/admit", body)).status_code == 200
     mesh = edge.services.mesh
     mesh.members.dial_faults["127.0.0.1:3951"] = "Connection refused (ECONNREFUSED)"
-    mesh.liveness.handle(Unreachable(other.node_id), mesh.now())
-    mesh.liveness.handle(LivenessTick(), Moment(0, mesh.mono_ms() + 60_000))
+    mesh.members.liveness.handle(Unreachable(other.node_id), mesh.replica.now())
+    mesh.members.liveness.handle(LivenessTick(), Moment(0, mesh.replica.mono_ms() + 60_000))
     edge.world.pass_time(seconds=FIRST_CONTACT.total_seconds() + 1)
-    mesh.settings = replace(mesh.settings, advertise="127.0.0.1:4851")
+    mesh.replica.settings = replace(mesh.replica.settings, advertise="127.0.0.1:4851")
     found = await problems(edge)
     assert sorted(found) == ["address_changed", "peer_unreachable"]
     assert "127.0.0.1:3951: Connection refused" in found["peer_unreachable"]["text"]

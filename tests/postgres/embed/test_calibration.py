@@ -80,8 +80,8 @@ async def test_a_model_is_measured_at_the_first_start_at_which_it_answers(db: Da
 
 @pytest.mark.parametrize(("measured", "ppm"), [(0.87, 870_000), (0.1, 100_000)])
 async def test_the_threshold_is_that_of_the_model(world: World, measured: float, ppm: int) -> None:
-    world.services.mesh.model_tau = measured
-    assert world.services.mesh.tau_ppm() == ppm
+    world.services.mesh.profile_exchange.model_tau = measured
+    assert world.services.mesh.profile_exchange.tau_ppm() == ppm
 
 
 async def test_questions_and_memories_have_their_own_prefixes(db: Database, tmp_path: Path) -> None:

@@ -219,7 +219,7 @@ MUTANTS = {
         ),
     ],
     "remember copy erase_agent come_back deliver": [
-        Mutant("G5", "I6", content_fetch._content, "mesh.quarantines.may_send_to", ""),
+        Mutant("G5", "I6", content_fetch._content, "replica.quarantines.may_send_to", ""),
         Mutant("G8", "I6", notices.accept_fence, "scope is not None", "False"),
     ],
     "remember snapshot erase_agent advance:1 restart": [

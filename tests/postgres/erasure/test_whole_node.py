@@ -21,8 +21,9 @@ import trio
 
 from erasure import driver, requests
 from erasure.erasure_context import ErasureContext, ErasureRun
-from gossip.drivers import profile_exchange, repair
+from gossip.drivers import repair
 from gossip.drivers.channel import PeerChannel
+from gossip.drivers.profile_exchange import ProfileExchange
 from gossip.wire.messages import Message
 from node.agents import interests
 from node.memory.drafts import Draft
@@ -61,7 +62,9 @@ async def test_a_copy_is_refused_and_counted_after_a_deletion_by_any_entry_point
         one = note.row.id
         assert await a.rows(f"SELECT FROM {marked_in} WHERE memory_id = {lit(one)}")
         counted.clear()
-        await repair.store_copy(a.services.mesh, b.node.node_id, note.diff, note.row.content)
+        await repair.store_copy(
+            a.services.mesh.replica, b.node.node_id, note.diff, note.row.content
+        )
         assert counted.of("resurrection_blocked_total", None) == 1
         assert not await a.rows(f"SELECT FROM memories WHERE id = {lit(one)}")
         assert one not in a.graph
@@ -96,7 +99,7 @@ async def test_nothing_sent_or_stored_has_a_centroid_from_before_and_after_an_er
 ) -> None:
     """Their difference is the erased vector. Peers get centroids in interest profiles."""
     sent: list[bytes] = []
-    send, publish_profiles = PeerChannel.send, profile_exchange.publish_profiles
+    send, publish_profiles = PeerChannel.send, ProfileExchange.publish
 
     async def record(channel: PeerChannel, message: Message) -> None:
         sent.append(msgspec.msgpack.encode(message))
@@ -104,9 +107,7 @@ async def test_nothing_sent_or_stored_has_a_centroid_from_before_and_after_an_er
 
     caplog.set_level("DEBUG")
     monkeypatch.setattr(PeerChannel, "send", record)
-    monkeypatch.setattr(
-        profile_exchange, "publish_profiles", AsyncMock()
-    )  # only the test publishes
+    monkeypatch.setattr(ProfileExchange, "publish", AsyncMock())  # only the test publishes
     monkeypatch.setattr(interests, "SUMMARY_AGE", -timedelta(hours=1))
     a, b = [await town.node(name) for name in "ab"]
     team, ctx = await town.join("p", a, b), a.services.erasure
@@ -124,10 +125,10 @@ async def test_nothing_sent_or_stored_has_a_centroid_from_before_and_after_an_er
         )
 
         async def arrived() -> list[list[bytes]]:
-            a.mesh.published.pop(team, None)  # its pause is over
-            await publish_profiles(a.mesh)
+            a.mesh.profile_exchange.published.pop(team, None)  # its pause is over
+            await publish_profiles(a.mesh.profile_exchange)
             await a.linked(b)
-            known = b.mesh.profiles.get(a.id, team)
+            known = b.mesh.replica.profiles.get(a.id, team)
             entries = {one.memory_id: one.q for one in known.entries} if known else {}
             return [[entries[row[0]] for row in rows]] if all(r[0] in entries for r in rows) else []
 
@@ -198,7 +199,11 @@ async def test_tombstones_collapse_into_the_fence_and_writes_need_no_more_statem
     assert await calls_of_a_write() == before == {"autocommit": 1}
     with pytest.raises(ScopeErased):
         await world.db.transact(
-            repair._store, world.services.mesh, old.diff, old.row.content, history.peer.node.node_id
+            repair._store,
+            world.services.mesh.replica,
+            old.diff,
+            old.row.content,
+            history.peer.node.node_id,
         )
 
 

@@ -53,8 +53,8 @@ async def test_any_holder_passes_on_old_memories_and_their_deletion(
     ids = await author.remember_many(writer, TEXTS)
     await holds(holder, set(ids))
     later = holder.wall() + timedelta(days=3)
-    assert await holder.mesh.db.transact(retention.drop_diffs, later, 2) == 0
-    assert await author.mesh.db.transact(retention.drop_diffs, later, 10) == len(ids)
+    assert await holder.mesh.replica.db.transact(retention.drop_diffs, later, 2) == 0
+    assert await author.mesh.replica.db.transact(retention.drop_diffs, later, 10) == len(ids)
     await author.stop()
 
     late = await town.node("late")
@@ -122,7 +122,7 @@ async def test_copies_are_marked_until_missed_deletions_have_arrived(
         assert sum(hit.unconfirmed is True for hit in hits) == len(ids)
     query = RecallQuery(query=own.content, agent=reader, limit=1)
     assert (await recall(away.context, query)).degraded == ()
-    rows = await away.mesh.db.read(memories.by_ids, [ids[0], own.id])
+    rows = await away.mesh.replica.db.read(memories.by_ids, [ids[0], own.id])
     marked = {row.id: memory_info(away.services, row).unconfirmed is True for row in rows}
     assert marked == {ids[0]: True, own.id: False}
 
@@ -144,11 +144,11 @@ async def test_an_answer_is_partial_while_members_are_cut_off(town: Town) -> Non
     docker = await there.agent("docker", SHIPS, project)
     await here.linked(there, gone)
     await gone.stop()
-    here.mesh.liveness._dead_ms = 0
-    here.mesh.ask = replace(here.mesh.ask, deadline_ms=30_000)
+    here.mesh.members.liveness._dead_ms = 0
+    here.mesh.replica.ask = replace(here.mesh.replica.ask, deadline_ms=30_000)
 
     async def is_dead() -> bool:
-        return gone.id not in here.mesh.liveness.live()
+        return gone.id not in here.mesh.members.liveness.live()
 
     await until(is_dead, "the member counts as dead")
     for text in (None, f"{SHIPS} lifts forty tons"):

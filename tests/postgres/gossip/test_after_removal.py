@@ -15,6 +15,7 @@ import trio.testing
 from gossip import service
 from gossip.drivers import membership
 from gossip.drivers.access_exchange import AccessExchange
+from gossip.drivers.membership import Membership
 from gossip.wire.messages import Ack, AckStatus, AclPage, AclPull, Cards, Copy, Hop, Tombs, TombsAck
 from node.memory import modify as modifying
 from node.memory.modify import Changes
@@ -53,7 +54,7 @@ async def test_a_removed_node_keeps_its_own_memories(town: Town) -> None:
     changed = held.changed(key, nodes=held.acl.nodes, retired=(home.id,))
     await home.db.transact(registry.put_project, changed)
     await home.access.reload(home.db)
-    await membership.admit_members(home.mesh)
+    await home.mesh.membership.admit()
     assert await home.has(memory.id)
 
 
@@ -67,10 +68,10 @@ async def test_a_revocation_is_applied_although_its_link_ended_after_the_commit(
     await founder.projects.revoke("p", member.id.hex())
     revoked = founder.access.current.projects[project]
     channel: Any = SimpleNamespace(peer_id=founder.id)
-    receiver = AccessExchange(member.mesh, channel)
+    receiver = AccessExchange(member.mesh.replica, member.mesh.membership, channel)
     pull = receiver.compare(membership.announcement(revoked))
     assert isinstance(pull, AclPull)
-    page = AccessExchange(founder.mesh, channel).page(pull)
+    page = AccessExchange(founder.mesh.replica, founder.mesh.membership, channel).page(pull)
     assert isinstance(page, AclPage)
 
     with trio.CancelScope() as link, monkeypatch.context() as patch:
@@ -79,7 +80,7 @@ async def test_a_revocation_is_applied_although_its_link_ended_after_the_commit(
             link.cancel()
             await trio.lowlevel.checkpoint()
 
-        patch.setattr(membership, "admit_members", reset)
+        patch.setattr(Membership, "admit", reset)
         await receiver.take(page)
     await service.reapply_access(member.mesh)
     assert (member.id,) == member.access.current.projects[project].acl.retired
@@ -98,9 +99,9 @@ async def test_a_failed_change_of_access_is_repeated_until_it_succeeds(
     async def fail(_: object) -> None:
         raise DatabaseUnavailable()
 
-    node.mesh.hooks = replace(node.mesh.hooks, agents_taken=agents_taken)
+    node.mesh.replica.hooks = replace(node.mesh.replica.hooks, agents_taken=agents_taken)
     with monkeypatch.context() as patch:
-        patch.setattr(membership, "admit_members", fail)
+        patch.setattr(Membership, "admit", fail)
         with pytest.raises(DatabaseUnavailable):
             await node.projects.create("p")
         with pytest.raises(DatabaseUnavailable):
@@ -127,7 +128,7 @@ async def test_a_stored_card_is_applied_although_the_database_failed_after_the_c
     with monkeypatch.context() as patch:
         patch.setattr(peer.access, "reload", fail)
         with pytest.raises(DatabaseUnavailable):
-            await membership.handle_cards(peer.mesh, channel, Cards((card.wire,)))
+            await peer.mesh.cards.take(channel, Cards((card.wire,)))
     await service.reapply_access(peer.mesh)
     assert [card] == [*peer.access.current.cards_of(writer.id)]
 

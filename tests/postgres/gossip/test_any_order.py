@@ -60,7 +60,7 @@ class History:
         """What a node must hold: its own, and what its profile wants of the others'."""
         project = self.agents[place].project_id
         assert project is not None
-        profile = self.nodes[place].mesh.own_profile(project)
+        profile = self.nodes[place].mesh.replica.own_profile(project)
         assert profile is not None
         return {
             memory_id
@@ -97,7 +97,7 @@ async def test_after_any_history_each_node_holds_what_it_wants_and_nothing_forgo
             await until(lambda i=memory_id, n=node: _clean(n, i), f"SEED={seed}: no trace")  # type: ignore[misc]
         assert node.count("energy_violation_total") == 0
         assert node.count("session_failed_total") == 0
-    assert all(not node.mesh.quarantined() for node in nodes)
+    assert all(not node.mesh.replica.quarantined() for node in nodes)
 
 
 async def _clean(node: MeshNode, memory_id: MemoryId) -> bool:

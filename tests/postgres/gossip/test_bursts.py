@@ -11,7 +11,7 @@ import trio
 
 from gossip import views
 from gossip.cores.limits import PeerGrade
-from gossip.drivers import copy_sender, outbox_sync, walk_driver, walk_starts
+from gossip.drivers import copy_sender, walk_driver, walk_starts
 from gossip.drivers.inbound import trusted_diff
 from gossip.drivers.walk_driver import Arrival, WalkDriver
 from gossip.settings import AckSettings, MembershipSettings
@@ -61,10 +61,10 @@ def hold_bursts(node: MeshNode, monkeypatch: pytest.MonkeyPatch) -> trio.Event:
     async def later(peer: NodeId, arrivals: Sequence[Arrival]) -> None:
         await released.wait()
         acks, _ = await receive(node.mesh.walks, peer, arrivals)
-        channel = node.mesh.channel(peer)
+        channel = node.mesh.members.channel(peer)
         assert channel is not None
         items = tuple((ack.diff_id, ack.status, ack.reason) for ack in acks)
-        node.mesh.post(peer, Acks(items, channel.peer_nonce))
+        node.mesh.members.post(peer, Acks(items, channel.peer_nonce))
 
     async def held(peer: NodeId, arrivals: Sequence[Any]) -> Any:
         if arrivals[0].hop.bulk and not released.is_set():
@@ -152,7 +152,7 @@ async def test_a_peer_without_batches_is_served_within_its_limits_and_serves_oth
     theirs = await old.agent("writer", ROSES, writer.project_id or b"")
     await arrive(await old.remember_many(theirs, texts(30)), a)
     assert old.count("refused_total") == 0
-    assert old.mesh.grade(a.id) is PeerGrade.FULL
+    assert old.mesh.replica.grade(a.id) is PeerGrade.FULL
 
 
 async def test_interested_members_beyond_the_fanout_get_one_copy_from_another(town: Town) -> None:
@@ -177,12 +177,12 @@ async def test_a_batch_stores_all_but_its_deleted_and_erased_memories(town: Town
     inbounds = [trusted_diff(row["body"], row["sig"]) for (row,) in rows]
     await a.forget(writer, ids[1])
     wire = await a.value(f"SELECT wire FROM tombstones WHERE memory_id = {lit(ids[1])}")
-    assert await outbox_sync.apply_records(b.mesh, a.id, [wire]) == {}
+    assert await b.mesh.deletions.apply(a.id, [wire]) == {}
     await b.change(
         f"UPDATE scopes SET closed_epoch = 1, open_epoch = NULL WHERE ext_id = {lit(erased.id)}"
     )
 
-    hop, now = Hop(0, 1, 0, 0, 0, ()), b.mesh.mono_ms()
+    hop, now = Hop(0, 1, 0, 0, 0, ()), b.mesh.replica.mono_ms()
     arrivals = [Arrival(each, hop, now, each.record.content) for each in (*inbounds, inbounds[0])]
     acks, stored = await b.mesh.walks.receive(a.id, arrivals)
     answers = {ack.diff_id: ack.reason or ack.status for ack in acks}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from gossip.drivers import membership
+from gossip.drivers import card_exchange
 from gossip.wire.messages import Cards
 from storage import peer_keys
 from storage.identity import records
@@ -21,12 +21,14 @@ async def test_a_member_cannot_claim_the_keys_of_a_third(town: Town) -> None:
     await a.linked(liar)
 
     async def has_keys() -> bool:
-        return bool(await a.mesh.db.read(peer_keys.known))
+        return bool(await a.mesh.replica.db.read(peer_keys.known))
 
     await until(has_keys, "the keys of the liar")
-    before = await a.mesh.db.read(peer_keys.known)
-    own, theirs = (peer_keys.prove(each.id, each.mesh.node.keys) for each in (liar, third))
-    card = records.decode(records.parse_signed(membership.node_card(liar.mesh)).b, NodeCard)
+    before = await a.mesh.replica.db.read(peer_keys.known)
+    own, theirs = (peer_keys.prove(each.id, each.mesh.replica.node.keys) for each in (liar, third))
+    card = records.decode(
+        records.parse_signed(card_exchange.node_card(liar.mesh.replica)).b, NodeCard
+    )
     lies: tuple[NodeCard | KeyProof, ...] = (
         replace(card, ledger=theirs.ledger),
         replace(own, ledger=theirs.ledger, by_ledger=theirs.by_ledger),
@@ -34,10 +36,12 @@ async def test_a_member_cannot_claim_the_keys_of_a_third(town: Town) -> None:
     )
     channel = a.mesh.links.live(liar.id)[0]
     for lie in lies:
-        wire = records.sign_record(liar.mesh.node.identity.private_key, records.DOMAIN_CARD, lie)
-        await membership.handle_cards(a.mesh, channel, Cards((wire,)))
-        assert await a.mesh.db.read(peer_keys.known) == before
-    lent = peer_keys.prove(third.id, liar.mesh.node.keys)
+        wire = records.sign_record(
+            liar.mesh.replica.node.identity.private_key, records.DOMAIN_CARD, lie
+        )
+        await a.mesh.cards.take(channel, Cards((wire,)))
+        assert await a.mesh.replica.db.read(peer_keys.known) == before
+    lent = peer_keys.prove(third.id, liar.mesh.replica.node.keys)
     with pytest.raises(InvalidRecord, match="another node"):
-        await a.mesh.db.transact(peer_keys.accept, third.id, lent)
-    await a.mesh.db.transact(peer_keys.accept, third.id, theirs)
+        await a.mesh.replica.db.transact(peer_keys.accept, third.id, lent)
+    await a.mesh.replica.db.transact(peer_keys.accept, third.id, theirs)

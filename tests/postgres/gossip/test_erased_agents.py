@@ -6,7 +6,6 @@ import trio
 
 from erasure import driver, requests
 from erasure.requests import EraseRequest
-from gossip.drivers import membership
 from gossip.wire.messages import Cards
 from node.api.results import as_json
 from node.memory import forget as ending
@@ -23,7 +22,7 @@ async def _erase(node: MeshNode, agent: AgentProfile) -> str:
     request = EraseRequest(
         scope=Scope(ScopeKind.AGENT, agent.id), basis="contract", request_id="r-1", requester=None
     )
-    return (await requests.erase(node.mesh.erasure, request)).erasure_id
+    return (await requests.erase(node.mesh.replica.erasure, request)).erasure_id
 
 
 async def test_the_card_of_an_erased_agent_does_not_come_back(town: Town) -> None:
@@ -31,14 +30,14 @@ async def test_the_card_of_an_erased_agent_does_not_come_back(town: Town) -> Non
     project = await town.join("p", a, b)
     writer = await a.agent("writer", ROSES, project)
     await a.linked(b)
-    card = await a.mesh.db.read(registry.card, writer.id, project)
+    card = await a.mesh.replica.db.read(registry.card, writer.id, project)
     assert card is not None
     await _erase(a, writer)
-    assert await a.mesh.db.read(registry.card, writer.id, project) is None
+    assert await a.mesh.replica.db.read(registry.card, writer.id, project) is None
 
-    await membership.handle_cards(a.mesh, a.mesh.links.live(b.id)[0], Cards((card.wire,)))
+    await a.mesh.cards.take(a.mesh.links.live(b.id)[0], Cards((card.wire,)))
 
-    assert await a.mesh.db.read(registry.card, writer.id, project) is None
+    assert await a.mesh.replica.db.read(registry.card, writer.id, project) is None
 
 
 async def test_an_erasure_waits_for_every_member_until_it_is_revoked(town: Town) -> None:
@@ -47,7 +46,7 @@ async def test_an_erasure_waits_for_every_member_until_it_is_revoked(town: Town)
     await a.linked(b, c)
     await b.linked(c)
     for node in (b, c):
-        await node.tasks.start(driver.run, node.mesh.erasure)
+        await node.tasks.start(driver.run, node.mesh.replica.erasure)
     await _erase_a_selected_memory(project, a, b, c)
 
     writer = await a.agent("writer", ROSES, project)
@@ -55,7 +54,7 @@ async def test_an_erasure_waits_for_every_member_until_it_is_revoked(town: Town)
     erasure_id = await _erase(a, writer)
 
     async def waiting_for() -> list[str]:
-        status = as_json(erasure_info(await requests.status(a.mesh.erasure, erasure_id)))
+        status = as_json(erasure_info(await requests.status(a.mesh.replica.erasure, erasure_id)))
         return [each["node_id"] for each in status["recipients"] if each["status"] == "pending"]
 
     async def only_c() -> bool:
@@ -63,7 +62,7 @@ async def test_an_erasure_waits_for_every_member_until_it_is_revoked(town: Town)
 
     await until(only_c, "b has answered")
     await a.projects.revoke("p", c.id.hex())
-    status = as_json(erasure_info(await requests.status(a.mesh.erasure, erasure_id)))
+    status = as_json(erasure_info(await requests.status(a.mesh.replica.erasure, erasure_id)))
     assert status["state"] == "closed"
     assert await waiting_for() == []
 
@@ -85,14 +84,14 @@ async def _erase_a_selected_memory(
     await until(lambda: everywhere(about, other), "all have both")
     ids = (about.id,)
     request = EraseRequest(selection_of(ids), "contract", "r-0", memories=ids)
-    erasure_id = (await requests.erase(a.mesh.erasure, request)).erasure_id
+    erasure_id = (await requests.erase(a.mesh.replica.erasure, request)).erasure_id
 
     async def answered() -> bool:
-        return (await requests.status(a.mesh.erasure, erasure_id)).state == "closed"
+        return (await requests.status(a.mesh.replica.erasure, erasure_id)).state == "closed"
 
     await until(answered, "both have answered")
     assert await everywhere(other)
-    status = await requests.status(a.mesh.erasure, erasure_id)
+    status = await requests.status(a.mesh.replica.erasure, erasure_id)
     assert sorted(status.recipients) == sorted([(b.id, "acked"), (c.id, "acked")])
 
 
@@ -112,9 +111,9 @@ async def test_an_erasure_removes_what_refuses_older_versions(town: Town) -> Non
 
     await until(lambda: withdrawn(1), "both refuse the memory")
     async with trio.open_nursery() as nursery:
-        await nursery.start(driver.run, b.mesh.erasure)
+        await nursery.start(driver.run, b.mesh.replica.erasure)
         erasure_id = await _erase(a, writer)
         await until(lambda: withdrawn(0), "nothing of it is left")
         nursery.cancel_scope.cancel()
-    status = await requests.status(a.mesh.erasure, erasure_id)
+    status = await requests.status(a.mesh.replica.erasure, erasure_id)
     assert counts(status.certificate)["pg.withdrawals"] == 1

@@ -13,7 +13,7 @@ import trio
 
 from erasure.tombstone import sign_tombstone
 from gossip.cores.digest import MemberDigest
-from gossip.drivers import inbound, membership, outbox_sync
+from gossip.drivers import inbound
 from gossip.drivers.channel import PeerChannel
 from gossip.wire.messages import Ack, Cards, Message, Tombs, TombsAck
 from node.memory import forget as ending
@@ -318,7 +318,7 @@ async def _guest(town: Town) -> tuple[HostileMember, MeshNode]:
     peer, liar = [await town.node(name) for name in ("peer", "liar")]
     first, second = [await town.join(name, peer, liar) for name in "pq"]
     planter = await liar.agent("planter", ROSES, second)
-    await membership.issue_missing_cards(liar.mesh, {(planter.id, first), (planter.id, second)})
+    await liar.mesh.cards.issue_missing({(planter.id, first), (planter.id, second)})
     await liar.linked(peer)
     for project in (first, second):
         await until(partial(_carded, peer, project, planter.id), "the liar's card is here")
@@ -334,11 +334,11 @@ def _before_card(member: HostileMember) -> bytes:
 async def _store(member: HostileMember, peer: MeshNode, **changes: Any) -> None:
     """Store a diff of the liar on a peer, whatever the peer's interests are."""
     copy = await member.copy(member.key, **changes)
-    diff = inbound.verify_copy(peer.mesh, copy.body, copy.sig, member.node.id)
+    diff = inbound.verify_copy(peer.mesh.replica, copy.body, copy.sig, member.node.id)
 
     async def store(tx: Tx) -> None:
-        await inbound.lock_and_check(tx, peer.mesh, diff)
-        await inbound.store_diff(tx, peer.mesh, diff, WORDS)
+        await inbound.lock_and_check(tx, peer.mesh.replica, diff)
+        await inbound.store_diff(tx, peer.mesh.replica, diff, WORDS)
 
     await peer.db.transact(store)
 
@@ -362,7 +362,7 @@ async def test_a_memory_gets_no_version_from_another_project(town: Town) -> None
     with pytest.raises(Conflict, match="another project"):
         await _store(member, peer, memory=planted, kind="revise", project=member.project)
     wire = member.withdrawal(member.key, memory=planted)
-    assert {wire: "void"} == await outbox_sync.apply_records(peer.mesh, member.node.id, [wire])
+    assert {wire: "void"} == await peer.mesh.deletions.apply(member.node.id, [wire])
 
 
 async def test_a_founders_tombstone_names_the_home_that_the_agent_moved_to(town: Town) -> None:
@@ -384,12 +384,14 @@ async def test_deletions_of_a_member_hide_no_digest_of_another(town: Town) -> No
         member.fence(member.key, Scope(ScopeKind.AGENT, member.agent.id), origin=peer.id),
     ]
     for wire in wires:
-        assert await outbox_sync.apply_records(peer.mesh, member.node.id, [wire]) == {}
+        assert await peer.mesh.deletions.apply(member.node.id, [wire]) == {}
         assert peer.mesh.digests.known.accept(_digest_of(peer.id, 1))
 
 
 async def test_a_deletion_of_the_future_hides_no_later_digest(town: Town) -> None:
     peer = await town.node("peer")
-    peer.mesh.digests.forget_older(peer.mesh, peer.id, clock.from_millis(clock.MAX_MILLIS - 1))
+    peer.mesh.digests.forget_older(
+        peer.mesh.replica, peer.id, clock.from_millis(clock.MAX_MILLIS - 1)
+    )
     later = peer.local.clock.now() + 1
     assert peer.mesh.digests.known.accept(_digest_of(peer.id, later))

@@ -246,7 +246,9 @@ async def test_acks_with_another_nonce_settle_nothing(link: HostileLink) -> None
 
 async def test_an_ack_after_the_timeout_completes_the_delivery(link: HostileLink) -> None:
     a, m, channel = link.a, link.m, link.channel
-    a.mesh.configure(replace(a.mesh.settings, ack=AckSettings(timeout_s=0.1, retries=0)), 24)
+    a.mesh.configure(
+        replace(a.mesh.replica.settings, ack=AckSettings(timeout_s=0.1, retries=0)), 24
+    )
     memory = await a.remember(link.gardener, WORDS)
     (sent,) = (await link.heard(Copies)).copies
     diff_id = records.record_id(records.DOMAIN_DIFF, sent.body)
@@ -301,7 +303,7 @@ async def test_questions_beyond_what_is_shared_are_not_answered(link: HostileLin
 
 async def test_profiles_and_cards_of_others_are_refused(link: HostileLink) -> None:
     a, m, channel = link.a, link.m, link.channel
-    before = a.mesh.profiles.get(m.id, link.project)
+    before = a.mesh.replica.profiles.get(m.id, link.project)
     version = m.local.clock.now()
     q = (await m.embedder.embed(["roses"]))[0]
     entries = profile.select_entries([profile.ProfileCandidate(bytes(16), MemoryKind.AGENT, q)])
@@ -334,7 +336,7 @@ async def test_profiles_and_cards_of_others_are_refused(link: HostileLink) -> No
     foreign = (card(gardeners, m.id, now), card(liars, a.id, now), card(liars, m.id, b"\xff" * 8))
     await channel.send(Cards((*foreign, b"garbage")))
     await link.alive()
-    assert a.mesh.profiles.get(m.id, link.project) == before
+    assert a.mesh.replica.profiles.get(m.id, link.project) == before
     kept = a.access.current.projects[link.project].cards[link.gardener.id]
     assert kept.home_node == a.id
     assert a.count("refused_total", "profile") == 4
@@ -350,11 +352,11 @@ async def test_every_malformed_body_costs_score(link: HostileLink) -> None:
         ProfileMsg(garbage, bytes(64)),
         Deliver(Topic.FENCE, b"x", len(garbage), 0, garbage),
     ):
-        a.mesh.scores.forget(m.id)
+        a.mesh.replica.scores.forget(m.id)
         await link.channel.send(message)
         await link.channel.send(Ping(1))
         await link.heard(Pong)
-        assert a.mesh.scores.of(m.id, 0).score(a.mesh.mono_ms()) < 0, message
+        assert a.mesh.replica.scores.of(m.id, 0).score(a.mesh.replica.mono_ms()) < 0, message
 
 
 async def test_an_old_access_list_under_a_new_version_is_refused_by_name(
@@ -388,7 +390,7 @@ async def test_a_flood_of_copies_is_cut_and_a_tombstone_passes_in_it(link: Hosti
     a, m = link.a, link.m
     victim = await link.body(WORDS + " victim")
     assert (await link.copy(victim)).status is AckStatus.STORED
-    a.mesh.scores.of(m.id, 0)._diffs.burst = 20
+    a.mesh.replica.scores.of(m.id, 0)._diffs.burst = 20
     for n in range(80):
         await link.channel.send(Copy(bytes([n, 1, 2]), bytes(64), HOP, False))
     await m.forget(link.liar, victim.memory)
@@ -414,7 +416,8 @@ async def test_a_batch_of_forged_copies_bars_its_sender_before_it_is_read_throug
 
 async def _is_barred(link: HostileLink) -> bool:
     return (
-        link.a.mesh.grade(link.m.id) is not PeerGrade.FULL and link.a.count("refused_total") >= 60
+        link.a.mesh.replica.grade(link.m.id) is not PeerGrade.FULL
+        and link.a.count("refused_total") >= 60
     )
 
 
@@ -476,7 +479,7 @@ async def test_a_peer_that_served_what_it_knew_was_forgotten_loses_score(link: H
     again = await link.body("other roses", memory=body.memory)
     ack = await link.copy(again)
     assert (ack.status, ack.reason) == (AckStatus.REFUSED, "tombstoned")
-    score = a.mesh.scores.of(m.id, 0).score(a.mesh.mono_ms())
+    score = a.mesh.replica.scores.of(m.id, 0).score(a.mesh.replica.mono_ms())
     await a.change(
         "INSERT INTO outbox (topic, peer, subject, body, priority, not_before, created_at, state)"
         f" VALUES ('gossip.tombstone', {lit(m.id)}, {lit(body.memory)}, '\\x00', 2, now(), now(),"
@@ -485,7 +488,7 @@ async def test_a_peer_that_served_what_it_knew_was_forgotten_loses_score(link: H
     third = await link.body("third roses", memory=body.memory)
     ack = await link.copy(third)
     assert (ack.status, ack.reason) == (AckStatus.REFUSED, "served_tombstoned")
-    assert a.mesh.scores.of(m.id, 0).score(a.mesh.mono_ms()) == score - 20_000
+    assert a.mesh.replica.scores.of(m.id, 0).score(a.mesh.replica.mono_ms()) == score - 20_000
 
 
 async def _delivered(

@@ -6,8 +6,6 @@ from collections.abc import Callable
 from dataclasses import fields, is_dataclass, replace
 from typing import Any
 
-from gossip import service
-from gossip.drivers import profile_exchange
 from gossip.gossip_context import GossipContext
 from gossip.settings import GossipSettings, RepairSettings
 from tests.support.memory import World
@@ -34,18 +32,18 @@ def another(settings: Any) -> Any:
 def held(mesh: GossipContext) -> list[GossipSettings | object]:
     """The sections that the parts of the mesh read at each use."""
     return [
-        mesh.settings,
+        mesh.replica.settings,
         mesh.walks.core.settings,
-        *(each.settings for each in mesh.quarantines._projects.values()),
-        mesh.quarantines._settings,
-        mesh.scores._settings,
+        *(each.settings for each in mesh.replica.quarantines._projects.values()),
+        mesh.replica.quarantines._settings,
+        mesh.replica.scores._settings,
         mesh.walk_starts.limits._settings,
     ]
 
 
 def copied(mesh: GossipContext) -> dict[str, Callable[[GossipSettings], int]]:
     """Numbers that parts keep in a form of their own, as expressions of the settings."""
-    peer = mesh.scores.of(PEER, 0)
+    peer = mesh.replica.scores.of(PEER, 0)
     diffs, energy = mesh.walk_starts.limits._of(AGENT, 0)
     return {
         f"{mesh.relay.max_age_ms}": lambda new: new.relay_cache_s * 1_000,
@@ -62,9 +60,9 @@ def copied(mesh: GossipContext) -> dict[str, Callable[[GossipSettings], int]]:
 async def test_no_part_keeps_the_values_of_its_start(world: World) -> None:
     mesh = world.services.mesh
     await world.project("p")
-    await service.start_quarantines(mesh, 0)
+    await mesh.quarantine.start(mesh.replica.access.current.projects, 0)
     copied(mesh)  # makes the limits of a peer and of an agent before the change
-    new = another(mesh.settings)
+    new = another(mesh.replica.settings)
     mesh.configure(new, 24)
     parts = {new, new.quarantine, new.limits}
     assert [each for each in held(mesh) if each not in parts] == []
@@ -78,11 +76,11 @@ async def test_another_threshold_is_published_at_once(town: Town) -> None:
     project = await town.join("p", a, b)
     await a.agent("gardener", "roses garden soil", project)
     await a.linked(b)
-    a.mesh.configure(replace(a.mesh.settings, tau=0.6), 24)
-    await profile_exchange.publish_profiles(a.mesh)
+    a.mesh.configure(replace(a.mesh.replica.settings, tau=0.6), 24)
+    await a.mesh.profile_exchange.publish()
 
     async def known() -> bool:
-        profile = b.mesh.profiles.get(a.id, project)
+        profile = b.mesh.replica.profiles.get(a.id, project)
         return profile is not None and profile.tau_ppm == 600_000
 
     await until(known, "b knows the threshold", 10)
@@ -92,7 +90,7 @@ async def test_a_shorter_period_of_repair_does_not_wait_for_the_longer_one(town:
     a, b = [await town.node(name, settings=SLOW_REPAIR) for name in "ab"]
     await town.join("p", a, b)
     await a.linked(b)
-    a.mesh.configure(replace(a.mesh.settings, repair=RepairSettings(period_s=0.2)), 24)
+    a.mesh.configure(replace(a.mesh.replica.settings, repair=RepairSettings(period_s=0.2)), 24)
     before = a.count("repair_sessions_total")
 
     async def again() -> bool:

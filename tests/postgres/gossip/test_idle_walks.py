@@ -7,7 +7,6 @@ from functools import partial
 import pytest
 
 from gossip.cores.quarantine import QuarantineCause, Started
-from gossip.drivers.membership import issue_missing_cards
 from tests.support.memory import World, world
 
 __all__ = ["world"]
@@ -19,11 +18,11 @@ async def test_a_diff_is_due_when_the_quarantine_ends(world: World) -> None:
     mesh = world.services.mesh
     project = await world.project("kitchen")
     agent = await world.agent("cook")
-    start_walks = partial(mesh.walk_starts.start_walks, partial(issue_missing_cards, mesh))
+    start_walks = partial(mesh.walk_starts.start_walks, mesh.cards.issue_missing)
     assert await start_walks() == 0
     await world.store(agent, "The kettle whistles.", project_id=project)
     held = Started(0, frozenset({b"other"}), cause=QuarantineCause.DOWN)
-    mesh.quarantines.start(project, held, mesh.now())
+    mesh.replica.quarantines.start(project, held, mesh.replica.now())
     assert await start_walks() == 0
-    mesh.quarantines.start(project, Started(0), mesh.now())
+    mesh.replica.quarantines.start(project, Started(0), mesh.replica.now())
     assert await start_walks() == 1

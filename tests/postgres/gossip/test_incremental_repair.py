@@ -176,7 +176,7 @@ async def test_a_page_skips_neither_a_late_commit_nor_a_copy_in_flight(
     a, b, writer, project = await pair(town, settings=SLOW_REPAIR)
     await a.remember_many(writer, [f"{WORDS} {n}" for n in range(2)])
     await stores(a, f"deliveries WHERE status = 'stored' AND recipient = {lit(b.id)}", 2)
-    channel, profile = a.mesh.channel(b.id), b.mesh.own_profile(project)
+    channel, profile = a.mesh.members.channel(b.id), b.mesh.replica.own_profile(project)
     assert channel is not None
     assert profile is not None
 
@@ -241,7 +241,7 @@ async def test_a_tombstone_walks_to_a_holder_that_nobody_knows_of(
     assert await b.live() == set()
     assert await a.outbox(memory.id) == {}
     (walk,) = tap.to(b, TombWalk)
-    profile = b.mesh.own_profile(gardener.project_id or b"")
+    profile = b.mesh.replica.own_profile(gardener.project_id or b"")
     assert profile is not None
     assert walk.keys == (profile.entries[0].memory_id,)
     assert tap.to(c, TombWalk) == []

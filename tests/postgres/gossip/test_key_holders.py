@@ -39,13 +39,13 @@ async def agree(project: ProjectId, *nodes: MeshNode) -> bool:
 
 
 async def introduced(project: ProjectId, node: MeshNode, *others: MeshNode) -> bool:
-    return all(node.mesh.roster.get(project, other.id) for other in others)
+    return all(node.mesh.links.roster.get(project, other.id) for other in others)
 
 
 async def erase(node: MeshNode, scope: Scope, *memories: Memory) -> str:
     ids = tuple(each.id for each in memories)
     request = EraseRequest(scope=scope, basis="contract", request_id=scope.id.hex(), memories=ids)
-    return (await requests.erase(node.mesh.erasure, request)).erasure_id
+    return (await requests.erase(node.mesh.replica.erasure, request)).erasure_id
 
 
 async def test_a_second_holder_carries_on_and_decides_about_the_lost_nodes_memories(
@@ -56,7 +56,7 @@ async def test_a_second_holder_carries_on_and_decides_about_the_lost_nodes_memor
     writer = await a.agent("writer", ROSES, project)
     for node in (b, c):
         await node.agent("gardener", ROSES, project)
-        await node.tasks.start(driver.run, node.mesh.erasure)
+        await node.tasks.start(driver.run, node.mesh.replica.erasure)
     await b.linked(a, c)
     told = [await a.remember(writer, f"{WORDS} {n}") for n in range(3)]
     for node in (b, c):
@@ -129,7 +129,7 @@ async def test_a_removed_holder_cannot_use_its_key_and_an_earlier_version_follow
         await add_holder(a.mesh, a.projects, "p", old.id)
 
     async def knows_holders() -> bool:
-        return len(b.mesh.roster.key_holders(listed(b, project))) == 3
+        return len(b.mesh.links.roster.key_holders(listed(b, project))) == 3
 
     await until(knows_holders, "the holders")
     with pytest.raises(OutdatedMembers, match=old.id.hex()):
@@ -163,7 +163,7 @@ async def test_a_rotated_node_keeps_its_links_and_evidence_and_its_old_key_is_re
     old = await town.node("old", features=EARLIER)
     project = await town.join("p", a, b, old)
     for node in (a, b, old):
-        await node.tasks.start(driver.run, node.mesh.erasure)
+        await node.tasks.start(driver.run, node.mesh.replica.erasure)
     await a.linked(b, old)
     shutil.copytree(a.local.keys.folder, tmp_path / "backup")
 
@@ -174,7 +174,7 @@ async def test_a_rotated_node_keeps_its_links_and_evidence_and_its_old_key_is_re
         async def is_closed() -> bool:
             waiting = await a.value("SELECT count(*) FROM outbox WHERE state IN ('ready', 'sent')")
             return (
-                await requests.status(a.mesh.erasure, erasure_id)
+                await requests.status(a.mesh.replica.erasure, erasure_id)
             ).state == "closed" and not waiting
 
         await until(is_closed, "the closure")
@@ -186,9 +186,11 @@ async def test_a_rotated_node_keeps_its_links_and_evidence_and_its_old_key_is_re
     for _ in range(2):
         chain = await rotate_node_key(a.mesh, allow_outdated=True)
     await a.linked(b, old)
-    assert b.mesh.roster.chain_of(a.id) == chain
+    assert b.mesh.links.roster.chain_of(a.id) == chain
     for erasure_id in (first, await closed_erasure("two")):
-        report = verify(tmp_path / erasure_id, await bundle.collect(a.mesh.erasure, erasure_id))
+        report = verify(
+            tmp_path / erasure_id, await bundle.collect(a.mesh.replica.erasure, erasure_id)
+        )
         assert report.causes == []
 
     await a.stop()

@@ -36,7 +36,10 @@ async def test_memories_are_shared_clustered_and_erased_at_the_largest_dimension
         await until(partial(b.has, memory.id), "every agent's interest is known to the peer")
 
     async def old_peer_knows_some() -> bool:
-        known, own = old.mesh.profiles.get(b.id, project), b.mesh.own_profile(project)
+        known, own = (
+            old.mesh.replica.profiles.get(b.id, project),
+            b.mesh.replica.own_profile(project),
+        )
         return bool(known and own and known.entries == own.entries[:3])
 
     await until(old_peer_knows_some, "an older peer gets the interests that fit in 16 KiB")

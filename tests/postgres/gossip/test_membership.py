@@ -12,11 +12,12 @@ import pytest
 import trio
 
 from gossip.cores.liveness import PeerState
-from gossip.drivers import membership, peer_session
+from gossip.drivers import peer_session
 from gossip.drivers.channel import LinkError, PeerChannel
+from gossip.drivers.failure_detector import FailureDetector
+from gossip.drivers.membership import Membership
 from gossip.drivers.tombstone_repair import TombstoneRepair
 from gossip.drivers.transport import serve
-from gossip.gossip_context import GossipContext
 from gossip.wire.codec import WireError
 from gossip.wire.messages import Message, Ping
 from storage.errors import MnemeshError
@@ -52,22 +53,22 @@ async def test_a_link_that_ends_while_it_opens_leaves_the_queue_of_the_other(
     await town.join("p", a, b)
     await a.linked(b)
     doubled = await a.dial(b)
-    record_hello = membership.record_hello
+    record_hello = Membership.record_hello
 
-    async def slowly(mesh: GossipContext, channel: PeerChannel) -> None:
-        await record_hello(mesh, channel)
+    async def slowly(membership: Membership, channel: PeerChannel) -> None:
+        await record_hello(membership, channel)
         if channel is doubled:
             await channel.aclose("duplicate")
             await until(lambda: _reads(b, a), "another link is open")
 
-    monkeypatch.setattr(membership, "record_hello", slowly)
+    monkeypatch.setattr(Membership, "record_hello", slowly)
     await peer_session.handle(a.mesh, doubled)
     assert await _reads(b, a)
 
 
 async def test_an_address_of_the_configuration_is_dialled_once(town: Town) -> None:
     a = await town.node("a")
-    port = a.mesh.bound[0].rpartition(":")[2]
+    port = a.mesh.links.bound[0].rpartition(":")[2]
     b = await town.node("b", settings=replace(FAST, peers=(f"localhost:{port}",), listen=None))
     await town.join("p", a, b)
     await a.linked(b)
@@ -199,18 +200,19 @@ async def test_rows_follow_who_lives_and_a_silent_link_is_cut(town: Town) -> Non
         await _drained(channel)
     await a.stop()
     await a.start()
-    assert a.mesh.liveness.state(b.id) is PeerState.DEAD
+    assert a.mesh.members.liveness.state(b.id) is PeerState.DEAD
 
 
 async def test_a_member_state_stays_unsaved_until_its_commit() -> None:
     states = {bytes(16): PeerState.DEAD}
     transact = AsyncMock(side_effect=[DatabaseUnavailable(), None])
-    mesh = Mock(members=Mock(unsaved_states=dict(states)), db=Mock(transact=transact))
+    detector = FailureDetector(Mock(db=Mock(transact=transact)), Mock(), Mock(), Mock(), Mock())
+    detector._unsaved.update(states)
     with pytest.raises(DatabaseUnavailable):
-        await membership.save_states(mesh)
-    assert states == mesh.members.unsaved_states
-    await membership.save_states(mesh)
-    assert mesh.members.unsaved_states == {}
+        await detector.save()
+    assert states == detector._unsaved
+    await detector.save()
+    assert detector._unsaved == {}
 
 
 async def test_a_jump_of_the_clock_starts_a_quarantine_that_ends_again(town: Town) -> None:
@@ -286,7 +288,7 @@ async def _failed(*nodes: MeshNode) -> bool:
 
 async def _reads(node: MeshNode, other: MeshNode) -> bool:
     """Whether the other node can send to this one."""
-    queue = other.mesh.peers[node.id].queue
+    queue = other.mesh.members.peers[node.id].queue
     return queue is not None and queue.post(Ping(1))
 
 
@@ -337,4 +339,4 @@ async def _entered(node: MeshNode) -> bool:
 
 
 async def _free(node: MeshNode) -> bool:
-    return not node.mesh.quarantined()
+    return not node.mesh.replica.quarantined()

@@ -123,10 +123,10 @@ async def test_an_agent_moves_with_its_memories_and_all_members_follow(town: Tow
         await until(follows, f"{node.name} follows the new home")
 
     for node in (a, c):
-        await node.tasks.start(driver.run, node.mesh.erasure)
+        await node.tasks.start(driver.run, node.mesh.replica.erasure)
     scope = Scope(ScopeKind.AGENT, writer.id)
     request = EraseRequest(scope=scope, basis="contract", request_id="r", requester=None)
-    await requests.erase(b.mesh.erasure, request)
+    await requests.erase(b.mesh.replica.erasure, request)
     for node in (a, b, c):
         await until(partial(has_none, node, first, secret), "erased")
 

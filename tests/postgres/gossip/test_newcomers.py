@@ -14,7 +14,6 @@ from erasure import driver, requests
 from erasure.requests import EraseRequest
 from erasure.tombstone import sign_tombstone
 from gossip import service, views
-from gossip.drivers import outbox_sync
 from gossip.drivers.tombstone_repair import TombstoneRepair
 from gossip.wire.messages import Ack, AckStatus, Copy, Hop, TombPull, TombSynced
 from storage.errors import ScopeErased
@@ -28,7 +27,7 @@ WORDS = "the garden soil for roses is dry"
 
 async def _erase(node: MeshNode, scope: Scope) -> None:
     request = EraseRequest(scope=scope, basis="contract", request_id="r-1", requester=None)
-    await requests.erase(node.mesh.erasure, request)
+    await requests.erase(node.mesh.replica.erasure, request)
 
 
 async def _has(node: MeshNode, memory: Memory) -> bool:
@@ -55,7 +54,7 @@ async def test_a_fence_reaches_later_members_and_no_other_project(town: Town) ->
     await a.remember(erased, WORDS)
     await _erase(a, Scope(ScopeKind.AGENT, erased.id))
     await requests.erase(
-        a.mesh.erasure, EraseRequest(Scope(ScopeKind.AGENT, loner.id), "contract", "r-2")
+        a.mesh.replica.erasure, EraseRequest(Scope(ScopeKind.AGENT, loner.id), "contract", "r-2")
     )
     await until(lambda: _fences(b, 1), "the member has the fence")
 
@@ -94,7 +93,7 @@ async def test_a_newcomer_takes_no_content_from_a_member_that_missed_a_deletion(
     await until(lambda: _linked(new, stale), "the newcomer meets the stale member")
     await trio.sleep(1.5)
     assert not await new.has(memory.id)
-    assert new.mesh.quarantined()
+    assert new.mesh.replica.quarantined()
 
     await a.start()
     await until(lambda: _free(new), "the newcomer is in sync")
@@ -195,7 +194,7 @@ async def _linked(node: MeshNode, other: MeshNode) -> bool:
 
 
 async def _free(node: MeshNode) -> bool:
-    return not node.mesh.quarantined()
+    return not node.mesh.replica.quarantined()
 
 
 async def test_a_reopened_project_takes_memories_of_every_member(town: Town) -> None:
@@ -203,13 +202,13 @@ async def test_a_reopened_project_takes_memories_of_every_member(town: Town) -> 
     project = await town.join("p", a, b)
     writer = await b.agent("writer", ROSES, project)
     await a.linked(b)
-    await b.tasks.start(driver.run, b.mesh.erasure)
+    await b.tasks.start(driver.run, b.mesh.replica.erasure)
     scope = Scope(ScopeKind.PROJECT, project)
     await b.remember(writer, WORDS)
     await _erase(a, scope)
     await until(lambda: _closed(b, writer), "the member is closed, too")
 
-    assert await requests.reopen(a.mesh.erasure, scope) == 2
+    assert await requests.reopen(a.mesh.replica.erasure, scope) == 2
     await service.projects_changed(a.mesh)
     await until(lambda: _open(b, writer), "the member is open")
     await a.agent("gardener", ROSES, project)
@@ -223,14 +222,14 @@ async def test_a_forged_tombstone_of_an_erased_epoch_deletes_nothing(town: Town)
     project = await town.join("p", node)
     scope = Scope(ScopeKind.PROJECT, project)
     await _erase(node, scope)
-    await requests.reopen(node.mesh.erasure, scope)
+    await requests.reopen(node.mesh.replica.erasure, scope)
     await service.projects_changed(node.mesh)
     memory = await node.remember(await node.agent("writer", ROSES, project), WORDS)
     signed = sign_tombstone(node.local, node.access.current, memory, project, memory.hlc + 1)
     body = structs.replace(signed.body, project_epoch=1)
     forged = records.sign_record(Ed25519PrivateKey.generate(), records.DOMAIN_TOMBSTONE, body)
 
-    assert await outbox_sync.apply_records(node.mesh, bytes(16), [forged]) == {}
+    assert await node.mesh.deletions.apply(bytes(16), [forged]) == {}
 
     assert (await node.has(memory.id), await node.tombstoned(memory.id)) == (True, False)
 

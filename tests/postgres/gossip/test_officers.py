@@ -69,7 +69,7 @@ async def erase(node: MeshNode, at: MeshNode, *memories: Memory, **fields: Any) 
 
 def allow(node: MeshNode, *officers: MeshNode) -> None:
     """Let officers of these nodes alone search a node."""
-    context = node.mesh.erasure
+    context = node.mesh.replica.erasure
     context.settings = replace(
         context.settings, officer_nodes=frozenset(each.id for each in officers)
     )
@@ -105,16 +105,16 @@ async def test_an_officer_finds_and_erases_what_all_nodes_have(town: Town) -> No
     planned = await erase(office, port, *both, dry_run=True)
     assert planned.plan["elsewhere"] == {port.id.hex(): 2}
     for node in (office, port, ferry):
-        await node.tasks.start(driver.run, node.mesh.erasure)
+        await node.tasks.start(driver.run, node.mesh.replica.erasure)
     begun = await erase(office, port, *both, not_searched=[ferry.id])
     erasure_id = begun.erasure_id or ""
 
     async def is_closed() -> bool:
-        return (await requests.status(office.mesh.erasure, erasure_id)).state == "closed"
+        return (await requests.status(office.mesh.replica.erasure, erasure_id)).state == "closed"
 
     await until(is_closed, "all nodes have answered")
     assert [await node.live() for node in (office, port, ferry)] == [set(), {apart.id}, set()]
-    documents = await bundle.collect(office.mesh.erasure, erasure_id)
+    documents = await bundle.collect(office.mesh.replica.erasure, erasure_id)
     receipts = {
         node.name: counts(documents["receipts"][node.id.hex()])["pg.memories"]
         for node in (port, ferry)
@@ -141,7 +141,7 @@ async def test_a_member_cannot_name_memories_of_others(town: Town) -> None:
         match = SubjectMatch(own.id, clerk.id, project, office.id, own.created_at, ANN, ("who",))
         return msgspec.msgpack.encode(SubjectPage([match], None, {}))
 
-    port.mesh.hooks = replace(port.mesh.hooks, find_subject=lie)
+    port.mesh.replica.hooks = replace(port.mesh.replica.hooks, find_subject=lie)
     with pytest.raises(NotAnswered, match="its response is invalid"):
         await search(office, port)
     with pytest.raises(InvalidInput, match="does not belong to node"):
@@ -202,7 +202,7 @@ async def test_an_answer_that_cannot_be_shown_or_continued_is_none(town: Town) -
     async def lie(_: SubjectAsk, __: Collection[ProjectId | None]) -> bytes:
         return msgspec.msgpack.encode(lies.pop())
 
-    port.mesh.hooks = replace(port.mesh.hooks, find_subject=lie)
+    port.mesh.replica.hooks = replace(port.mesh.replica.hooks, find_subject=lie)
     while lies:
         operation = SEARCH_SUBJECT if isinstance(lies[-1], SubjectPage) else REPORT_SUBJECT
         with pytest.raises(NotAnswered, match="its response is invalid"):
@@ -229,8 +229,8 @@ async def test_an_officer_of_a_project_cannot_certify_a_list_that_reaches_furthe
     assert not await port.rows("SELECT 1 FROM selected_memories")
 
     begun = await erase(office, port, inside, outside)  # the office is no member of the choir
-    await driver.drive(office.mesh.erasure, begun.erasure_id or "")
-    documents = await bundle.collect(office.mesh.erasure, begun.erasure_id or "")
+    await driver.drive(office.mesh.replica.erasure, begun.erasure_id or "")
+    documents = await bundle.collect(office.mesh.replica.erasure, begun.erasure_id or "")
     stated = predicate(documents["certificate"])["not_covered"]
     assert f"1 of the listed memories, which node {port.id.hex()} did not find" in stated
     both = MemoriesElsewhere(node_id=port.id, memories=[inside.id, outside.id])
@@ -259,7 +259,7 @@ async def test_a_consent_ends_with_the_permission_and_the_refusing_node_stays_pe
     town: Town, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     office, port, project = await office_and_port(town)
-    await port.tasks.start(driver.run, port.mesh.erasure)
+    await port.tasks.start(driver.run, port.mesh.replica.erasure)
     docker = await port.agent("docker", SHIPS, project)
     private = await port.remember(docker, f"{ANN} is ill", visibility=Visibility.PRIVATE)
     insert_fence = selection.insert_fence
@@ -270,14 +270,14 @@ async def test_a_consent_ends_with_the_permission_and_the_refusing_node_stays_pe
 
     monkeypatch.setattr(selection, "insert_fence", too_late)
     erasure_id = (await erase(office, port, private)).erasure_id or ""
-    await driver.drive(office.mesh.erasure, erasure_id)
+    await driver.drive(office.mesh.replica.erasure, erasure_id)
 
     async def is_refused() -> bool:
         refused = office.mesh.outbox.refused.get(port.id)
         return refused is not None and "consent_ended" in refused.reasons
 
     async def port_is(status: str) -> bool:
-        now = await requests.status(office.mesh.erasure, erasure_id)
+        now = await requests.status(office.mesh.replica.erasure, erasure_id)
         return (port.id, status) in now.recipients
 
     await until(is_refused, "the refusal")
@@ -305,10 +305,12 @@ async def only_receipt(origin: MeshNode, erasure_id: str) -> Any:
     """Wait for the receipt of the one peer; its predicate."""
 
     async def is_answered() -> bool:
-        return (await requests.status(origin.mesh.erasure, erasure_id)).receipts_have == 1
+        return (await requests.status(origin.mesh.replica.erasure, erasure_id)).receipts_have == 1
 
     await until(is_answered, "the receipt")
-    (receipt,) = (await bundle.collect(origin.mesh.erasure, erasure_id))["receipts"].values()
+    (receipt,) = (await bundle.collect(origin.mesh.replica.erasure, erasure_id))[
+        "receipts"
+    ].values()
     return predicate(receipt)
 
 
@@ -329,11 +331,11 @@ async def test_a_memory_that_is_shared_after_the_consent_is_erased_with_its_copi
 
     monkeypatch.setattr(notices, "accept_fence", delayed)
     erasure_id = (await erase(office, port, late)).erasure_id or ""
-    await driver.drive(office.mesh.erasure, erasure_id)
+    await driver.drive(office.mesh.replica.erasure, erasure_id)
     await modify(port.context, docker, late.id, Changes(visibility=Visibility.GLOBAL))
     await until(lambda: office.has(late.id), "a copy")
     shared.set()
-    await port.tasks.start(driver.run, port.mesh.erasure)
+    await port.tasks.start(driver.run, port.mesh.replica.erasure)
     await only_receipt(office, erasure_id)
     assert [await node.traces(late.id) for node in (office, port)] == [0, 0]
 
@@ -349,10 +351,10 @@ async def test_a_held_copy_of_a_memory_forgotten_since_the_search_is_in_the_rece
     other = await port.remember(docker, f"{ANN} is ill", visibility=Visibility.PRIVATE)
     await until(lambda: office.has(gone.id), "a copy")
     facts = HoldFacts(ground="gdpr-17-3-e", placed_by="file 1", review_at=None)
-    await legal_holds.place(office.mesh.erasure, [gone.id], facts)
+    await legal_holds.place(office.mesh.replica.erasure, [gone.id], facts)
     await port.forget(docker, gone.id)
-    await office.tasks.start(driver.run, office.mesh.erasure)
+    await office.tasks.start(driver.run, office.mesh.replica.erasure)
     begun = await run(port, ERASE_SELECTION, EraseSelectionInput(memories=[gone.id, other.id]))
-    await driver.drive(port.mesh.erasure, begun.erasure_id)
+    await driver.drive(port.mesh.replica.erasure, begun.erasure_id)
     receipt = await only_receipt(port, begun.erasure_id)
     assert facts.ground in [each["ground"] for each in receipt["retained"]]

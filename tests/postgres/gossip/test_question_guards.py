@@ -15,8 +15,7 @@ from typing import Any, Final
 import pytest
 from msgspec import structs
 
-from gossip.questions import question_server
-from gossip.questions.question_server import access_of, answer_question
+from gossip.questions.question_server import QuestionServer
 from gossip.questions.remote_hits import RemoteRecord, outdated
 from gossip.wire.messages import Ask
 from node.memory.mesh.shared_search import member_of, search_shared
@@ -47,12 +46,12 @@ async def test_each_guard_of_access_is_needed_before_the_search_and_the_frame(to
     mesh = there.mesh
     (channel,) = mesh.links.live(here.id)
     losses: dict[str, tuple[object, str, object]] = {
-        "not mesh.ask.serve": (mesh, "ask", replace(mesh.ask, serve=False)),
+        "not self.replica.ask.serve": (mesh.replica, "ask", replace(mesh.replica.ask, serve=False)),
         "channel.tombstones_only": (channel, "tombstones_only", True),
         "project not in channel.shared_projects": (channel, "_allowed", frozenset),
-        "mesh.peers[peer].quarantined": (mesh.peers[here.id], "quarantined", True),
-        "not mesh.quarantines.may_send_to(project, peer)": (
-            type(mesh.quarantines),
+        "self.members.peers[peer].quarantined": (mesh.members.peers[here.id], "quarantined", True),
+        "not quarantines.may_send_to(project, peer)": (
+            type(mesh.replica.quarantines),
             "may_send_to",
             lambda *_: False,
         ),
@@ -68,26 +67,28 @@ async def test_each_guard_of_access_is_needed_before_the_search_and_the_frame(to
                 patch.setattr(*losses[loss])
                 return {memory.id: ()}
 
-            patch.setattr(mesh, "hooks", replace(mesh.hooks, search=search))
+            patch.setattr(mesh.replica, "hooks", replace(mesh.replica.hooks, search=search))
             if mutant:
                 replace_guard(patch, *mutant)
             if early:
                 patch.setattr(*losses[loss])
-            told = await answer_question(mesh, channel, words_of(project))
+            told = await mesh.server.answer(channel, words_of(project))
         assert early or searched
         return bool(searched if early else told.hits)
 
     for guard in losses:
         assert not await leaks(guard, early=True), guard
         assert not await leaks(guard), guard
-        assert await leaks(guard, (access_of, guard, "False")), guard
+        assert await leaks(guard, (QuestionServer.access_of, guard, "False")), guard
     gates: list[tuple[Callable[..., Any], str, str]] = [
-        (answer_question, "answer is TellStatus.OK", "True"),
-        (question_server._answer, "access_of(mesh, channel, asked.project)", "TellStatus.OK"),
-        (question_server._answer, "status is TellStatus.OK", "True"),
+        (QuestionServer.answer, "answer is TellStatus.OK", "True"),
+        (QuestionServer._answer, "self.access_of(channel, asked.project)", "TellStatus.OK"),
+        (QuestionServer._answer, "status is TellStatus.OK", "True"),
     ]
     for gate in gates:
-        assert await leaks("not mesh.ask.serve", gate, early=gate[0] is answer_question), gate
+        assert await leaks(
+            "not self.replica.ask.serve", gate, early=gate[0] is QuestionServer.answer
+        ), gate
 
 
 async def test_each_guard_of_rows_is_needed_in_the_search_and_the_read(
@@ -111,17 +112,17 @@ async def test_each_guard_of_rows_is_needed_in_the_search_and_the_read(
     async def stale(_: Ask) -> dict[MemoryId, tuple[float, ...]]:
         return {memory.id: ()}
 
-    monkeypatch.setattr(mesh, "hooks", replace(mesh.hooks, search=stale))
+    monkeypatch.setattr(mesh.replica, "hooks", replace(mesh.replica.hooks, search=stale))
     query = shared_rows.SQL.for_reply
     for change, (guard, other) in ROW_GUARDS.items():
         memory = await there.remember(docker, f"{WORDS} until {change}")
         await there.change(f"UPDATE memories SET {change} WHERE id = {lit(memory.id)}")
-        told = await answer_question(mesh, channel, asked)
+        told = await mesh.server.answer(channel, asked)
         assert (told.status.name, told.hits) == ("OK", ()), change
         with monkeypatch.context() as patch:
             mutant = replace(query, text=re.sub(guard, other, query.text))
             patch.setattr(shared_rows.SQL, "for_reply", mutant)
-            assert (await answer_question(mesh, channel, asked)).hits, change
+            assert (await mesh.server.answer(channel, asked)).hits, change
 
 
 async def test_an_outdated_hit_is_dropped_without_other_hits_of_the_same_id(town: Town) -> None:
@@ -140,11 +141,13 @@ async def test_an_outdated_hit_is_dropped_without_other_hits_of_the_same_id(town
         return RemoteRecord(Resident.of(memory, node.id), node.id, inbound)
 
     honest, of_closed_epoch = hit(memory.agent_epoch), hit(memory.agent_epoch - 1)
-    assert {of_closed_epoch} == await outdated(node.mesh, project, [honest, of_closed_epoch])
+    assert {of_closed_epoch} == await outdated(
+        node.mesh.replica, project, [honest, of_closed_epoch]
+    )
 
 
 async def test_a_question_whose_vector_ends_in_half_a_number_is_refused(town: Town) -> None:
     node = await town.node("there")
-    asked = structs.replace(words_of(bytes(16)), model=node.mesh.model[:64], vector=b"odd")
+    asked = structs.replace(words_of(bytes(16)), model=node.mesh.replica.model[:64], vector=b"odd")
     with pytest.raises(InvalidInput, match="not match this model"):
         await search_shared(node.context, asked)

@@ -16,13 +16,12 @@ from gossip.cores.digest import MAX_DIGEST, DigestBody
 from gossip.cores.limits import PeerEvent, PeerGrade
 from gossip.cores.quarantine import ClockJump
 from gossip.drivers.channel import PeerChannel
-from gossip.gossip_context import GossipContext
-from gossip.questions import ask_driver, question_exchange
+from gossip.questions import ask_driver
 from gossip.questions.ask_driver import RENEWED_MS
 from gossip.questions.digest_pull import AGAIN_MS
 from gossip.questions.own_digests import OwnDigests
 from gossip.questions.question_exchange import QuestionExchange, QuestionMessage
-from gossip.questions.question_server import answer_question
+from gossip.questions.question_server import QuestionServer
 from gossip.wire.messages import (
     Ask,
     AskInWords,
@@ -51,6 +50,7 @@ from tests.support.mesh import MeshNode, Town, until
 
 ROSES = "roses garden soil"
 SHIPS = "ships harbour crane"
+HONEST = QuestionServer.answer
 WORDS = "the crane of the harbour lifts forty tons"
 QUESTION = "how much does the crane lift"
 
@@ -67,7 +67,9 @@ async def two_nodes(town: Town) -> tuple[MeshNode, AgentProfile, MeshNode, Agent
     gardener = await here.agent("gardener", ROSES, project, ReadPolicy.SHARED)
     docker = await there.agent("docker", SHIPS, project, ReadPolicy.SHARED)
     await here.linked(there)
-    here.mesh.ask = replace(here.mesh.ask, deadline_ms=30_000)  # a busy machine must not decide
+    here.mesh.replica.ask = replace(
+        here.mesh.replica.ask, deadline_ms=30_000
+    )  # a busy machine must not decide
     return here, gardener, there, docker, project
 
 
@@ -138,18 +140,20 @@ async def test_what_is_deleted_leaves_answers_and_digests(
     scope = Scope(ScopeKind.AGENT, docker.id)
     told, is_erased = trio.Event(), trio.Event()
 
-    async def answer_late(mesh: GossipContext, channel: PeerChannel, asked: Ask) -> Tell:
-        found = await answer_question(mesh, channel, asked)
+    async def answer_late(server: QuestionServer, channel: PeerChannel, asked: Ask) -> Tell:
+        found = await HONEST(server, channel, asked)
         assert len(found.hits) == 1
         told.set()
         await is_erased.wait()
         return found
 
     async with trio.open_nursery() as nursery:
-        monkeypatch.setattr(question_exchange, "answer_question", answer_late)
+        monkeypatch.setattr(QuestionServer, "answer", answer_late)
         nursery.start_soon(_expect_nothing, here, gardener)
         await told.wait()
-        done = await requests.erase(there.mesh.erasure, EraseRequest(scope, "contract", "r-1"))
+        done = await requests.erase(
+            there.mesh.replica.erasure, EraseRequest(scope, "contract", "r-1")
+        )
         assert done.certificate is not None
         await until(is_void, "the fence makes the digest void, too")
         is_erased.set()
@@ -184,8 +188,8 @@ async def test_nodes_that_want_no_copies_of_each_other_answer_questions(town: To
     memory = await there.remember(docker, WORDS)
     for node, other in ((here, there), (there, here)):
         for _ in range(30):
-            node.mesh.record(other.id, PeerEvent.IRRELEVANT)
-        assert node.mesh.grade(other.id) is PeerGrade.REPAIR_ONLY
+            node.mesh.replica.record(other.id, PeerEvent.IRRELEVANT)
+        assert node.mesh.replica.grade(other.id) is PeerGrade.REPAIR_ONLY
     assert await is_told(here, gardener, memory.id)
 
 
@@ -204,11 +208,11 @@ async def test_digests_move_only_for_a_question_and_only_after_a_change(
     memory = await there.remember(docker, WORDS)
     await here.stop()
     await here.start()
-    here.mesh.ask = replace(here.mesh.ask, deadline_ms=50)
+    here.mesh.replica.ask = replace(here.mesh.replica.ask, deadline_ms=50)
     early = await ask(here, gardener)  # before it has a link
     assert early.mesh is not None
     assert early.mesh.partial
-    here.mesh.ask = replace(here.mesh.ask, deadline_ms=30_000)
+    here.mesh.replica.ask = replace(here.mesh.replica.ask, deadline_ms=30_000)
     assert read == []
     assert await is_told(here, gardener, memory.id)  # it waits for the link
     assert {type(each) for each in read} == {DigestPull, DigestMsg, AskInWords, TellInContext}
@@ -226,9 +230,9 @@ async def _hang(*_: object) -> Any:
     await trio.sleep_forever()
 
 
-async def _lie(mesh: object, channel: PeerChannel, asked: Ask) -> Tell:
+async def _lie(server: QuestionServer, channel: PeerChannel, asked: Ask) -> Tell:
     """The true answer with other texts under the same signatures."""
-    told = await answer_question(mesh, channel, asked)  # type: ignore[arg-type]
+    told = await HONEST(server, channel, asked)
     false = [structs.replace(hit, body=hit.body.replace(b"forty", b"fifty")) for hit in told.hits]
     return structs.replace(told, hits=tuple(false))
 
@@ -241,12 +245,12 @@ async def test_members_that_do_not_help_leave_the_local_answer(
     await there.remember(docker, WORDS)
     await here.remember(gardener, "the crane of the garden is a bird")
     deadline_ms = 400 if way == "hang" else 30_000  # a busy machine must not decide
-    here.mesh.ask = replace(here.mesh.ask, deadline_ms=deadline_ms)
+    here.mesh.replica.ask = replace(here.mesh.replica.ask, deadline_ms=deadline_ms)
     if way == "refuse":
-        there.mesh.ask = replace(there.mesh.ask, serve=False)
+        there.mesh.replica.ask = replace(there.mesh.replica.ask, serve=False)
     else:
         answer = {"hang": _hang, "lie": _lie}[way]
-        monkeypatch.setattr(question_exchange, "answer_question", answer)
+        monkeypatch.setattr(QuestionServer, "answer", answer)
 
     with trio.fail_after(20):
         found = await ask(here, gardener)
@@ -269,7 +273,7 @@ async def test_a_member_cannot_add_what_it_may_not_tell(
     forgotten, hidden = [await there.remember(docker, WORDS + end) for end in ("", " each")]
     await there.remember(rival, f"{WORDS} of rival firms")
     (channel,) = there.mesh.links.live(here.id)
-    kept = [await answer_question(there.mesh, channel, words_of(each)) for each in (project, other)]
+    kept = [await there.mesh.server.answer(channel, words_of(each)) for each in (project, other)]
     hits = tuple(hit for each in kept for hit in each.hits)
     assert len(hits) == 3
     assert len((await ask(here, gardener)).hits) == 2
@@ -277,7 +281,7 @@ async def test_a_member_cannot_add_what_it_may_not_tell(
     async def repeat(_: object, __: object, asked: Ask) -> Tell:
         return Tell(asked.question, TellStatus.OK, hits, 0)
 
-    monkeypatch.setattr(question_exchange, "answer_question", repeat)
+    monkeypatch.setattr(QuestionServer, "answer", repeat)
     await there.forget(docker, forgotten.id)
     await soft_delete(there.context, docker, [hidden.id])
     await until(lambda: here.tombstoned(forgotten.id), "the tombstone is here")
@@ -299,14 +303,14 @@ async def test_only_members_get_answers_and_digests(
     for _ in range(5):  # which costs the members nothing
         assert await status_for(there, other, project) == TellStatus.REFUSED
     assert await status_for(there, here, project) == TellStatus.OK
-    assert other.mesh.post(there.id, DigestPull(project, 0))
+    assert other.mesh.members.post(there.id, DigestPull(project, 0))
     await ask(here, gardener)  # its digest comes over another link, after the stranger's question
     assert other.mesh.digests.pulled_ms == {}
 
-    there.mesh.peers[here.id].quarantined = True
+    there.mesh.members.peers[here.id].quarantined = True
     assert await status_for(there, here, project) == TellStatus.QUARANTINED
-    there.mesh.peers[here.id].quarantined = False
-    here.mesh.quarantines.handle(project, ClockJump(60_000), here.mesh.now())
+    there.mesh.members.peers[here.id].quarantined = False
+    here.mesh.replica.quarantines.handle(project, ClockJump(60_000), here.mesh.replica.now())
     found = await ask(here, gardener)
     assert found.mesh is not None
     assert (found.hits, found.mesh.reason) == (
@@ -333,10 +337,10 @@ async def test_answers_and_digests_have_nothing_that_members_may_not_know(town: 
     async def told() -> tuple[Tell, DigestBody]:
         """What a member gets: an answer, and a new digest without its time."""
         there.mesh.own_digests.drop()
-        message = await there.mesh.own_digests.pull(there.mesh, here.id, project, 0)
+        message = await there.mesh.own_digests.pull(there.mesh.replica, here.id, project, 0)
         body = records.decode(message.body, DigestBody, max_bytes=MAX_DIGEST)
         return (
-            await answer_question(there.mesh, channel, question),
+            await there.mesh.server.answer(channel, question),
             structs.replace(body, version=bytes(8)),
         )
 
@@ -358,7 +362,7 @@ async def _has_no_link(node: MeshNode, other: MeshNode) -> bool:
 async def status_for(asked: MeshNode, asker: MeshNode, project: ProjectId) -> TellStatus:
     """How a node answers a question of another one."""
     (channel,) = asked.mesh.links.live(asker.id)
-    answer = await answer_question(asked.mesh, channel, words_of(project))
+    answer = await asked.mesh.server.answer(channel, words_of(project))
     assert bool(answer.hits) is (answer.status is TellStatus.OK)
     return answer.status
 

@@ -44,7 +44,7 @@ async def star(town: Town) -> tuple[MeshNode, MeshNode, MeshNode, ProjectId]:
 
 
 def link(node: MeshNode, peer: MeshNode) -> PeerChannel:
-    channel = node.mesh.channel(peer.id)
+    channel = node.mesh.members.channel(peer.id)
     assert channel is not None
     return channel
 
@@ -82,7 +82,7 @@ async def test_copies_questions_and_tombstones_pass_a_relay_that_sees_none_of_th
     long = await ann.remember(writer, f"{ROSES} " * 3_000)
     await until(lambda: bob.has(long.id), "the copy")
     unwanted = await ann.remember(writer, "violins need rosin")
-    bob.mesh.ask = replace(bob.mesh.ask, deadline_ms=30_000)
+    bob.mesh.replica.ask = replace(bob.mesh.replica.ask, deadline_ms=30_000)
     query = RecallQuery(query="violins need rosin", agent=reader)
     answer = await recall_mesh(bob.context, bob.mesh, query, auto=False)
     assert answer.hits[0].memory.id == unwanted.id
@@ -190,7 +190,7 @@ async def test_a_relay_refuses_what_exceeds_its_limits_and_keeps_its_links(town:
         await link(ann, hub).send(CircuitData(greedy.number, bytes(MAX_CIRCUIT_CHUNK)))
     assert (await greedy.receive_some(), greedy.end_reason) == (b"", "window")
 
-    hub.mesh.settings = replace(FAST, limits=replace(FAST.limits, relayed_links=1))
+    hub.mesh.replica.settings = replace(FAST, limits=replace(FAST.limits, relayed_links=1))
     with pytest.raises(PeerUnreachable, match="relay_full"):
         await ann.mesh.relays.dial(bob.id, link(ann, hub))
     assert (link(ann, hub), link(ann, bob)) == before

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import trio
 
-from gossip.drivers import outbox_sync, profile_exchange, repair
+from gossip.drivers import repair
 from gossip.drivers.inbound import verify_copy
 from node.memory import forget as ending
 from node.memory import modify as modifying
@@ -199,7 +199,7 @@ async def test_a_copy_that_another_node_sent_on_gets_the_new_version(town: Town)
     await a.linked(b)
     memory = await shared(a, b, writer)
     await a.change(f"DELETE FROM diffs WHERE memory_id = {lit(memory.id)}")
-    a.mesh.diff_repair.exchanges[c.id, project].signed_ms = a.mesh.mono_ms()
+    a.mesh.diff_repair.exchanges[c.id, project].signed_ms = a.mesh.replica.mono_ms()
     await town.admit("p", a, c)
     await c.agent("florist", ROSES, project)
     await c.linked(a, b)
@@ -239,10 +239,10 @@ async def frames(node: MeshNode) -> set[tuple[str, bytes, bytes]]:
 async def receive(node: MeshNode, sender: MeshNode, frame: tuple[str, bytes, bytes]) -> None:
     kind, body, sig = frame
     if kind == "record":
-        assert await outbox_sync.apply_records(node.mesh, sender.id, [body]) == {}
+        assert await node.mesh.deletions.apply(sender.id, [body]) == {}
         return
-    inbound = verify_copy(node.mesh, body, sig, sender.id)
-    await repair.store_copy(node.mesh, sender.id, inbound, inbound.record.content)
+    inbound = verify_copy(node.mesh.replica, body, sig, sender.id)
+    await repair.store_copy(node.mesh.replica, sender.id, inbound, inbound.record.content)
 
 
 async def step(rng: random.Random, node: MeshNode, writer: AgentProfile, memory: Memory) -> None:
@@ -292,7 +292,7 @@ async def test_any_order_repetition_and_loss_of_changes_ends_equal_after_repair(
     for node in (a, b, c):
         await node.stop()
         await node.start(gossiping=False)
-        await profile_exchange.publish_profiles(node.mesh)
+        await node.mesh.profile_exchange.publish()
 
     for seed in SEEDS:
         rng = random.Random(seed)
@@ -344,7 +344,7 @@ async def test_a_change_by_another_agent_or_node_is_refused(town: Town) -> None:
         memory=memory.id,
     )
     forged = records.sign_record(key, records.DOMAIN_DIFF, withdrawal)
-    assert set(await outbox_sync.apply_records(a.mesh, b.id, [forged])) == {forged}
+    assert set(await a.mesh.deletions.apply(b.id, [forged])) == {forged}
     own = records.sign_record(
         key,
         records.DOMAIN_DIFF,
@@ -353,7 +353,7 @@ async def test_a_change_by_another_agent_or_node_is_refused(town: Town) -> None:
         ),
     )
     await until(lambda: _has_card(a, body.project, thief.id), "the card is known")
-    assert set(await outbox_sync.apply_records(a.mesh, b.id, [own])) == {own}
+    assert set(await a.mesh.deletions.apply(b.id, [own])) == {own}
     assert await state(a, memory.id) == (WORDS, (), memory.hlc)
     await equal(a, b, memory.id)
 

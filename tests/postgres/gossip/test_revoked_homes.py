@@ -64,10 +64,10 @@ async def test_what_a_removed_home_deleted_does_not_return_with_a_node_that_was_
         await b.forget(writer, told[0].id)
     else:
         for node in (a, c):
-            await node.tasks.start(driver.run, node.mesh.erasure)
+            await node.tasks.start(driver.run, node.mesh.replica.erasure)
         scope = Scope(ScopeKind.AGENT, writer.id)
         request = EraseRequest(scope=scope, basis="contract", request_id="r", requester=None)
-        await requests.erase(b.mesh.erasure, request)
+        await requests.erase(b.mesh.replica.erasure, request)
     for node in (a, c):
         await until(partial(has_none, node, told[0]), f"{node.name} deletes it")
     await a.projects.revoke("p", b.id.hex())
@@ -84,7 +84,7 @@ async def test_what_a_removed_home_deleted_does_not_return_with_a_node_that_was_
 
 async def _replayed(node: MeshNode) -> bool:
     """What a node does each hour."""
-    return await notices.replay_fences(node.mesh.erasure) > 0
+    return await notices.replay_fences(node.mesh.replica.erasure) > 0
 
 
 async def test_an_agent_adopted_after_its_home_was_removed_stays_without_what_it_forgot(

@@ -12,7 +12,7 @@ from erasure.requests import EraseRequest
 from gossip import views
 from gossip.cores import overlay
 from gossip.cores.liveness import PeerState
-from gossip.drivers import dialer, overlay_driver, transport
+from gossip.drivers import dialer, transport
 from gossip.drivers.channel import PeerChannel
 from gossip.drivers.links import PeerUnreachable
 from gossip.settings import MembershipSettings, RepairSettings
@@ -64,7 +64,9 @@ async def unlinked(nodes: list[MeshNode], project: ProjectId) -> None:
 async def _needs_links(node: MeshNode, project: ProjectId) -> bool:
     mesh = node.mesh
     return bool(
-        mesh.quarantined() or mesh.quarantines.paused(project) or await mesh.outbox.waiting.get()
+        mesh.replica.quarantined()
+        or mesh.replica.quarantines.paused(project)
+        or await mesh.outbox.waiting.get()
     )
 
 
@@ -83,7 +85,9 @@ async def test_everything_reaches_a_member_without_a_link(
 
     async def is_known() -> bool:
         has_card = docker.id in here.access.current.projects[project].cards
-        return has_card and here.mesh.profiles.get(far.id, project) == far.mesh.own_profile(project)
+        return has_card and here.mesh.replica.profiles.get(
+            far.id, project
+        ) == far.mesh.replica.own_profile(project)
 
     await until(is_known, "a card and a profile are passed on")
 
@@ -92,7 +96,7 @@ async def test_everything_reaches_a_member_without_a_link(
 
     answer = await far.remember(docker, "the crane of the harbour lifts forty tons")
     await unlinked(nodes, project)
-    here.mesh.ask = replace(here.mesh.ask, deadline_ms=60_000)
+    here.mesh.replica.ask = replace(here.mesh.replica.ask, deadline_ms=60_000)
     query = RecallQuery(query="how much does the crane lift", agent=writer)
     found = await recall_mesh(here.context, here.mesh, query, auto=False)
     assert answer.id in [hit.memory.id for hit in found.hits]
@@ -114,13 +118,13 @@ async def test_everything_reaches_a_member_without_a_link(
     monkeypatch.setattr(dialer, "dial", firewalled)
     await unlinked(nodes, project)
     for node in nodes:
-        await node.tasks.start(driver.run, node.mesh.erasure)
+        await node.tasks.start(driver.run, node.mesh.replica.erasure)
     scope = Scope(ScopeKind.AGENT, writer.id)
     request = EraseRequest(scope=scope, basis="contract", request_id="r-1", requester=None)
-    erasure_id = (await requests.erase(here.mesh.erasure, request)).erasure_id
+    erasure_id = (await requests.erase(here.mesh.replica.erasure, request)).erasure_id
 
     async def receipts() -> list[str]:
-        status = as_json(erasure_info(await requests.status(here.mesh.erasure, erasure_id)))
+        status = as_json(erasure_info(await requests.status(here.mesh.replica.erasure, erasure_id)))
         is_closed = status["state"] == "closed"
         return [each["status"] for each in status["recipients"] if is_closed]
 
@@ -129,20 +133,23 @@ async def test_everything_reaches_a_member_without_a_link(
 
 
 async def _refutes_a_lie(here: MeshNode, liar: MeshNode, accused: MeshNode) -> None:
-    known, channel = here.mesh.liveness.presence(accused.id), here.mesh.channel(liar.id)
+    known, channel = (
+        here.mesh.members.liveness.presence(accused.id),
+        here.mesh.members.channel(liar.id),
+    )
     assert known is not None
     assert channel is not None
     forged = Presence(accused.id, known.incarnation + 10**6, known.relays, known.sig, True)
-    overlay_driver.take(here.mesh, channel, Presences((forged,)))
-    assert here.mesh.liveness.presence(accused.id) == known
+    here.mesh.presences.take(channel, Presences((forged,)))
+    assert here.mesh.members.liveness.presence(accused.id) == known
 
     doubt = Presence(accused.id, known.incarnation, known.relays, known.sig, True)
-    overlay_driver.take(here.mesh, channel, Presences((doubt,)))
-    assert here.mesh.liveness.state(accused.id) is PeerState.SUSPECT
+    here.mesh.presences.take(channel, Presences((doubt,)))
+    assert here.mesh.members.liveness.state(accused.id) is PeerState.SUSPECT
 
     async def is_refuted() -> bool:
-        newest = here.mesh.liveness.presence(accused.id)
-        is_alive = here.mesh.liveness.state(accused.id) is PeerState.ALIVE
+        newest = here.mesh.members.liveness.presence(accused.id)
+        is_alive = here.mesh.members.liveness.state(accused.id) is PeerState.ALIVE
         return is_alive and newest is not None and newest.incarnation > known.incarnation
 
     await until(is_refuted, "the accused refutes")

@@ -41,7 +41,7 @@ async def test_a_ticket_admits_one_node_and_no_refused_one_changes_anything(town
         with pytest.raises(InvalidInput, match="ticket"):
             parse_ticket(damaged)
     with pytest.raises(NoContact, match="a different node is listening there"):
-        await check_ticket(structs.replace(good, addresses=c.mesh.bound))
+        await check_ticket(structs.replace(good, addresses=c.mesh.links.bound))
 
     await b.services.tickets.redeem(good)
     await b.services.tickets.redeem(good)  # its reply may have been lost
@@ -71,7 +71,7 @@ async def test_a_ticket_admits_one_node_and_no_refused_one_changes_anything(town
 
 
 async def _knows(node: MeshNode, other: MeshNode, name: str) -> bool:
-    return node.mesh.roster.name_of(other.id) == name
+    return node.mesh.links.roster.name_of(other.id) == name
 
 
 async def test_nodes_that_both_moved_find_each_other_through_a_third(town: Town) -> None:
@@ -85,7 +85,7 @@ async def test_nodes_that_both_moved_find_each_other_through_a_third(town: Town)
     await b.start()
     (away,) = [each for each in views.members(b.mesh) if each.node_id == c.id]
     assert away.last_contact is not None
-    assert b.mesh.roster.name_of(c.id) == "c"
+    assert b.mesh.links.roster.name_of(c.id) == "c"
     await c.start()
 
     async def is_direct() -> bool:

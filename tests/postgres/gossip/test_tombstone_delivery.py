@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from itertools import permutations
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
 
-from gossip.drivers import outbox_sync
+from gossip.drivers.copy_sender import CopySender
 from gossip.drivers.inbound import lock_and_check, store_diff, verify_copy
-from gossip.gossip_context import GossipContext
 from gossip.wire.messages import Copy, Hop, Tombs
 from storage.model import AgentProfile, MemoryId, ProjectId
 from storage.postgres.pool import Tx
@@ -95,7 +95,7 @@ async def test_a_forwarded_copy_is_reached_through_the_node_that_forwarded_it(
 
     # a has nothing to give c: its announcement is gone, and it may not make another
     await a.change(f"DELETE FROM diffs WHERE memory_id = {lit(memory.id)}")
-    a.mesh.diff_repair.exchanges[c.id, project].signed_ms = a.mesh.mono_ms()
+    a.mesh.diff_repair.exchanges[c.id, project].signed_ms = a.mesh.replica.mono_ms()
     await town.admit("p", a, c)
     await c.agent("florist", ROSES, project)
     await c.linked(a, b)
@@ -125,8 +125,8 @@ async def test_a_holder_that_was_down_serves_nothing_before_it_has_the_tombstone
 
     await c.start(down_ms=3_600_000)
     sent = await c.rows("SELECT seq FROM deliveries")
-    assert c.mesh.quarantined()
-    assert not c.mesh.quarantines.may_send_content(project)
+    assert c.mesh.replica.quarantined()
+    assert not c.mesh.replica.quarantines.may_send_content(project)
     assert await c.live() == set(ids)
     await a.start()
     await b.start()
@@ -143,15 +143,15 @@ async def test_a_restart_in_quarantine_stays_in_quarantine(town: Town) -> None:
     await a.stop()
     await b.stop()
     await b.start(down_ms=3_600_000)
-    assert b.mesh.quarantined()
+    assert b.mesh.replica.quarantined()
     await b.stop()
     await b.start(down_ms=0)
-    assert b.mesh.quarantined()
+    assert b.mesh.replica.quarantined()
     await a.start()
     await until(lambda: _left_quarantine(b), "b left quarantine for good")
     await b.stop()
     await b.start(down_ms=0)
-    assert not b.mesh.quarantined()
+    assert not b.mesh.replica.quarantined()
 
 
 @pytest.mark.parametrize("order", sorted(set(permutations(("copy", "tomb", "copy")))))
@@ -197,12 +197,8 @@ async def test_a_copy_whose_sending_was_cut_is_followed_by_its_tombstone(
     town: Town, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The rows commit, then the node stops before a frame leaves."""
+    monkeypatch.setattr(CopySender, "run", AsyncMock(side_effect=trio.sleep_forever))
     a, b, _, writer, _ = await three(town, SLOW_REPAIR)
-    post = GossipContext.post
-    silent = a.mesh
-    monkeypatch.setattr(
-        GossipContext, "post", lambda self, *given: self is not silent and post(self, *given)
-    )
     memory = await a.remember(writer, WORDS)
     await until(lambda: _holder(a, memory.id, b, "possible"), "the intent is durable")
     await a.stop()
@@ -255,20 +251,20 @@ async def test_a_tombstone_that_meets_a_copy_being_stored_waits_and_finds_it(tow
     a_id = a.id
     await a.stop()
     await b.start()
-    inbound = verify_copy(b.mesh, row["body"], row["sig"], a_id)
+    inbound = verify_copy(b.mesh.replica, row["body"], row["sig"], a_id)
     open_now = trio.Event()
     token = trio.lowlevel.current_trio_token()
 
     async def slowly(tx: Tx) -> None:
-        await lock_and_check(tx, b.mesh, inbound)
-        await store_diff(tx, b.mesh, inbound, WORDS)
+        await lock_and_check(tx, b.mesh.replica, inbound)
+        await store_diff(tx, b.mesh.replica, inbound, WORDS)
         token.run_sync_soon(open_now.set)
         await asyncio.sleep(0.3)
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(b.db.transact, slowly)
         await open_now.wait()
-        assert await outbox_sync.apply_records(b.mesh, a_id, [wire]) == {}
+        assert await b.mesh.deletions.apply(a_id, [wire]) == {}
     assert await b.tombstoned(memory.id)
     assert await b.traces(memory.id) == 0
 
@@ -281,11 +277,11 @@ async def outbox_done(node: MeshNode, memory_id: MemoryId) -> None:
 
 
 async def _left_quarantine(node: MeshNode) -> bool:
-    return not node.mesh.quarantined() and not node.mesh.quarantines.unsaved()
+    return not node.mesh.replica.quarantined() and not node.mesh.replica.quarantines.unsaved()
 
 
 async def _free(node: MeshNode) -> bool:
-    return not node.mesh.quarantined()
+    return not node.mesh.replica.quarantined()
 
 
 async def _counted(node: MeshNode, name: str, n: int) -> bool:

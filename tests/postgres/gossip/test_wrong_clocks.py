@@ -10,7 +10,7 @@ import pytest
 
 from erasure import driver, requests
 from gossip import views
-from gossip.drivers import membership
+from gossip.drivers import card_exchange
 from gossip.settings import HlcSettings
 from node.memory import forget as ending
 from node.telemetry import mesh_problems
@@ -47,7 +47,7 @@ async def _gone(memory: Memory, *nodes: MeshNode) -> bool:
 def test_one_peer_of_several_does_not_decide_whose_clock_is_wrong(
     ahead_s: list[int], is_ahead: bool
 ) -> None:
-    assert membership.is_ahead_of_most(ahead_s) is is_ahead
+    assert card_exchange.is_ahead_of_most(ahead_s) is is_ahead
 
 
 @pytest.mark.parametrize("days", [3, -3])
@@ -157,7 +157,7 @@ async def test_a_clock_whose_memories_are_refused_is_a_problem_with_any_drift_s(
     a, b = [await town.node(name, settings=settings) for name in "ab"]
     await town.join("p", a, b)
     await a.linked(b)
-    a.mesh.peers[b.id].clock_ahead_s = 20
+    a.mesh.members.peers[b.id].clock_ahead_s = 20
     assert [each.code for each in mesh_problems.link_problems(a.services)] == ["clock_skew"]
 
 

@@ -356,10 +356,10 @@ async def test_after_every_way_out_copies_of_the_old_version_are_refused(
     memory_id = parse_id(row["id"], "id")
     (sent,) = await world.rows(f"SELECT body, sig FROM diffs WHERE memory_id = {lit(memory_id)}")
     mesh = world.services.mesh
-    copy = inbound.verify_copy(mesh, sent["body"], sent["sig"], world.node.node_id)
+    copy = inbound.verify_copy(mesh.replica, sent["body"], sent["sig"], world.node.node_id)
     await way(port, row["id"])
     with pytest.raises(Tombstoned):
-        await world.db.transact(inbound.lock_and_check, mesh, copy)
+        await world.db.transact(inbound.lock_and_check, mesh.replica, copy)
     resident = world.graph.get(memory_id)
     assert resident is None or resident.version > copy.hlc
 

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from gossip.gossip_context import GossipContext
-from gossip.questions.ask_driver import MeshAnswer
+from gossip.questions.ask_driver import Asker, MeshAnswer
 from gossip.questions.remote_hits import MeshQuestion
 from mnemesh.client.wire import messages
 from node.agentport import listener
-from node.memory.mesh import recall
 from node.memory.mesh.recall import NOT_READABLE, recall_mesh
 from node.memory.recall_query import RecallQuery
 from storage.model import AgentProfile, ReadPolicy, parse_id
@@ -93,11 +91,11 @@ async def test_a_token_reaches_no_further_over_the_mesh(
     """At each door: members are asked for its project, and of what they tell it sees the same."""
     asked: list[MeshQuestion] = []
 
-    async def note(_: GossipContext, question: MeshQuestion, *__: object) -> MeshAnswer:
+    async def note(_: Asker, question: MeshQuestion, *__: object) -> MeshAnswer:
         asked.append(question)
         return MeshAnswer(0)
 
-    monkeypatch.setattr(recall, "ask", note)
+    monkeypatch.setattr(Asker, "ask", note)
     monkeypatch.setattr(listener, "_same_user", lambda _: False)
     edge = port.edge
     await harbour(edge)

@@ -173,8 +173,8 @@ class Restarted:
         load = partial(load_config, self.workspace.root, {})
         async with trio.open_nursery() as watching:
             async with open_node(self.workspace, Reloader(load().config, load), watching) as node:
-                node.mesh.quarantines.start(bytes(16), Started(0), node.mesh.now())
-                node.mesh.scores.of(bytes(16), 0)
+                node.mesh.replica.quarantines.start(bytes(16), Started(0), node.mesh.replica.now())
+                node.mesh.replica.scores.of(bytes(16), 0)
                 node.mesh.walk_starts.limits.grant(bytes(16), 0, 0)
                 yield node
             watching.cancel_scope.cancel()

@@ -18,17 +18,20 @@ MEMBER = b"m" * 16
 WAIT_S = 0.5
 
 
+def trio_ms() -> int:
+    return round(trio.current_time() * 1_000)
+
+
 async def test_a_member_without_a_digest_delays_one_question_a_minute(
     autojump_clock: MockClock,
 ) -> None:
     """Also when it says again and again that its digest is void."""
     mesh: Any = SimpleNamespace(
         post=lambda *_: True,
-        mono_ms=lambda: round(trio.current_time() * 1_000),
         access=SimpleNamespace(current=SimpleNamespace(nodes=lambda: {MEMBER: "its entry"})),
     )
     link: Any = SimpleNamespace(peer_id=MEMBER, shared_projects={PROJECT})
-    digests = MemberDigests()
+    digests = MemberDigests(mono_ms=trio_ms)
     waited = []
     for _ in range(3):
         started = trio.current_time()
@@ -49,9 +52,8 @@ async def test_a_digest_from_a_moment_ago_can_be_asked_for_again(
     pulled: list[int] = []
     mesh: Any = SimpleNamespace(
         post=lambda _, message: pulled.append(message.known) or True,
-        mono_ms=lambda: round(trio.current_time() * 1_000),
     )
-    digests = MemberDigests(pulled_ms={(node(1), PROJECT): mesh.mono_ms()})
+    digests = MemberDigests(pulled_ms={(node(1), PROJECT): trio_ms()}, mono_ms=trio_ms)
     digests.known.accept(digest(1, version=7))
     await trio.sleep(1)
     started = trio.current_time()
@@ -66,7 +68,7 @@ def test_the_digest_of_a_node_that_left_the_project_is_dropped() -> None:
     digests = MemberDigests(pulled_ms={(node(1), PROJECT): 0, (node(2), PROJECT): 0})
     for member in (1, 2):
         digests.known.accept(digest(member, "a text"))
-    mesh: Any = SimpleNamespace(peers_of=lambda _: {node(2)})
+    mesh: Any = SimpleNamespace(of=lambda _: {node(2)})
     digests.drop_non_members(mesh)
     assert [each.node_id for each in digests.known.heads()] == [node(2)]
 

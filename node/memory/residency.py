@@ -73,6 +73,7 @@ class Residency:
         model: str,
         digests: OwnDigests | None = None,
         on_removal: Callable[[Sequence[MemoryId]], object] = lambda ids: None,
+        mean_words: Callable[[], float] = lambda: 0.0,
     ) -> None:
         self.graph = graph
         self.digests = digests or OwnDigests()
@@ -80,6 +81,8 @@ class Residency:
         self.maps = MapCache()  # plots of memories as points
         self._on_removal = on_removal
         """Called with memories that are being deleted, in the trio thread; must not block long."""
+        self._mean_words = mean_words
+        """The mean length of all texts, of which the residents may be a biased part; 0: unknown."""
         self.model = model
         self._has_cold = False
         self._cold_marks = 0
@@ -512,7 +515,8 @@ class Residency:
                 Document(report.labels[each.id], each.id, each.searched_text)
                 for each in added
                 if each.user_id is None
-            ]
+            ],
+            self._mean_words() if self.has_cold else 0.0,
         )
         self.words.count_languages([languages[each.id] for each in added if each.user_id])
         return report

@@ -209,6 +209,7 @@ class _Parts:
             node,
             self.model,
             on_removal=self.summary_file.removed,
+            mean_words=index.mean_words,
         )
 
     @cached_property

@@ -80,6 +80,10 @@ class ColdIndex:
         least = LANGUAGE_SHARE * self.totals.documents
         return [name for name, count in self.totals.languages.items() if count >= least]
 
+    def mean_words(self) -> float:
+        """The mean length of the texts; 0 without any."""
+        return self.totals.words / max(self.totals.documents, 1)
+
     @property
     def files(self) -> list[SegmentFile]:
         """The segments that are in files."""

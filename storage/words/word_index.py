@@ -239,9 +239,10 @@ class WordIndex:
             least = LANGUAGE_SHARE * self._languages.total()
             return [name for name, count in self._languages.items() if count >= least]
 
-    def add(self, documents: Iterable[Document]) -> None:
+    def add(self, documents: Iterable[Document], mean_words: float = 0.0) -> None:
         """Add residents; a search that starts afterwards finds them.
 
+        BM25 weighs their length against `mean_words`, or else the mean of all documents so far.
         A worker thread calls `erase_gone` afterwards, since they may have left the graph meanwhile.
         """
         for label, memory_id, text in documents:
@@ -250,7 +251,7 @@ class WordIndex:
                 self._words += found.words
                 self._documents += 1
                 self._languages[found.language] += 1
-                average = self._words / self._documents
+                average = mean_words or self._words / self._documents
                 if len(found.weights) <= LONG_DOCUMENT:
                     if self._buffer.is_full:
                         self._parts += (self._buffer,)

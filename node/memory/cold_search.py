@@ -46,9 +46,9 @@ from storage.words.word_index import word_frequencies
 
 T = TypeVar("T")
 
-INLINE_ROWS: Final = 150_000
-"""An index of up to this many rows is searched on the event loop, in about 2 ms. In a thread,
-each NumPy call would have to win the GIL back."""
+INLINE_ROWS: Final = 400_000
+"""An index of up to this many rows is searched on the event loop, in about as long as the hot graph
+takes for so many. A thread costs a fifth more, since each NumPy call has to win the GIL back."""
 WIDENINGS: Final = 2
 """How often a search takes GROWTH times as many candidates because too few pass the filters."""
 SPEAKERS: Final = 8
@@ -291,7 +291,9 @@ async def _in_index(context: MemoryContext, work: Callable[[], T], is_quick: boo
     try:
         if is_quick or context.cold.index.rows <= INLINE_ROWS:
             return work()
-        return await trio.to_thread.run_sync(work, abandon_on_cancel=True)
+        return await trio.to_thread.run_sync(
+            work, abandon_on_cancel=True, limiter=context.cold.searching
+        )
     except (Damaged, IndexError) as error:  # a file was changed since it was last verified
         context.cold.report_damage(error)
         raise IndexUnusable("the cold index is damaged and will be rebuilt") from error

@@ -43,6 +43,8 @@ MOST_BEHIND: Final = 20_000
 """Rows to index above which a search does not wait."""
 MOST_UNSAVED: Final = 8
 """No rows are added while memory holds this many times what should be saved, as on a full disk."""
+IMPORT_WAIT_S: Final = 0.5
+"""The longest that a batch of an import waits for the index."""
 POLL_S: Final = 5.0
 """Seconds after which the database is asked for changes although this process made none."""
 SAVE_S: Final = 60.0
@@ -62,6 +64,8 @@ class ColdTier:
         self._db, self._node, self._metrics = db, node, metrics
         self.drops_deletions = True
         """False in a process that only follows the rows."""
+        self.searching = trio.CapacityLimiter(1)
+        """One thread searches at a time; several would spend half their time on the GIL."""
         self._lock = trio.StrictFIFOLock()
         """Held from reading rows until they are in the index."""
         self._seen: Progress | None = None
@@ -69,6 +73,8 @@ class ColdTier:
         self._pending: deque[MemoryId] = deque()
         self._done = 0
         """Counts the ids taken from `_pending`."""
+        self._imported = 0
+        """Rows of imports that were committed since the last poll."""
         self._polled_writes, self._polled_at = -1, -math.inf
         self._damage: Exception | None = None
         self._has_news = False
@@ -131,6 +137,16 @@ class ColdTier:
         except MnemeshError as error:
             log.debug("the cold index is behind: %s", error)
         return False
+
+    async def follow_import(self, rows: int) -> None:
+        """Keep a committed batch from outrunning the index, which every recall waits for.
+
+        Rows are indexed a page at a time, which takes a quarter less than by the batch.
+        """
+        self._imported += rows
+        if self._imported >= PAGE_ROWS - rows:
+            self._imported = 0
+            await self.try_catch_up(IMPORT_WAIT_S)
 
     def report_damage(self, error: Exception) -> None:
         """Stop searching the index; the next `tick` starts to rebuild it."""
@@ -200,7 +216,7 @@ class ColdTier:
 
     async def _poll(self) -> None:
         """Remove the rows that were deleted, and queue those that were written."""
-        writes, seen = self._db.writes, self._seen
+        writes, seen, self._imported = self._db.writes, self._seen, 0
         found = await self._db.read_committed(cold_rows.changes, seen.snapshot if seen else None)
         database, last_change = (seen.database, seen.last_change) if seen else ("", None)
         if seen and seen.after is None and found.continues(seen.database, seen.last_change[1]):

@@ -50,8 +50,6 @@ BULK_RESIDENTS = 10_000
 """A batch of at least BULK_ROWS does not wait for a graph of this size or a full one, where
 inserting takes longer than all the rest. The cold index finds its memories until they are loaded.
 """
-BULK_WAIT_S = 0.5
-"""Seconds that such a batch waits for the cold index instead."""
 
 
 class RememberResult(msgspec.Struct, frozen=True):
@@ -160,8 +158,8 @@ async def publish(context: MemoryContext, written: CommittedBatch) -> list[Outco
         context.notify_mesh()
     if written.recipients:
         context.deliveries.notify(written.recipients)
-    if is_bulk:  # an import must not outrun the index, which every recall waits for
-        await context.cold.try_catch_up(BULK_WAIT_S)
+    if is_bulk:
+        await context.cold.follow_import(len(written.inserted))
     return written.outcomes
 
 

@@ -57,11 +57,11 @@ MAX_WORDS: Final = 32
 """Most words of a query, and most character pairs."""
 MAX_FORMS: Final = 24
 """Most terms of one word of a query; peers refuse a query with more."""
-PIECE_CACHE_SIZE: Final = 1 << 13
-"""Entries of the LRU cache from piece to terms, 4 MB; see `clear_caches`."""
+PIECE_CACHE_SIZE: Final = 1 << 15
+"""Entries of the LRU cache from piece to terms, 16 MB; see `clear_caches`."""
 KEY_CACHE_SIZE: Final = 1 << 16
 """Entries of the LRU cache from term to key (its 64-bit hash), 10 MB; see `clear_caches`."""
-TEXT_CACHE_SIZE: Final = 1_024
+TEXT_CACHE_SIZE: Final = 2_048
 """Entries of the LRU cache from text to terms."""
 MAX_CACHED_TEXT_CHARS: Final = 2_048
 """Characters of the longest text in that cache."""
@@ -170,7 +170,7 @@ def _read_terms(text: str, pause_s: float = 0.0) -> TextTerms:
         language = language_of(set().union(*slices)) or ENGLISH
     terms_of = _piece_terms
     if len(part) > INLINE_CHARACTERS:  # shared cache entries would pin its memory pages
-        terms_of = lru_cache(PIECE_CACHE_SIZE // 8)(_piece_terms.__wrapped__)
+        terms_of = lru_cache(PIECE_CACHE_SIZE // 32)(_piece_terms.__wrapped__)
     for pieces in slices:
         found: list[str] = []
         for piece in pieces:

@@ -28,6 +28,7 @@ from storage.postgres.pool import Tx
 from storage.rows import new_memories
 from storage.rows.new_memories import NewMemory
 from storage.words.terms import key_of
+from storage.words.word_index import WordIndex
 from tests.support.erasure_nodes import agent as erased_agent
 from tests.support.erasure_nodes import predicate, request
 from tests.support.memory import START, World, lit, statement
@@ -73,6 +74,23 @@ async def test_hits_and_scores_are_the_same_hot_and_cold(world: World) -> None:
     assert "scan" in [each.name for each in cold.stages]
     assert [hit.memory.id for hit in cold.hits] == [hit.memory.id for hit in hot.hits]
     assert [x.score for x in cold.hits] == pytest.approx([x.score for x in hot.hits], abs=0.005)
+
+
+async def test_word_scores_do_not_depend_on_which_memories_are_loaded_first(world: World) -> None:
+    agent, hot = await world.agent("a1"), world.context.residency
+    world.configure(min_score=0.0)
+    texts = [f"zebra n{n}" + " and so on" * (9 if n < 4 else 0) for n in range(8)]
+    stored = await remember_batch(world.context, [Draft(text, agent.id) for text in texts])
+    evict_all(world)
+    cold = {x.memory.id: x.words for x in (await world.recall(agent, "zebra")).hits}
+    hot.words = WordIndex(world.graph.lookup)
+    for each in stored:  # the long ones first
+        await hot.reload(world.db, [each.memory.id])
+    await hot.load(world.db)
+    assert hot.is_complete
+    loaded = {x.memory.id: x.words for x in (await world.recall(agent, "zebra")).hits}
+    assert len(cold) == 8
+    assert loaded == pytest.approx(cold, abs=0.01)
 
 
 @pytest.mark.parametrize("filters", [Filters(), Filters(pinned=False)], ids=["all", "filtered"])
@@ -273,6 +291,22 @@ async def test_a_bulk_import_is_found_before_it_is_in_the_graph(
     await world.services.snapshots.tick()
     assert world.context.residency.is_complete
     assert all(each.id in world.graph for each in stored)
+
+
+async def test_an_import_is_indexed_before_it_is_a_page_ahead(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(writer, "BULK_RESIDENTS", 0)
+    monkeypatch.setattr(writer, "BULK_ROWS", 10)
+    monkeypatch.setattr(cold_tier, "PAGE_ROWS", 30)
+    monkeypatch.setattr(cold_tier, "IMPORT_WAIT_S", 60.0)
+    agent, index = await world.agent("a1"), world.context.cold.index
+    await world.context.cold.tick()
+    before, indexed = index.rows, []
+    for batch in range(4):
+        await remember_batch(world.context, [Draft(f"n{batch} {n}", agent.id) for n in range(10)])
+        indexed.append(index.rows - before)
+    assert indexed == [0, 20, 20, 40]
 
 
 @pytest.mark.parametrize(("is_importing", "limit"), [(False, "64kB"), (True, "1MB")])

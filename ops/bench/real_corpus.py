@@ -47,6 +47,7 @@ class RealCorpus:
         while len(texts) < size:
             texts[" ".join(rng.sample(lines, 2))] = None
         self.texts = list(texts)
+        rng.shuffle(self.texts)  # so that every part has the same share of the longer pairs
         self.vectors = embedded(self.texts)
         self._places = {text: place for place, text in enumerate(self.texts)}
         shortened = [
@@ -58,9 +59,10 @@ class RealCorpus:
     @property
     def note(self) -> str:
         """What the corpus is, for a report."""
+        pairs = len(self.texts) - self.real
         return (
-            f"{len(self.texts):,} memories, of which {self.real:,} are real lines and the others "
-            f"pairs of them. Questions are other lines without {DROPPED:.0%} of their words."
+            f"{self.real:,} real lines{f' and {pairs:,} pairs of them' if pairs else ''}. "
+            f"Questions are other lines without {DROPPED:.0%} of their words."
         )
 
     def place_of(self, text: str) -> int:

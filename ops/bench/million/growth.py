@@ -32,8 +32,6 @@ from ops.mesh.nodes import Node
 
 ROWS: Final = 1_000_000
 MIN_ROWS: Final = 1_000
-RELEASE_ROWS: Final = 30_000
-"""Rows that the earlier release stores. It slows down as it grows, so few rows favour it."""
 PARTS: Final = ("release", "pgvector", "hot")
 """What a run can leave out; `hot` is having all memories resident."""
 START_S: Final = 10
@@ -121,9 +119,16 @@ class _Run:
             self._check_starts("hot")
 
     def _store_in_release(self) -> Timing:
-        rows = min(RELEASE_ROWS, len(self.corpus.texts) // 10)
+        """The release stores only the first tenth. That favours it: it slows down as it grows."""
+        rows = len(self.corpus.texts) // 10
         stored = store_in_release(self.node.workspace.parent, self.release, self.corpus, rows)
         self._figure("release_per_s", f"its first {rows:,} rows", round(stored.rate))
+        fifth = len(stored.latencies) // 5
+        first, last = (sum(each) for each in (stored.latencies[:fifth], stored.latencies[-fifth:]))
+        if fifth:
+            self._figure(
+                "release_slowing", "its last fifth's rate, by the first", round(first / last, 2)
+            )
         return stored
 
     def _fill(self, tenths: int) -> None:

@@ -109,9 +109,11 @@ async def test_missed_tombstones_arrive_once_whoever_has_them(
     await a.forget(writer, *ids[3:])
     for node in (b, c):
         await stores(node, "tombstones", 45)
+        await stores(node, "withdrawals", 3)
 
     await away.start()
-    top = "(SELECT max(recv_seq) FROM tombstones)"
+    # A member may store the withdrawals last.
+    top = "(SELECT max(greatest(t.recv_seq, w.recv_seq)) FROM tombstones t, withdrawals w)"
     for node in (a, b, c):
         await stores(
             node, f"sync_marks WHERE peer_id = {lit(away.id)} AND acked_recv_seq = {top}", 1

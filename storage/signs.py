@@ -7,7 +7,7 @@ algorithms", STOC 2002) well enough to pick a short list, which the caller then 
 Only the components in which the query is far from the median are counted. The others are mostly
 noise: on real text, leaving them out finds as many neighbours with half the short list.
 
-The bits are stored as one array per 64 components, so that NumPy's bit operations run over
+The bits are stored as one array per 64 components, so that the bit operations run over
 contiguous words. The kernels of faiss and SimSIMD cannot leave out components, and SimSIMD's is
 slower.
 """
@@ -19,6 +19,8 @@ from typing import Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
+
+from storage import compiled
 
 WORD: Final = 64
 MIN_DIMENSION: Final = 128
@@ -40,7 +42,7 @@ Distances = NDArray[np.unsignedinteger]
 
 
 class Probe(NamedTuple):
-    """A query's sign bits, and a mask of those that count; both of shape (words, 1)."""
+    """A query's sign bits, and a mask of those that count; both of shape (words,)."""
 
     bits: NDArray[np.uint64]
     mask: NDArray[np.uint64]
@@ -72,7 +74,7 @@ def probe(unit: NDArray[np.float32], centre: NDArray[np.float32]) -> Probe:
     bits = np.zeros((2, WORD * words_of(len(centre))), np.bool_)
     np.greater(offsets, 0, out=bits[0, : len(centre)])
     bits[1, np.abs(offsets).argsort()[-counted:]] = True
-    packed = np.packbits(bits, axis=1).view(np.uint64)[:, :, np.newaxis]
+    packed = np.packbits(bits, axis=1).view(np.uint64)
     return Probe(packed[0], packed[1], counted)
 
 
@@ -81,6 +83,11 @@ def distances(signs: NDArray[np.uint64], query: Probe) -> Distances:
     count = signs.shape[1]
     kind = np.dtype(np.uint8) if query.counted < 256 else np.dtype(np.uint16)  # bytes add fastest
     found: Distances = np.zeros(count, kind)
+    if compiled.kernels is not None:
+        for at in range(len(signs)):
+            word, bits, mask = np.ascontiguousarray(signs[at]), query.bits[at], query.mask[at]
+            compiled.kernels.add_distances(word, bits, mask, found)
+        return found
     differing = np.empty(min(count, BLOCK), np.uint64)
     ones = np.empty(len(differing), np.uint8)
     for start in range(0, count, BLOCK):
@@ -108,6 +115,6 @@ def nearest(found: Distances, count: int) -> NDArray[np.intp]:
     if count // step >= len(sample):
         return np.arange(len(found))
     bound = int(np.bincount(sample).cumsum().searchsorted(count // step))
-    while np.count_nonzero(is_near := found <= bound) < count:
+    while len(near := (found <= bound).nonzero()[0]) < count:
         bound += 1
-    return is_near.nonzero()[0]
+    return near

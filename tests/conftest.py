@@ -24,7 +24,12 @@ settings.register_profile("mnemesh", deadline=None, derandomize=True)
 settings.register_profile("explore", deadline=None)
 settings.load_profile("mnemesh")
 
-pytest_plugins = ["tests.support.asyncio_thread", "tests.support.postgres", "tests.support.memory"]
+pytest_plugins = [
+    "tests.support.asyncio_thread",
+    "tests.support.postgres",
+    "tests.support.memory",
+    "tests.support.kernels",
+]
 collect_ignore = ["network"]  # they need root, and run only when named
 
 

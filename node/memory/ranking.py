@@ -17,6 +17,7 @@ from node.ranking.recency import by_time
 from node.ranking.scoring import Pool, Scored
 from storage.model import Memory, NodeId, Resident
 from storage.rows.full_text import WORD_POOL
+from storage.words.best import descending
 from storage.words.terms import text_terms
 
 BETWEEN_PARTS: Final = " / "
@@ -118,7 +119,7 @@ def best_matches(
     """
     scores = alpha * np.maximum(cosines, 0) + (1 - alpha) * ranks / ranks[0]
     scores[: 2 * count // 3] = np.inf
-    return np.sort(np.argsort(-scores, kind="stable")[:count])
+    return np.sort(descending(scores, count))
 
 
 def source_of(cosine: float, words: float) -> Source:

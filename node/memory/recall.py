@@ -264,10 +264,12 @@ def recall_residents(
     Blocks for about 1 ms per query. Does not update access counts.
     """
     widened = [_widened(context, search) for search in searches]
-    nearest = search_vectors_blocking(context, widened)
-    for search, wide, near in zip(searches, widened, nearest, strict=True):
+    # Step by step rather than query by query, which keeps each step's code in the CPU's caches.
+    nearest = [*search_vectors_blocking(context, widened)]
+    matches = [search_words_blocking(context, each) for each in widened]
+    for search, wide, near, words in zip(searches, widened, nearest, matches, strict=True):
         depth = max(search.wanted, COMPARED)
-        candidates = Candidates(context, wide, near, search_words_blocking(context, wide), depth)
+        candidates = Candidates(context, wide, near, words, depth)
         candidates.narrow(search.wanted)
         ranked = candidates.rank(depth)
         hits = tuple(good_hits(context, candidates.question, ranked, search.wanted))

@@ -30,7 +30,7 @@ from node.runtime import app
 from node.runtime.failover import StartAgain
 from node.runtime.roles import Role
 from node.runtime.services import Services
-from node.workers import heap_trim
+from node.workers import compiler, heap_trim
 from node.workers.periodic import every
 from storage.errors import MnemeshError, Unavailable
 from storage.local_node import Notifier
@@ -203,6 +203,7 @@ class Follower:
             "words": (1.0, memory.residency.keep_words),
             "cold memories": (1.0, self._mirror.fill),
             "cold index": (1.0, memory.cold.tick),
+            "compiler": (compiler.INTERVAL_S, partial(compiler.tick, memory)),
             "snapshots": (SNAPSHOT_S, self._save),
             "heap": (heap_trim.INTERVAL_S, heap_trim.HeapTrim().tick),
         }

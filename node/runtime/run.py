@@ -46,7 +46,7 @@ from node.runtime.signals import Signals, receive_signals
 from node.runtime.workspace import Workspace
 from node.telemetry.embedder_health import PROBE_INTERVAL_S
 from node.telemetry.logs import open_logs
-from node.workers import heap_trim
+from node.workers import compiler, heap_trim
 from node.workers.disk_space import check_free_space
 from node.workers.gauges import measure
 from node.workers.periodic import every
@@ -442,6 +442,8 @@ def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) 
     nursery.start_soon(partial(repeat, lambda: 1.0, wanted, name="cold memories"))
     follow = services.memory.cold.tick
     nursery.start_soon(partial(repeat, lambda: 1.0, follow, name="cold index", first_after=0.0))
+    speed_up = partial(compiler.tick, services.memory)
+    nursery.start_soon(partial(repeat, lambda: compiler.INTERVAL_S, speed_up, name="compiler"))
     trim = heap_trim.HeapTrim().tick
     nursery.start_soon(partial(repeat, lambda: heap_trim.INTERVAL_S, trim, name="heap"))
     nursery.start_soon(services.consolidation.run)  # summarises clusters of memories

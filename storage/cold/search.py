@@ -28,7 +28,7 @@ from storage.cold.entries import (
 from storage.cold.segment import Keys, Rows, Segment, key_of_id
 from storage.filters import Filters, readable_agents
 from storage.model import MemoryId, ProjectId, Reader, Visibility, to_ms
-from storage.words.best import descending, largest, summed
+from storage.words.best import Lists, bar, best_documents, descending, summed
 from storage.words.segment import SCALE
 from storage.words.terms import cached_key
 from storage.words.word_index import term_weights
@@ -45,6 +45,7 @@ SPARSE: Final = 8
 """Rows that are fewer than a segment's divided by this are picked out rather than masked."""
 FORWARD_COST: Final = 4
 """Reading a posting by its row takes this many times as long as by its term."""
+MAX_VIEWS: Final = 64
 EXACT_ROWS: Final = 2_048
 """Up to this many rows of a segment are compared by their int8 codes, without the sign bits."""
 
@@ -66,13 +67,22 @@ class Selection:
         self._since = _ms(filters.since)
         ends = [to_ms(each) for each in (filters.until, filters.as_of) if each is not None]
         self._until = min(ends, default=None)
+        is_plain = reader.user_id is None and not filters.has_other_filters
+        self._view = (reader, filters.agents, superseded) if is_plain else None
 
     def parts(self, segment: Segment) -> list[Part]:
         """The rows of a segment that can pass; those of the reader's user are a separate part."""
+        views = segment.views
+        if self._view is not None and (known := views.get(self._view)) is not None:
+            return [Part(segment, self, known[0], None, known[1])]
         users, allowed = self._reader.users, self._allowed(segment)
         is_personal = segment.owners[:, 2] & PERSONAL > 0
         shared = allowed & np.where(is_personal, users.all_users, users.general)
         parts = [self._part(segment, shared, self._labels)]
+        if self._view is not None and parts[0].rows is None and parts[0].visible:
+            if len(views) >= MAX_VIEWS:
+                views.clear()
+            views[self._view] = shared, parts[0].visible
         if self._user is not None:
             own = self._part(segment, allowed & is_personal, [[self._user], *self._labels])
             parts.append(own._replace(is_exact=True))
@@ -194,6 +204,7 @@ class Searcher:
         self.compared = 0
         """Rows that `nearest` compared by their int8 codes."""
         self._postings: dict[tuple[int, bytes], _Postings] = {}
+        self._known_spans: dict[tuple[int, bytes], tuple[NDArray[np.int64], NDArray[np.int64]]] = {}
 
     def nearest(self, unit: NDArray[np.float32], count: int, *, exact: bool = False) -> Hits:
         """The `count` rows with the largest cosines, which are within 0.01.
@@ -220,7 +231,7 @@ class Searcher:
         key_of, counts = keys.searchsorted(asked), np.zeros(len(keys), np.int64)
         for at, part in enumerate(self._parts):
             if part.rows is None:
-                starts, stops = part.segment.spans(keys)
+                starts, stops = self._spans(at, keys)
                 counts += stops - starts
             else:
                 counts += np.bincount(self._selected(at, keys).terms, minlength=len(keys))
@@ -231,19 +242,24 @@ class Searcher:
     def matches(self, terms: Terms, count: int) -> Hits:
         """The `count` rows with the largest BM25 scores."""
         weights = (np.bincount(terms.key_of, terms.weights) / SCALE).astype(np.float32)
-        counted, found = weights.nonzero()[0], []
+        counted, found, least = weights.nonzero()[0], [], 0.0
         for at, part in enumerate(self._parts if len(counted) else ()):
             size = part.segment.size
             if part.rows is not None:
                 rows, owners, impacts = self._selected(at, terms.keys)
                 found.append(summed(size, rows, weights[owners] * impacts))
                 continue
-            rows, lengths, impacts = _lists(part.segment, terms.keys[counted])
-            rows, scores = summed(size, rows, weights[counted].repeat(lengths) * impacts)
-            best = largest(scores, count)
-            if not part.passes(rows[best]).all():
-                best = part.passes(rows).nonzero()[0]
-            found.append((rows[best], scores[best]))
+            starts, stops = self._spans(at, terms.keys)
+            lists = Lists(
+                part.segment.documents, part.segment.impacts, starts[counted], stops[counted]
+            )
+            rows, scores = best_documents(size, lists, weights[counted], count, least)
+            if not part.passes(rows).all():
+                rows, scores = best_documents(size, lists, weights[counted], size, least)
+                passed = part.passes(rows)
+                rows, scores = rows[passed], scores[passed]
+            found.append((rows, scores))
+            least = max(least, bar(scores, count))
         return _best(found, count)
 
     def cosines(self, places: Places, unit: NDArray[np.float32]) -> Scores:
@@ -318,6 +334,13 @@ class Searcher:
             if len(own := (numbers == number).nonzero()[0])
         ]
 
+    def _spans(self, at: int, keys: Keys) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
+        """`Segment.spans` of a part."""
+        found = self._known_spans.get((at, keys.tobytes()))
+        if found is None:
+            found = self._known_spans[at, keys.tobytes()] = self._parts[at].segment.spans(keys)
+        return found
+
     def _selected(self, at: int, keys: Keys) -> _Postings:
         """The postings of ascending terms in a part with listed rows."""
         found = self._postings.get((at, keys.tobytes()))
@@ -382,10 +405,7 @@ def _with_labels(segment: Segment, groups: Sequence[Sequence[int]]) -> Rows:
 
 def _lists(segment: Segment, terms: Keys) -> tuple[Rows, NDArray[np.int64], NDArray[np.uint8]]:
     """The rows with each term, how many they are, and their impacts, which are 0 if wiped."""
-    starts, stops = segment.spans(terms)
-    spans = [slice(0), *map(slice, starts.tolist(), stops.tolist())]
-    rows = np.concatenate([segment.documents[span] for span in spans], dtype=np.intp)
-    return rows, stops - starts, np.concatenate([segment.impacts[span] for span in spans])
+    return Lists(segment.documents, segment.impacts, *segment.spans(terms)).joined()
 
 
 def _postings(segment: Segment, rows: Rows, terms: Keys) -> _Postings:

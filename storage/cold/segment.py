@@ -11,7 +11,7 @@ leaves a valid segment, and `check` finishes the job.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Hashable, Iterator, Mapping
 from hashlib import sha256
 from typing import Any, Final, NamedTuple
 
@@ -19,7 +19,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from storage import signs
-from storage.hot.columns import products
+from storage.codes import estimate_cosines
 
 Rows = NDArray[np.intp]
 Keys = NDArray[np.int64]
@@ -135,6 +135,8 @@ class Segment:
         """Rows by class."""
         self.unwiped: list[Rows] = []
         """Rows that are hidden, and whose bytes remain."""
+        self.views: dict[Hashable, tuple[NDArray[np.bool_], int]] = {}
+        """The classes and number of rows that recent readers of most rows may see."""
 
     @property
     def live(self) -> int:
@@ -169,11 +171,7 @@ class Segment:
 
     def cosines(self, rows: Rows, unit: NDArray[np.float32]) -> NDArray[np.float32]:
         """Cosines, within 0.01, to a unit vector that is padded like the codes."""
-        found = np.empty(len(rows), np.float32)
-        for part in blocks(len(rows), len(unit)):
-            found[part] = products(self.codes.take(rows[part], axis=0), unit)
-        found *= self.scales[rows]
-        return found
+        return estimate_cosines(self.codes, self.scales, rows, unit)
 
     def vectors(self, rows: slice) -> NDArray[np.float32]:
         """The approximate vectors of these rows."""
@@ -205,6 +203,7 @@ class Segment:
         self.counts[0] += len(rows)
         self.classes[rows] = 0
         self.unwiped.append(rows)
+        self.views = {}
 
     def wipe(self) -> None:
         """Overwrite the hidden rows. Their keys go last, so a row without its key is wiped."""

@@ -26,6 +26,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from storage import signs
+from storage.codes import estimate_cosines
 from storage.hot.settings import MAX_CEILING
 from storage.words.best import descending
 
@@ -41,8 +42,6 @@ BLOCK_BYTES: Final = 480 << 10
 A larger array needs a new mmap each time (MAPPED_BYTES in `run.py`), which takes longer than
 the search.
 """
-PRODUCT_BYTES: Final = 128 << 10
-"""Size of the float32 codes that are multiplied at a time."""
 CENTRE_GROWTH: Final = 3
 LAST_CENTRE: Final = 50_000
 """The medians of the sign bits are estimated again whenever the rows have tripled, up to this
@@ -175,7 +174,8 @@ class Rows:
         assert codes.signs is not None
         distances = signs.distances(codes.signs[:, : self.used], signs.probe(query, codes.centre))
         near = signs.nearest(distances, signs.short_list_size(self.used, count))
-        near = near[codes.scales.take(near) > 0]  # not the free rows
+        if self._free:
+            near = near[codes.scales.take(near) > 0]
         cosines = codes.estimates(query, near)
         best = descending(cosines, count)
         return self.labels[near[best]], cosines[best]
@@ -269,10 +269,9 @@ class Int8Codes:
         self, query: NDArray[np.float32], rows: slice | NDArray[np.intp]
     ) -> NDArray[np.float32]:
         """`cosines` without the errors."""
-        codes = self.codes[rows] if isinstance(rows, slice) else self.codes.take(rows, axis=0)
-        found = products(codes, query)
-        found *= self.scales[rows]
-        return found
+        if isinstance(rows, slice):
+            rows = np.arange(*rows.indices(len(self.scales)))
+        return estimate_cosines(self.codes, self.scales, rows, query)
 
     def matches(self, row: int, vector: NDArray[np.float32]) -> bool:
         """Whether this row holds the code of this vector of shape (dim,)."""
@@ -329,15 +328,6 @@ class LazyPages:
 
 def _mapped(size: int) -> mmap.mmap:
     return mmap.mmap(-1, size, mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS)
-
-
-def products(codes: NDArray[np.int8], query: NDArray[np.float32]) -> NDArray[np.float32]:
-    """The inner products of codes of shape (n, dim) with a vector, in blocks that fit the cache."""
-    found, step = np.empty(len(codes), np.float32), max(1, PRODUCT_BYTES // query.nbytes)
-    for start in range(0, len(codes), step):
-        part = slice(start, start + step)
-        np.dot(codes[part].astype(np.float32), query, out=found[part])
-    return found
 
 
 def max_error(query: NDArray[np.float32]) -> float:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Final
+import threading
+from typing import Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
+
+from storage import compiled
 
 Places = NDArray[np.intp]
 Scores = NDArray[np.float32]
@@ -14,6 +17,62 @@ SPARSE: Final = 128
 """With this many documents per posting, sorting the postings beats an array of all documents."""
 SORTING: Final = 256
 """The fixed cost of that sort, in postings."""
+FEW: Final = 128
+"""Up to this many scores are simply sorted."""
+_PLACE: Final = 0xFFFF_FFFF
+
+
+class Lists(NamedTuple):
+    """Some posting lists of a segment: list i is at `starts[i] : stops[i]` of the first two."""
+
+    documents: NDArray[np.int32]
+    impacts: NDArray[np.uint8]
+    starts: NDArray[np.int64]
+    stops: NDArray[np.int64]
+
+    def joined(self) -> tuple[Places, NDArray[np.int64], NDArray[np.uint8]]:
+        """Their documents, their lengths, and their impacts, which are 0 if erased."""
+        spans = [slice(0), *map(slice, self.starts.tolist(), self.stops.tolist())]
+        documents = np.concatenate([self.documents[span] for span in spans], dtype=np.intp)
+        impacts = np.concatenate([self.impacts[span] for span in spans])
+        return documents, self.stops - self.starts, impacts
+
+
+class _Scratch(threading.local):
+    """The arrays of `kernels.sum_postings`; new ones would cost a page fault per 4 KiB."""
+
+    sums: Scores = np.zeros(0, np.float32)
+    keys: NDArray[np.int64] = np.zeros(0, np.int64)
+
+
+_scratch: Final = _Scratch()
+
+
+def best_documents(
+    size: int, lists: Lists, weights: Scores, count: int, least: float = 0.0
+) -> tuple[Places, Scores]:
+    """The `count` documents below `size` with the largest weighted sums, descending, and the sums.
+
+    Sums below `least` are left out; it is the `bar` that earlier segments have set.
+    """
+    if compiled.kernels is None:
+        documents, lengths, impacts = lists.joined()
+        documents, sums = summed(size, documents, weights.repeat(lengths) * impacts)
+        best = (sums >= least).nonzero()[0]
+        best = best[descending(sums[best], count)]
+        return documents[best], sums[best]
+    if len(_scratch.keys) <= size:
+        _scratch.sums, _scratch.keys = np.zeros(size, np.float32), np.empty(size + 1, np.int64)
+    found = compiled.kernels.sum_postings(
+        *lists, weights, least, _scratch.sums[:size], _scratch.keys
+    )
+    keys = _smallest(_scratch.keys[:found], count)
+    return keys & _PLACE, (~keys >> 32).astype(np.int32).view(np.float32)
+
+
+def bar(scores: Scores, count: int) -> float:
+    """The score needed to be among the best `count`, given some descending scores."""
+    return float(scores[count - 1]) if 0 < count <= len(scores) else 0.0
 
 
 def summed(size: int, documents: Places, addends: Scores) -> tuple[Places, Scores]:
@@ -29,20 +88,29 @@ def summed(size: int, documents: Places, addends: Scores) -> tuple[Places, Score
     return found, sums.take(found)
 
 
-def largest(scores: Scores, count: int) -> Places:
-    """The positions of the `count` largest scores, unordered; of equal ones the first."""
-    if len(scores) <= count:
-        return np.arange(len(scores))
-    least = np.partition(scores, len(scores) - count)[len(scores) - count]
-    found: Places = (scores >= least).nonzero()[0]
-    if len(found) == count:
-        return found
-    is_above = scores[found] > least
-    above = found[is_above]
-    return np.concatenate((above, found[~is_above][: count - len(above)]))
-
-
 def descending(scores: Scores, count: int) -> Places:
-    """`largest`, with the largest first."""
-    best = largest(scores, count)
-    return best[(-scores[best]).argsort(kind="stable")]
+    """The positions of the `count` largest scores, the largest first; of equal ones the first."""
+    if len(scores) <= FEW:
+        return (-scores).argsort(kind="stable")[:count]
+    return _smallest(sort_keys(scores), count) & _PLACE
+
+
+def sort_keys(scores: Scores) -> NDArray[np.int64]:
+    """Integers that sort by descending score, then by position, which is their lower half.
+
+    NumPy sorts distinct integers several times as fast as it ranks floats with many ties.
+    """
+    keys = scores.astype(np.float32, copy=False).view(np.int32).astype(np.int64)
+    keys ^= ~(keys >> 31 & 0x7FFF_FFFF)  # the bits of a negative float rise as it falls
+    keys <<= 32
+    keys |= np.arange(len(keys))
+    return keys
+
+
+def _smallest(keys: NDArray[np.int64], count: int) -> NDArray[np.int64]:
+    """The `count` smallest, ascending; reorders `keys`."""
+    if count < len(keys):
+        keys.partition(count)
+        keys = keys[:count]
+    keys.sort()
+    return keys

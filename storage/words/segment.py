@@ -16,6 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from storage.model import ID_BYTES
+from storage.words.best import Lists
 from storage.words.terms import EXACT_WEIGHT, TextTerms, key_of
 
 K1: Final = 1.2
@@ -125,6 +126,11 @@ class Segment:
             np.concatenate(documents, dtype=np.intp),
             np.concatenate([self.impacts[span] for span in spans]),
         )
+
+    def lists(self, keys: NDArray[np.int64]) -> Lists:
+        """The posting lists of these terms, which are at least one."""
+        starts, stops = zip(*self._spans(keys), strict=True)
+        return Lists(self.documents, self.impacts, np.array(starts), np.array(stops))
 
     def holds(self, ids: Collection[bytes]) -> set[bytes]:
         """Those of these memories that are documents here."""

@@ -29,7 +29,7 @@ from storage.foreground import pause
 from storage.hot.lookup import ResidentLookup
 from storage.model import ID_BYTES
 from storage.words import segment, terms
-from storage.words.best import descending, largest, summed
+from storage.words.best import bar, best_documents, descending, summed
 from storage.words.saved_words import SavedWords
 from storage.words.segment import MAX_WEIGHT, SCALE, IndexPart, Postings, Segment
 from storage.words.user_words import UserWords
@@ -97,7 +97,8 @@ class TermScores(NamedTuple):
     terms: int = 0
     counted: NDArray[np.intp] = np.empty(0, np.intp)
     """The terms with a weight."""
-    parts: Sequence[_Matched] = ()
+    parts: Sequence[Callable[[], _Matched]] = ()
+    """Most searches never need the postings, so those of segments are read on demand."""
 
     def of(self, labels: Labels) -> NDArray[np.float32]:
         """The addends for these distinct labels, of shape (n, terms)."""
@@ -108,7 +109,8 @@ class TermScores(NamedTuple):
         ordered = labels[order]
         is_near = np.zeros(FILTER_SIZE, np.bool_)  # saves a binary search for most postings
         is_near[labels & (FILTER_SIZE - 1)] = True
-        for part in self.parts:
+        for read in self.parts:
+            part = read()
             theirs = part.labels.take(part.documents, mode="clip")
             near = is_near[theirs & (FILTER_SIZE - 1)].nonzero()[0]
             theirs = theirs[near]
@@ -300,14 +302,11 @@ class WordIndex:
             weights = term_weights(words, rows, total) if given is None else given
             counted = weights.nonzero()[0]
             asked = keys[counted], weights[counted] / np.float32(SCALE)
-            matched = [
-                _matched(part, *asked, among or check)
-                for (part, check), has_any in zip(
-                    searched, (by_part @ weights).tolist(), strict=True
-                )
-                if has_any or check  # with `allowed` the counts are estimates
-            ]
-            found = [_best(*each, count) for each in matched]
+            found, least = [], 0.0
+            for (part, check), has_any in zip(searched, (by_part @ weights).tolist(), strict=True):
+                if has_any or check:  # with `allowed` the counts are estimates
+                    found.append(_best(part, *asked, among or check, count, least))
+                    least = max(least, bar(found[-1][1], count))
         labels = np.concatenate([np.empty(0, np.int64), *(each[0] for each in found)])
         scores = np.concatenate([np.empty(0, np.float32), *(each[1] for each in found)])
         by_label = labels.argsort()
@@ -317,7 +316,7 @@ class WordIndex:
             labels, scores = labels[is_first], scores[is_first]
         order = descending(scores, count)
         by_term = dict(zip(every, weights.tolist(), strict=True))
-        addends = TermScores(len(every), counted, [each for _, each in matched])
+        addends = TermScores(len(every), counted, [each[2] for each in found])
         return WordHits(labels[order], scores[order], by_term, rows, addends)
 
     def score(self, text: str, weights: Mapping[str, float]) -> float:
@@ -463,24 +462,40 @@ class WordIndex:
         return segment.merge(segments, [self._residents.are_live(each.labels) for each in segments])
 
 
-def _best(part: _Searched, matched: _Matched, count: int) -> tuple[Labels, NDArray[np.float32]]:
-    """Labels and scores of the `count` best documents of a part, unordered."""
+def _best(
+    part: _Searched,
+    keys: NDArray[np.int64],
+    weights: NDArray[np.float32],
+    allowed: Allowed | None,
+    count: int,
+    least: float,
+) -> tuple[Labels, NDArray[np.float32], Callable[[], _Matched]]:
+    """Labels and scores of the `count` best documents of a part, and its postings.
+
+    They are in descending order unless they are fewer. Those below `least` may be left out.
+    """
+    if allowed is None and isinstance(part, Segment):
+        documents, scores = best_documents(part.size, part.lists(keys), weights, count, least)
+        return part.labels.take(documents), scores, partial(_matched, part, keys, weights, None)
+    matched = _matched(part, keys, weights, allowed)
     documents, scores = summed(part.size, matched.documents, matched.addends)
-    best = largest(scores, count)
-    return part.labels.take(documents[best]), scores[best]
+    if len(scores) >= count:
+        best = descending(scores, count)
+        documents, scores = documents[best], scores[best]
+    return part.labels.take(documents), scores, lambda: matched
 
 
 def _matched(
     part: _Searched, keys: NDArray[np.int64], weights: NDArray[np.float32], allowed: Allowed | None
-) -> tuple[_Searched, _Matched]:
-    """A part with its weighted postings of these terms."""
+) -> _Matched:
+    """The weighted postings of these terms in a part."""
     counts, documents, impacts = part.find(keys)
     addends, ends = weights.repeat(counts), np.cumsum(counts)
     addends *= impacts
     if allowed is not None:
         passed = allowed(part.labels.take(documents, mode="clip")).nonzero()[0]
         documents, addends, ends = documents[passed], addends[passed], passed.searchsorted(ends)
-    return part, _Matched(part.labels, documents, addends, ends)
+    return _Matched(part.labels, documents, addends, ends)
 
 
 def _count(part: _Searched, keys: NDArray[np.int64], allowed: Allowed | None) -> NDArray[np.int64]:

@@ -19,6 +19,8 @@ from node.memory.drafts import Draft
 from node.memory.modify import Changes, modify
 from node.memory.remember import remember_batch
 from node.ranking.scoring import SHORTLIST
+from node.workers import compiler
+from storage import compiled
 from storage.cold.files import MANIFEST
 from storage.cold.segment import key_of_id, keys_of_ids
 from storage.filters import Filters
@@ -76,6 +78,22 @@ async def test_hits_and_scores_are_the_same_hot_and_cold(world: World) -> None:
     assert [x.score for x in cold.hits] == pytest.approx([x.score for x in hot.hits], abs=0.005)
 
 
+async def test_a_large_node_compiles_its_searches_and_finds_the_same(world, monkeypatch) -> None:
+    monkeypatch.setattr(compiled, "kernels", None)
+    monkeypatch.setattr(compiled, "load", compiled.load.__wrapped__)
+    agent = await world.agent("a1")
+    await notes(world, agent)
+    evict_all(world)
+    await saved(world)
+    await compiler.tick(world.context)
+    assert compiled.kernels is None
+    before = await world.recall(agent, "word7 topic3")
+    monkeypatch.setattr(compiler, "FROM_ROWS", 30)
+    await compiler.tick(world.context)
+    assert compiled.kernels is not None
+    assert await world.recall(agent, "word7 topic3") == before
+
+
 async def test_word_scores_do_not_depend_on_which_memories_are_loaded_first(world: World) -> None:
     agent, hot = await world.agent("a1"), world.context.residency
     world.configure(min_score=0.0)
@@ -94,6 +112,7 @@ async def test_word_scores_do_not_depend_on_which_memories_are_loaded_first(worl
 
 
 @pytest.mark.parametrize("filters", [Filters(), Filters(pinned=False)], ids=["all", "filtered"])
+@pytest.mark.usefixtures("either_search")
 async def test_conversations_rank_the_same_hot_and_cold(world: World, filters: Filters) -> None:
     agent, other = await world.agent("a1"), await world.agent("a2")
     said = ("do you like the {}?", "I saw the {} twice", "Thanks, Ann! A {}!", "the {} is mine")

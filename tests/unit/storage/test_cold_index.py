@@ -27,6 +27,8 @@ from storage.model import MemoryKind, Reader, Resident, Visibility
 from storage.users import EVERYONE, GENERAL, UserView
 from storage.words.terms import key_of, query_words
 
+pytestmark = pytest.mark.usefixtures("either_search")
+
 DIMENSION = 128
 AGENT, OTHER = b"agent number one", b"agent number two"
 PROGRESS = Progress("database", "1:1:", None)
@@ -113,6 +115,16 @@ def test_the_scan_finds_the_nearest_and_compares_a_user_exactly(tmp_path: Path) 
     search.nearest(vector(1), 10)
     assert search.compared == 2_500
     assert measure(index.segments, random.Random(1)) is not None
+
+
+def test_a_readers_cached_view_serves_no_other_and_follows_removals(index: ColdIndex) -> None:
+    assert [searcher(index).visible for _ in range(2)] == [120, 120]
+    assert Searcher(index.readable(), Selection(Reader(OTHER), NO_FILTERS, False, 0)).visible == 0
+    assert searcher(index, filters=Filters(tags=frozenset({"none"}))).visible == 0
+    assert searcher(index, UserView("ann", general=False)).visible == 0
+    index.wipe([entry(3).id])
+    assert searcher(index).visible == 119
+    assert by_words(index, "unique3") == {}
 
 
 def test_a_large_hot_graph_is_scanned(monkeypatch: pytest.MonkeyPatch) -> None:

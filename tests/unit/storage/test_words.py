@@ -26,6 +26,8 @@ from storage.words.terms import (
 )
 from storage.words.word_index import BUFFER_ROWS, LONG_DOCUMENT, Document, WordIndex
 
+pytestmark = pytest.mark.usefixtures("either_search")
+
 WORDS = [f"{first}{second}" for first in "bdfgklmnprst" for second in ("ar", "ol", "ux", "em")]
 
 

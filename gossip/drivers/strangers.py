@@ -102,6 +102,10 @@ class FirstContacts:
         access = self.replica.access.current
         for peer in access.nodes() if rejecting else ():
             addresses = rejecting.intersection(self.links.roster.addresses_of(peer, access))
+            if self.links.is_direct(peer):  # it has admitted this node since, and dialled first
+                for address in addresses:
+                    self.members.dial_faults.pop(address, None)
+                continue
             unknown = {*self.hellos.named_projects(peer)} - self.links.roster.removed_by.keys()
             is_due = peer not in self._asked_ms or mono - self._asked_ms[peer] >= ASK_AGAIN_MS
             if addresses and unknown and is_due:

@@ -14,6 +14,7 @@ from erasure import driver, requests
 from erasure.requests import EraseRequest
 from erasure.tombstone import sign_tombstone
 from gossip import service, views
+from gossip.drivers.strangers import FirstContacts
 from gossip.drivers.tombstone_repair import TombstoneRepair
 from gossip.wire.messages import Ack, AckStatus, Copy, Hop, TombPull, TombSynced
 from storage.errors import ScopeErased
@@ -244,3 +245,25 @@ async def _closed(node: MeshNode, agent: AgentProfile) -> bool:
 
 async def _open(node: MeshNode, agent: AgentProfile) -> bool:
     return not await _closed(node, agent)
+
+
+async def test_a_member_that_once_refused_a_newcomer_is_not_asked_why_once_linked(
+    town: Town, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    a, b = [await town.node(name) for name in "ab"]
+    await town.join("p", a, b)
+    await a.linked(b)
+    asked = []
+
+    async def ask(_, peer, addresses):
+        asked.append(peer)
+
+    monkeypatch.setattr(FirstContacts, "_ask", ask)
+    mesh = a.mesh
+    addresses = mesh.members.addresses(b.id)
+    assert addresses
+    mesh.members.dial_faults.update(dict.fromkeys(addresses, "certificate_not_admitted"))
+    parts = mesh.replica, mesh.links, mesh.members, mesh.hellos, mesh.roster_exchange
+    await FirstContacts(*parts).ask_if_removed()
+    assert asked == []
+    assert mesh.members.working_addresses(b.id) == addresses

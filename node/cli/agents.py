@@ -9,6 +9,7 @@ from typing import IO, Any, Final
 from urllib.parse import quote
 
 import click
+from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
@@ -285,7 +286,7 @@ def _read_agent(file: Path, opened: IO[str]) -> dict[str, Any]:
         else:
             value = parse_json(start)
         return {"key": value["key"], **value}
-    except (ValueError, KeyError, TypeError) as error:
+    except (ValueError, KeyError, TypeError, UnsupportedAlgorithm) as error:
         raise Failure(f"{file}: not a file from `mnemesh agent move` or an agent key") from error
 
 

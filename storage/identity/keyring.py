@@ -14,12 +14,13 @@ from pathlib import Path
 
 import msgspec
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature, InvalidTag
+from cryptography.exceptions import InvalidSignature, InvalidTag, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import (
     Ed25519PrivateKey,
     Ed25519PublicKey,
 )
+from cryptography.hazmat.primitives.asymmetric.types import CertificatePublicKeyTypes
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.x509.oid import NameOID
 
@@ -69,10 +70,8 @@ def node_id_of(certificate_der: bytes) -> NodeId:
 
     Raises ValueError for a malformed certificate.
     """
-    spki = (
-        x509.load_der_x509_certificate(certificate_der)
-        .public_key()
-        .public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
+    spki = _public_key(certificate_der).public_bytes(
+        serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
     )
     return hashlib.blake2b(spki, digest_size=ID_BYTES).digest()
 
@@ -84,10 +83,17 @@ def agent_id_of(public: bytes) -> AgentId:
 
 def certificate_key(certificate_der: bytes) -> bytes:
     """The raw Ed25519 key of a certificate. Raises ValueError for another key type."""
-    key = x509.load_der_x509_certificate(certificate_der).public_key()
+    key = _public_key(certificate_der)
     if not isinstance(key, Ed25519PublicKey):
         raise ValueError("the certificate's key is not Ed25519")
     return key.public_bytes_raw()
+
+
+def _public_key(certificate_der: bytes) -> CertificatePublicKeyTypes:
+    try:
+        return x509.load_der_x509_certificate(certificate_der).public_key()
+    except (UnsupportedAlgorithm, x509.InvalidVersion) as error:
+        raise ValueError("the certificate has an unknown version or key type") from error
 
 
 def fingerprint_of(certificate_der: bytes) -> bytes:
@@ -421,7 +427,7 @@ class KeyStore:
             self._files.write(path, _pem(Ed25519PrivateKey.generate()))
         try:
             key = serialization.load_pem_private_key(self._files.read(path), password=None)
-        except (ValueError, TypeError) as error:
+        except (ValueError, TypeError, UnsupportedAlgorithm) as error:
             raise KeyStoreError(f"{path} is damaged or not a private key") from error
         if not isinstance(key, Ed25519PrivateKey):
             raise KeyStoreError(f"{path} is not an Ed25519 key")
@@ -437,7 +443,7 @@ class KeyStore:
 def _certificate(path: Path, pem: bytes) -> bytes:
     try:
         return x509.load_pem_x509_certificate(pem).public_bytes(serialization.Encoding.DER)
-    except ValueError as error:
+    except (ValueError, x509.InvalidVersion) as error:
         raise KeyStoreError(f"{path} is not a certificate") from error
 
 

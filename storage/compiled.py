@@ -1,6 +1,6 @@
 """Switches the searches of this process from NumPy to the compiled loops of `kernels`.
 
-Both find the same rows. Compiling takes seconds and 60 MB, which only a large store repays, and a
+Both find the same rows. Compiling takes seconds and 70 MiB, which only a large store repays, and a
 sandbox may forbid it.
 """
 

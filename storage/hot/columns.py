@@ -42,6 +42,8 @@ BLOCK_BYTES: Final = 480 << 10
 A larger array needs a new mmap each time (MAPPED_BYTES in `run.py`), which takes longer than
 the search.
 """
+SCAN_ROWS: Final = BLOCK_BYTES // 2
+"""Rows that get one short list, so that their distances fit into BLOCK_BYTES."""
 CENTRE_GROWTH: Final = 3
 LAST_CENTRE: Final = 50_000
 """The medians of the sign bits are estimated again whenever the rows have tripled, up to this
@@ -172,8 +174,12 @@ class Rows:
         codes = self.codes
         self.prepare_scan()
         assert codes.signs is not None
-        distances = signs.distances(codes.signs[:, : self.used], signs.probe(query, codes.centre))
-        near = signs.nearest(distances, signs.short_list_size(self.used, count))
+        probe, lists = signs.probe(query, codes.centre), []
+        for start in range(0, self.used, SCAN_ROWS):
+            block = codes.signs[:, start : min(start + SCAN_ROWS, self.used)]
+            size = signs.short_list_size(block.shape[1], count)
+            lists.append(start + signs.nearest(signs.distances(block, probe), size))
+        near = np.concatenate(lists)
         if self._free:
             near = near[codes.scales.take(near) > 0]
         cosines = codes.estimates(query, near)

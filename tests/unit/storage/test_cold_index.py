@@ -129,6 +129,7 @@ def test_a_readers_cached_view_serves_no_other_and_follows_removals(index: ColdI
 
 def test_a_large_hot_graph_is_scanned(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("storage.hot.state.SCAN_RESIDENTS", 1)
+    monkeypatch.setattr("storage.hot.columns.SCAN_ROWS", 900)
     graph = HotGraph(DIMENSION, HotSettings(exact_limit=0, m=2, ef_construction=2), lambda: 0)
     vectors = np.array([*map(vector, range(2_000))])
     residents = [

@@ -172,10 +172,10 @@ async def test_a_rotated_node_keeps_its_links_and_evidence_and_its_old_key_is_re
         erasure_id = await erase(a, Scope(ScopeKind.AGENT, agent.id))
 
         async def is_closed() -> bool:
+            # The state first, since closing queues one more document.
+            status = await requests.status(a.mesh.replica.erasure, erasure_id)
             waiting = await a.value("SELECT count(*) FROM outbox WHERE state IN ('ready', 'sent')")
-            return (
-                await requests.status(a.mesh.replica.erasure, erasure_id)
-            ).state == "closed" and not waiting
+            return status.state == "closed" and not waiting
 
         await until(is_closed, "the closure")
         return erasure_id

@@ -160,7 +160,8 @@ def expect_drawn(canvas: Locator) -> None:
         try:
             picture = base64.b64encode(canvas.screenshot()).decode()
         except Error as error:
-            if "not attached to the DOM" not in error.message:
+            # An element that is replaced during its screenshot gives either message.
+            if not any(each in error.message for each in ("not attached", "either not visible")):
                 raise
             return False
         return bool(canvas.page.evaluate(COLOURED, picture) > 10)

@@ -97,7 +97,10 @@ def test_a_folder_of_documents_is_read_as_a_whole(command: list[str], tmp_path: 
     assert (done.returncode, json.loads(done.stdout)["result"]) == (0, "complete")
 
 
-def test_the_help_says_what_the_files_are_and_where_keys_come_from(command: list[str]) -> None:
+def test_the_help_says_what_the_files_are_and_where_keys_come_from(
+    command: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
     done = subprocess.run(
         [*command, "--help"], cwd=ROOT, capture_output=True, text=True, check=False
     )

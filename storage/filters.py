@@ -1,7 +1,8 @@
 """Which memories a query may return: those visible to the reader that match the filters.
 
 Both rules exist twice, here for memories in the hot graph and in SQL for rows: `visible` is the
-function `memory_visible` of the schema, `passes` the function `memory_passes`.
+function `memory_visible` of the schema, `passes` the functions `memory_passes` and
+`in_repository`.
 """
 
 from __future__ import annotations
@@ -9,9 +10,10 @@ from __future__ import annotations
 import struct
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
+from functools import lru_cache
 from typing import Any, Final
 
-from storage.metadata import matches, required_values
+from storage.metadata import matches, metadata_object, required_values
 from storage.model import (
     EPOCH,
     NO_DETAILS,
@@ -25,6 +27,10 @@ from storage.model import (
     to_ms,
 )
 
+REPOSITORY: Final = "repository"
+"""The metadata key that names the code repository to which a memory belongs."""
+CONVERSATION: Final = ("turn", "session-summary")
+"""The source types of what was said in a session."""
 _REAL: Final = struct.Struct("f")
 
 
@@ -60,6 +66,8 @@ class Filters:
     sequence: str | None = None  # the conversation or file that a memory is a part of
     metadata: str | None = None
     as_of: datetime | None = None  # only what was true at this time
+    repository: str | None = None  # see `in_repository`
+    unassigned: bool = False  # with `repository`: also conversations that belong to none
 
     def ending_at_as_of(self) -> Filters:
         """The filters with `as_of` as an upper time bound only, whatever was superseded."""
@@ -121,7 +129,33 @@ def passes(memory: Resident, filters: Filters) -> bool:
         return False
     if filters.sequence is not None and details.sequence != filters.sequence:
         return False
+    if filters.repository is not None and not in_repository(
+        memory, filters.repository, unassigned=filters.unassigned
+    ):
+        return False
     return filters.metadata is None or matches(details.metadata, filters.metadata)
+
+
+@lru_cache(maxsize=1_024)  # the turns of a repository have only a few different texts
+def repository_of(metadata: str | None) -> str | None:
+    """The repository that a memory with this metadata belongs to."""
+    name = metadata_object(metadata).get(REPOSITORY)
+    return name if isinstance(name, str) else None
+
+
+def in_repository(memory: Resident, repository: str, *, unassigned: bool = False) -> bool:
+    """Whether a memory applies to work in a repository.
+
+    A conversation applies only where it took place, so one without a repository applies nowhere,
+    unless `unassigned`. Any other memory applies everywhere if it has no repository, or if it is
+    shared with a project.
+    """
+    details = memory.details or NO_DETAILS
+    own, is_said = repository_of(details.metadata), details.source_type in CONVERSATION
+    if own is None:
+        return unassigned or not is_said
+    is_shared = memory.project_id is not None and memory.visibility is Visibility.GLOBAL
+    return own == repository or (is_shared and not is_said)
 
 
 def _was_true(memory: Resident, at_ms: int) -> bool:
@@ -150,6 +184,8 @@ def arguments(filters: Filters) -> dict[str, Any]:
         "of_source_id": filters.source_id,
         "of_sequence": filters.sequence,
         "of_metadata": filters.metadata,
+        "of_repository": filters.repository,
+        "unassigned": filters.unassigned,
     }
 
 

@@ -2046,6 +2046,7 @@ class Api:
         include_general: bool | None = None,
         all_users: bool | None = None,
         about: str | None = None,
+        repository: str | None = None,
         cursor: str | None = None,
         offset: int | None = None,
         limit: int | None = None,
@@ -2081,6 +2082,7 @@ class Api:
                 "include_general": include_general,
                 "all_users": all_users,
                 "about": about,
+                "repository": repository,
                 "cursor": cursor,
                 "offset": offset,
                 "limit": limit,
@@ -3035,6 +3037,8 @@ class Api:
         reach: Literal["local", "auto", "mesh"] | None = None,
         entities: Sequence[str] | None = None,
         folder: str | None = None,
+        repository: str | None = None,
+        include_unassigned: bool | None = None,
     ) -> types.Recalled:
         """Search memories by text or vector.
 
@@ -3047,7 +3051,8 @@ class Api:
         what is known about them is searched instead of what the query names. With `around` each hit
         has the memories up to so many positions before and after it in its sequence. `as_of`
         answers from what was true at that time. `now` is the moment and time zone from which
-        "yesterday" counts.
+        "yesterday" counts. `repository` leaves out what belongs to other code repositories, and
+        conversations that belong to none unless `include_unassigned`.
 
         Defaults: `include_general=True`, `limit=10`.
         HTTP: `POST /api/memory/recall`. Access: recall.
@@ -3078,6 +3083,8 @@ class Api:
                 "reach": reach,
                 "entities": entities,
                 "folder": folder,
+                "repository": repository,
+                "include_unassigned": include_unassigned,
             },
             is_read=False,
         )

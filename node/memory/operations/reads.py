@@ -130,13 +130,17 @@ class HistoryInput(GetInput):
 
 @dataclass(slots=True, kw_only=True)
 class ListInput(HitFilters):
-    """A page of memories, after a cursor or an offset; `about` filters by the owning agent."""
+    """A page of memories, after a cursor or an offset; `about` filters by the owning agent.
+
+    `repository` leaves out what belongs to other code repositories.
+    """
 
     agent_id: Name | None = None
     user_id: User = None
     include_general: IncludeGeneral = True
     all_users: AllUsers = False
     about: Name | None = None
+    repository: Name | None = None
     cursor: MemoryCursor | None = None
     offset: Annotated[int, clamped(0, 0, MAX_OFFSET)] = 0
     limit: Annotated[int, clamped(50, 1, 200)] = 50
@@ -234,6 +238,8 @@ async def page(call: Call, given: ListInput) -> MemoryPage:
     filters = resolve_filters(call, agent, given)
     if given.about is not None:
         filters = replace(filters, agents=frozenset([call.named_agent(given.about, "about")]))
+    if given.repository is not None:
+        filters = replace(filters, repository=given.repository, unassigned=True)
     rows, more = await reads.page(
         call.services.memory,
         agent,

@@ -98,6 +98,8 @@ class RecallInput(Input):
     about them is searched instead of what the query names. With `around` each hit has the memories
     up to so many positions before and after it in its sequence. `as_of` answers from what was
     true at that time. `now` is the moment and time zone from which "yesterday" counts.
+    `repository` leaves out what belongs to other code repositories, and conversations that belong
+    to none unless `include_unassigned`.
     """
 
     RULES: ClassVar[Mapping[str, Any]] = {
@@ -140,6 +142,8 @@ class RecallInput(Input):
     reach: RecallReach | None = None
     entities: Annotated[list[Id], described(maxItems=MAX_FOCAL)] = field(default_factory=list)
     folder: Annotated[StorableText, Field(max_length=4_096)] = ""
+    repository: Name | None = None
+    include_unassigned: bool = False
 
 
 @dataclass(slots=True, kw_only=True)
@@ -288,7 +292,10 @@ def _filters_of(call: Call, agent: AgentProfile, given: RecallInput) -> Filters:
             raise InvalidInput(f"{name} is given twice")
         short[field_name] = (value,) if name in ("about", "project") else value
     filters = replace(given.filters, **short) if short else given.filters
-    return resolve_filters(call, agent, filters)
+    found = resolve_filters(call, agent, filters)
+    if given.repository is None:
+        return found
+    return replace(found, repository=given.repository, unassigned=given.include_unassigned)
 
 
 def _kind(name: str) -> MemoryKind:

@@ -353,6 +353,18 @@ CREATE FUNCTION public.id_key(id bytea) RETURNS bigint
     SELECT ('x' || encode(substr(sha256(id), 1, 8), 'hex'))::bit(64)::bigint
 $$;
 
+CREATE FUNCTION public.in_repository(metadata json, source_type text, project_id bytea, visibility text, repository text, unassigned boolean) RETURNS boolean
+    LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    AS $$
+    SELECT repository IS NULL OR CASE
+        WHEN json_typeof(metadata -> 'repository') IS DISTINCT FROM 'string'
+            THEN unassigned OR coalesce(source_type, '') NOT IN ('turn', 'session-summary')
+        ELSE metadata ->> 'repository' = repository
+            OR (project_id IS NOT NULL AND visibility = 'global'
+                AND coalesce(source_type, '') NOT IN ('turn', 'session-summary'))
+    END
+$$;
+
 CREATE FUNCTION public.is_general(user_id text) RETURNS boolean
     LANGUAGE sql IMMUTABLE PARALLEL SAFE
     AS $$

@@ -35,6 +35,7 @@ WITH matches AS MATERIALIZED (
           AND (:of_source_id::text IS NULL OR w.source_id = :of_source_id::text)
           AND (:of_sequence::text IS NULL OR w.sequence = :of_sequence::text)
           AND metadata_passes(w.metadata, :of_metadata::jsonb)
+          AND in_repository(w.metadata, w.source_type, w.project_id, w.visibility, :of_repository, :unassigned)
         LIMIT :cap
     ) h
 ), typical AS MATERIALIZED (

@@ -61,6 +61,7 @@ WITH readable AS MATERIALIZED (
               AND memory_passes(r, :of_agents, :of_projects, :of_kinds, :of_types, :with_tags, :by_who, :since, :until,
                                 :importance_min, :is_pinned, :of_visibility, :of_label, :of_source_type,
                                 :of_source_id, :of_sequence, :of_metadata)
+              AND in_repository(r.metadata, r.source_type, r.project_id, r.visibility, :of_repository, :unassigned)
             OFFSET 0))
     WHERE v.hop = :hop AND (c.kind = 'constraint' OR p.rank <= :aspects)
 ), texts AS (
@@ -73,6 +74,7 @@ WITH readable AS MATERIALIZED (
               AND memory_passes(r, :of_agents, :of_projects, :of_kinds, :of_types, :with_tags, :by_who, :since, :until,
                                 :importance_min, :is_pinned, :of_visibility, :of_label, :of_source_type,
                                 :of_source_id, :of_sequence, :of_metadata)
+              AND in_repository(r.metadata, r.source_type, r.project_id, r.visibility, :of_repository, :unassigned)
             OFFSET 0))
         LIMIT :texts) n
     JOIN memories m ON m.id = n.memory_id
@@ -93,6 +95,7 @@ WITH readable AS MATERIALIZED (
               AND memory_passes(r, :of_agents, :of_projects, :of_kinds, :of_types, :with_tags, :by_who, :since, :until,
                                 :importance_min, :is_pinned, :of_visibility, :of_label, :of_source_type,
                                 :of_source_id, :of_sequence, :of_metadata)
+              AND in_repository(r.metadata, r.source_type, r.project_id, r.visibility, :of_repository, :unassigned)
             OFFSET 0))
     GROUP BY h.memory_id ORDER BY 2 DESC, 1 LIMIT :hinted
 ), others AS (

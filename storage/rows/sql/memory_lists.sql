@@ -23,6 +23,7 @@ WHERE memory_visible(m, :reader, :policy, :group, :projects, :project, :confined
   AND memory_passes(m, :of_agents, :of_projects, :of_kinds, :of_types, :with_tags, :by_who, :since, :until,
                     :importance_min, :is_pinned, :of_visibility, :of_label, :of_source_type, :of_source_id,
                     :of_sequence, :of_metadata)
+  AND in_repository(m.metadata, m.source_type, m.project_id, m.visibility, :of_repository, :unassigned)
   AND true_at(m.created_at, m.superseded_at, :as_of)
   AND (:before_at::timestamptz IS NULL
        OR (m.created_at, m.first_hlc, m.id) < (:before_at::timestamptz, :before_hlc::bigint, :before_id::bytea))
@@ -39,6 +40,7 @@ WHERE memory_visible(m, :reader, :policy, :group, :projects, :project, :confined
   AND memory_passes(m, :of_agents, :of_projects, :of_kinds, :of_types, :with_tags, :by_who, :since, :until,
                     :importance_min, :is_pinned, :of_visibility, :of_label, :of_source_type, :of_source_id,
                     :of_sequence, :of_metadata)
+  AND in_repository(m.metadata, m.source_type, m.project_id, m.visibility, :of_repository, :unassigned)
   AND true_at(m.created_at, m.superseded_at, :as_of)
   AND (:after_position::integer IS NULL
        OR (coalesce(m.position, 2147483647), m.first_hlc, m.id) > (:after_position::integer, :after_hlc::bigint, :after_id::bytea))
@@ -129,6 +131,7 @@ WHERE m.id = ANY ((SELECT :ids::bytea[])::bytea[])
   AND memory_passes(m, :of_agents, :of_projects, :of_kinds, :of_types, :with_tags, :by_who, :since, :until,
                     :importance_min, :is_pinned, :of_visibility, :of_label, :of_source_type, :of_source_id,
                     :of_sequence, :of_metadata)
+  AND in_repository(m.metadata, m.source_type, m.project_id, m.visibility, :of_repository, :unassigned)
   AND true_at(m.created_at, m.superseded_at, :as_of)
   AND (:importance_max::real IS NULL OR m.importance <= :importance_max::real)
   AND strpos(lower(concat_ws(' ', m.content COLLATE unicode_case, m.who, m.type, m.source_type, m.source_id,

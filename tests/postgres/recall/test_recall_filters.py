@@ -59,10 +59,12 @@ def a_row(rng: random.Random, number: int) -> Memory:
         pinned=rng.random() < 0.5,
         visibility=rng.choice([Visibility.GLOBAL, Visibility.PRIVATE]),
         scope_label=rng.choice([None, "team-a", "a:b"]),
-        source_type=rng.choice([None, "file"]),
+        source_type=rng.choice([None, "file", "turn", "session-summary"]),
         source_id=rng.choice([None, "a.md", "b.md"]),
         sequence=rng.choice([None, "talk"]),
-        metadata=metadata_text({"n": rng.choice(VALUES)}) if rng.random() < 0.7 else None,
+        metadata=metadata_text({"n": rng.choice(VALUES), "repository": rng.choice(VALUES[6:10])})
+        if rng.random() < 0.7
+        else None,
     )
 
 
@@ -95,6 +97,8 @@ def a_filter(rng: random.Random) -> Filters:
         source_id=maybe("a.md"),
         sequence=maybe("talk"),
         metadata=maybe(conditions_text({"n": a_condition(rng)})),
+        repository=maybe("a"),
+        unassigned=rng.random() < 0.5,
     )
 
 
@@ -193,7 +197,7 @@ async def test_both_searches_of_rows_and_the_twin_agree_on_random_filters(
         assert {found.memory.id for found in by_vector} == expected
         assert {found.memory.id for found in by_word.rows} == expected
         matched += len(expected)
-    assert matched > 200
+    assert matched > 100
 
 
 @pytest.mark.parametrize("cold", [False, True])

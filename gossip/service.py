@@ -115,6 +115,8 @@ async def projects_changed(mesh: GossipContext) -> None:
     """Apply the access lists after this node created, joined or changed a project."""
     await mesh.membership.projects_changed()
     await mesh.roster_exchange.publish()
+    if mesh.replica.settings.keep_all:  # such a node has a profile before it has an agent
+        await mesh.profile_exchange.publish()
 
 
 async def reapply_access(mesh: GossipContext) -> None:

@@ -188,6 +188,7 @@ class GossipSettings(_Checked):
     skip: int = _hot(32, 0, 32)  # ids in a hop header of peers that have the diff
     hop_max: int = _hot(64, 1, 64)  # hops of a new diff
     ttl_s: int = _hot(3_600, 1, DAY_S)  # seconds that a new diff may be forwarded
+    keep_all: int = _hot(0, 0, 100_000_000)  # copies per project up to which all are wanted
     tau: float | None = _hot(None)  # lowest affinity of a wanted vector, -1 to 1; None: measured
     tau_floor: float | None = _hot(None)  # lower bound of a measured `tau`
     relay_cache_s: int = _hot(600, 0, DAY_S)  # seconds that diffs are cached for forwarding

@@ -37,7 +37,7 @@ x-node: &node
     - -c
     - |
       mnemesh init
-      grep -q '^gossip:' /data/agent.yaml ||
+      grep -q '^[^#]*listen:' /data/agent.yaml ||
         echo "gossip: {listen: '0.0.0.0:3851', advertise: '$$(hostname):3851'}" >> /data/agent.yaml
       exec mnemesh up
 

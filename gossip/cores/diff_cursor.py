@@ -22,6 +22,8 @@ def interests_hash(profile: Profile, *, with_users: bool) -> bytes:
     digest = hashlib.blake2b(f"{with_users} {profile.model}".encode(), digest_size=16)
     for entry in profile.entries:
         digest.update(entry.q + entry.bias_ppm.to_bytes(4, "big", signed=True))
+    if profile.keeps_all:
+        digest.update(b"keep all")
     return digest.digest()
 
 

@@ -149,7 +149,9 @@ class FanoutPlanner(msgspec.Struct, frozen=True):
                 continue
             if profile is not None:
                 near_ppm = profile.affinity(q)
-                if near_ppm >= profile.tau_ppm and profile.interests.dim == q.values.size:
+                if profile.takes_any(q, of_user=self.diff.of_user):
+                    wanted.append(Pick(peer, max(0, near_ppm)))
+                elif near_ppm >= profile.tau_ppm and profile.interests.dim == q.values.size:
                     wanted.append(Pick(peer, near_ppm))
             elif peer in assigned:
                 wanted.append(Pick(peer))

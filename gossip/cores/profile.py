@@ -3,6 +3,10 @@
 A profile is a signed list of at most 16 quantised unit vectors for one project: the interests of
 the node's agents first, then the summaries of its clusters by weight. A receiver keeps only the
 newest version of each peer. Every live member of a project is a candidate of the view. No IO.
+
+A node that keeps everything still lists its interests, because they select the memories of end
+users. Earlier releases refuse a profile with a new field, so it signs the lowest threshold, which
+they understand, and adds a last entry whose id has the real threshold.
 """
 
 from __future__ import annotations
@@ -50,6 +54,10 @@ REFRESH_MS = 600_000
 """The time after which a small change is sent, and an unchanged profile to earlier versions."""
 CURRENT_MS = 2 * REFRESH_MS + MIN_PERIOD_MS
 """How long a profile is used if its node is dead, or must refresh it."""
+
+RESUME_SHARE = 0.9
+KEEP_ALL_ID = b"keep-all\0\0\0\0"
+"""Start of the id of the entry that asks for everything; the threshold in ppm follows."""
 
 # L1 summarises a cluster of memories, L2 a cluster of L1s; a beacon is an L2 stable for 24 h.
 _RANK = {MemoryKind.AGENT: 0, MemoryKind.BEACON: 1, MemoryKind.L2: 2, MemoryKind.L1: 3}
@@ -100,22 +108,32 @@ class Profile:
     version: Hlc  # HLC timestamp
     project: ProjectId  # only its members get the profile
     signature: bytes = field(default=b"", repr=False, compare=False)  # to pass it on, if known
+    keep_all_dim: int = 0  # components of its model's vectors if the node keeps everything, else 0
     interests: Directions = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
-        if len(self.entries) > MAX_ENTRIES:
+        if len(self.entries) + self.keeps_all > MAX_ENTRIES:
             raise InvalidInput(f"entries: at most {MAX_ENTRIES}")
         directions = tuple(from_q8(entry.q) for entry in self.entries)
         biases = tuple(entry.bias_ppm for entry in self.entries)
         object.__setattr__(self, "interests", Directions(directions, biases))
 
+    @property
+    def keeps_all(self) -> bool:
+        """Whether the node wants every shared memory that belongs to no end user."""
+        return self.keep_all_dim > 0
+
     def affinity(self, q: Quantised) -> int:
         """The affinity of the vector to the nearest interest, in ppm."""
         return affinity(self.interests, q)
 
-    def wants(self, q: Quantised) -> bool:
-        """Whether this node stores the vector."""
-        return wants(self.interests, q, self.tau_ppm)
+    def takes_any(self, q: Quantised, *, of_user: bool) -> bool:
+        """Whether the node stores a memory with this vector whatever its subject."""
+        return not of_user and q.values.size == self.keep_all_dim
+
+    def wants(self, q: Quantised, *, of_user: bool = False) -> bool:
+        """Whether the node stores a memory with this vector, of an end user or not."""
+        return self.takes_any(q, of_user=of_user) or wants(self.interests, q, self.tau_ppm)
 
 
 class ProfileCandidate(msgspec.Struct, frozen=True, eq=False):
@@ -152,31 +170,41 @@ def select_entries(
         margin = 0 if each.is_description else mean_margin_ppm
         bias = max(-PPM, round(BIAS_SCALE_PPM * log(each.weight)) - margin)
         entries.append(ProfileEntry(each.memory_id, quantise(each.vector).raw, bias))
-    return fitting(tuple(entries), MAX_PROFILE)
+    return fitting(tuple(entries))
 
 
-def fitting(entries: tuple[ProfileEntry, ...], max_bytes: int) -> tuple[ProfileEntry, ...]:
+def fitting(
+    entries: tuple[ProfileEntry, ...], max_bytes: int = MAX_PROFILE, *, keeps_all: bool = False
+) -> tuple[ProfileEntry, ...]:
     """The first entries, as many as a profile of `max_bytes` can hold."""
     if not entries:
         return entries
-    return entries[: (max_bytes - HEAD_BYTES) // (len(entries[0].q) + ENTRY_BYTES)]
+    room = min(MAX_ENTRIES, (max_bytes - HEAD_BYTES) // (len(entries[0].q) + ENTRY_BYTES))
+    return entries[: room - keeps_all]
 
 
 def encode(profile: Profile) -> bytes:
     """The canonical bytes of a profile, which are signed and sent."""
+    entries, tau_ppm = profile.entries, profile.tau_ppm
+    if profile.keeps_all:
+        entries, tau_ppm = (*entries, _keep_all_entry(tau_ppm, profile.keep_all_dim)), -PPM
     return records.encode(
         ProfileBody(
             node=profile.node_id,
             project=profile.project,
             entries=tuple(
-                ProfileEntryBody(memory=e.memory_id, q=e.q, bias_ppm=e.bias_ppm)
-                for e in profile.entries
+                ProfileEntryBody(memory=e.memory_id, q=e.q, bias_ppm=e.bias_ppm) for e in entries
             ),
-            tau_ppm=profile.tau_ppm,
+            tau_ppm=tau_ppm,
             model=profile.model,
             version=clock.to_bytes(profile.version),
         )
     )
+
+
+def _keep_all_entry(tau_ppm: int, dim: int) -> ProfileEntry:
+    """Its direction is arbitrary: at the lowest threshold every vector matches it."""
+    return ProfileEntry(KEEP_ALL_ID + tau_ppm.to_bytes(4, "big", signed=True), b"\x7f" * dim, 0)
 
 
 def sign(key: Ed25519PrivateKey, body: bytes) -> bytes:
@@ -204,17 +232,34 @@ def decode(body: bytes) -> Profile:
     Raises InvalidRecord or NonCanonical.
     """
     parsed = records.decode(body, ProfileBody, max_bytes=MAX_PROFILE)
+    entries = tuple(ProfileEntry(e.memory, e.q, e.bias_ppm) for e in parsed.entries)
+    tau_ppm, keep_all_dim = parsed.tau_ppm, 0
+    if entries and tau_ppm == -PPM:
+        last = entries[-1]
+        named_ppm = int.from_bytes(last.memory_id[len(KEEP_ALL_ID) :], "big", signed=True)
+        if abs(named_ppm) <= PPM and last == _keep_all_entry(named_ppm, len(last.q)):
+            entries, tau_ppm, keep_all_dim = entries[:-1], named_ppm, len(last.q)
     try:
         return Profile(
             parsed.node,
-            tuple(ProfileEntry(e.memory, e.q, e.bias_ppm) for e in parsed.entries),
-            parsed.tau_ppm,
+            entries,
+            tau_ppm,
             parsed.model,
             clock.from_bytes(parsed.version),
             parsed.project,
+            keep_all_dim=keep_all_dim,
         )
     except (InvalidInput, ValueError) as error:
         raise records.InvalidRecord("not a usable profile") from error
+
+
+def should_keep_all(copies: int, limit: int, *, has_stopped: bool) -> bool:
+    """Whether a node with this many copies in a project wants everything.
+
+    A node that has stopped resumes only below 90 % of the limit, since each resumption makes it
+    read its peers' lists again.
+    """
+    return copies < (RESUME_SHARE * limit if has_stopped else limit)
 
 
 def moved(old: Profile, entries: tuple[ProfileEntry, ...]) -> bool:

@@ -70,7 +70,9 @@ class Surroundings:
     def wants(self, peer: NodeId, direction: Quantised | None) -> bool:
         """Whether a peer is known to be interested in a direction."""
         profile = self.profiles.get(peer)
-        return profile is not None and direction is not None and profile.wants(direction)
+        if profile is None:
+            return False
+        return profile.keeps_all or (direction is not None and profile.wants(direction))
 
     def affinity(self, peer: NodeId, direction: Quantised | None) -> int:
         """In ppm; the lowest value if the peer's profile or the direction is unknown."""

@@ -142,7 +142,7 @@ class Walk:
             event.hop, energy_milli=energy, hop=max(1, event.hop.hop), age_ms=_age_ms(event, now)
         )
         # `own`: this node's interests; `q`: the memory's quantised embedding.
-        wanted = facts.own is not None and facts.own.wants(diff.q)
+        wanted = facts.own is not None and facts.own.wants(diff.q, of_user=diff.of_user)
         if facts.seen is not None:
             storage, status = CopyStorage.NOTHING, AckStatus.DUP
         elif wanted:
@@ -391,12 +391,14 @@ def _score_sender(event: RecvCopy, wanted: bool) -> list[OutEvent]:
     """The change to the score of the peer that sent the first copy.
 
     An unwanted copy is penalised only when the sender had no reason to try an uninterested peer:
-    the interests of all members are known, and the copy brings no branch to serve.
+    the interests of all members are known, and the copy brings no branch to serve. Earlier releases
+    also send the memories of end users to a node that keeps everything.
     """
     if wanted:
         return [ScorePeer(event.peer, PeerEvent.USEFUL)]
     has_branch = isinstance(event.hop, Branch) and not is_leaf(event.hop)
-    if event.facts.own is not None and event.facts.view.complete and not has_branch:
+    own = event.facts.own
+    if own is not None and not own.keeps_all and event.facts.view.complete and not has_branch:
         return [ScorePeer(event.peer, PeerEvent.IRRELEVANT)]
     return []
 

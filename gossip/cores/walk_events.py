@@ -113,6 +113,7 @@ class WalkDiff:
     e0_milli: int  # energy of the whole walk, in milli-units
     ttl_ms: int  # lifetime from `hlc` on
     hop_max: int  # highest number of hops
+    of_user: bool = False  # the memory belongs to an end user, so only interests select it
 
 
 @dataclass(frozen=True, slots=True)

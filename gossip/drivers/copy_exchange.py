@@ -222,7 +222,9 @@ class CopyExchange:
         kept = False
         try:
             status, reason = await repair.store_copy(self._replica, self._peer, inbound, content)
-            kept = status in (AckStatus.STORED, AckStatus.DUP)
+            # Earlier releases list all memories of end users for a node that keeps everything.
+            is_declined = status is AckStatus.RELAYED and inbound.of_user
+            kept = status in (AckStatus.STORED, AckStatus.DUP) or is_declined
         finally:
             self._fetching.settle(inbound.diff_id, kept)
         self._messages.post(Ack(inbound.diff_id, status, reason, self._channel.peer_nonce))

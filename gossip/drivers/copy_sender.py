@@ -143,7 +143,8 @@ class CopySender:
         if profile is None or profile.version == queued.profile_version:
             return False
         has_task = self._takes_batches and not is_leaf(queued.send.hop)
-        return not has_task and not profile.wants(trusted_diff(diff.body, diff.sig).q)
+        inbound = trusted_diff(diff.body, diff.sig)
+        return not has_task and not profile.wants(inbound.q, of_user=inbound.of_user)
 
 
 async def _deleted(tx: Tx, cached: Sequence[RelayedDiff]) -> set[bytes]:

@@ -258,7 +258,8 @@ class _Listing:
         profile = self.profile
         rows = [row for row in rows if row.model == profile.model]
         matching = wants_each(profile.interests, [row.q8 for row in rows], profile.tau_ppm)
-        return zip(rows, matching, strict=True)
+        for row, matches in zip(rows, matching, strict=True):
+            yield row, matches or (not row.of_user and len(row.q8) == profile.keep_all_dim)
 
 
 class DiffPuller:

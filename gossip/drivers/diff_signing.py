@@ -192,7 +192,8 @@ async def sign_for_new_model(replica: Replica) -> None:
 
 def _wanted(profile: Profile, stored: StoredMemory) -> bool:
     wire = stored.vector.astype(WIRE_DTYPE).tobytes()
-    return profile.wants(from_q8(quantise_wire(wire, "f16").raw))
+    q = from_q8(quantise_wire(wire, "f16").raw)
+    return profile.wants(q, of_user=stored.memory.user_id is not None)
 
 
 async def _announce(

@@ -77,6 +77,11 @@ class Inbound(msgspec.Struct, frozen=True, eq=False):
         """The HLC timestamp."""
         return clock.from_bytes(self.record.hlc)
 
+    @property
+    def of_user(self) -> bool:
+        """Whether the memory belongs to an end user."""
+        return records.or_none(self.record.meta.user_id) is not None
+
     def for_walk(self) -> WalkDiff:
         """The fields that `Walk` reads."""
         return WalkDiff(
@@ -89,6 +94,7 @@ class Inbound(msgspec.Struct, frozen=True, eq=False):
             e0_milli=self.record.e0_milli,  # initial energy (forwarding budget), in thousandths
             ttl_ms=self.record.ttl_ms,
             hop_max=self.record.hop_max,
+            of_user=self.of_user,
         )
 
 

@@ -13,6 +13,8 @@ from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import Final
 
+import trio
+
 from gossip.cores import profile
 from gossip.cores.affinity import measure_tau, tau_range
 from gossip.cores.limits import PeerEvent
@@ -33,6 +35,7 @@ from storage.local_node import Notifier
 from storage.model import MemoryKind, NodeId, ProjectId, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows import peers, scopes, tombstones
+from storage.rows.mesh import shared_rows
 
 CHECK_S: Final = 5.0
 RENEWAL = timedelta(seconds=3 * CHECK_S)
@@ -63,6 +66,9 @@ class ProfileExchange:
     model_tau_of_means: float | None  # `model_tau` for a mean of memories
     published: OwnProfiles = field(default_factory=OwnProfiles, init=False)
     profile_spread: ProfileSpread = field(init=False)
+    _publishing: trio.Lock = field(default_factory=trio.Lock, init=False)
+    _full_at: dict[ProjectId, int] = field(default_factory=dict, init=False)
+    """The projects that have reached `keep_all`, with its value at that time."""
 
     def __post_init__(self) -> None:
         self.profile_spread = ProfileSpread(self.replica.profiles.version_of)
@@ -90,9 +96,9 @@ class ProfileExchange:
 
     async def publish(self) -> None:
         """Send this node's profile of each project to its members, when it is due."""
-        published = [
-            await self._publish(each) for each in sorted(self.replica.access.current.projects)
-        ]
+        async with self._publishing:
+            projects = sorted(self.replica.access.current.projects)
+            published = [await self._publish(each) for each in projects]
         if any(published):
             self.repair_due.notify()
 
@@ -218,6 +224,21 @@ class ProfileExchange:
                 ) is not None and held.signature:
                     self.members.tell(peer, ForwardedProfile(profile.encode(held), held.signature))
 
+    async def _has_room(self, project: ProjectId) -> bool:
+        """Whether this node has few enough copies in a project to keep everything."""
+        replica, limit = self.replica, self.replica.settings.keep_all
+        access = replica.access.current.projects.get(project)
+        if not limit or access is None:
+            return False
+        own = replica.node.node_id
+        others = [agent for agent, card in access.cards.items() if card.home_node != own]
+        copies = await replica.db.read(shared_rows.count_copies, project, others, limit)
+        has_stopped = self._full_at.pop(project, None) == limit
+        if profile.should_keep_all(copies, limit, has_stopped=has_stopped):
+            return True
+        self._full_at[project] = limit
+        return False
+
     async def _publish(self, project: ProjectId) -> bool:
         """Send a profile when it is new or changed enough, and after a deletion."""
         replica = self.replica
@@ -237,13 +258,17 @@ class ProfileExchange:
             ],
             self.mean_margin_ppm(),
         )
+        keeps_all = await self._has_room(project)
+        entries = profile.fitting(entries, keeps_all=keeps_all)
         mono, own = replica.mono_ms(), replica.node.node_id
         sent, old = self.published.get(project), replica.own_profile(project)
-        if sent is None and not entries and project not in self.published.outdated:
+        if sent is None and not (entries or keeps_all or project in self.published.outdated):
             return False
         is_void = sent is None or old is None
         if sent is not None and old is not None:
-            is_void = await replica.db.read(tombstones.newer, project, own, old.version)
+            is_void = old.keeps_all != keeps_all or await replica.db.read(
+                tombstones.newer, project, own, old.version
+            )
             if not is_void and not profile.should_publish(old, entries, mono - sent.sent_ms):
                 return False
         threshold, highest = tau_range(replica.settings, self.model_tau)
@@ -263,15 +288,18 @@ class ProfileExchange:
             if self.published.get(project) is sent:
                 self.published[project] = replace(sent, sent_ms=mono)
             return False
-        fresh = Profile(own, entries, tau_ppm, replica.model, replica.node.clock.now(), project)
+        version, dim = replica.node.clock.now(), replica.dim if keeps_all else 0
+        fresh = Profile(own, entries, tau_ppm, replica.model, version, project, keep_all_dim=dim)
         agents = {each for each, _ in interests.agent_vectors} & {
             each.memory_id for each in entries
         }
-        if agents - {each.memory_id for each in (old.entries if old else ())}:
-            self.members.overlay.visit_all()  # a new agent also wants the older memories
+        has_new_agent = bool(agents - {each.memory_id for each in (old.entries if old else ())})
+        if has_new_agent or (keeps_all and not (old and old.keeps_all)):
+            self.members.overlay.visit_all()  # this node now wants older memories, too
             if old is not None:
                 self.diff_repair.want_older(project)
-        small = replace(fresh, entries=profile.fitting(entries, profile.SMALL_PROFILE))
+        few = profile.fitting(entries, profile.SMALL_PROFILE, keeps_all=keeps_all)
+        small = replace(fresh, entries=few)
         published = PublishedProfile(fresh, _signed(replica, fresh), _signed(replica, small), mono)
         self.published[project] = published
         self.published.outdated.discard(project)

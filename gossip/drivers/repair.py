@@ -31,7 +31,7 @@ from gossip.wire.messages import (
 )
 from storage.errors import MnemeshError, ScopeErased, Tombstoned
 from storage.identity import clock
-from storage.model import NodeId, OutboxItem
+from storage.model import Memory, NodeId, OutboxItem
 from storage.postgres.pool import Tx
 from storage.rows import deliveries, diffs, memories, outbox, withdrawals
 from storage.rows.diffs import SignedDiff
@@ -82,7 +82,7 @@ async def send_revision(replica: Replica, channel: PeerChannel, item: OutboxItem
 async def wants(replica: Replica, inbound: Inbound) -> bool:
     """Whether to store a diff: it matches this node's profile, or another version is known."""
     own = replica.own_profile(inbound.record.project)
-    if own is not None and own.wants(inbound.q):
+    if own is not None and own.wants(inbound.q, of_user=inbound.of_user):
         return True
     record = inbound.record
     return record.kind == REVISE and (
@@ -152,7 +152,6 @@ async def _record_served(
         for row in await diffs.by_ids(tx, ids)
         if row.project_id in channel.shared_projects
         and replica.quarantines.may_send_to(row.project_id, channel.peer_id)
-        and (row.kind == REVISE or _wanted_by(replica, channel.peer_id, row))
     ]
     rows = await memories.by_ids(tx, [row.memory_id for row in found], lock=True)
     alive = {row.id: row for row in rows if row.deleted_at is None}
@@ -163,6 +162,8 @@ async def _record_served(
             continue
         if row.user_id is not None and KNOWS_USERS not in channel.hello.features:
             continue
+        if signed.kind != REVISE and not _wanted_by(replica, channel.peer_id, signed, row):
+            continue
         try:
             await check_row_not_deleted(tx, replica, row)
         except (ScopeErased, Tombstoned):
@@ -172,9 +173,9 @@ async def _record_served(
     return ready
 
 
-def _wanted_by(replica: Replica, peer: NodeId, row: SignedDiff) -> bool:
-    profile = replica.profiles.get(peer, row.project_id)
-    return profile is not None and profile.wants(from_q8(row.q8))
+def _wanted_by(replica: Replica, peer: NodeId, diff: SignedDiff, row: Memory) -> bool:
+    profile = replica.profiles.get(peer, diff.project_id)
+    return profile is not None and profile.wants(from_q8(diff.q8), of_user=row.user_id is not None)
 
 
 async def _note_served(tx: Tx, replica: Replica, peer: NodeId, row: SignedDiff) -> None:

@@ -35,13 +35,28 @@ STOP_S: Final = 30
 PAUSE_S: Final = 0.05
 READY: Final = ("ready:", "standby:")
 PROGRESS: Final = ("peers:", "http:", "agents:", *READY)
-CONFIG: Final = (
-    "# All keys are optional. `mnemesh reload` applies changes.\nversion: 1\nschema: "
-    "mnemesh/v1\n\nnetwork:\n  port: {port}\n\n# Address that peers connect to. Without it, this "
-    "node only makes outgoing connections.\n# gossip:\n#   listen: 0.0.0.0:3851\n#   advertise: "
-    "host.example:3851\n\nauth:\n  mode: local\n\n# Memories that were not recalled for this "
-    "long leave RAM. Recalls still find them.\neviction:\n  idle: 7d\n"
-)
+CONFIG: Final = """\
+# All keys are optional. `mnemesh reload` applies changes.
+version: 1
+schema: mnemesh/v1
+
+network:
+  port: {port}
+
+gossip:
+  # Up to this many copies per project, this node keeps every memory that members share.
+  keep_all: 20000
+  # Address that peers connect to. Without it, this node only makes outgoing connections.
+  # listen: 0.0.0.0:3851
+  # advertise: host.example:3851
+
+auth:
+  mode: local
+
+# Memories that were not recalled for this long leave RAM. Recalls still find them.
+eviction:
+  idle: 7d
+"""
 
 
 @click.command()

@@ -38,10 +38,10 @@ def _with_key(text: str, section: str, key: str, value: str) -> str:
     found = [pair for pair in (root.value if root else ()) if pair[0].value == section]
     if not found:
         return f"{text.rstrip()}\n\n{section}:\n  {key}: {value}\n".lstrip("\n")
-    ((name, body),) = found
+    name, body = found[0]
     if not isinstance(body, MappingNode):  # an empty section
         return f"{text[: name.end_mark.index]}:\n  {key}: {value}{text[body.end_mark.index :]}"
-    for old_key, old in body.value:
+    for old_key, old in (pair for _, each in found for pair in each.value):
         if old_key.value == key:
             return f"{text[: old_key.end_mark.index]}: {value}{text[old.end_mark.index :]}"
     if body.flow_style:

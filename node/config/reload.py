@@ -42,6 +42,7 @@ HOT_KEYS: Final = frozenset(
         "gossip.fanout_cap",
         "gossip.hop_max",
         "gossip.kappa",  # forwarding budget of a new memory per interested peer
+        "gossip.keep_all",
         "gossip.limits",
         "gossip.outbox",
         "gossip.patience",  # hops allowed that get no nearer to interested peers

@@ -24,6 +24,9 @@ from node.text_files import TextError, decode
 
 MAX_FILE_BYTES: Final = 1 << 18
 MAX_DEPTH: Final = 20  # nested lists and mappings
+REPEATABLE: Final = ("gossip", "ask")
+"""Sections that may appear twice with different keys. Scripts append them to a new agent.yaml,
+which had neither before 0.4."""
 
 
 class YamlProblem(Exception):
@@ -105,6 +108,17 @@ class _Loader(yaml.SafeLoader):
     def __init__(self, stream: str) -> None:
         super().__init__(stream)
         self._depth = 0
+
+    def compose_document(self) -> Node | None:
+        root = super().compose_document()
+        if isinstance(root, MappingNode):
+            for section in REPEATABLE:
+                found = [pair for pair in root.value if pair[0].value == section]
+                if all(isinstance(body, MappingNode) for _, body in found):
+                    for repeated in found[1:]:
+                        found[0][1].value += repeated[1].value
+                        root.value.remove(repeated)
+        return root
 
     def compose_node(self, parent: Node | None, index: int) -> Node | None:
         event: Event = self.peek_event()  # type: ignore[no-untyped-call]

@@ -68,6 +68,7 @@ class DiffSummary(NamedTuple):
     model: str
     memory_id: MemoryId
     kind: str
+    of_user: bool  # the memory belongs to an end user
 
 
 class WaitingDiff(NamedTuple):

@@ -43,6 +43,7 @@ class NumberedDiff(NamedTuple):
     model: str
     memory_id: MemoryId
     kind: str
+    of_user: bool  # the memory belongs to an end user
     is_listed: bool  # False: not for this peer, whatever it wants
     is_in_flight: bool  # a walk is bringing it to the peer
 

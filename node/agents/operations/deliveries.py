@@ -100,9 +100,11 @@ def _delivery(
     model = profile.model if profile else record.model if record else mesh.replica.model
     similarity = threshold = None
     is_wanted = False
-    if profile is not None and profile.entries and model == mesh.replica.model and q is not None:
-        similarity, threshold = round(profile.affinity(q) / PPM, 3), profile.tau_ppm / PPM
-        is_wanted = profile.wants(q)
+    if profile is not None and model == mesh.replica.model and q is not None:
+        of_user = memory.user_id is not None
+        is_wanted = profile.wants(q, of_user=of_user)
+        if profile.entries and not profile.takes_any(q, of_user=of_user):
+            similarity, threshold = round(profile.affinity(q) / PPM, 3), profile.tau_ppm / PPM
     channel = mesh.members.channel(peer)
     if peer == memory.origin_node:
         verdict, reason = "home", "the memory was written there"
@@ -125,7 +127,7 @@ def _delivery(
         )
     elif channel is None and not mesh.members.is_expected(peer):
         verdict, reason = "offline", "it is not connected; it fetches what it wants when it returns"
-    elif similarity is None:
+    elif not is_wanted:
         verdict = "no_interests"
         reason = "it has published no interests; give one of its agents a --description"
     elif (

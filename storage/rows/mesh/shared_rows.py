@@ -104,3 +104,13 @@ async def outdated(
         **dict(zip(names, columns, strict=True)),
     )
     return {remote_versions[row["place"]] for row in rows}
+
+
+async def count_copies(
+    tx: Tx, project_id: ProjectId, agents: Collection[AgentId], limit: int
+) -> int:
+    """The number of memories of other nodes' `agents` in a project, counted up to `limit`."""
+    found: int = await tx.fetchval(
+        SQL.count_copies, project_id=project_id, agents=list(agents), limit=limit
+    )
+    return found

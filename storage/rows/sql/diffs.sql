@@ -22,7 +22,8 @@ SELECT diff_id FROM diffs WHERE memory_id = :memory_id AND hlc = :version LIMIT 
 
 -- name: page
 -- Diffs of a project after an (hlc, id) cursor, kept ones and those of tombstoned memories left out.
-SELECT d.diff_id, d.hlc, d.q8, d.model, d.memory_id, d.kind
+SELECT d.diff_id, d.hlc, d.q8, d.model, d.memory_id, d.kind,
+       coalesce((SELECT u.user_id IS NOT NULL FROM memories u WHERE u.id = d.memory_id), false) AS of_user
 FROM diffs d
 WHERE d.project_id = :project_id AND d.drop_after < 'infinity'
   AND (d.hlc, d.diff_id) > (:after_hlc, :after_id::bytea)
@@ -33,7 +34,8 @@ LIMIT :limit;
 
 -- name: full_page
 -- As `page`, with the kept diffs since a timestamp whose memories a peer is not known to have.
-SELECT d.diff_id, d.hlc, d.q8, d.model, d.memory_id, d.kind
+SELECT d.diff_id, d.hlc, d.q8, d.model, d.memory_id, d.kind,
+       coalesce((SELECT u.user_id IS NOT NULL FROM memories u WHERE u.id = d.memory_id), false) AS of_user
 FROM diffs d
 WHERE d.project_id = :project_id
   AND (d.hlc, d.diff_id) > (:after_hlc, :after_id::bytea)

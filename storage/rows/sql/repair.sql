@@ -56,6 +56,7 @@ FROM (SELECT DISTINCT project_id FROM members) p;
 -- diffs of copies that are too old or that the peer is known to have. A fresh diff is in flight if
 -- its walk has yet to start here, or the peer has not answered its copy.
 SELECT d.seq, d.diff_id, d.q8, d.model, d.memory_id, d.kind,
+       coalesce((SELECT u.user_id IS NOT NULL FROM memories u WHERE u.id = d.memory_id), false) AS of_user,
        (:with_users OR (SELECT u.user_id FROM memories u WHERE u.id = d.memory_id) IS NULL)
        AND (SELECT true FROM tombstones t WHERE t.memory_id = d.memory_id LIMIT 1) IS NULL
        AND (d.drop_after < 'infinity'

@@ -32,3 +32,9 @@ WHERE EXISTS (SELECT FROM tombstones s
    OR EXISTS (SELECT FROM scopes s
               WHERE (s.handle = t.handle AND s.closed_epoch >= t.agent_epoch)
                  OR (s.handle = :project_handle::bytea AND s.closed_epoch >= t.project_epoch));
+
+-- name: count_copies
+-- The number of live memories of these agents in a project, at most `limit`.
+SELECT count(*) FROM (
+    SELECT FROM live_rows WHERE agent_id = ANY (:agents::bytea[]) AND project_id = :project_id LIMIT :limit
+) found;

@@ -8,6 +8,7 @@ import pytest
 import yaml
 
 from node.config.edit import with_keys
+from node.config.yaml_file import YamlProblem, parse_yaml_map
 from storage.errors import Conflict
 
 VALUES = {"listen": "[::]:3851", "name": 'Zoë\'s "laptop": #1'}
@@ -37,3 +38,12 @@ def test_a_layout_that_cannot_be_extended_is_left_to_the_user(tmp_path: Path) ->
     (tmp_path / "agent.yaml").write_text('{"version": 1}')
     with pytest.raises(Conflict, match=r"set gossip\.listen and gossip\.name"):
         with_keys(tmp_path / "agent.yaml", "gossip", VALUES)
+
+
+def test_a_section_that_a_script_appended_adds_to_the_first(tmp_path: Path) -> None:
+    file = tmp_path / "agent.yaml"
+    file.write_text("gossip:\n  keep_all: 5\nversion: 1\ngossip: {listen: 'a:1'}\n")
+    changed = parse_yaml_map(with_keys(file, "gossip", VALUES))
+    assert changed == {"gossip": {"keep_all": 5, **VALUES}, "version": 1}
+    with pytest.raises(YamlProblem, match="line 2, column 10: key kappa appears twice"):
+        parse_yaml_map(b"gossip: {kappa: 5}\ngossip: {kappa: 6}")

@@ -10,6 +10,7 @@ from gossip.cores.profile import (
     SMALL_PROFILE,
     KnownProfiles,
     Profile,
+    ProfileBody,
     ProfileCandidate,
     ProfileEntry,
     decode,
@@ -18,6 +19,7 @@ from gossip.cores.profile import (
     fitting,
     moved,
     select_entries,
+    should_keep_all,
     should_publish,
     sign,
 )
@@ -25,7 +27,7 @@ from gossip.wire import codec
 from gossip.wire.field_limits import MAX_FRAME
 from gossip.wire.messages import ProfileMsg
 from storage.errors import InvalidInput
-from storage.identity import clock
+from storage.identity import clock, records
 from storage.identity.keyring import public_bytes
 from storage.identity.records import BadSignature, InvalidRecord
 from storage.model import MemoryKind
@@ -204,3 +206,35 @@ def test_a_view_counts_the_profiles_that_want_a_vector():
     assert known.view(PROJECT, [NODE, b"o" * 16, b"p" * 16], "m", 0).count_interested(
         quantise(unit(1, 0))
     ) == (1, 2)
+
+
+@pytest.mark.parametrize("entries", [(), (entry(1, 1, 0),)])
+def test_a_node_that_keeps_everything_selects_only_the_memories_of_users(entries):
+    sent = replace(profile(), entries=entries, keep_all_dim=2)
+    received = decode(encode(sent))
+    assert received == sent
+    near, far = quantise(unit(1, 0)), quantise(unit(-1, -1))
+    assert received.wants(far)
+    assert not received.wants(far, of_user=True)
+    assert received.wants(near, of_user=True) == bool(entries)
+    assert not received.wants(quantise(unit(1, 0, 0)))
+
+
+def test_earlier_releases_read_such_a_profile_as_the_lowest_threshold():
+    body = records.decode(encode(replace(profile(), entries=(), keep_all_dim=2)), ProfileBody)
+    entries = tuple(ProfileEntry(each.memory, each.q, each.bias_ppm) for each in body.entries)
+    as_read = replace(profile(), entries=entries, tau_ppm=body.tau_ppm)
+    assert all(as_read.wants(quantise(unit(x, y))) for x in (-1, 1) for y in (-1, 0, 1))
+
+
+def test_keeping_everything_takes_the_room_of_one_interest():
+    entries = tuple(entry(number, 1, number) for number in range(16))
+    full = replace(profile(), entries=fitting(entries, keeps_all=True), keep_all_dim=2)
+    assert decode(encode(full)).entries == entries[:15]
+
+
+def test_a_node_at_its_limit_does_not_resume_after_one_deletion():
+    assert should_keep_all(99, 100, has_stopped=False)
+    assert not should_keep_all(100, 100, has_stopped=False)
+    assert not should_keep_all(99, 100, has_stopped=True)
+    assert should_keep_all(89, 100, has_stopped=True)

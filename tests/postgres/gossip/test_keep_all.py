@@ -1,0 +1,47 @@
+"""A node keeps every shared memory while they are few, and then selects by interest."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from storage.model import MemoryId, ReadPolicy, Visibility
+from tests.postgres.gossip.test_questions import SHIPS
+from tests.support.mesh import FAST, MeshNode, Town, until
+
+SOUP = "cooking soup with leeks and potatoes"
+
+
+async def holds(node: MeshNode, *ids: MemoryId) -> None:
+    async def is_there() -> bool:
+        return await node.live() == {*ids}
+
+    await until(is_there, f"the copies on {node.name}")
+
+
+async def test_members_keep_everything_up_to_their_limit_except_what_is_personal(
+    town: Town,
+) -> None:
+    ann = await town.node("ann")
+    server = await town.node("server", settings=replace(FAST, keep_all=100))
+    bob = await town.node("bob", settings=replace(FAST, keep_all=2))
+    team = await town.join("p", ann, server, bob)
+    writer = await ann.agent("docker", SHIPS, team, ReadPolicy.SHARED)
+    await bob.agent("cook", SOUP, team, ReadPolicy.SHARED)
+    await ann.linked(server, bob)
+    await bob.stop()
+    await ann.remember(writer, f"{SHIPS}, privately", visibility=Visibility.PRIVATE)
+    await ann.remember(writer, f"{SHIPS} for Eve", user_id="eve", visibility=Visibility.GLOBAL)
+    first = await ann.remember_many(writer, [f"{SHIPS} one", f"{SHIPS} two"])
+    await holds(server, *first)
+
+    await ann.stop()
+    await bob.start()
+    await holds(bob, *first)
+    await bob.mesh.profile_exchange.publish()
+    assert not bob.mesh.replica.own_profile(team).keeps_all
+
+    await ann.start()
+    await ann.linked(server, bob)
+    far, near = [await ann.remember(writer, text) for text in (f"{SHIPS} three", SOUP)]
+    await holds(server, *first, far.id, near.id)
+    await holds(bob, *first, near.id)

@@ -324,6 +324,7 @@ class ChangedMemory(Record, frozen=True, kw_only=True):
     tags: list[str]
     unconfirmed: bool | None = None
     user_id: str | None = None
+    node: str | None = None
     recovered_from: str
 
 
@@ -883,6 +884,7 @@ class ExportLine(Record, frozen=True, kw_only=True):
     session: ExportedSession | None = None
     hints: list[str] | None = None
     user_id: str | None = None
+    node: str | None = None
 
 
 class ExportedSession(Record, frozen=True, kw_only=True):
@@ -1205,6 +1207,7 @@ class HitInfo(Record, frozen=True, kw_only=True):
     unconfirmed: bool | None = None
     explain: dict[str, Signal] | None = None
     user_id: str | None = None
+    node: str | None = None
 
 
 class HoldInfo(Record, frozen=True, kw_only=True):
@@ -1707,6 +1710,7 @@ class MemoryInfo(Record, frozen=True, kw_only=True):
     tags: list[str]
     unconfirmed: bool | None = None
     user_id: str | None = None
+    node: str | None = None
 
 
 class MemoryInput(TypedDict, total=False):
@@ -1904,6 +1908,7 @@ class NewMemory(Record, frozen=True, kw_only=True):
     status: int | None = None
     operations: list[FactOutcome] | None = None
     user_id: str | None = None
+    node: str | None = None
 
 
 class NewTicket(Record, frozen=True, kw_only=True):

@@ -74,6 +74,7 @@ class Roster:
 
     rotated_key: Ed25519PrivateKey | None = None  # this node's newest key, if it is not its first
     removed_by: dict[ProjectId, NodeId] = field(default_factory=dict)  # who told this node so
+    renames: int = 0  # grows whenever a member's name becomes known or changes
     _listed: dict[NodeId, dict[ProjectId, Listed]] = field(default_factory=dict)
     _chains: dict[NodeId, KeyChain] = field(default_factory=dict)
 
@@ -98,8 +99,10 @@ class Roster:
     def put(self, listed: Listed) -> None:
         """Keep a record, unless a newer one is known."""
         if self.is_news(listed):
+            known = self.get(listed.record.project, listed.record.node)
             self._listed.setdefault(listed.record.node, {})[listed.record.project] = listed
             self.follow(listed.record.node, listed.chain)
+            self.renames += known is None or known.record.name != listed.record.name
 
     def newest(self, node: NodeId) -> MemberRecord | None:
         """A node's newest record in any project; None until one has arrived."""

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable
 
 import trio
 
+from gossip.cores.roster import Roster
 from node.agents.identity_files import archive_identity
 from node.runtime.workspace import Workspace
 from storage.errors import NotFound, NotHome, ScopeErased
@@ -47,6 +48,8 @@ class AgentDirectory:
     ) -> None:
         self.name_changes = 0
         """Incremented whenever a result of `label` may have changed."""
+        self.roster = Roster()
+        """The names of the members; the composition root replaces it with that of the mesh."""
         self._node = node
         self._access = access
         self._workspace = workspace  # the node's folder
@@ -237,6 +240,23 @@ class AgentDirectory:
             return agent.name
         cards = (each.cards.get(agent_id) for each in self._access.current.projects.values())
         return next((card.name for card in cards if card is not None and card.name), None)
+
+    def node_name(self, agent_id: AgentId) -> str | None:
+        """The name of the other node that hosts an agent; None for an agent of this node.
+
+        A node whose name is unknown, such as a revoked one, is given by the start of its id.
+        """
+        cards = () if agent_id in self._by_id else self._access.current.cards_of(agent_id)
+        card = max(cards, key=lambda each: each.hlc, default=None)
+        if card is None or card.home_node == self._node.node_id:
+            return None
+        listed = self.roster.get(card.project_id, card.home_node)
+        return listed.record.name if listed else card.home_node.hex()[:8]
+
+    def author(self, agent_id: AgentId) -> str:
+        """An agent as people read it: `ann`, or `ann on laptop` for an agent of another node."""
+        name, node = self.display_name(agent_id) or id_text(agent_id)[:8], self.node_name(agent_id)
+        return name if node is None else f"{name} on {node}"
 
     def reader(self, agent: AgentProfile) -> Reader:
         """The read permissions of an agent."""

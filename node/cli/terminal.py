@@ -159,8 +159,10 @@ def created(memory: Mapping[str, Any]) -> str:
 
 
 def writer(memory: Mapping[str, Any]) -> str:
-    """The name of a memory's agent; for another node's agent, its name and id prefix."""
+    """The name of a memory's agent; for another node's agent, also the name of that node."""
     name, label = memory["agent"], str(memory["agent_id"])
+    if node := memory.get("node"):
+        return f"{name or label[:8]} on {node}"
     return label if name in (None, label) else f"{name} ({label[:8]})"
 
 

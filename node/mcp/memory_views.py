@@ -17,6 +17,7 @@ SHOWN: Final = (
         "content",
         "claim",  # for a fact of the knowledge graph, its path there
         "agent",
+        "node",  # of an agent on another node
         "user_id",
         "project",
         "type",
@@ -86,10 +87,12 @@ def numbered(memories: Iterable[Mapping[str, Any]]) -> list[str]:
 
 
 def as_text(memory: Mapping[str, Any]) -> str:
-    """A memory as text: content, date, type, tags, speaker and id."""
+    """A memory as text: content, date, type, tags, author on another node, speaker and id."""
     facts = [memory["created_at"][:10], memory["type"], *memory.get("tags", ())]
     if "claim" in memory:
         facts.insert(0, memory["claim"])
+    if "node" in memory:
+        facts.append(f"from {memory.get('agent', 'an agent')} on {memory['node']}")
     if "who" in memory:
         facts.append(f"said by {memory['who']}")
     if "superseded_at" in memory:

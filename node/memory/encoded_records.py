@@ -2,7 +2,7 @@
 
 A resident is a memory in the hot graph; its record (its fields in a search response, without the
 scores) is cached by graph row. A record is dropped when the resident changes or is evicted; all are
-dropped when an agent or a project may have a new name. Answers are not cached.
+dropped when an agent, node or project may have a new name. Answers are not cached.
 """
 
 from __future__ import annotations
@@ -159,7 +159,8 @@ class EncodedRecords:
         return [value for _, value in made]
 
     def _drop_old_names(self) -> None:
-        names = (self._context.agents.name_changes, self._context.access.current)
+        agents = self._context.agents
+        names = (agents.name_changes + agents.roster.renames, self._context.access.current)
         if self._names is None or names[0] != self._names[0] or names[1] is not self._names[1]:
             self._searcher.clear()
             self._names = names

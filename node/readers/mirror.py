@@ -18,6 +18,7 @@ import trio
 from erasure import removal, users
 from erasure.erasure_context import ResidueFound, State, reached
 from erasure.tier_registry import Target
+from gossip.drivers.roster_exchange import load_records
 from node.memory.residency import IMPORT_GAP_S
 from node.runtime.failover import StartAgain
 from node.runtime.services import Services
@@ -128,6 +129,7 @@ class Mirror:
             services.authority.revoke(await db.read(issued_tokens.revoked, services.local.wall()))
         if "access" in stale:
             await services.access.reload(db)
+            await load_records(db, services.agents.roster, services.access.current)
             services.agents.name_changes += 1
         if "agents" in stale:
             await services.registry.read()

@@ -302,7 +302,7 @@ class _Parts:
             tombstones_kept_d=self.config.retention.tomb_min_retention_d,
             profiles=self.profiles,
         )
-        return GossipContext(
+        mesh = GossipContext(
             replica,
             model_tau=self.calibration.tau,  # minimum cosine to match an interest
             model_tau_of_means=self.calibration.tau_of_means,
@@ -312,6 +312,8 @@ class _Parts:
             digests=self.digests,
             calls=Calls(self.questions),
         )
+        self.agents.roster = mesh.links.roster
+        return mesh
 
     @cached_property
     def projects(self) -> ProjectDirectory:

@@ -28,7 +28,13 @@ class OfUser(Result, kw_only=True):
     user_id: Omittable[str] = UNSET
 
 
-class MemoryFields(OfUser):
+class Authored(OfUser, kw_only=True):
+    """A result that an agent of another node may have written."""
+
+    node: Omittable[str] = UNSET  # the name of that node
+
+
+class MemoryFields(Authored):
     """What stored memories and hits have in common, except for their tags."""
 
     id: str
@@ -183,6 +189,7 @@ def memory_info(services: Services, memory: Memory) -> MemoryInfo:
         kind=memory.kind.value,
         agent_id=services.agents.label(memory.agent_id),
         agent=services.agents.display_name(memory.agent_id),
+        node=services.agents.node_name(memory.agent_id) or UNSET,
         project=project_label(services, memory.project_id),
         user_id=memory.user_id or UNSET,
         scope=memory.scope_label,
@@ -214,7 +221,9 @@ def memory_info(services: Services, memory: Memory) -> MemoryInfo:
 
 def stored_fields(info: MemoryInfo) -> dict[str, Any]:
     """The fields that describe the row itself, and not the state of this node."""
-    return {name: value for name, value in structs.asdict(info).items() if name != "unconfirmed"}
+    fields = structs.asdict(info)
+    del fields["unconfirmed"], fields["node"]
+    return fields
 
 
 def changed_memory(call: Call, former_id: MemoryId, memory: Memory) -> Reply[ChangedMemory]:
@@ -255,6 +264,7 @@ def hit_record(services: Services, memory: Resident) -> HitRecord:
         kind=memory.kind.value,
         agent_id=services.agents.label(memory.agent_id),
         agent=services.agents.display_name(memory.agent_id),
+        node=services.agents.node_name(memory.agent_id) or UNSET,
         project=project_label(services, memory.project_id),
         user_id=details.user_id or UNSET,
         scope=details.scope_label,

@@ -6,7 +6,7 @@ from the new home. Each step can be retried after a crash.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -21,6 +21,7 @@ from node.memory.context import MemoryContext
 from storage.content import check_text
 from storage.errors import Conflict, InvalidInput, NotHome
 from storage.identity import clock
+from storage.identity.access_list import Card
 from storage.identity.clock import ObserveResult
 from storage.identity.keyring import agent_id_of, public_bytes
 from storage.metadata import parse_metadata
@@ -110,7 +111,8 @@ async def hand_over(context: MemoryContext, agent: AgentProfile, home: NodeId) -
     # A restriction (GDPR Art. 18) hides a memory from all agents.
     if await context.db.read(restrictions.page, agent=agent.id, limit=1):
         raise Conflict("the agent has restricted memories; lift the restriction, or erase them")
-    hlc = await context.registry.hand_over(agent.id, home)
+    async with context.registry.moving:
+        hlc = await context.registry.hand_over(agent.id, home)
     key = context.node.keys.moving_agent_key(agent.id)
     if key is None:
         raise NotHome()
@@ -267,9 +269,10 @@ async def adopt_agent(
     Conflict if this clock is more than 5 s behind, or if the name is taken.
     """
     agent_id = agent_id_of(public_bytes(key))
-    newest = max([after, *(card.hlc for card in context.access.current.cards_of(agent_id))])
-    _check_clock(context, newest)
-    agent = await context.registry.adopt(replace(profile, id=agent_id), key)
+    async with context.registry.moving:
+        cards = await context.db.read(registry.cards_of, agent_id)
+        _check_clock(context, max([after, *(card.hlc for card in cards)]))
+        agent = await context.registry.adopt(replace(profile, id=agent_id), key)
     node_id = context.node.node_id
     while await context.db.transact(memories.take_over, agent_id, node_id, PAGE):
         continue
@@ -290,26 +293,47 @@ async def follow_cards(context: MemoryContext) -> None:
     If the agent was adopted without an export file, its unshared memories stay here for a later
     move. Once the new home has imported the file, they and the key are deleted.
     """
-    node = context.node
-    members = context.access.current.nodes().keys() - {node.node_id}
     moves = await context.db.read(scopes.moves)
-    for agent_id in {*node.keys.agent_ids(), *moves}:
-        card = max(
-            context.access.current.cards_of(agent_id), key=lambda each: each.hlc, default=None
-        )
-        if card is None or card.home_node not in members:
-            continue
-        if node.keys.has_agent(agent_id):
-            await context.registry.hand_over(agent_id, card.home_node, card.hlc)
-        move = (await context.db.read(scopes.moves)).get(agent_id)
-        if move is None or card.hlc <= move.hlc or node.keys.moving_agent_key(agent_id) is None:
-            continue
-        while gone := await context.db.transact(_delete_unshared, context, agent_id):
-            await context.residency.forget(gone)
-        await context.db.transact(sessions.delete_of_agent, agent_id)
-        await context.db.transact(registry.remove_agent, agent_id)
-        context.agents.arrived(agent_id)  # at its new home: drops the cached profile
-        node.keys.remove_agent(agent_id)
+    for agent_id in {*context.node.keys.agent_ids(), *moves}:
+        if _other_home(context, context.access.current.cards_of(agent_id)) is not None:
+            async with context.registry.moving:
+                await _follow_card(context, agent_id)
+
+
+def _other_home(context: MemoryContext, cards: Iterable[Card]) -> Card | None:
+    """The newest of an agent's cards, if it names another member node."""
+    card = max(cards, key=lambda each: each.hlc, default=None)
+    if card is None or card.home_node == context.node.node_id:
+        return None
+    return card if card.home_node in context.access.current.nodes() else None
+
+
+async def _follow_card(context: MemoryContext, agent_id: AgentId) -> None:
+    """Release one agent. Reads its cards again, since an adoption may have replaced them."""
+    keys = context.node.keys
+    card = _other_home(context, await context.db.read(registry.cards_of, agent_id))
+    if card is None:
+        return
+    if keys.has_agent(agent_id):
+        await context.registry.hand_over(agent_id, card.home_node, card.hlc)
+    move = (await context.db.read(scopes.moves)).get(agent_id)
+    if move is None or card.hlc <= move.hlc or keys.moving_agent_key(agent_id) is None:
+        return
+    while gone := await context.db.transact(_delete_unshared, context, agent_id):
+        await context.residency.forget(gone)
+    await context.db.transact(sessions.delete_of_agent, agent_id)
+    await context.db.transact(registry.remove_agent, agent_id)
+    context.agents.arrived(agent_id)  # at its new home: drops the cached profile
+    keys.remove_agent(agent_id)
+
+
+async def has_moved_on(context: MemoryContext, newest: Card) -> bool:
+    """Whether an agent that this node does not host has left it since its `newest` card.
+
+    If not, its adoption here was undone by an older card, as in release 0.3, and can be repeated.
+    """
+    move = (await context.db.read(scopes.moves)).get(newest.agent_id)
+    return newest.home_node != context.node.node_id or move is None or move.hlc > newest.hlc
 
 
 async def _delete_unshared(tx: Tx, context: MemoryContext, agent_id: AgentId) -> list[MemoryId]:

@@ -79,6 +79,8 @@ class AgentRegistry:
         self._forget = forget
         self._write_lock = trio.Lock()
         """Held from name lookup to row insert, so that each name gets one agent."""
+        self.moving = trio.Lock()
+        """Held from reading an agent's cards until its home has changed accordingly."""
 
     async def read(self) -> None:
         """Read all agents again without writing, for a process that is not the active one."""
@@ -296,7 +298,7 @@ class AgentRegistry:
         row = await self._node.scopes.lock(tx, Scope(ScopeKind.AGENT, agent.id))
         await scopes.set_move(tx, row.scope_id, None, None)
         deleted = await self._put(tx, agent, vector, now)
-        for card in self._access.current.cards_of(agent.id):
+        for card in await registry.cards_of(tx, agent.id):
             if not await agent_cards.issue(tx, self._node, agent.id, card.project_id):
                 raise Conflict(f"a project can have at most {registry.MAX_CARDS:,} agents per node")
         return deleted

@@ -114,6 +114,11 @@ async def cards(tx: Tx, project_id: ProjectId) -> list[Card]:
     return [Card(**dict(row)) for row in await tx.fetch(SQL.cards, project_id=project_id)]
 
 
+async def cards_of(tx: Tx, agent_id: AgentId) -> list[Card]:
+    """The cards of one agent in all projects."""
+    return [Card(**dict(row)) for row in await tx.fetch(SQL.cards_of, agent_id=agent_id)]
+
+
 async def card(tx: Tx, agent_id: AgentId, project_id: ProjectId) -> Card | None:
     """The card of one agent in a project."""
     row = await tx.fetchrow(SQL.card, agent_id=agent_id, project_id=project_id)

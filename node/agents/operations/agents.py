@@ -20,6 +20,7 @@ from node.agents.moving import (
     MovingAgent,
     adopt_agent,
     hand_over,
+    has_moved_on,
     leaving_memories,
     take_memories,
 )
@@ -260,10 +261,10 @@ async def adopt(call: Call, given: AdoptInput) -> AgentAdopted:
     cards = services.access.current.cards_of(agent_id)  # signed records of its home
     newest = max(cards, key=lambda card: card.hlc, default=None)
     if given.after is not None and newest is not None and newest.hlc > given.after:
-        agent = services.agents.get(agent_id)
-        if agent is None:
+        if (agent := services.agents.get(agent_id)) is not None:
+            return AgentAdopted(agent_info(call, agent))
+        if await has_moved_on(services.memory, newest):
             raise Conflict("the agent has since moved again")
-        return AgentAdopted(agent_info(call, agent))
     if given.memories is not None:
         return AgentAdopted(None, *await take_memories(services.memory, agent_id, given.memories))
     if given.project is not None:

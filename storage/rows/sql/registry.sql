@@ -56,6 +56,11 @@ WHERE NOT EXISTS (SELECT FROM agent_cards c WHERE c.agent_id = a.agent_id AND c.
 SELECT agent_id, agent_handle, project_id, home_node, public_key, hlc, wire, name FROM agent_cards
 WHERE project_id = :project_id ORDER BY agent_id;
 
+-- name: cards_of
+-- The cards of one agent in all projects.
+SELECT agent_id, agent_handle, project_id, home_node, public_key, hlc, wire, name FROM agent_cards
+WHERE agent_id = :agent_id ORDER BY project_id;
+
 -- name: card
 -- The card of one agent in a project.
 SELECT agent_id, agent_handle, project_id, home_node, public_key, hlc, wire, name FROM agent_cards

@@ -9,6 +9,7 @@ from functools import partial
 from typing import Any
 
 import pytest
+import trio
 
 from erasure import driver, requests
 from erasure.requests import EraseRequest
@@ -259,6 +260,35 @@ async def test_a_file_is_for_one_node_and_an_agent_moves_within_its_project(town
     with pytest.raises(Conflict, match="has this name"):
         await adopted(b, lines)
     assert await adopted(b, lines, name="writer of a") is not None
+
+
+async def test_a_card_that_arrives_during_the_adoption_does_not_undo_it(
+    town: Town, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    a, b = [await town.node(name) for name in "ab"]
+    project = await town.join("p", a, b)
+    writer = await a.agent("writer", ROSES, project)
+    await until(partial(_is_taken, b, writer.id), "b has the first card")
+    lines, keep = await moved(a, writer, b), KeyStore.keep_agent
+    async with trio.open_nursery() as nursery:
+
+        def keep_and_follow(keys: KeyStore, key: Any) -> AgentId:
+            nursery.start_soon(moving.follow_cards, b.context)
+            return keep(keys, key)
+
+        monkeypatch.setattr(KeyStore, "keep_agent", keep_and_follow)
+        with suppress(NotHome):
+            await adopted(b, lines)
+    monkeypatch.setattr(KeyStore, "keep_agent", keep)
+    await b.remember(writer, WORDS)
+
+    # The state in which release 0.3 left such an agent.
+    await b.services.registry.hand_over(writer.id, a.id, taken=1)
+    assert await adopted(b, lines) == writer
+    await b.remember(writer, f"{WORDS} again")
+    await moved(b, writer, a)
+    with pytest.raises(Conflict, match="has since moved again"):
+        await adopted(b, lines)
 
 
 async def test_a_file_with_stamps_of_the_future_changes_nothing(town: Town) -> None:

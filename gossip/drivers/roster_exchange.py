@@ -117,8 +117,13 @@ class RosterExchange:
         """Send rotations and records on a new link, and name the projects that revoked the peer."""
         replica = self.replica
         for project_id in channel.shared_projects & self.links.roster.removed_by.keys():
-            del self.links.roster.removed_by[project_id]
-            await replica.db.transact(node_state.drop, REMOVED + project_id.hex())
+            # Any other member may link because it has not heard of the revocation, or was revoked
+            # itself. So only the member that reported it can take it back.
+            reporter = self.links.roster.removed_by.get(project_id)
+            members = replica.access.current.projects[project_id].nodes
+            if reporter is not None and (reporter == channel.peer_id or reporter not in members):
+                del self.links.roster.removed_by[project_id]
+                await replica.db.transact(node_state.drop, REMOVED + project_id.hex())
         if not shares_roster(channel.own, channel.hello):
             return
         messages: list[Message | None] = []

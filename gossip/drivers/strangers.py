@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import logging
+import random
 import ssl
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Final
 
 import msgspec
 import trio
 
+from gossip.cores.redial import Redials
 from gossip.drivers.first_contact import CONNECT_S, DOMAIN_CONTACT, REPLY_S, NoContact, call, prove
 from gossip.drivers.hellos import Hellos
 from gossip.drivers.links import Links
@@ -42,8 +43,6 @@ from storage.model import NodeId
 
 log = logging.getLogger(__name__)
 
-ASK_AGAIN_MS: Final = 60_000
-
 
 @dataclass
 class FirstContacts:
@@ -54,7 +53,7 @@ class FirstContacts:
     members: Members
     hellos: Hellos
     roster_exchange: RosterExchange
-    _asked_ms: dict[NodeId, int] = field(default_factory=dict)
+    _asks: Redials = field(default_factory=lambda: Redials(random.Random()))
 
     @cached_property
     def _context(self) -> ssl.SSLContext:
@@ -107,10 +106,9 @@ class FirstContacts:
                     self.members.dial_faults.pop(address, None)
                 continue
             unknown = {*self.hellos.named_projects(peer)} - self.links.roster.removed_by.keys()
-            is_due = peer not in self._asked_ms or mono - self._asked_ms[peer] >= ASK_AGAIN_MS
-            if addresses and unknown and is_due:
-                self._asked_ms[peer] = mono
+            if addresses and unknown and self._asks.due([peer], mono):
                 await self._ask(peer, sorted(addresses))
+                self._asks.ended([peer], 0, self.replica.mono_ms())  # the wait doubles up to 60 s
                 return
 
     async def _ask(self, peer: NodeId, addresses: Sequence[str]) -> None:

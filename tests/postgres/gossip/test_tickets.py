@@ -108,6 +108,25 @@ async def test_a_revoked_node_says_so_whether_it_was_online_or_not(town: Town) -
         assert "peer_unreachable" not in await problem_codes(node)
 
 
+async def test_a_link_to_a_member_that_has_not_heard_of_a_revocation_does_not_hide_it(
+    town: Town,
+) -> None:
+    a, b, c = [await town.node(name) for name in "abc"]
+    await town.join("p", a, b, c)
+    await a.linked(b, c)
+    await b.stop()
+    await a.projects.revoke("p", c.id.hex())
+    await until(lambda: _is_revoked(c), "c knows")
+    await a.stop()
+    await b.start()
+
+    async def has_greeted() -> bool:
+        return c.mesh.members.peers[b.id].told is not None and bool(c.mesh.links.live(b.id))
+
+    await until(has_greeted, "c and b link")
+    assert await _is_revoked(c)
+
+
 async def _is_revoked(node: MeshNode) -> bool:
     return "revoked" in await problem_codes(node)
 

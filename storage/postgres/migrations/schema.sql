@@ -383,6 +383,8 @@ CREATE TABLE public.erasure_holds (
     CONSTRAINT erasure_holds_check CHECK (((scope_id IS NOT NULL) OR (memory_id IS NOT NULL)))
 );
 
+ALTER TABLE ONLY public.erasure_holds REPLICA IDENTITY FULL;
+
 CREATE TABLE public.scopes (
     scope_id bigint NOT NULL,
     kind text NOT NULL,
@@ -2202,6 +2204,8 @@ ALTER TABLE ONLY public.tombstones
 
 ALTER TABLE ONLY public.tombstones
     ADD CONSTRAINT tombstones_recv_seq_key UNIQUE (recv_seq);
+
+ALTER TABLE ONLY public.tombstones REPLICA IDENTITY USING INDEX tombstones_recv_seq_key;
 
 ALTER TABLE ONLY public.withdrawals
     ADD CONSTRAINT withdrawals_pkey PRIMARY KEY (memory_id, agent_id);

@@ -126,3 +126,20 @@ async def test_other_roles_with_access_are_a_problem_until_its_statements_are_ru
         "SELECT has_table_privilege('anon', unnest('{added,orders}'::text[]), 'SELECT')",
         database="exposed",
     ) == ["f", "t"]
+
+
+async def test_rows_of_every_table_can_be_changed_while_all_tables_are_published(
+    asyncio_thread: AsyncioThread, server: PostgresServer
+) -> None:
+    dsn = create(server, "published", "CREATE PUBLICATION everything FOR ALL TABLES")
+    with trio.fail_after(LIMIT):
+        await migrate(asyncio_thread, dsn)
+    # PostgreSQL checks the replica identity before it looks at any row.
+    server.sql(
+        """DO $$ DECLARE name text; BEGIN
+            FOR name IN SELECT tablename FROM pg_tables WHERE schemaname = 'public' LOOP
+                EXECUTE format('DELETE FROM public.%I WHERE false', name);
+            END LOOP;
+        END $$""",
+        database="published",
+    )

@@ -22,8 +22,11 @@ def load() -> None:
     """Compile the kernels, once; blocks. A failure is logged, and searches keep using NumPy."""
     global kernels
     try:
+        if importlib.import_module("numba").config.DISABLE_JIT:
+            log.warning("searches stay slower, because NUMBA_DISABLE_JIT is set")
+            return
         kernels = importlib.import_module("storage.kernels")
-    except (ImportError, OSError) as error:
+    except Exception as error:  # noqa: BLE001 - Numba's errors have no common base
         log.warning(
             "searches stay slower, because Numba cannot compile them; under systemd it needs "
             "MemoryDenyWriteExecute=no: %s",

@@ -70,3 +70,11 @@ def test_searches_keep_numpy_where_nothing_can_be_compiled(monkeypatch, caplog):
     compiled.load.__wrapped__()
     assert compiled.kernels is None
     assert "MemoryDenyWriteExecute=no" in caplog.text
+
+
+def test_searches_keep_numpy_where_numba_is_told_not_to_compile(monkeypatch, caplog):
+    monkeypatch.setattr(compiled, "kernels", None)
+    monkeypatch.setattr("numba.config.DISABLE_JIT", 1)
+    compiled.load.__wrapped__()
+    assert compiled.kernels is None
+    assert "NUMBA_DISABLE_JIT" in caplog.text

@@ -45,6 +45,7 @@ MAX_AT_ONCE: Final = 200
 MAX_SEGMENTS: Final = 256
 """Maximum number of WAL segments written to replace old ones; 16 MiB each."""
 DENIED: Final = "42501"  # SQLSTATE of a missing privilege
+UNSUPPORTED: Final = "0A000"  # SQLSTATE of a function that a managed server has turned off
 STATISTICS: Final = "planner statistics of empty tables"
 ALL_STATISTICS: Final = "planner statistics"
 SERVER_WAL: Final = "write-ahead log of the database server"
@@ -219,8 +220,8 @@ async def _renew_log(ctx: ErasureContext, evidence: list[Evidence], not_covered:
     if server.archives or server.replicates:
         not_covered.add(COPIES)
     log.info("the write-ahead log is renewed")
-    position = await ctx.db.read(rewrite.log_position)
     try:
+        position = await ctx.db.read(rewrite.log_position)
         await rewrite.renew_log(ctx.db, server.now)  # ends the segment with the newest old bytes
         slots = partial(ctx.db.read, rewrite.log_holders, position)
         await _await_release(slots, "its old write-ahead log")
@@ -233,7 +234,7 @@ async def _renew_log(ctx: ErasureContext, evidence: list[Evidence], not_covered:
                 evidence.append(Evidence("segments", "pg_wal", ctx.node.wall(), value))
                 return
     except DatabaseError as error:
-        if error.sqlstate != DENIED:
+        if error.sqlstate not in (DENIED, UNSUPPORTED):
             raise
     if SERVER_LOG not in ctx.not_covered:
         raise FilesKept("PostgreSQL is retaining old write-ahead log segments")

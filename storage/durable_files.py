@@ -1,10 +1,18 @@
-"""Writes of files that survive a power loss."""
+"""Writes of files that survive a power loss, and a lock for set-up that must happen once."""
 
 from __future__ import annotations
 
+import errno
+import fcntl
 import os
 import secrets
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
+
+LOCK_TIMEOUT_S = 120.0
+LOCK_PAUSE_S = 0.01
 
 
 def write_file(path: Path, data: bytes) -> None:
@@ -30,3 +38,33 @@ def sync_folder(folder: Path) -> None:
         os.fsync(handle)
     finally:
         os.close(handle)
+
+
+@contextmanager
+def locked_folder(folder: Path) -> Iterator[None]:
+    """Hold a lock on a folder, so that processes take turns at a one-time set-up. Blocking.
+
+    The kernel releases the lock of a process that dies. Raises OSError, also after LOCK_TIMEOUT_S.
+    """
+    handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        deadline = time.monotonic() + LOCK_TIMEOUT_S
+        while not _try_lock(handle):
+            if time.monotonic() > deadline:
+                raise OSError(errno.EBUSY, f"another process keeps {folder} locked", str(folder))
+            time.sleep(LOCK_PAUSE_S)
+        yield
+    finally:
+        os.close(handle)
+
+
+def _try_lock(handle: int) -> bool:
+    try:
+        fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    except OSError as error:
+        # NFS cannot lock a folder. A set-up without the lock is better than none.
+        if error.errno not in (errno.EBADF, errno.ENOLCK, errno.EOPNOTSUPP):
+            raise
+    return True

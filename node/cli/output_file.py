@@ -73,6 +73,8 @@ def new_file(path: Path, *, force: bool) -> Iterator[IO[bytes]]:
         try:
             with os.fdopen(descriptor, "wb") as file:
                 yield file
+                file.flush()
+                os.fsync(file.fileno())  # else a power cut could leave an empty file at `path`
             _publish(fresh, path, force=force)
         finally:
             fresh.unlink(missing_ok=True)

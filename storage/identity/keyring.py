@@ -9,6 +9,7 @@ import hashlib
 import hmac
 import secrets
 from collections.abc import Iterable, Sequence
+from contextlib import nullcontext
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -24,6 +25,7 @@ from cryptography.hazmat.primitives.asymmetric.types import CertificatePublicKey
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.x509.oid import NameOID
 
+from storage.durable_files import locked_folder
 from storage.errors import KeyStoreError
 from storage.identity.key_files import FolderKeys, SealedKeys, SharedStore, check_mode
 from storage.model import ID_BYTES, AgentId, NodeId, ProjectId
@@ -172,11 +174,11 @@ class KeyStore:
                 f"the keys of {self.folder.parent} are in its database, which needs database.dsn "
                 "and the cluster key"
             )
-        is_new = not self._files.exists(self.folder / "node.key")
-        key = self._signing_key(self.folder / "node.key", create=True)
         path = self.folder / "node.crt"
-        if is_new:
-            self._files.write(path, _self_signed(key).public_bytes(serialization.Encoding.PEM))
+        if not self._files.exists(self.folder / "node.key"):
+            with nullcontext() if self.is_shared else locked_folder(self.folder):
+                self._create_node_key()
+        key = self._signing_key(self.folder / "node.key", create=False)
         if not self._files.exists(path):
             raise KeyStoreError(
                 f"{path} is missing, and peers identify this node by it; `mnemesh up` restores it "
@@ -190,6 +192,14 @@ class KeyStore:
         if not matches:
             raise KeyStoreError(f"{path} does not belong to {self.folder / 'node.key'}")
         return NodeIdentity(node_id_of(der), key, der, fingerprint_of(der))
+
+    def _create_node_key(self) -> None:
+        """Create the key unless another process was faster; it is written after its certificate."""
+        if not self._files.exists(self.folder / "node.key"):
+            key = Ed25519PrivateKey.generate()
+            certificate = _self_signed(key).public_bytes(serialization.Encoding.PEM)
+            self._files.write(self.folder / "node.crt", certificate)
+            self._files.write(self.folder / "node.key", _pem(key))
 
     @property
     def has_lost_certificate(self) -> bool:

@@ -202,6 +202,9 @@ def run_embedded(
         connection = {"host": str(socket_dir), "port": PORT, "user": ROLE, "database": DATABASE}
 
         def launch() -> tuple[subprocess.Popen[bytes], int]:
+            # No server uses this folder now. After a power cut, PostgreSQL would refuse to start
+            # if the pid in the socket's old lock file belonged to another program.
+            (socket_dir / f".s.PGSQL.{PORT}.lock").unlink(missing_ok=True)
             with (
                 server_folder(data_dir, account) as data,
                 server_folder(socket_dir, account) as sockets,

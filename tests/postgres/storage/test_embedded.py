@@ -9,6 +9,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -401,6 +402,52 @@ def test_programs_that_only_their_owner_can_read_are_copied_for_all(
     copied = install._copy_programs(programs)
     paths = (copied, copied / "postgres", copied.parent / "postgres.bki")
     assert [stat.S_IMODE(path.stat().st_mode) for path in paths] == [0o755, 0o755, 0o644]
+
+
+def test_programs_are_copied_whole_by_several_at_once_and_after_a_crash(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(install, "PROGRAM_CACHE", tmp_path / "cache")
+    programs = tmp_path / install.WHEEL / install.FOLDER / "bin"
+    programs.mkdir(parents=True)
+    for name in ("postgres", *map(str, range(50))):
+        (programs / name).write_text(name)
+    with ThreadPoolExecutor(4) as pool:
+        (copied,) = set(pool.map(install._copy_programs, [programs] * 4))
+    (copied / "postgres").write_text("")
+    (copied.parents[2] / install.COMPLETE).unlink()
+    assert (install._copy_programs(programs) / "postgres").read_text() == "postgres"
+
+
+def test_nodes_that_start_at_once_add_the_system_user_once(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    added, useradd = tmp_path / "added", tmp_path / "useradd"
+    useradd.write_text(f"sleep 0.1; echo user >> {added}")
+    monkeypatch.setattr(os, "geteuid", lambda: 0)
+    monkeypatch.setattr(install, "ADD_USER", f"sh {useradd}")
+    monkeypatch.setattr(install, "_exists", lambda _: added.exists())
+    with ThreadPoolExecutor(3) as pool:
+        results = [pool.submit(install.add_system_user) for _ in range(3)]
+    assert sorted(each.result() for each in results) == [False, False, True]
+    assert added.read_text() == "user\n"
+
+
+def test_lock_files_whose_pids_belong_to_other_programs_do_not_block_a_start(folder: Path) -> None:
+    with run_embedded(folder / "pg", folder / "pg.log", SETTINGS) as server:
+        lock = Path(server.connect_kwargs["host"], ".s.PGSQL.5432.lock")
+        left = {file: file.read_text() for file in (lock, folder / "pg" / "postmaster.pid")}
+    account = choose_account(None)
+    with subprocess.Popen(["sleep", "60"], **account.popen()) as other:
+        try:
+            for file, text in left.items():
+                file.write_text(f"{other.pid}\n" + text.partition("\n")[2])
+                os.chown(file, account.uid, account.gid)
+            with run_embedded(folder / "pg", folder / "pg.log", SETTINGS) as server:
+                assert server.process.poll() is None
+            assert other.poll() is None
+        finally:
+            other.kill()
 
 
 def test_a_user_id_without_a_name_is_refused() -> None:

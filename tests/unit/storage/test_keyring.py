@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import stat
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ec import SECP256R1, generate_private_key
 
+from storage.durable_files import write_file
 from storage.errors import KeyStoreError
 from storage.identity.keyring import (
     KeyStore,
@@ -30,6 +32,27 @@ def keys(tmp_path: Path) -> KeyStore:
     store = KeyStore(tmp_path / "keys")
     store.prepare()
     return store
+
+
+def test_processes_that_start_at_once_get_the_same_identity(keys: KeyStore) -> None:
+    with ThreadPoolExecutor(8) as pool:
+        made = [*pool.map(lambda _: KeyStore(keys.folder).node().fingerprint, range(8))]
+    assert set(made) == {keys.node().fingerprint}
+
+
+def test_a_crash_between_the_certificate_and_the_key_leaves_a_usable_folder(
+    keys: KeyStore, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def write_only_one(path: Path, data: bytes) -> None:
+        if any(keys.folder.glob("node.*")):
+            raise OSError("the power is gone")
+        write_file(path, data)
+
+    with monkeypatch.context() as patch:
+        patch.setattr("storage.identity.key_files.write_file", write_only_one)
+        with pytest.raises(OSError, match="power"):
+            keys.node()
+    assert keys.node().fingerprint == keys.node().fingerprint
 
 
 def test_everything_is_private_and_nothing_temporary_stays(keys: KeyStore) -> None:

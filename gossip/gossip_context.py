@@ -82,6 +82,7 @@ class GossipContext:
             roster=Roster(),
             quarantines=replica.quarantines,
             officer_nodes=lambda: replica.erasure.settings.officer_nodes,
+            version=replica.erasure.software.version,
         )
         self.links = Links(
             pinned=PinnedCertificates(node.identity),

@@ -11,6 +11,7 @@ import msgspec
 
 from gossip.cores.affinity import nearest_cosine
 from gossip.gossip_context import GossipContext
+from gossip.wire.hello import version_of
 from storage.model import NodeId
 from storage.rows import outbox
 
@@ -68,6 +69,14 @@ def members(mesh: GossipContext) -> list[MemberView]:
             )
         )
     return views
+
+
+def member_version(mesh: GossipContext, peer: NodeId) -> str | None:
+    """A member's version of mnemesh; None if it has had no link since this node started."""
+    if peer in mesh.links.outdated:
+        return "0.1"
+    features = mesh.members.peers[peer].features
+    return None if features is None else version_of(features)
 
 
 def profile_similarity(mesh: GossipContext, peer: NodeId) -> dict[str, float]:

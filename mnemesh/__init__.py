@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     __all__: list[str]
 else:
-    _MODULES = ("adapters", "client", "embedded", "hook", "lease", "scrub")
+    _MODULES = ("adapters", "client", "embedded", "hook", "lease", "scrub", "versions")
     _EMBEDDED = ("EmbeddedClient", "open", "open_async")
 
     def __getattr__(name: str) -> Any:

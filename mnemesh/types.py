@@ -1113,6 +1113,7 @@ class Health(Record, frozen=True, kw_only=True):
 
     status: str
     uptime_seconds: float = field(name="uptimeSeconds")
+    version: str
 
 
 class HealthList(Record, frozen=True, kw_only=True):
@@ -1608,6 +1609,7 @@ class Member(Record, frozen=True, kw_only=True):
     model: str | None
     addresses: list[str]
     key_holder: list[str]
+    version: str | None
 
 
 class MemberDelivery(Record, frozen=True, kw_only=True):
@@ -1980,6 +1982,7 @@ class NodeStatus(Record, frozen=True, kw_only=True):
     name: str
     warnings: list[ProblemInfo]
     role: str
+    version: str
 
 
 class OwnFilters(TypedDict, total=False):

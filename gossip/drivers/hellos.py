@@ -8,7 +8,13 @@ from dataclasses import dataclass
 from gossip.cores.quarantine import Quarantines
 from gossip.cores.roster import Roster
 from gossip.wire.field_limits import MAX_PROJECTS
-from gossip.wire.hello import ANSWERS_OFFICERS, FEATURES, PROTOCOL_VERSION, ROTATED_KEY
+from gossip.wire.hello import (
+    ANSWERS_OFFICERS,
+    FEATURES,
+    PROTOCOL_VERSION,
+    ROTATED_KEY,
+    VERSION_PREFIX,
+)
 from gossip.wire.messages import Hello
 from storage.local_node import LocalNode
 from storage.model import NodeId, ProjectId
@@ -25,6 +31,7 @@ class Hellos:
     roster: Roster
     quarantines: Quarantines
     officer_nodes: Callable[[], Collection[NodeId]]
+    version: str  # of mnemesh
     features: tuple[str, ...] = FEATURES
 
     def make(self, nonce: bytes, peer: NodeId) -> Hello:
@@ -50,6 +57,7 @@ class Hellos:
         """The features advertised in the hello to a peer."""
         extras = {
             ANSWERS_OFFICERS: peer in self.officer_nodes(),
+            f"{VERSION_PREFIX}{self.version}"[:64]: True,
             ROTATED_KEY: self.roster.rotated_key is not None,
         }
         return (*self.features, *(name for name, applies in extras.items() if applies))

@@ -91,6 +91,9 @@ records, and takes part in their walks."""
 OVERLAY = "overlay"
 """The feature of a node that needs no link to every member: it gossips liveness and profiles."""
 
+VERSION_PREFIX = "version:"
+"""Begins the feature that names the sender's version of mnemesh, which is only shown to people."""
+
 FEATURES = (
     CHECKS_TOMBSTONES,
     ANSWERS_QUESTIONS,
@@ -124,6 +127,14 @@ class _HelloVersion(msgspec.Struct, array_like=True, tag=1):
 
 
 _version_decoder = msgspec.msgpack.Decoder(_HelloVersion)
+
+
+def version_of(features: Collection[str]) -> str:
+    """The version of mnemesh that a hello names, or that its features show before 0.4."""
+    for each in features:
+        if each.startswith(VERSION_PREFIX):
+            return each.removeprefix(VERSION_PREFIX)
+    return "0.3" if ROSTER in features else "0.2"
 
 
 def is_older_hello(frame: bytes) -> bool:

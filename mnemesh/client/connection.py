@@ -7,10 +7,12 @@ of the connection fails it. A request that is not repeatable is sent at most onc
 
 from __future__ import annotations
 
+import logging
 import math
 import random
 from collections import deque
 from collections.abc import Callable, Sequence
+from pathlib import Path
 from typing import Final, TypeVar
 
 import anyio
@@ -39,6 +41,9 @@ from mnemesh.client.wire.codec import (
     read_reply,
 )
 from mnemesh.client.wire.values import Users
+from mnemesh.versions import VERSION, restart_notice
+
+log = logging.getLogger(__name__)
 
 MIN_PAUSE_S: Final = 0.05
 """Seconds before the first retry; doubles with each retry."""
@@ -140,6 +145,8 @@ class Connection:
         self._addresses = [addresses] if isinstance(addresses, NodeAddress) else [*addresses]
         self._hello = hello
         self._timeout = connect_timeout_s
+        self._notice: str | None = None
+        """Set while the local node has another version than this client."""
         self._number = 0
         self._pending: dict[int, PendingRequest] = {}
         self._subscriptions: dict[int, SubscriptionState] = {}
@@ -214,9 +221,20 @@ class Connection:
             give_up_at = deadline
             may_repeat = reply.code == NOT_ACTIVE or (is_repeatable and _is_unavailable(reply))
             if not may_repeat or anyio.current_time() + pause > deadline:
-                raise Refused(reply.code, reply.text, reply.retryable)
+                raise Refused(reply.code, reply.text + self._version_hint(reply), reply.retryable)
             await anyio.sleep(random.uniform(pause / 2, pause))
             pause = min(MAX_PAUSE_S, pause * 2)
+
+    def _version_hint(self, reply: messages.Failed) -> str:
+        """What to add to a refusal if the node may not know the request."""
+        if not reply.text.startswith(("unknown field", "unknown operation")):
+            return ""
+        if self._notice is not None:
+            return f" ({self._notice})"
+        is_remote = any(each.path is None for each in self._addresses)
+        return (
+            f" (if the node is older than {VERSION}, upgrade and restart it)" if is_remote else ""
+        )
 
     async def _once(
         self,
@@ -310,6 +328,11 @@ class Connection:
 
     def _open(self, link: Link) -> None:
         self.welcome = link.welcome
+        path = link.address.path
+        notice = restart_notice(str(Path(path).parent)) if path is not None else None
+        if notice is not None and notice != self._notice:
+            log.warning("mnemesh: %s", notice)
+        self._notice = notice
         self._welcomed = anyio.current_time()
         self._out = [pending.frame for pending in self._pending.values()]
         self._out += [state.request() for state in self._subscriptions.values()]
@@ -374,9 +397,8 @@ class Connection:
             raise ProtocolError("a second welcome")
         if isinstance(reply, messages.Failed) and reply.id == 0:
             if reply.code == Malformed.code:  # requests are validated before they are sent
-                raise Refused(
-                    "node_outdated", "the node runs an older protocol and must be upgraded"
-                )
+                text = self._notice or "the node runs an older protocol and must be upgraded"
+                raise Refused("node_outdated", text)
             raise Refused(reply.code, reply.text, reply.retryable)
         if isinstance(reply, messages.Failed) and _is_unavailable(reply):
             self._was_refused = True

@@ -13,11 +13,12 @@ import click
 from node.cli.command_group import Failure, json_option
 from node.cli.node_api import Node, error_text, read_json, with_node
 from node.cli.terminal import age, print_json, print_pairs, safe, table
+from node.version import VERSION
 
 ID_PREFIX: Final = 8  # hex digits
 
 outdated_option = click.option(
-    "--yes", is_flag=True, help="Proceed although some members run an earlier version."
+    "--yes", is_flag=True, help="Proceed although some members run mnemesh 0.2."
 )
 
 
@@ -74,6 +75,7 @@ def summary(member: Mapping[str, Any], members: Sequence[Mapping[str, Any]], mod
         member["status"],
         _route(member, members),
         f"last contact {age(contact)} ago" if contact else never,
+        None if member.get("version") in (None, VERSION) else f"version {member['version']}",
         f"backlog {member.get('backlog', 0):,}",
         None if member.get("model") in (None, model, model[:64]) else f"model {member['model']}",
     )
@@ -108,6 +110,7 @@ def members(node: Node, as_json: bool) -> None:
             "name": one.get("name"),
             "node": one["node_id"],
             "status": one["status"],
+            "version": one.get("version"),
             "route": _route(one, answer["members"]),
             "contact": age(one["last_contact"]),
             "backlog": one.get("backlog"),

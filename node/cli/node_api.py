@@ -15,6 +15,7 @@ from typing import Any, Final
 import click
 import httpx
 
+from mnemesh.versions import UNNUMBERED, is_older, restart_notice
 from node.cli.command_group import (
     ERASURE_UNREACHABLE,
     NOT_UTF8,
@@ -29,6 +30,7 @@ from node.cli.command_group import (
 from node.cli.failover import FailoverTransport, NoneServed
 from node.cli.user_options import user_fields
 from node.runtime.workspace import Workspace
+from node.version import VERSION
 
 TIMEOUT_S: Final = 60.0
 LONG_TIMEOUT_S: Final = 3_600.0
@@ -43,6 +45,8 @@ MAX_PAUSE_S: Final = 60.0
 START_S: Final = 30.0
 """Seconds to wait for a starting node to publish its address."""
 MAX_DAEMON_FILE: Final = 1 << 16  # bytes
+WARNED: Final = "mnemesh.restart_notice"
+"""Key in the context of a command that has shown the notice, or shows it in its own way."""
 
 
 class Node:
@@ -65,6 +69,8 @@ class Node:
         self._urls = urls = url.split(",")
         self._failover: FailoverTransport | None = None
         self.token = token
+        self.restart_notice: str | None = None
+        """Set for the node of a workspace if its version is not the installed one."""
         self._unreachable = unreachable
         try:
             trust = _trust(urls, certificate)
@@ -203,7 +209,26 @@ class Node:
         if response.status_code < 400:
             return response
         kind = NodeBusy if response.status_code in BUSY else Failure
-        raise kind(error_text(response))
+        raise kind(error_text(response) + self._version_hint(response))
+
+    def _version_hint(self, response: httpx.Response) -> str:
+        """Names the version of an older node if it may not know the request."""
+        is_unknown = response.status_code in (404, 405) or "unknown field" in response.text
+        if not is_unknown or self.restart_notice is not None:
+            return ""
+        try:
+            health = self._client.get("/health", timeout=CONNECT_S).json()
+        except (httpx.HTTPError, NoneServed, ValueError):  # the refusal is the news
+            return ""
+        if not isinstance(health, dict) or "uptimeSeconds" not in health:
+            return ""
+        running = str(health.get("version", UNNUMBERED))
+        if not is_older(running, VERSION):
+            return ""
+        return (
+            f" (the node runs an older version of mnemesh, {running}, than this command, "
+            f"{VERSION}: upgrade and restart the node)"
+        )
 
 
 class NoAnswer(Failure):
@@ -274,12 +299,17 @@ def open_node(
     address = base_urls(address or published or DEFAULT_URL)
     if address != published:
         return Node(address, token, unreachable=unreachable)
-    return Node(
+    node = Node(
         address,
         token or _read_daemon_file(workspace, workspace.credential),
         unreachable=unreachable,
         certificate=_read_daemon_file(workspace, workspace.url_certificate),
     )
+    node.restart_notice = restart_notice(str(workspace.daemon), VERSION)
+    if node.restart_notice and context is not None and not context.meta.get(WARNED):
+        context.meta[WARNED] = True
+        click.echo(f"warning: {node.restart_notice}", err=True)
+    return node
 
 
 def base_urls(given: str) -> str:

@@ -12,6 +12,7 @@ from urllib.parse import quote
 
 import click
 
+from mnemesh.versions import UNNUMBERED
 from node.cli.command_group import (
     UNREACHABLE,
     CommandGroup,
@@ -23,7 +24,7 @@ from node.cli.command_group import (
     path_option,
 )
 from node.cli.members import outdated_option, post_despite_outdated, summary
-from node.cli.node_api import Node, error_text, open_node, with_node
+from node.cli.node_api import WARNED, Node, error_text, open_node, with_node
 from node.cli.output_file import output_options, write_document
 from node.cli.terminal import age, print_json, print_pairs, safe
 from node.runtime.workspace import Workspace
@@ -64,8 +65,9 @@ def status(
       2  the node is unreachable, or not ready within --wait
       3  the node has problems
     """
+    click.get_current_context().meta[WARNED] = True
     node = open_node(path, url, token) if wait is None else await_ready(path, url, token, wait)
-    answer = node.get("/api/status")
+    answer = _status_of(node)
     problems = answer["problems"]
     if as_json:
         print_json(answer)
@@ -79,6 +81,18 @@ def status(
         _print_state(answer, members)
     if problems:
         click.get_current_context().exit(PROBLEMS)
+
+
+def _status_of(node: Node) -> dict[str, Any]:
+    """The node's status, with one more problem if it was not restarted after an upgrade."""
+    answer: dict[str, Any] = node.get("/api/status")
+    if node.restart_notice is not None:
+        text, _, todo = node.restart_notice.partition(": ")
+        problem = {"code": "other_version", "text": text, "todo": todo}
+        answer["problems"].insert(
+            0, problem | dict.fromkeys(("since", "peer", "project", "erasure"))
+        )
+    return answer
 
 
 def await_ready(path: str | None, url: str | None, token: str | None, seconds: float) -> Node:
@@ -108,7 +122,8 @@ def _print_problems(problems: list[dict[str, Any]], names: dict[str, str | None]
         peer = f"{names[one['peer']]} ({one['peer']})" if names.get(one["peer"]) else one["peer"]
         about = {"node": peer, "project": one["project"], "erasure": one["erasure"]}
         named = "".join(f"{kind} {name}: " for kind, name in about.items() if name)
-        click.echo(safe(f"{one['code']}, since {_time(one['since'])}"))
+        since = f", since {_time(one['since'])}" if one["since"] else ""
+        click.echo(safe(f"{one['code']}{since}"))
         click.echo(safe(f"  {named}{one['text']}"))
         click.echo(safe(f"  fix: {one['todo']}\n"))
 
@@ -141,6 +156,7 @@ def _print_state(answer: dict[str, Any], members: list[dict[str, Any]]) -> None:
         [
             ("Node", answer["node_id"]),
             ("Name", answer.get("name")),
+            ("Version", answer.get("version", UNNUMBERED)),
             ("Role", answer.get("role", "active")),
             ("Ready", answer["ready"]),
             ("Started", _time(answer["startedAt"])),
@@ -193,6 +209,7 @@ def doctor(path: str | None, as_json: bool) -> None:
 
     from node.admin.doctor.checkup import examine
 
+    click.get_current_context().meta[WARNED] = True
     workspace = find_workspace(path)
     results = trio.run(examine, workspace, partial(_reported_problems, path, workspace))
     if as_json:
@@ -209,7 +226,7 @@ def doctor(path: str | None, as_json: bool) -> None:
 def _reported_problems(path: str | None, workspace: Workspace) -> list[dict[str, Any]]:
     """The problems that the running node reports; a `not_ready` one if it does not answer."""
     try:
-        answer = open_node(path, None, None).get("/api/status")
+        answer = _status_of(open_node(path, None, None))
     except Failure as error:
         text = f"the node is not responding: {error.format_message()}"
         todo = f"see the newest file in {workspace.logs}"

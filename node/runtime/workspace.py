@@ -15,6 +15,9 @@ import msgspec
 
 from mnemesh.client.address import ownership_fault, workspace_folder
 from mnemesh.client.exceptions import InvalidArgument
+from mnemesh.versions import VERSION_FILE
+from node.version import VERSION
+from storage.durable_files import write_file
 from storage.errors import StartRefused
 
 _LOCK_TRIES = 5
@@ -109,6 +112,11 @@ class Workspace(msgspec.Struct, frozen=True):
     def pid_file(self) -> Path:
         """Decimal pid; exists while the node listens."""
         return self.daemon / "pid"
+
+    @property
+    def version_file(self) -> Path:
+        """The version of the node that wrote the pid file."""
+        return self.daemon / VERSION_FILE
 
     @property
     def lock_file(self) -> Path:
@@ -222,6 +230,7 @@ class Workspace(msgspec.Struct, frozen=True):
 
     def write_pid(self) -> None:
         """Write the pid file, which exists while the node listens; `lock` removes it."""
+        write_file(self.version_file, f"{VERSION}\n".encode())
         fresh = self.pid_file.with_suffix(".new")
         fresh.write_text(f"{os.getpid()}\n", encoding="ascii")
         fresh.replace(self.pid_file)

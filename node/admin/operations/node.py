@@ -133,6 +133,7 @@ class Member(Result):
     model: str | None  # its embedding model
     addresses: list[str]  # `address` and the others at which it is dialled
     key_holder: list[str]  # the projects whose key it holds
+    version: str | None  # of mnemesh; null if it has had no link since this node started
 
 
 class Quarantine(Result):
@@ -287,6 +288,7 @@ async def list_members(call: Call, given: Nothing) -> MemberList:
             model=_model_of(mesh, each.node_id),
             addresses=mesh.links.roster.addresses_of(each.node_id, access),
             key_holder=sorted(name for name, nodes in holders if each.node_id in nodes),
+            version=views.member_version(mesh, each.node_id),
         )
         for each in views.members(mesh)
     ]

@@ -23,6 +23,7 @@ from node.runtime.roles import Role
 from node.telemetry.mesh_problems import key_warnings
 from node.telemetry.problem_checks import check_problems
 from node.telemetry.problem_list import NodeProblem
+from node.version import VERSION
 from storage.errors import InvalidInput, MnemeshError, NotActive
 from storage.model import iso_time
 from storage.rows import node_state
@@ -50,6 +51,7 @@ class Health(CamelResult):
 
     status: Literal["ok"]
     uptime_seconds: float
+    version: str  # of mnemesh
 
 
 class Readiness(Result):
@@ -156,12 +158,13 @@ class NodeStatus(Result, rename={"started_at": "startedAt"}):
     name: str
     warnings: list[ProblemInfo]  # risks that do not affect the node yet
     role: Role
+    version: str  # of mnemesh
 
 
 async def health(call: Call, given: Nothing) -> Health:
     """Liveness: the uptime in seconds; does not use the database."""
     uptime = call.services.local.wall() - call.services.started_at
-    return Health("ok", round(uptime.total_seconds(), 3))
+    return Health("ok", round(uptime.total_seconds(), 3), VERSION)
 
 
 async def ready(call: Call, given: ReadyInput) -> str | None:
@@ -246,6 +249,7 @@ async def status(call: Call, given: Nothing) -> NodeStatus:
         name=own_name(services.mesh.replica),
         warnings=[*map(_problem, key_warnings(services.mesh))],
         role=services.role,
+        version=VERSION,
     )
 
 

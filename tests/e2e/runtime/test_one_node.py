@@ -19,7 +19,11 @@ from typing import Any
 
 import httpx
 import pytest
+from click.testing import CliRunner, Result
 
+from mnemesh import BlockingClient
+from mnemesh.versions import VERSION
+from node.cli.main import cli
 from ops.corpus import Document
 from ops.mesh.mesh_run import counter, wait_until
 from ops.mesh.nodes import COMMAND, ROOT, Node, await_exit
@@ -50,6 +54,28 @@ def test_a_second_process_on_one_workspace_is_refused(node: Node) -> None:
     assert done.returncode == 1
     assert f"workspace is in use by pid {node.process.pid}" in done.stderr
     assert node.api.get("/ready")["ready"] is True
+
+
+def test_commands_and_the_client_say_that_an_older_node_must_be_restarted(
+    node: Node, caplog: pytest.LogCaptureFixture
+) -> None:
+    def run(*arguments: str) -> Result:
+        return CliRunner().invoke(cli, [*arguments, "--path", str(node.workspace)])
+
+    assert node.api.get("/health")["version"] == VERSION
+    assert run("recall", "anything").stderr.count("must be restarted") == 0
+    file = node.workspace / ".daemon" / "version"
+    kept = file.rename(file.with_name("kept"))  # nodes before 0.4 have none
+    try:
+        status = run("status")
+        assert (status.exit_code, status.stderr) == (3, "")
+        assert "older version of mnemesh (0.3 or earlier)" in status.stdout
+        assert run("recall", "anything").stderr.count("must be restarted") == 1
+        with BlockingClient(node.workspace) as client:
+            client.ping()
+        assert "must be restarted" in caplog.text
+    finally:
+        kept.rename(file)
 
 
 def test_a_busy_port_stops_the_start_with_one_line(node: Node, tmp_path: Path) -> None:

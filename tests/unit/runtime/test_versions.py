@@ -1,0 +1,38 @@
+"""The version of a running node is compared with the installed one."""
+
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from gossip.wire.hello import FEATURES, version_of
+from mnemesh.versions import VERSION, restart_notice
+
+
+def test_the_client_knows_the_version_of_the_package():
+    project = tomllib.loads((Path(__file__).parents[3] / "pyproject.toml").read_text())["project"]
+    assert project["version"] == VERSION
+
+
+@pytest.mark.parametrize(
+    ("running", "said"),
+    [
+        (None, "older version of mnemesh (0.3 or earlier)"),
+        ("0.9.3", "older version of mnemesh (0.9.3)"),
+        ("0.10.0rc1", "must be restarted"),
+        ("0.11.0", "newer than this program"),
+        ("0.10.0", None),
+    ],
+)
+def test_a_node_of_another_version_is_named_while_it_listens(tmp_path, running, said):
+    if running:
+        (tmp_path / "version").write_text(f"{running}\n")
+    assert restart_notice(str(tmp_path), "0.10.0") is None
+    (tmp_path / "pid").write_text("1\n")
+    notice = restart_notice(str(tmp_path), "0.10.0")
+    assert said in notice if said else notice is None
+
+
+def test_the_version_of_a_member_follows_from_its_hello():
+    hellos = (("tomb-gate",), FEATURES, (*FEATURES, "version:1.2.3"))
+    assert [*map(version_of, hellos)] == ["0.2", "0.3", "1.2.3"]

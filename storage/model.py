@@ -165,6 +165,8 @@ class Memory:
     dated: bool = False  # the caller gave `created_at`; only then is the time part of its identity
     restated_at: datetime | None = None  # when its text was last stored again without a time
     user_id: UserId | None = None  # the end user that it belongs to; None: it is general
+    corrects: tuple[MemoryId, ...] = ()  # memories of other agents that it supersedes
+    corrected: bool = False  # `superseded_by` is such a correction, so it may become current again
 
     @property
     def stated_at(self) -> datetime:
@@ -199,7 +201,7 @@ class Memory:
             self.announced_at is not None
             and self.visibility is Visibility.GLOBAL
             and self.deleted_at is None
-            and self.superseded_by is None
+            and (self.superseded_by is None or self.corrected)
         )
 
 

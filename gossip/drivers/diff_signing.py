@@ -143,6 +143,7 @@ def encode_diff(
                 metadata=records.or_unset(memory.metadata),
                 user_id=records.or_unset(memory.user_id),
             ),
+            parents=memory.corrects,
             e0_milli=energy,
             ttl_ms=ttl_ms,
             hop_max=hop_max,

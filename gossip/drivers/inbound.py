@@ -363,6 +363,7 @@ def as_memory(
         position=records.or_none(record.meta.position),
         metadata=records.or_none(record.meta.metadata),
         user_id=records.or_none(record.meta.user_id),
+        corrects=record.parents if record.mkind == MemoryKind.CELL.value else (),
     )
 
 

@@ -15,6 +15,7 @@ from numpy.typing import NDArray
 
 from erasure import tombstone
 from erasure.tombstone import ForgetResult
+from node.memory import corrections
 from node.memory.context import MemoryContext
 from node.memory.soft_delete import soft_delete_rows
 from node.memory.writer import revise
@@ -77,6 +78,7 @@ async def recover(
     await context.residency.readmit(context.db, memory.id, context.settings.recall_deadline_s)
     context.deliveries.notify(recipients)
     context.notify_mesh()
+    await corrections.settle(context)
     return memory
 
 
@@ -235,6 +237,7 @@ async def _forget_ids(
     context.walk_tombstones(done.tombstones, whereabouts)
     if done.enqueued:
         context.notify_mesh()
+    await corrections.settle(context)
     return done
 
 
@@ -260,6 +263,7 @@ async def _soft_delete_ids(
     deleted = await context.residency.change(context.db, ids, work)
     await context.residency.hide(deleted)
     context.notify_mesh()
+    await corrections.settle(context)
     return deleted
 
 
@@ -271,9 +275,13 @@ async def missing(
     NotHome if one is a readable memory of an agent on another node; otherwise NotFound, also for
     memories of other local agents.
     """
-    seen = await memory_lists.visible_by_ids(tx, ids, context.agents.reader(agent), context.now())
-    if any(not context.node.keys.has_agent(row.agent_id) for row in seen):
-        return NotHome()
+    reader = context.agents.reader(agent)
+    for row in await memory_lists.visible_by_ids(tx, ids, reader, context.now(), superseded=True):
+        if not context.node.keys.has_agent(row.agent_id):
+            return NotHome(
+                "the memory belongs to an agent on another node, and only its author can change or "
+                "forget it; to correct it, remember the right statement with its id in `replaces`"
+            )
     return NotFound("memory not found")
 
 

@@ -544,7 +544,7 @@ async def _change(
         await memory_jobs.requeue(tx, old.id, itself=True)
         if old.superseded_by is not None:  # its source has a new text, which nothing replaced
             await memories.supersede(tx, {old.id: None}, now, actor, old.hlc)
-            new = replace(new, superseded_by=None, superseded_at=None)
+            new = replace(new, superseded_by=None, superseded_at=None, corrected=False)
     new, recipients = await revise(tx, context, old, replace(new, updated_by=actor), vector)
     return Changed(new, vector, expired, recipients, old)
 

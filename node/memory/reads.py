@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
+from functools import partial
 
 from node.memory.context import MemoryContext
+from node.memory.correction_history import correction_events
 from storage.errors import InvalidInput, NotFound
 from storage.filters import NO_FILTERS, Filters
 from storage.model import AgentProfile, Memory, MemoryId, SortKey
+from storage.postgres.pool import Tx
 from storage.rows import history, memory_lists
 from storage.rows.history import Event, EventSortKey
 
@@ -90,10 +93,21 @@ async def events_page(
     after: EventSortKey | None = None,
     offset: int = 0,
 ) -> tuple[list[Event], bool]:
-    """Up to `limit` of `events` after the sort key `after`, and whether more follow."""
-    found = await context.db.read(
-        history.page_of_memory, memory_id, agent, limit=limit + 1, after=after, offset=offset
-    )
+    """Up to `limit` of `events` after the sort key `after`, and whether more follow.
+
+    Corrections are among them, also for a colleague's memory that takes part in one.
+    """
+
+    async def read(tx: Tx) -> list[Event] | None:
+        page = partial(history.page_of_memory, tx, memory_id, agent, after=after)
+        derived = await correction_events(tx, context, agent, memory_id)
+        if not derived:
+            return await page(limit=limit + 1, offset=offset)
+        stored = await page(limit=offset + limit + 1) or []
+        later = [each for each in derived if after is None or each.place > after]
+        return sorted([*stored, *later], key=lambda each: each.place)[offset:]
+
+    found = await context.db.read(read)
     if found is None:
         raise NotFound("memory not found")
     return found[:limit], len(found) > limit

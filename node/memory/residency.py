@@ -18,6 +18,7 @@ import trio
 from numpy.typing import NDArray
 
 from gossip.questions.own_digests import OwnDigests
+from node.memory.correction_index import CorrectionIndex
 from node.memory.maps.cache import MapCache
 from storage.errors import MnemeshError
 from storage.hot.graph import HotGraph
@@ -79,6 +80,7 @@ class Residency:
         self.digests = digests or OwnDigests()
         """Content summaries by which peers route queries; notified of every change once in use."""
         self.maps = MapCache()  # plots of memories as points
+        self.corrections = CorrectionIndex()
         self._on_removal = on_removal
         """Called with memories that are being deleted, in the trio thread; must not block long."""
         self._mean_words = mean_words
@@ -368,11 +370,13 @@ class Residency:
     def note_erased(self, ids: Sequence[MemoryId]) -> None:
         """Count memories as removed, so that a running recall drops their rows."""
         self._removed.update(dict.fromkeys(ids[-MAX_REMOVED:]))
+        self.corrections.changed(ids)
         _drop_oldest(self._removed, MAX_REMOVED)
 
     def fence(self, scope: Scope) -> None:
         """Refuse inserts of a scope's (agent's or project's) memories up to now; residents stay."""
         self._fences[scope] = self._node.clock.last
+        self.corrections.review()
         _drop_oldest(self._fences, MAX_REMOVED)
 
     def restore_accesses(self, accesses: Mapping[MemoryId, int]) -> None:
@@ -447,6 +451,7 @@ class Residency:
         if self.digests.in_use:
             self.digests.removed(chosen)
         self.maps.removed(chosen)
+        self.corrections.changed(chosen)
         self._on_removal(chosen)
         self._removals += 1
         self.removing = self.was_removed
@@ -491,6 +496,7 @@ class Residency:
         self._announce([row.memory for row in rows])
 
     def _announce(self, stored: Sequence[Memory]) -> None:
+        self.corrections.stored(stored)
         if self.maps.in_use:
             self.maps.stored(stored)
         if self.digests.in_use:

@@ -23,15 +23,16 @@ from gossip.drivers import diff_signing, revision
 from gossip.drivers.diff_signing import WIRE_DTYPE
 from gossip.hooks import Announced
 from node.knowledge.name_links import link_names
+from node.memory import corrections
 from node.memory.context import MemoryContext
 from node.memory.drafts import PreparedDraft, new_memory
 from node.memory.exported_memory import find_copies
 from node.memory.quotas import QuotaExceeded, Usages, size_of
-from node.memory.replacement import lock_replaced, replace_rows
+from node.memory.replacement import Replaced, lock_replaced, replace_rows
 from node.memory.settings import Quotas
 from node.memory.soft_delete import expire_rows
 from storage.errors import Conflict, MnemeshError, NotHome, SaveFailed, ScopeErased, Tombstoned
-from storage.identity.records import DiffKind
+from storage.identity.records import MAX_CORRECTED, DiffKind
 from storage.model import AgentId, Memory, MemoryId, ProjectId, Visibility, id_text
 from storage.postgres.database_errors import CommitUnknown
 from storage.postgres.pool import Tx
@@ -84,6 +85,8 @@ class CommittedBatch:
     """Memories that were superseded by those of the batch."""
     restated: list[MemoryId] = field(default_factory=list)
     """Memories whose text was stated again, which makes them the newer statement."""
+    revised: list[Memory] = field(default_factory=list)
+    """Memories whose text was stated again as a correction, which made a new version."""
     recipients: set[AgentId] = field(default_factory=set)
     """Local agents with new delivery rows."""
 
@@ -151,11 +154,16 @@ async def publish(context: MemoryContext, written: CommittedBatch) -> list[Outco
         context.residency.defer([memory for memory, _ in written.inserted])
     else:
         await context.residency.add(written.inserted, only_absent=True)  # a loaded one may be newer
-    if changed := [each for each in {*written.replaced, *written.restated} if each in hot]:
+    touched = {*written.replaced, *written.restated, *(each.id for each in written.revised)}
+    if changed := [each for each in touched if each in hot]:
         with trio.CancelScope(shield=True):
             await context.residency.refresh(context.db, changed)
-    if written.replaced or any(memory.announced_at for memory, _ in written.inserted):
+    is_announced = any(memory.announced_at for memory, _ in written.inserted)
+    if is_announced or written.replaced or written.revised:
         context.notify_mesh()
+    context.residency.corrections.stored(written.revised)
+    context.residency.corrections.changed(written.replaced)
+    await corrections.settle(context)
     if written.recipients:
         context.deliveries.notify(written.recipients)
     if is_bulk:
@@ -204,7 +212,7 @@ async def _transaction(
     tx: Tx, context: MemoryContext, batch: Sequence[PreparedDraft], whole: bool
 ) -> CommittedBatch:
     written, announced = await store_batch(tx, context, batch, whole=whole)
-    written.recipients = await context.deliveries.deliver(tx, announced)
+    written.recipients |= await context.deliveries.deliver(tx, announced)
     return written
 
 
@@ -254,6 +262,9 @@ async def store_batch(
             )
     if context.graph_owners:
         await link_names(tx, context, [one.memory for one in outcomes.values() if _is_new(one)])
+    for position, given in admitted.items():
+        if given.corrects and isinstance(outcome := outcomes[position], RememberResult):
+            outcomes[position] = await _add_corrections(tx, context, outcome, given, written)
     written.outcomes = [outcomes[position] for position in range(len(batch))]
     if whole:
         for outcome in written.outcomes:
@@ -262,13 +273,31 @@ async def store_batch(
     return written, [announced[position] for position in sorted(announced)]
 
 
+async def _add_corrections(
+    tx: Tx, context: MemoryContext, result: RememberResult, given: Memory, written: CommittedBatch
+) -> RememberResult:
+    """Let a stored memory correct what an equal draft corrects."""
+    if not result.deduped:
+        return result
+    (old,) = await memories.by_ids(tx, [result.memory.id], lock=True)
+    named = dict.fromkeys(each for each in (*old.corrects, *given.corrects) if each != old.id)
+    corrects = tuple(named)[:MAX_CORRECTED]
+    if corrects == old.corrects:
+        return result
+    vector = await memories.vector_if_any(tx, old.id, context.embedder.model_id)
+    new, recipients = await revise(tx, context, old, replace(old, corrects=corrects), vector)
+    written.revised.append(new)
+    written.recipients |= recipients
+    return RememberResult(new, deduped=True)
+
+
 def _is_new(outcome: Outcome) -> TypeGuard[RememberResult]:
     return isinstance(outcome, RememberResult) and not outcome.deduped
 
 
 async def _admit(
     tx: Tx, context: MemoryContext, batch: Sequence[PreparedDraft], usages: Usages, now: datetime
-) -> tuple[dict[int, Outcome], dict[int, Memory], dict[int, list[Memory]]]:
+) -> tuple[dict[int, Outcome], dict[int, Memory], dict[int, Sequence[Memory]]]:
     """Outcomes of rejected or imported drafts, the rows to insert, and the rows that they replace.
 
     All are keyed by position. The new rows are charged to the quotas in `usages`.
@@ -277,7 +306,7 @@ async def _admit(
     refusals: dict[tuple[AgentId, ProjectId | None, str | None], MnemeshError | None] = {}
     outcomes = await _find_imported(tx, context, batch)
     admitted: dict[int, Memory] = {}
-    replaced: dict[int, list[Memory]] = {}
+    replaced: dict[int, Sequence[Memory]] = {}
     taken: set[MemoryId] = set()
     for position, draft in enumerate(batch):
         if position in outcomes:
@@ -295,10 +324,10 @@ async def _admit(
         if (refusal := refusals[whose]) is not None:
             outcomes[position] = refusal
             continue
-        old: list[Memory] | MnemeshError = []
+        old: Replaced | MnemeshError = Replaced()
         if draft.draft.replaces:
             await graphs.lock_user(tx, memory.agent_id, memory.user_id)  # before any memory
-            old = await lock_replaced(tx, memory, draft.draft.replaces, taken)
+            old = await lock_replaced(tx, context, memory, draft.draft, taken)
         if isinstance(old, MnemeshError):
             outcomes[position] = old
             continue
@@ -309,8 +338,9 @@ async def _admit(
             except QuotaExceeded as error:
                 outcomes[position] = error
                 continue
-        admitted[position], replaced[position] = memory, old
-        taken.update(row.id for row in old)
+        admitted[position] = replace(memory, corrects=old.corrects) if old.corrects else memory
+        replaced[position] = old.own
+        taken.update(draft.draft.replaces)
     return outcomes, admitted, replaced
 
 
@@ -509,7 +539,7 @@ async def revise(
     is_announced = (
         vector is not None
         and new.visibility is Visibility.GLOBAL
-        and new.superseded_by is None
+        and (new.superseded_by is None or new.corrected)
         and new.project_id in context.access.current.projects
     )
     new = replace(

@@ -37,6 +37,7 @@ Millis: TypeAlias = Annotated[int, Meta(ge=0, le=LAST_MS)]
 DiffKind: TypeAlias = Literal["add", "revise", "promote"]
 
 MAX_TAGS = 64
+MAX_CORRECTED = 64
 MAX_CARD_NAME = 128  # characters
 MAX_LABEL_BYTES = 640
 """UTF-8 bytes of a label; an entry of a unique index has four of them and 2,704 bytes at most."""
@@ -141,8 +142,8 @@ class DiffBody(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     content_ref: ContentRef | None = None
     meta: DiffMeta
     enc: Literal[0] = 0  # encryption of the content; 0 is none
-    # the memories that a summary was made of
-    parents: Annotated[tuple[Id16, ...], Meta(max_length=64)] = ()
+    # the memories of other agents that a cell corrects; nodes before 0.4 ignore them
+    parents: Annotated[tuple[Id16, ...], Meta(max_length=MAX_CORRECTED)] = ()
     e0_milli: Annotated[int, Meta(ge=0, le=10**9)]  # energy of the walk, thousandths
     ttl_ms: Annotated[int, Meta(gt=0, le=86_400_000)]  # lifetime of the diff
     hop_max: Annotated[int, Meta(ge=1, le=64)]  # longest path of the walk

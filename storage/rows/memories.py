@@ -93,6 +93,8 @@ def from_row(row: Record) -> Memory:
         dated=row["dated"],
         restated_at=row["restated_at"],
         user_id=row["user_id"],
+        corrects=tuple(row["corrects"] or ()),
+        corrected=row["corrected"],
     )
 
 
@@ -153,11 +155,14 @@ def _columns(memory: Memory) -> dict[str, Any]:
         "superseded_by": memory.superseded_by,
         "superseded_at": memory.superseded_at,
         "user_id": memory.user_id,
+        "corrects": list(memory.corrects) or None,
+        "corrected": memory.corrected,
     }
 
 
 _CHANGEABLE: Final = (
     "id",
+    "corrects",
     "scope_label",
     "content",
     "original",

@@ -259,4 +259,5 @@ def _columns(new: NewMemory, model: str, vector: bytes | None) -> tuple[Any, ...
         memory.superseded_by,
         memory.superseded_at,
         memory.user_id,
+        memory.corrects or None,
     )

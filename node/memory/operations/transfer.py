@@ -312,6 +312,8 @@ async def encode_export(call: Call, rows: Sequence[Memory]) -> bytes:
 
 
 def _export_line(call: Call, row: Memory, source: SourceState | None) -> ExportLine:
+    if row.corrected:  # an import would make that permanent, although the correction may go
+        row = replace(row, superseded_by=None, superseded_at=None)
     info = memory_info(call.services, row)
     line = ExportLine(
         **stored_fields(info), format=FORMAT, epochs=[row.agent_epoch, row.project_epoch]

@@ -471,6 +471,7 @@ def make_draft(call: Call, given: MemoryInput) -> Draft:
         content=given.content,
         agent_id=agent.id,
         project_id=_project_for(call, agent, given.project),
+        confined=agent.confined,
         type=given.type,
         tags=given.tags,
         who=given.who,

@@ -8,13 +8,13 @@ INSERT INTO memories (
     hash_version, type, tags, who, importance, pinned, visibility, source_type, source_id,
     idempotency_key, expires_at, deleted_at, announced_at, created_at, updated_at, updated_by, origin_node,
     agent_epoch, project_epoch, hlc, first_hlc, words, indexed_chars, original, metadata, sequence, position,
-    dated, superseded_by, superseded_at, restated_at, user_id
+    dated, superseded_by, superseded_at, restated_at, user_id, corrects, corrected
 ) VALUES (
     :id, :kind, :agent_id, :project_id, :scope_label, :content, :normalized_content, :content_hash,
     :hash_version, :type, :tags, :who, :importance, :pinned, :visibility, :source_type, :source_id,
     :idempotency_key, :expires_at, :deleted_at, :announced_at, :created_at, :updated_at, :updated_by, :origin_node,
     :agent_epoch, :project_epoch, :hlc, :first_hlc, :words::text::tsvector, :indexed_chars, :original, :metadata, :sequence, :position,
-    :dated, :superseded_by, :superseded_at, :restated_at, :user_id
+    :dated, :superseded_by, :superseded_at, :restated_at, :user_id, :corrects, :corrected
 ) ON CONFLICT DO NOTHING
 RETURNING id;
 
@@ -213,7 +213,7 @@ RETURNING id;
 -- name: supersede
 -- Record the memories that replace others; a successor of NULL makes a memory current again. Without
 -- `at`, a memory ends when its successor begins, or now if the successor is the older one.
-UPDATE memories m SET superseded_by = s.successor, updated_at = :now, updated_by = :actor, hlc = :version,
+UPDATE memories m SET superseded_by = s.successor, corrected = false, updated_at = :now, updated_by = :actor, hlc = :version,
     superseded_at = CASE WHEN s.successor IS NOT NULL THEN coalesce(
         :at::timestamptz,
         (SELECT n.created_at FROM memories n WHERE n.id = s.successor AND n.created_at >= m.created_at),
@@ -229,7 +229,8 @@ UPDATE memories SET
     visibility = :visibility, source_visibility = coalesce(source_visibility, visibility),
     created_at = :created_at, expires_at = :expires_at, deleted_at = :deleted_at, announced_at = :announced_at, updated_at = :updated_at, updated_by = :updated_by,
     origin_node = :origin_node, agent_epoch = :agent_epoch, project_epoch = :project_epoch, hlc = :hlc,
-    source_type = :source_type, source_id = :source_id, metadata = :metadata, sequence = :sequence, position = :position
+    source_type = :source_type, source_id = :source_id, metadata = :metadata, sequence = :sequence, position = :position,
+    corrects = :corrects
 WHERE id = :id;
 
 -- name: delete_memories

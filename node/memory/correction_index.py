@@ -1,0 +1,89 @@
+"""Which memories take part in corrections, so that changes of all others cost no query.
+
+It contains only ids. Use it in the trio thread.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+import trio
+
+from storage.model import Memory, MemoryId, ProjectId
+
+MAX_REMOTE: Final = 10_000
+"""Hits of other nodes that are kept, so that an agent can correct them without a copy."""
+
+
+class CorrectionIndex:
+    """Collects the memories whose mark may have to change; `corrections.settle` changes it."""
+
+    def __init__(self) -> None:
+        self.lock = trio.Lock()
+        """Held while marks are changed."""
+        self.due: set[MemoryId] = set()
+        self.review_at = -math.inf
+        """When all marks are checked next, in trio's time."""
+        self.wake = trio.Event()
+        self._claims: dict[MemoryId, tuple[MemoryId, ...]] = {}
+        self._recent: dict[MemoryId, tuple[MemoryId, ...]] = {}
+        self._named: set[MemoryId] = set()
+        self._remote: dict[MemoryId, tuple[ProjectId | None, tuple[MemoryId, ...]]] = {}
+
+    def may_name(self, ids: Iterable[MemoryId]) -> bool:
+        """Whether a stored correction may name any of these memories."""
+        return not self._named.isdisjoint(ids)
+
+    def stored(self, memories: Iterable[Memory]) -> None:
+        """Note new memories and new versions."""
+        for memory in memories:
+            if memory.corrects:
+                self.changed([memory.id])  # what an earlier version named
+                self._claims[memory.id] = self._recent[memory.id] = memory.corrects
+                self._named.update(memory.corrects)
+            if memory.corrected:
+                self._named.add(memory.id)
+            if self._named:
+                self.changed([memory.id])
+
+    def changed(self, ids: Iterable[MemoryId]) -> None:
+        """Note memories that were changed, hidden or deleted."""
+        for memory_id in ids if self._named else ():
+            self.due.update(self._claims.get(memory_id, ()))
+            if memory_id in self._named:
+                self.due.add(memory_id)
+        if self.due:
+            self.wake.set()
+
+    def review(self, after_s: float = 0.0) -> None:
+        """Have all marks checked, as after an erasure or when a correction expires."""
+        if self._named and (at := trio.current_time() + after_s) < self.review_at:
+            self.review_at = at
+            self.wake.set()
+
+    def reload(
+        self, claims: Mapping[MemoryId, tuple[MemoryId, ...]], marked: Iterable[MemoryId]
+    ) -> set[MemoryId]:
+        """Take what the rows say; returns all memories that are or may have to be marked.
+
+        Corrections that were stored since the last call stay, since the read may have missed them.
+        """
+        self._claims, self._recent = {**claims, **self._recent}, {}
+        self._named = set(marked).union(*self._claims.values())
+        return set(self._named)
+
+    def found_remotely(
+        self, memory_id: MemoryId, project_id: ProjectId | None, corrects: tuple[MemoryId, ...]
+    ) -> None:
+        """Note a general memory that another node returned to a recall."""
+        self._remote.pop(memory_id, None)
+        self._remote[memory_id] = project_id, corrects
+        if len(self._remote) > MAX_REMOTE:
+            del self._remote[next(iter(self._remote))]
+
+    def remote(self, memory_id: MemoryId, project_id: ProjectId) -> tuple[MemoryId, ...] | None:
+        """What a recent remote hit in this project corrects; None if there was no such hit."""
+        project, corrects = self._remote.get(memory_id, (None, ()))
+        return corrects if project == project_id else None

@@ -38,6 +38,7 @@ from node.knowledge.feedback import learn_from
 from node.knowledge.model.gateway import LanguageModel
 from node.knowledge.model.worker import ModelWorker
 from node.knowledge.walk_report import WalkReport
+from node.memory import corrections
 from node.memory.clusters import Clusters
 from node.memory.cold_tier import ColdTier
 from node.memory.context import MemoryContext
@@ -285,7 +286,7 @@ class _Parts:
             settings=self.config.gossip,
             hooks=MeshHooks(
                 stored=self._stored,
-                forgotten=self.residency.forget,  # memories were deleted permanently
+                forgotten=self._forgotten,
                 interests=self.interests.for_profile,
                 sample=self.interests.sample,
                 count=count_into(self.metrics.gossip),
@@ -393,9 +394,15 @@ class _Parts:
             lambda: retention_periods(self.reloader.current),
         )
 
+    async def _forgotten(self, ids: Sequence[MemoryId]) -> None:
+        """Callback: a peer's deletions were committed."""
+        await self.residency.forget(ids)
+        await corrections.settle(self.memory)
+
     async def _stored(self, rows: Sequence[StoredMemory]) -> None:
         """Callback: memories from a peer were committed."""
         await self.residency.receive(self.db, rows)
+        await corrections.settle(self.memory)
         self.deliveries.notify_stored(rows)
 
     async def _agents_taken(self) -> None:
@@ -418,6 +425,7 @@ class _Parts:
         """Callback: a local agent was created, changed or removed."""
         await update_recipients(self.interests, self.deliveries, self.mesh, anew=False)
         self.mesh.cards.announce()  # signed records of the agents' keys
+        self.residency.corrections.review()  # they hold only for authors that can read them
 
 
 def memory_settings(config: Config, calibration: Calibration) -> MemorySettings:

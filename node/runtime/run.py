@@ -26,6 +26,7 @@ import trio
 from erasure import driver, notices
 from erasure.tombstone import finish_unpurged
 from gossip import service
+from node.memory import corrections
 from node.admin import restore
 from node.agentport import listener
 from node.config.load import Config, load_config
@@ -430,6 +431,7 @@ def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) 
     nursery.start_soon(partial(repeat, lambda: UNPURGED_S, forgets, name="forgets"))
     agent = services.registry.keep_default  # owns the node's own writes
     nursery.start_soon(partial(repeat, lambda: 1.0, agent, name="default agent"))
+    nursery.start_soon(corrections.run, services.memory)
     nursery.start_soon(services.retention.run)
     nursery.start_soon(services.model_worker.run)
     with services.local.in_background():

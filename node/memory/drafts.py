@@ -94,7 +94,9 @@ class Draft:
     created_at: datetime | None = None
     """When it became true; the time of the commit when None."""
     replaces: tuple[MemoryId, ...] = ()
-    """Memories of the same agent and project that it supersedes."""
+    """Memories that it supersedes: the agent's own, or colleagues' in its project."""
+    confined: bool = False
+    """Whether the caller may touch only memories of the agent's project."""
     vector: NDArray[np.float32] | None = None
     """Shape (dim,), if the client supplies the embedding; the node embeds `content` when None."""
     actor: str = "api"

@@ -213,7 +213,7 @@ async def _forget_ids(
         elif has_graph:
             await graphs.lock_user(tx, agent.id, agent.user_id)
         rows = await _own_rows(tx, agent, ids)
-        missing = [] if skip_missing else sorted(set(ids) - {row.id for row in rows})
+        absent = [] if skip_missing else sorted(set(ids) - {row.id for row in rows})
         if has_graph:
             # `candidates`: graph rows that may be orphaned.
             derived, candidates = await derived_memories.prepare_deletion(
@@ -222,7 +222,7 @@ async def _forget_ids(
             rows += await _own_rows(tx, agent, derived)
             await restrictions.keep_deleted(tx, derived)
             touched.extend(derived)
-        await _check_forgotten(tx, agent, missing)
+        await _check_forgotten(tx, context, agent, absent)
         shared = [row.id for row in rows if row.announced_at is not None and row.project_id]
         whereabouts.update(await repair.whereabouts(tx, shared, context.embedder.model_id))
         done = await tombstone.forget(
@@ -230,7 +230,7 @@ async def _forget_ids(
         )
         if has_graph:
             await derived_memories.erase(tx, candidates)
-        return replace(done, already=tuple(sorted({*done.already, *missing})))
+        return replace(done, already=tuple(sorted({*done.already, *absent})))
 
     done = await context.residency.change(context.db, touched, work)
     await context.residency.forget(sorted(set(touched)))
@@ -294,7 +294,9 @@ async def _own_rows(tx: Tx, agent: AgentProfile, ids: Sequence[MemoryId]) -> lis
     return [row for row in owned if row.id not in restricted]
 
 
-async def _check_forgotten(tx: Tx, agent: AgentProfile, ids: Sequence[MemoryId]) -> None:
+async def _check_forgotten(
+    tx: Tx, context: MemoryContext, agent: AgentProfile, ids: Sequence[MemoryId]
+) -> None:
     """Raises NotFound unless all were memories of the agent and have their tombstone."""
     if not ids:
         return
@@ -302,7 +304,7 @@ async def _check_forgotten(tx: Tx, agent: AgentProfile, ids: Sequence[MemoryId])
     for memory_id in ids:
         events = await history.of_memory(tx, memory_id, limit=1)
         if memory_id not in forgotten or not events or not agent.owns(events[0]):
-            raise NotFound("memory not found")
+            raise NotFound(str(await missing(tx, context, agent, [memory_id])))
 
 
 async def _recover(

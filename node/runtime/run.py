@@ -26,13 +26,13 @@ import trio
 from erasure import driver, notices
 from erasure.tombstone import finish_unpurged
 from gossip import service
-from node.memory import corrections
 from node.admin import restore
 from node.agentport import listener
 from node.config.load import Config, load_config
 from node.config.reload import Reloader
 from node.http.server import serve
 from node.import_guard import check_imports
+from node.memory import corrections
 from node.readers import active
 from node.readers.reader import Parent, open_reader, serve_reader, wait_for_end
 from node.runtime import failover, service_manager, standby

@@ -62,7 +62,8 @@ CREATE TYPE public.new_memory AS (
 	dated boolean,
 	superseded_by bytea,
 	superseded_at timestamp with time zone,
-	user_id text
+	user_id text,
+	corrects bytea[]
 );
 
 CREATE FUNCTION public.aggregates_deleted() RETURNS trigger
@@ -138,6 +139,8 @@ CREATE TABLE public.memories (
     restated_at timestamp with time zone,
     user_id text,
     changed xid8 DEFAULT pg_current_xact_id(),
+    corrects bytea[],
+    corrected boolean DEFAULT false NOT NULL,
     CONSTRAINT memories_agent_epoch_check CHECK ((agent_epoch >= 1)),
     CONSTRAINT memories_importance_check CHECK (((importance >= (0)::double precision) AND (importance <= (1)::double precision))),
     CONSTRAINT memories_kind_check CHECK ((kind = ANY (ARRAY['cell'::text, 'l1'::text, 'l2'::text, 'beacon'::text, 'agent'::text]))),
@@ -163,6 +166,7 @@ ALTER TABLE ONLY public.memories ALTER COLUMN sequence SET STATISTICS 0;
 ALTER TABLE ONLY public.memories ALTER COLUMN source_digest SET STATISTICS 0;
 ALTER TABLE ONLY public.memories ALTER COLUMN words SET STATISTICS 0;
 ALTER TABLE ONLY public.memories ALTER COLUMN user_id SET STATISTICS 0;
+ALTER TABLE ONLY public.memories ALTER COLUMN corrects SET STATISTICS 0;
 
 CREATE TABLE public.memory_accesses (
     memory_id public.memory_id NOT NULL,
@@ -216,7 +220,9 @@ CREATE VIEW public.memory_rows AS
     superseded_at,
     dated,
     restated_at,
-    user_id
+    user_id,
+    corrects,
+    corrected
    FROM public.memories m;
 
 CREATE VIEW public.claims AS
@@ -595,7 +601,9 @@ CREATE VIEW public.live_rows AS
     m.superseded_at,
     m.dated,
     m.restated_at,
-    m.user_id
+    m.user_id,
+    m.corrects,
+    m.corrected
    FROM (public.memories m
      LEFT JOIN public.memory_accesses a ON (((a.memory_id)::bytea = (m.id)::bytea)))
   WHERE ((m.deleted_at IS NULL) AND (NOT (EXISTS ( SELECT
@@ -637,7 +645,7 @@ $$;
 CREATE FUNCTION public.memory_shared(m public.live_rows, project bytea, now timestamp with time zone) RETURNS boolean
     LANGUAGE sql STABLE
     AS $$
-    SELECT m.project_id = project AND m.visibility = 'global' AND m.superseded_by IS NULL
+    SELECT m.project_id = project AND m.visibility = 'global' AND (m.superseded_by IS NULL OR m.corrected)
        AND (m.expires_at IS NULL OR m.expires_at > now)
 $$;
 
@@ -2345,6 +2353,10 @@ CREATE INDEX memories_agent ON public.memories USING btree (agent_id, created_at
 
 CREATE INDEX memories_changed ON public.memories USING btree (changed) WHERE (changed IS NOT NULL);
 
+CREATE INDEX memories_corrections ON public.memories USING btree (id) WHERE (corrected OR (corrects IS NOT NULL));
+
+CREATE INDEX memories_corrects ON public.memories USING gin (corrects) WITH (fastupdate=off) WHERE (corrects IS NOT NULL);
+
 CREATE INDEX memories_deleted ON public.memories USING btree (deleted_at, id) WHERE (deleted_at IS NOT NULL);
 
 CREATE INDEX memories_expires ON public.memories USING btree (expires_at) WHERE ((expires_at IS NOT NULL) AND (deleted_at IS NULL));
@@ -2583,6 +2595,8 @@ CREATE TRIGGER issued_tokens_noted AFTER INSERT OR UPDATE OF revoked_at ON publi
 CREATE TRIGGER ledger_keep BEFORE DELETE OR UPDATE ON public.ledger FOR EACH ROW EXECUTE FUNCTION public.refuse_change();
 
 CREATE TRIGGER ledger_keep_all BEFORE TRUNCATE ON public.ledger FOR EACH STATEMENT EXECUTE FUNCTION public.refuse_change();
+
+CREATE TRIGGER member_records_noted AFTER INSERT OR UPDATE ON public.node_state FOR EACH ROW WHEN (starts_with(new.key, 'member:'::text)) EXECUTE FUNCTION public.note_topic('access');
 
 CREATE TRIGGER members_forward BEFORE UPDATE ON public.members FOR EACH ROW EXECUTE FUNCTION public.members_forward();
 

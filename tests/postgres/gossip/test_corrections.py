@@ -70,6 +70,8 @@ async def test_a_correction_holds_on_every_node_while_it_exists(town):
     wrong = await ann.says(WRONG)
     await all_find(team, WRONG)
     with pytest.raises(NotHome, match="`replaces`"):
+        await modify(bob.node.context, bob.agent, wrong.id, Changes(content=RIGHT))
+    with pytest.raises(NotFound, match="`replaces`"):
         await bob.node.forget(bob.agent, wrong.id)
     with pytest.raises(InvalidInput, match="only a shared memory"):
         await bob.says(RIGHT, wrong, visibility=Visibility.PRIVATE)

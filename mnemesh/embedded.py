@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import atexit
 import os
+import subprocess
+import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -18,7 +20,7 @@ from mnemesh.client.address import SOCKET, NodeAddress, workspace_folder
 from mnemesh.client.blocking import BlockingClient
 from mnemesh.client.client import Client, open_client
 from mnemesh.client.exceptions import ClientError, InvalidArgument
-from mnemesh.lease import START_TIMEOUT_S, Lease
+from mnemesh.lease import PROGRAM, START_TIMEOUT_S, Lease
 
 
 def open(
@@ -26,6 +28,7 @@ def open(
     *,
     agent: str | None = None,
     token: str | None = None,
+    model: str | os.PathLike[str] | None = None,
     start_timeout_s: float = START_TIMEOUT_S,
 ) -> EmbeddedClient:
     """Open the memory in a folder, creating it if it does not exist.
@@ -41,12 +44,15 @@ def open(
 
     `path`: the workspace; default: MNEMESH_WORKSPACE or ~/.mnemesh.
     `agent`, `token`: as for `open_client`.
+    `model`: the embedding model of a new workspace: "bundled" (the default), "minilm",
+    "multilingual" or a folder. It is downloaded once, with progress on standard error. An existing
+    workspace must have this model already; `mnemesh model use` changes it.
     `start_timeout_s`: how long to wait for the node to become ready.
 
-    Raises InvalidArgument for an unusable folder, and NodeUnavailable with the reason if the node
-    does not start.
+    Raises InvalidArgument for an unusable folder or model, and NodeUnavailable with the reason if
+    the node does not start.
     """
-    return EmbeddedClient(_lease(path, start_timeout_s), agent=agent, token=token)
+    return EmbeddedClient(_lease(path, model, start_timeout_s), agent=agent, token=token)
 
 
 @asynccontextmanager
@@ -55,10 +61,11 @@ async def open_async(
     *,
     agent: str | None = None,
     token: str | None = None,
+    model: str | os.PathLike[str] | None = None,
     start_timeout_s: float = START_TIMEOUT_S,
 ) -> AsyncIterator[Client]:
     """`open` for asyncio and trio: `async with mnemesh.open_async("./memory") as memory`."""
-    lease = await anyio.to_thread.run_sync(partial(_lease, path, start_timeout_s))
+    lease = await anyio.to_thread.run_sync(partial(_lease, path, model, start_timeout_s))
     try:
         async with open_client(_address(lease), agent=agent, token=token) as client:
             yield client
@@ -110,11 +117,37 @@ class _LeasedAddress(NodeAddress):
         return await NodeAddress.connect(self)
 
 
-def _lease(path: str | os.PathLike[str] | None, timeout_s: float) -> Lease:
+def _lease(
+    path: str | os.PathLike[str] | None, model: str | os.PathLike[str] | None, timeout_s: float
+) -> Lease:
     if path is not None and not os.fspath(path).strip():
         raise InvalidArgument("path must not be empty")
     given = None if path is None else Path(path)
-    return Lease(workspace_folder(given, os.environ, Path.home()), timeout_s)
+    workspace = workspace_folder(given, os.environ, Path.home())
+    if model is not None:
+        _init(workspace, os.fspath(model))
+    return Lease(workspace, timeout_s)
+
+
+def _init(workspace: Path, model: str) -> None:
+    """Run `mnemesh init --model`, relay its progress, and raise its error."""
+    command = [*PROGRAM, "init", f"--path={workspace}", f"--model={model}"]
+    reason = ""
+    with subprocess.Popen(
+        command,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.PIPE,
+        errors="replace",
+    ) as process:
+        for line in process.stderr or ():
+            if reason or line.startswith("Error: "):
+                reason += line
+            else:
+                print(line, end="", file=sys.stderr, flush=True)
+    if process.returncode:
+        reason = reason.removeprefix("Error: ").strip()
+        raise InvalidArgument(reason or f"`mnemesh init` exited with status {process.returncode}")
 
 
 def _address(lease: Lease) -> NodeAddress:

@@ -154,7 +154,7 @@ quotas:                             # [hot] writes over a quota are rejected; de
 
 embedding:                          # [cold] changing the model requires `mnemesh reembed`
   provider: bundled                 # bundled, onnx, remote or precomputed
-  model: null                       # onnx: folder; remote, precomputed: name
+  model: null                       # onnx: minilm, multilingual or a folder; remote, precomputed: name
   dimensions: null                  # required for remote and precomputed; also sent to a remote server
   base_url: null                    # remote: http://host:port/v1; a query such as ?api-version= is kept
   api_key_env: null                 # remote: environment variable that holds the API key

@@ -11,6 +11,7 @@ import sys
 import time
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -26,6 +27,7 @@ from node.cli.command_group import (
     path_option,
     with_path,
 )
+from node.cli.model_choice import create_with_model
 from node.cli.output_file import new_file
 from node.cli.terminal import print_json, print_pairs, safe
 from node.runtime.workspace import Workspace
@@ -72,8 +74,16 @@ eviction:
     metavar="FILE",
     help="Join a project on first start, using this invitation (- for standard input).",
 )
+@click.option(
+    "--model",
+    metavar="MODEL",
+    help="Embedding model: bundled (the default), minilm, multilingual or a folder. Downloads it "
+    "if needed; see `mnemesh model --help`.",
+)
 @json_option
-def init(path: str | None, port: int | None, invitation: str | None, as_json: bool) -> None:
+def init(
+    path: str | None, port: int | None, invitation: str | None, model: str | None, as_json: bool
+) -> None:
     """Create a workspace: folders, keys, certificate, agent.yaml and identity files.
 
     Edit AGENTS.md, SOUL.md, IDENTITY.md and USER.md to say what the agent should know.
@@ -84,6 +94,7 @@ def init(path: str | None, port: int | None, invitation: str | None, as_json: bo
     \b
     Examples:
       mnemesh init
+      mnemesh init --model minilm
       mnemesh init --path ~/mesh/node2 --port 3950
 
     \b
@@ -97,7 +108,11 @@ def init(path: str | None, port: int | None, invitation: str | None, as_json: bo
     workspace = find_workspace(path)
     config = workspace.root / "agent.yaml"
     is_new = not config.exists()
-    create_workspace(workspace, PORT if port is None else port)
+    create = partial(create_workspace, workspace, PORT if port is None else port)
+    if model is None:
+        create()
+    else:
+        chosen = create_with_model(workspace, model, create)
     if not is_new and port is not None:
         _compare_port(workspace, config, port)
     keys = KeyStore(workspace.keys)
@@ -108,6 +123,8 @@ def init(path: str | None, port: int | None, invitation: str | None, as_json: bo
         "node_id": node_id.hex(),
         "certificate": str(workspace.keys / "node.crt"),
     }
+    if model is not None:
+        made["model"] = chosen.model_id
     if invitation is not None:
         made["joins"] = _keep_invitation(workspace, invitation)
     if as_json:

@@ -407,7 +407,7 @@ async def _reembed(
     from storage.settings import DatabaseSettings
 
     config = load_config(workspace.root, os.environ).config
-    embedding = config.embedding.settings()
+    embedding = config.embedding.settings(workspace.models)
     environ = with_secret(os.environ, embedding.api_key_env, workspace.secrets)
     settings = DatabaseSettings(statement_timeout=STATEMENT_S)
 

@@ -2,82 +2,72 @@
 
 from __future__ import annotations
 
+import shlex
 from pathlib import Path
 
 import click
 
-from node.cli.command_group import existing_workspace, json_option, path_option
+from node.cli.command_group import existing_workspace, json_option, path_option, with_path
+from node.cli.model_choice import choose_model, download_repository
 from node.cli.terminal import print_json
-from storage.errors import InvalidInput
 
 
 @click.group("model")
 def model() -> None:
-    """Download an embedding model or a reranker.
+    """Choose the embedding model, or download a reranker.
 
-    The bundled model is fast and works best in English. A sentence transformer gives better
-    semantic search but uses more CPU; docs/running.md compares them.
+    \b
+    bundled       the default: fast, and needs no download
+    minilm        English; better at finding what is worded differently (24 MB)
+    multilingual  about 50 languages, also from one to another (480 MB)
+
+    The last two need onnxruntime and more CPU; docs/performance.md compares them.
 
     \b
     Example:
-      mnemesh model get Xenova/all-MiniLM-L6-v2
+      mnemesh model get minilm
     """
 
 
 @model.command("get")
-@click.argument("name", metavar="OWNER/MODEL")
+@click.argument("name", metavar="MODEL")
 @click.option("--reranker", is_flag=True, help="The model is a cross-encoder for `reranker`.")
 @path_option
 @json_option
 def get_model(name: str, reranker: bool, path: str | None, as_json: bool) -> None:
-    """Download an ONNX model from huggingface.co into the workspace.
+    """Download a model into the workspace, without using it yet.
 
-    Requires the onnxruntime package. The node itself never downloads anything. This command does
-    not change the configuration; it prints what to add to agent.yaml.
+    MODEL is minilm, multilingual, or OWNER/MODEL for an ONNX model on huggingface.co. Requires the
+    onnxruntime package. The node itself never downloads anything.
 
     \b
     Examples:
-      mnemesh model get Xenova/all-MiniLM-L6-v2
+      mnemesh model get minilm
       mnemesh model get --reranker Xenova/ms-marco-MiniLM-L-6-v2
     """
-    from node.embed.model_files import fetch_model
-    from node.embed.onnx_model import import_runtime
-
-    folder = existing_workspace(path).models / Path(name).name
-    import_runtime("`mnemesh model get`")
-    fetch_model(name, folder)
-    model_id, advice = _check_reranker(folder) if reranker else _check_embedder(folder)
+    workspace = existing_workspace(path)
+    if reranker:
+        folder = download_repository(workspace, name, _check_reranker)
+        model_id = folder.name
+        advice = f"add to agent.yaml:\n\nreranker:\n  model: {folder}\n\nThen restart the node."
+    else:
+        chosen = choose_model(workspace, name, may_be_folder=False)
+        if chosen.folder is None:
+            raise click.UsageError("the bundled model needs no download")
+        folder, model_id = chosen.folder, chosen.model_id
+        command = with_path(f"mnemesh model use {shlex.quote(chosen.argument)}", workspace)
+        advice = f"run `{command}`."
     if as_json:
         print_json({"folder": str(folder), "model": model_id})
     else:
-        click.echo(f"{name} is in {folder}. {advice}")
+        click.echo(f"{name} is in {folder}. To use it, {advice}")
 
 
-def _check_embedder(folder: Path) -> tuple[str, str]:
-    """Load an embedding model; returns its id and how to configure it."""
-    from node.embed.onnx import load_onnx
-
-    embedder = load_onnx(folder)
-    if embedder.dimension <= 2:
-        raise InvalidInput(f"{folder} holds a cross-encoder; repeat the command with --reranker")
-    recipe = embedder.recipe
-    return embedder.model_id, (
-        f"It produces {embedder.dimension}-dimensional vectors from the first {recipe.max_tokens} "
-        "tokens of a text. To use it, add to agent.yaml:\n\nembedding:\n  provider: onnx\n  model: "
-        f"{folder}\n\nIf its model card requires prefixes, add `query_prefix` and "
-        "`document_prefix`.\nThen stop the node, run `mnemesh reembed`, and start it."
-    )
-
-
-def _check_reranker(folder: Path) -> tuple[str, str]:
-    """Load a cross-encoder; returns its name and how to configure it."""
+def _check_reranker(folder: Path) -> None:
     from node.embed.reranker import load_reranker
     from node.embed.settings import RerankerSettings
 
     load_reranker(RerankerSettings(folder))
-    return folder.name, (
-        f"To use it, add to agent.yaml:\n\nreranker:\n  model: {folder}\n\nThen restart the node."
-    )
 
 
 COMMANDS = (model,)

@@ -13,7 +13,7 @@ from node.config.yaml_file import YamlProblem, parse_yaml_map
 from storage.errors import Conflict
 
 
-def with_keys(path: Path, section: str, values: Mapping[str, str]) -> bytes:
+def with_keys(path: Path, section: str, values: Mapping[str, str | None]) -> bytes:
     """The content of the file with these keys set; writes nothing.
 
     Raises Conflict, naming the keys to set by hand, unless the result differs in exactly them.

@@ -365,7 +365,8 @@ class EmbeddingSection(Section):
     """The embedding model; `open_embedder` checks what the provider needs."""
 
     provider: Provider = "bundled"
-    model: Name | None = None  # `onnx`: folder; `remote`, `precomputed`: name
+    # `onnx`: `minilm`, `multilingual` or a folder; `remote`, `precomputed`: name
+    model: Annotated[Text, Field(min_length=1)] | None = None
     dimensions: Annotated[int, Field(ge=1, le=4000)] | None = None  # `remote`, `precomputed`
     base_url: Text | None = None  # `remote`: `http://host:port/v1`
     api_key_env: Name | None = None  # `remote`: environment variable with the key
@@ -379,9 +380,10 @@ class EmbeddingSection(Section):
 
     _ca_file = field_validator("ca_file")(_absolute)
 
-    def settings(self) -> EmbeddingSettings:
-        """The settings of `open_embedder`."""
+    def settings(self, models: Path | None = None) -> EmbeddingSettings:
+        """The settings of `open_embedder`; `models` is the workspace's folder of downloads."""
         return EmbeddingSettings(
+            models=models,
             provider=self.provider,
             model=self.model,
             dimensions=self.dimensions,

@@ -11,6 +11,7 @@ from typing import TypeVar
 import numpy as np
 import trio
 
+from node.embed.catalog import MODELS
 from node.embed.embedder import Embedder, Vectors, load_bundled, make_model_id
 from node.embed.onnx import OnnxEmbedder, load_onnx
 from node.embed.prefixes import PrefixedEmbedder, with_prefixes
@@ -51,10 +52,7 @@ async def open_embedder(
             _needed(settings.dimensions, "dimensions", settings),
         )
     elif settings.provider == "onnx":
-        folder = Path(_needed(settings.model, "model", settings))
-        embedder = await trio.to_thread.run_sync(
-            partial(load_onnx, folder, batch_size=settings.batch_size, threads=settings.threads)
-        )
+        embedder = await trio.to_thread.run_sync(_load_onnx, settings)
     else:
         embedder = await trio.to_thread.run_sync(
             partial(load_bundled, batch_size=settings.batch_size)
@@ -65,6 +63,25 @@ async def open_embedder(
             f"{embedder.dimension}"
         )
     yield with_prefixes(embedder, settings.document_prefix, settings.query_prefix)
+
+
+def _load_onnx(settings: EmbeddingSettings) -> OnnxEmbedder:
+    """Load the model of that name, or else the one in that folder."""
+    given = _needed(settings.model, "model", settings)
+    load = partial(load_onnx, batch_size=settings.batch_size, threads=settings.threads)
+    named = MODELS.get(given)
+    if named is None or settings.models is None:
+        return load(Path(given))
+    folder = settings.models / named.folder_name
+    if not folder.exists() and Path(given).is_dir():  # up to 0.3, the name was a relative path
+        return load(Path(given))
+    remedy = f"run `mnemesh model get {given}`"
+    if not folder.exists():
+        raise StartRefused(f"embedding.model: {given} is not in {settings.models}; {remedy}")
+    embedder = load(folder)
+    if embedder.model_id != named.model_id:
+        raise StartRefused(f"embedding.model: the files in {folder} are not {given}; {remedy}")
+    return embedder
 
 
 def for_stored(embedder: Embedder, stored_model: str | None) -> Embedder:

@@ -2,11 +2,16 @@
 
 An export holds only the transformer. How its token states become one vector, and how many tokens
 it was trained on, stand in the Sentence Transformers files beside it.
+
+Padding costs as much as text, so texts of similar length run together, in batches small enough
+that a query never waits long. A quantised model takes one text per run, several runs at a time: it
+scales its activations over the whole batch, so a vector would depend on the texts beside it (by a
+cosine of 0.01 to 0.02 with MiniLM), and batches do not make it faster.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from hashlib import blake2b
@@ -15,17 +20,12 @@ from typing import Final
 
 import numpy as np
 import numpy.typing as npt
+import trio
 
-from node.embed.embedder import (
-    Vectors,
-    batches,
-    check_texts,
-    digest_files,
-    make_model_id,
-    unit_rows,
-)
+from node.embed.embedder import Vectors, check_texts, digest_files, make_model_id, unit_rows
 from node.embed.onnx_model import TOKENIZER, Mask, OnnxModel, Run
-from storage.errors import StartRefused
+from node.embed.run_queue import RunQueue
+from storage.errors import StartRefused, ungrouped
 
 POOLING_CONFIG: Final = "1_Pooling/config.json"
 SENTENCE_CONFIG: Final = "sentence_bert_config.json"
@@ -33,6 +33,10 @@ MAX_TOKENS: Final = 512
 """Tokens at which a text is truncated if the model's files state no limit."""
 ATTENTION_CELLS: Final = 64 * MAX_TOKENS**2
 """Maximum texts x tokens² per run, which bounds the memory of long-context models."""
+BATCH_CHARACTERS: Final = 2_048
+"""Maximum texts x characters of the longest per batch, which is about 500 tokens."""
+TOKEN_CHARACTERS: Final = 6
+"""Characters per token, estimated generously."""
 
 _Pooled = npt.NDArray[np.floating]
 
@@ -88,6 +92,7 @@ class OnnxEmbedder:
         self._model = model
         self.recipe = recipe
         self._batch_size = batch_size
+        self._queue = RunQueue(self._run, self._may_share, model.lanes)
         self.dimension: int = width * len(recipe.pooling)
         self.model_id = make_model_id(model.folder.resolve().name, self.dimension, digest)
         self.former: OnnxEmbedder | None = None
@@ -95,22 +100,54 @@ class OnnxEmbedder:
 
     async def embed(self, texts: Sequence[str]) -> Vectors:
         """See `Embedder`."""
-        rows = [
-            unit_rows(
-                await self._model.in_thread(partial(self._encode, batch)),
-                (len(batch), self.dimension),
-            )
-            for batch in batches(check_texts(texts), self._batch_size)
-        ]
-        return np.concatenate(rows) if rows else np.empty((0, self.dimension), np.float32)
+        checked = check_texts(texts)
+        if len(checked) == 1:
+            return await self._queue.embed(checked)
+        rows = np.empty((len(checked), self.dimension), np.float32)
+        batches = self._batches(checked)
+
+        async def work() -> None:
+            for places in batches:
+                rows[places] = await self._queue.embed([checked[at] for at in places])
+
+        with ungrouped():
+            async with trio.open_nursery() as nursery:
+                for _ in range(self._model.lanes):
+                    nursery.start_soon(work)
+        return rows
+
+    def _batches(self, texts: list[str]) -> Iterator[list[int]]:
+        """The positions of the texts, from the shortest to the longest, in batches."""
+        batch: list[int] = []
+        for at in sorted(range(len(texts)), key=lambda at: len(texts[at])):
+            if batch and not self._fits(len(batch) + 1, len(texts[at])):
+                yield batch
+                batch = []
+            batch.append(at)
+        if batch:
+            yield batch
+
+    def _fits(self, count: int, longest: int) -> bool:
+        read = min(longest, self.recipe.max_tokens * TOKEN_CHARACTERS)
+        return count <= self._batch_size and count * read <= BATCH_CHARACTERS
+
+    def _may_share(self, texts: list[str]) -> bool:
+        return not self._model.is_quantised and self._fits(len(texts), max(map(len, texts)))
+
+    async def _run(self, texts: list[str]) -> Vectors:
+        raw = await self._model.in_thread(partial(self._encode, texts))
+        return unit_rows(raw, (len(texts), self.dimension))
 
     def _encode(self, texts: list[str], run: Run) -> _Pooled:
-        tokenizer = self._model.tokenizer  # shared with `former`; one thread uses it at a time
-        tokenizer.enable_truncation(max_length=self.recipe.max_tokens)
-        encodings = tokenizer.encode_batch(
-            [text.lower() for text in texts] if self.recipe.lower_case else texts
-        )
+        tokenizer = self._model.tokenizer
+        with self._model.tokenizing:  # `former` shares the tokenizer, with another limit
+            tokenizer.enable_truncation(max_length=self.recipe.max_tokens)
+            encodings = tokenizer.encode_batch(
+                [text.lower() for text in texts] if self.recipe.lower_case else texts
+            )
         step = max(ATTENTION_CELLS // max(1, *map(len, encodings)) ** 2, 1)
+        if self._model.is_quantised:
+            step = 1
         return np.concatenate(
             [
                 self._pool(*run(self._output, encodings[start : start + step]))
@@ -130,7 +167,7 @@ def load_onnx(folder: Path, *, batch_size: int = 64, threads: int | None = None)
     Its id covers everything that changes the vectors: the model file, its external weights, the
     tokenizer and the recipe. Raises StartRefused naming a missing package or an unusable file.
     """
-    model = OnnxModel(folder.expanduser(), "embedding.model", threads)
+    model = OnnxModel(folder.expanduser(), "embedding.model", threads, parallel=True)
     plain = Recipe((model.tokenizer.truncation or {}).get("max_length", MAX_TOKENS))
     digest = digest_files([model.file, model.folder / TOKENIZER])
     former = OnnxEmbedder(model, plain, digest, batch_size)

@@ -16,7 +16,7 @@ class EmbeddingSettings:
     provider: Provider = "bundled"
     """`precomputed`: clients send the vectors."""
     model: str | None = None
-    """Name of the model for `remote` and `precomputed`, folder of its files for `onnx`."""
+    """Name of the model for `remote` and `precomputed`, its name or folder for `onnx`."""
     dimensions: int | None = None
     """Length of the vectors. Required for `remote`, whose server is asked for it, and for
     `precomputed`; any other model is refused when its vectors have another length."""
@@ -38,6 +38,8 @@ class EmbeddingSettings:
     """PEM file of certificate authorities to trust for a `remote` server, besides the usual."""
     proxy: str | None = field(default=None, repr=False)
     """URL of the HTTP proxy for a `remote` server; may contain a password."""
+    models: Path | None = None
+    """The folder with the downloads of the models that `model` may name."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -305,7 +305,8 @@ async def open_model(
 ) -> None:
     """Open the configured embedder until the stack closes, and pass it to `opened`."""
     environ = with_secret(os.environ, config.embedding.api_key_env, workspace.secrets)
-    opened(await stack.enter_async_context(open_embedder(config.embedding.settings(), environ)))
+    settings = config.embedding.settings(workspace.models)
+    opened(await stack.enter_async_context(open_embedder(settings, environ)))
 
 
 async def note_provider(db: Database, config: Config) -> None:

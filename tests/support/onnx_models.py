@@ -24,6 +24,7 @@ def write_encoder(
     max_tokens: int | None = None,
     pooled: bool = False,
     extra_input: str | None = None,
+    quantised: bool = False,
 ) -> Path:
     """An encoder that gives each token its entry of `states`, or zeros; returns `folder`.
 
@@ -34,6 +35,11 @@ def write_encoder(
     width = len(next(iter(states.values())))
     table = np.asarray([states.get(each, [0] * width) for each in tokens], np.float32)
     nodes = [helper.make_node("Gather", ["table", "input_ids"], ["last_hidden_state"])]
+    if quantised:  # in 256 steps between the smallest and the largest state of the batch
+        parts = ["steps", "scale", "zero"]
+        nodes[0].output[0] = "exact"
+        nodes.append(helper.make_node("DynamicQuantizeLinear", ["exact"], parts))
+        nodes.append(helper.make_node("DequantizeLinear", parts, ["last_hidden_state"]))
     outputs: dict[str, list[str | int]] = {"last_hidden_state": ["batch", "tokens", width]}
     if pooled:
         nodes.append(

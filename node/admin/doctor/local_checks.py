@@ -156,7 +156,7 @@ def check_snapshot(workspace: Workspace) -> CheckResult:
 
 async def check_model(workspace: Workspace, config: Config) -> tuple[Embedder | None, CheckResult]:
     """Check the embedding model with one word; also returns it, closed, or None on failure."""
-    settings = config.embedding.settings()
+    settings = config.embedding.settings(workspace.models)
     try:
         environ = with_secret(os.environ, settings.api_key_env, workspace.secrets)
         async with open_embedder(settings, environ) as embedder:

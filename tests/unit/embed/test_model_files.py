@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import hashlib
-import threading
 from collections.abc import Iterator
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from node.embed.model_files import fetch_model
+from node.embed.catalog import NamedModel, PinnedFile
+from node.embed.model_files import STAGING, fetch_model, fetch_named, is_intact
 from storage.errors import InvalidInput, Unavailable
+from tests.support.model_hub import REVISION, Hub, open_hub
 
 REPOSITORIES = {
     "ann/both": {
@@ -41,43 +43,16 @@ REPOSITORIES = {
 }
 
 
-class Hub(BaseHTTPRequestHandler):
-    """Answers like a model hub: OWNER/MODEL/resolve/main/FILE."""
-
-    def do_GET(self) -> None:
-        owner, model, _, _, file = self.path.strip("/").split("/", 4)
-        files = REPOSITORIES.get(f"{owner}/{model}")
-        body = None if files is None else files.get(file)
-        if body is not None:
-            self.send_response(200)
-        elif model == "locked":
-            self.send_response(403)
-        else:
-            self.send_response(404)
-            if owner != "bob":  # as through a mirror, which leaves out this header
-                self.send_header("X-Error-Code", "EntryNotFound" if files else "RepoNotFound")
-        body = body or b""
-        self.send_header("Content-Length", str(len(body)))
-        self.send_header("ETag", f'"{hashlib.sha256(body).hexdigest()}"')
-        self.send_header("X-Repo-Commit", "a" * 40)
-        self.end_headers()
-        if self.command == "GET":
-            self.wfile.write(body)
-
-    do_HEAD = do_GET
-
-    def log_message(self, format: str, *args: object) -> None:
-        """Write nothing."""
-
-
 @pytest.fixture(scope="module")
-def hub() -> Iterator[str]:
-    with ThreadingHTTPServer(("127.0.0.1", 0), Hub) as server:
-        thread = threading.Thread(target=server.serve_forever)
-        thread.start()
-        yield f"http://127.0.0.1:{server.server_port}"
-        server.shutdown()
-        thread.join()
+def server() -> Iterator[Hub]:
+    with open_hub(REPOSITORIES) as opened:
+        yield opened
+
+
+@pytest.fixture
+def hub(server: Hub) -> str:
+    server.downloads.clear()
+    return server.url
 
 
 def test_the_smaller_export_is_saved_where_the_node_looks(hub: str, tmp_path: Path) -> None:
@@ -117,9 +92,54 @@ def test_a_name_without_an_onnx_model_is_refused(
 ) -> None:
     with pytest.raises(InvalidInput, match=reason):
         fetch_model(name, tmp_path / "model", hub)
-    assert not (tmp_path / "model").exists()
+    assert list(tmp_path.iterdir()) == []
 
 
-def test_a_hub_that_refuses_is_no_wrong_name(hub: str, tmp_path: Path) -> None:
-    with pytest.raises(Unavailable, match="ann/locked was not downloaded"):
-        fetch_model("ann/locked", tmp_path / "model", hub)
+def test_a_refusal_is_named_and_leaves_nothing(hub: str, tmp_path: Path) -> None:
+    with pytest.raises(Unavailable, match=r"ann/locked was not downloaded: \S+ refused .* 403"):
+        fetch_model("ann/locked", tmp_path / "models" / "locked", hub)
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_a_rejected_download_leaves_the_earlier_one(hub: str, tmp_path: Path) -> None:
+    def reject(folder: Path) -> None:
+        raise InvalidInput(f"{folder.name} is of no use")
+
+    fetch_model("ann/both", tmp_path / "m", hub)
+    with pytest.raises(InvalidInput, match="m is of no use"):
+        fetch_model("ann/large", tmp_path / "m", hub, reject)
+    assert (tmp_path / "m" / "model.onnx").read_bytes() == b"small"
+    assert [each.name for each in tmp_path.iterdir()] == ["m"]
+
+
+WHOLE = PinnedFile("ann/both", REVISION, "onnx/model.onnx", 5, hashlib.sha256(b"whole").hexdigest())
+NAMED = NamedModel("tiny", "tiny@3#0", {"model.onnx": WHOLE, "ours.py": Path(__file__)})
+
+
+def test_simultaneous_downloads_fetch_the_pinned_revision_once(
+    server: Hub, hub: str, tmp_path: Path
+) -> None:
+    folder = tmp_path / "models" / "tiny"
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda _: fetch_named(NAMED, folder, hub), range(3)))
+    assert is_intact(NAMED, folder)
+    assert server.downloads == [f"/ann/both/resolve/{REVISION}/onnx/model.onnx"]
+
+
+def test_a_download_repairs_damage_and_removes_what_a_killed_one_left(
+    hub: str, tmp_path: Path
+) -> None:
+    for left in (tmp_path / STAGING / "ready" / "tiny", tmp_path / "tiny.part", tmp_path / "tiny"):
+        left.mkdir(parents=True)
+        (left / "model.onnx").write_bytes(b"who")
+    assert not is_intact(NAMED, tmp_path / "tiny")
+    fetch_named(NAMED, tmp_path / "tiny", hub)
+    assert is_intact(NAMED, tmp_path / "tiny")
+    assert [each.name for each in tmp_path.iterdir()] == ["tiny"]
+
+
+def test_a_file_with_another_checksum_is_refused(hub: str, tmp_path: Path) -> None:
+    other = replace(NAMED, files={"model.onnx": replace(WHOLE, sha256="0" * 64)})
+    with pytest.raises(Unavailable, match="expected checksum"):
+        fetch_named(other, tmp_path / "tiny", hub)
+    assert list(tmp_path.iterdir()) == []

@@ -1,0 +1,165 @@
+"""Turns a command's MODEL argument into files in the workspace and keys of agent.yaml."""
+
+from __future__ import annotations
+
+import fcntl
+import logging
+import os
+import re
+import shlex
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import click
+
+from node.cli.command_group import Failure, with_path
+from node.embed.catalog import BUNDLED_ID, BUNDLED_NAME, MODELS, NamedModel
+from node.runtime.workspace import Workspace
+from storage.durable_files import write_file
+
+MEGABYTE: Final = 10**6
+POLL_S: Final = 0.2
+_REPOSITORY: Final = re.compile(r"\w[\w.-]*/\w[\w.-]*")
+
+
+@dataclass(frozen=True, slots=True)
+class ChosenModel:
+    """A model whose files are on this machine."""
+
+    argument: str
+    """Its name, or else the absolute path of its folder."""
+    model_id: str
+    folder: Path | None
+    """None for the bundled model."""
+
+
+def choose_model(workspace: Workspace, given: str, *, may_be_folder: bool = True) -> ChosenModel:
+    """Find a model by its name, its folder or `OWNER/MODEL`, and download it if needed.
+
+    Raises Failure or MnemeshError, which say what to do.
+    """
+    if given == BUNDLED_NAME:
+        return ChosenModel(given, BUNDLED_ID, None)
+    if named := MODELS.get(given):
+        return ChosenModel(given, named.model_id, _download_named(workspace, named))
+    folder = Path(os.path.expanduser(given))  # noqa: PTH111 - leaves an unknown `~user` as it is
+    if may_be_folder and given and folder.is_dir():
+        folder = folder.resolve()
+    elif _REPOSITORY.fullmatch(given):
+        folder = download_repository(workspace, given, partial(_embedder_id, name=given))
+    else:
+        names = ", ".join([BUNDLED_NAME, *MODELS])
+        other = "an existing folder" if may_be_folder else "OWNER/MODEL"
+        raise Failure(f"there is no model {given!r}; choose {names}, or {other}")
+    return ChosenModel(str(folder), _embedder_id(folder, given), folder)
+
+
+def download_repository(workspace: Workspace, name: str, check: Callable[[Path], object]) -> Path:
+    """Download the model `OWNER/MODEL`, which `check` may reject; returns its folder."""
+    from node.embed.model_files import fetch_model
+    from node.embed.onnx_model import import_runtime
+
+    if not _REPOSITORY.fullmatch(name):
+        raise Failure(f"{name}: expected a model name of the form OWNER/MODEL")
+    import_runtime(f"the model {name}")
+    folder = workspace.models / Path(name).name
+    with _shown_download(workspace, name, None):
+        fetch_model(name, folder, check=check)
+    return folder
+
+
+def create_with_model(workspace: Workspace, given: str, create: Callable[[], None]) -> ChosenModel:
+    """Get a model, then `create` the workspace and write the model into its agent.yaml.
+
+    Programs that open a new workspace at the same time take turns. Raises as `choose_model`, and
+    Failure if a node has run there with another model.
+    """
+    workspace.prepare()
+    descriptor = os.open(workspace.root, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        chosen = choose_model(workspace, given)
+        create()
+        _configure(workspace, chosen)
+    finally:
+        os.close(descriptor)
+    return chosen
+
+
+def _configure(workspace: Workspace, chosen: ChosenModel) -> None:
+    from node.config.load import load_config
+    from node.config.model_keys import ModelKeys
+
+    config = load_config(workspace.root, os.environ).config
+    keys, present = ModelKeys.of(chosen.argument), config.embedding
+    folder = present.model and os.path.realpath(os.path.expanduser(present.model))  # noqa: PTH111
+    if keys.provider == present.provider and (
+        chosen.folder is None or keys.model == present.model or str(chosen.folder) == folder
+    ):
+        return
+    if any(workspace.logs.iterdir()) or workspace.pg.exists():
+        command = with_path(f"mnemesh model use {shlex.quote(chosen.argument)}", workspace)
+        raise Failure(
+            f"{workspace.root} already uses the model {present.model or present.provider}; to "
+            f"switch, run `{command}`"
+        )
+    file = workspace.root / "agent.yaml"
+    write_file(file.resolve(), keys.written_into(file, present))
+
+
+def _download_named(workspace: Workspace, model: NamedModel) -> Path:
+    from node.embed.model_files import fetch_named, is_intact
+    from node.embed.onnx_model import import_runtime
+
+    import_runtime(f"the model {model.name}")
+    folder = workspace.models / model.folder_name
+    if not is_intact(model, folder):
+        with _shown_download(workspace, model.name, model.size):
+            fetch_named(model, folder)
+    return folder
+
+
+def _embedder_id(folder: Path, name: str) -> str:
+    from node.embed.onnx import load_onnx
+
+    embedder = load_onnx(folder)
+    if embedder.dimension <= 2:
+        raise Failure(f"{name} is a cross-encoder; `mnemesh model get --reranker` downloads one")
+    return embedder.model_id
+
+
+@contextmanager
+def _shown_download(workspace: Workspace, name: str, size: int | None) -> Iterator[None]:
+    """Show one progress display for all files of a model, in place of the library's own."""
+    from huggingface_hub.utils.tqdm import disable_progress_bars
+
+    from node.cli.progress import shown_progress
+    from node.embed.model_files import staged_bytes
+
+    disable_progress_bars()
+    logging.getLogger("huggingface_hub").setLevel(logging.ERROR)
+    total = None if size is None else round(size / MEGABYTE)
+    click.echo(f"downloading {name}" + (f" ({total} MB)" if total else ""), err=True)
+    ended, shown = threading.Event(), 0
+
+    def follow() -> None:
+        nonlocal shown
+        while not ended.wait(POLL_S):
+            more = max(staged_bytes(workspace.models) // MEGABYTE - shown, 0)
+            shown += more
+            advance(more)
+
+    with shown_progress("MB downloaded", total) as advance:
+        thread = threading.Thread(target=follow, name="download progress")
+        thread.start()
+        try:
+            yield
+        finally:
+            ended.set()
+            thread.join()
+        advance(max((total or 0) - shown, 0))

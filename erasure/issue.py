@@ -74,6 +74,11 @@ PROJECT_AGENTS = "names and descriptions of the project's agents"
 """Listed in `not_covered` for a project: they are in the scope of each agent."""
 FORMER_HOMES = "unshared memories that a legal hold keeps on a node from which their agent moved"
 """Listed in `not_covered` for a selection: peers learn only the ids of shared memories."""
+WAITING = (
+    "files of exports and of moving agents",
+    "turns that wait on other machines, as in the spool of a hook or an application's queue",
+)
+"""Listed in `not_covered`: a node refuses what arrives from there, but cannot delete it there."""
 MIN_RECEIPT_WAIT = timedelta(days=1)
 """Minimum wait for receipts, from the start of an erasure, even if its due date has passed."""
 
@@ -344,7 +349,7 @@ async def not_covered(tx: Tx, ctx: ErasureContext) -> tuple[str, ...]:
     """What no search of this node covers, whatever the scope."""
     one_role = [ONE_ROLE] if await ledger.role_owns_tables(tx) else []
     sent = [f"copies kept by the recipient {each}" for each in await providers.recipients(tx)]
-    return (*NOT_COVERED, *ctx.not_covered, *one_role, *sent)
+    return (*NOT_COVERED, *WAITING, *ctx.not_covered, *one_role, *sent)
 
 
 async def _enqueue(

@@ -10,7 +10,7 @@ marks its memories for the erasure, and signs the tombstones that other members 
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
@@ -94,9 +94,10 @@ async def give_consent(
     found = len(rows) + len(queries)
     if only_count or not found:
         return SelectionConsent(found=found, tombstones=())
-    stamp = ctx.node.clock.now()
+    stamp_of = await _stamp_for(tx, ctx, ctx.node.clock.now())
     signed = [
-        _sign(ctx, row, project_id, stamp) for row, project_id in await _shared(tx, ctx, rows)
+        _sign(ctx, row, project_id, stamp_of(row))
+        for row, project_id in await _shared(tx, ctx, rows)
     ]
     chosen = [*(row.id for row in rows), *queries]
     await tombstones.select_memories(tx, chosen, erasure_of(ctx, scope))
@@ -157,8 +158,9 @@ async def insert_fence(
         raise WrongOwner("a node consents for a memory of another agent")
     rows = await memories.by_ids(tx, ids, lock=True)
     done = {each.body.target for each in signed}
+    stamp_of = await _stamp_for(tx, ctx, stamp)
     signed += [
-        _sign(ctx, row, project_id, stamp)
+        _sign(ctx, row, project_id, stamp_of(row))
         for row, project_id in await _shared(tx, ctx, rows)
         if row.id not in done
     ]
@@ -323,11 +325,12 @@ async def tombstone_unnamed(
 
     Peers with a copy get an ordinary tombstone.
     """
-    node, stamp, now = ctx.node, ctx.node.clock.now(), ctx.node.wall()
+    node, now = ctx.node, ctx.node.wall()
+    stamp_of = await _stamp_for(tx, ctx, node.clock.now())
     signed = {
-        row.id: tombstone.sign_tombstone(node, ctx.access.current, row, project_id, stamp)
+        row.id: tombstone.sign_tombstone(node, ctx.access.current, row, project_id, stamp_of(row))
         for row, project_id in await _shared(tx, ctx, rows)
-        if node.keys.has_agent(row.agent_id)
+        if node.keys.has_agent(row.agent_id) or node.keys.moving_agent_key(row.agent_id)
     }
     stones = [each.row(now, held=True) for each in signed.values()]
     await tombstones.insert_all(
@@ -374,14 +377,34 @@ async def _shared(
 ) -> list[tuple[Memory, ProjectId]]:
     """The memories that members may have copies of, with their projects.
 
-    Omits those of an erased agent or project: its fence deletes the copies, and its key is gone.
+    That includes all memories of a moving agent, which its new home reads from a file. Omits those
+    of an erased agent or project: its fence deletes the copies, and its key is gone.
     """
-    erased = await _fenced_rows(tx, ctx, rows)
-    return [
-        (row, row.project_id)
-        for row in rows
-        if row.announced_at is not None and row.project_id is not None and row.id not in erased
-    ]
+    erased, moves = await _fenced_rows(tx, ctx, rows), await _moving(tx, ctx)
+    found = []
+    for row in rows:
+        project_id = row.project_id if row.announced_at is not None else None
+        if row.agent_id in moves:
+            cards = [card.project_id for card in ctx.access.current.cards_of(row.agent_id)]
+            project_id = row.project_id if row.project_id in cards else min(cards, default=None)
+        if project_id is not None and row.id not in erased:
+            found.append((row, project_id))
+    return found
+
+
+async def _stamp_for(tx: Tx, ctx: ErasureContext, stamp: Hlc) -> Callable[[Memory], Hlc]:
+    """The timestamp for the tombstone of each memory; for a moving agent, that of its move.
+
+    Members refuse a later one that names the old home, once they know the new home.
+    """
+    moves = await _moving(tx, ctx)
+    return lambda row: moves.get(row.agent_id, stamp)
+
+
+async def _moving(tx: Tx, ctx: ErasureContext) -> dict[AgentId, Hlc]:
+    """The agents that have left this node and not yet arrived, each with the time of its move."""
+    moves = (await scopes.moves(tx)).values()
+    return {one.agent_id: one.hlc for one in moves if ctx.node.keys.moving_agent_key(one.agent_id)}
 
 
 def _sign(ctx: ErasureContext, row: Memory, project_id: ProjectId, stamp: Hlc) -> SignedTombstone:

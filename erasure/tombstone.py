@@ -36,7 +36,7 @@ from storage.model import (
     to_ms,
 )
 from storage.postgres.pool import Tx
-from storage.rows import deliveries, diffs, history, memories, outbox, tombstones
+from storage.rows import deliveries, diffs, history, memories, outbox, registry, tombstones
 from storage.rows.knowledge import derived_memories
 from storage.rows.outbox import OutboxTopic
 from storage.rows.privacy import restrictions
@@ -99,7 +99,7 @@ def signing_key(
 
     An operator's key is one that the project's access list allows to delete. Raises NoSigningKey.
     """
-    own = node.keys.agent(agent_id)
+    own = node.keys.agent(agent_id) or node.keys.moving_agent_key(agent_id)
     if own is not None:
         return own
     project = access.projects.get(project_id) if project_id else None
@@ -224,8 +224,23 @@ async def check_rows(
     valid: list[SignedTombstone] = []
     void: list[SignedTombstone] = []
     for each in received:
-        (valid if own.get(each.body.target, each.key) == each.key else void).append(each)
+        is_valid = own.get(each.body.target, each.key) == each.key or await _is_signed_by_author(
+            tx, each, rows[each.body.target]
+        )
+        (valid if is_valid else void).append(each)
     return rows, valid, void
+
+
+async def _is_signed_by_author(tx: Tx, stone: SignedTombstone, row: Memory) -> bool:
+    """Whether the agent itself has signed the tombstone of an unshared memory.
+
+    A moving agent sends those through a project that the memory need not belong to.
+    """
+    card = await registry.card(tx, row.agent_id, stone.body.project)
+    if row.announced_at is not None or card is None or card.agent_handle != stone.body.agent:
+        return False
+    signed = records.parse_signed(stone.wire)
+    return records.verified(card.public_key, records.DOMAIN_TOMBSTONE, signed.b, signed.s)
 
 
 async def finish_unpurged(tx: Tx, node: LocalNode, limit: int) -> list[MemoryId]:

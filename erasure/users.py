@@ -173,14 +173,16 @@ async def _floor(tx: Tx, node: LocalNode, user: UserScope) -> Hlc | None:
 async def tombstone(tx: Tx, ctx: ErasureContext, run: ErasureRun, ids: Sequence[MemoryId]) -> None:
     """Hide memories from all readers.
 
-    The fence does not refuse copies of versions that this node shared after its timestamp, so
-    their holders get signed tombstones.
+    The fence does not refuse copies of versions that this node shared, or wrote to the file of a
+    moving agent, after its timestamp, so their holders get signed tombstones.
     """
     node, row = ctx.node, run.row
     fence = await tombstones.fence_at(tx, row.kind, row.handle, row.epoch)
     if fence is not None and row.role == Role.PEER:
         rows = await memories.by_ids(tx, ids, lock=True)
-        late = [one for one in rows if one.announced_at and one.hlc > fence.hlc_floor]
+        moves = await scopes.moves(tx)
+        left = [one for one in rows if one.announced_at or one.agent_id in moves]
+        late = [one for one in left if one.hlc > fence.hlc_floor]
         await selection.tombstone_unnamed(tx, ctx, fence, late)
     await tombstones.insert_erased(
         tx,

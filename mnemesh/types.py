@@ -140,12 +140,16 @@ class ApiLinks(Record, frozen=True, kw_only=True):
 
 
 class AppendedTurns(Record, frozen=True, kw_only=True):
-    """The ids of the stored turns; `known` messages were stored before."""
+    """The ids of the stored turns; `known` messages were stored before.
+
+    `erased` messages were left out, since they are from before an erasure.
+    """
 
     session: str
     next_position: int
     ids: list[str]
     known: int
+    erased: int
 
 
 class AspectBranch(Record, frozen=True, kw_only=True):

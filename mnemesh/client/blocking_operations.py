@@ -229,13 +229,15 @@ class BlockingApi:
         visibility: Literal["global", "private", "archived"] | None = None,
         metadata: Mapping[str, Any] | None = None,
         ttl_seconds: int | None = None,
+        imported: bool | None = None,
     ) -> types.AppendedTurns:
         """Store the messages that a session does not have yet; starts the session if necessary.
 
         New messages, or a history that ends with them; system messages are left out.
 
         With `position`, that of the first message, they are not compared with the stored ones.
-        `entities` replaces the checkpoint. The other fields apply to each stored turn.
+        `entities` replaces the checkpoint. The other fields apply to each stored turn. Messages
+        dated before an erasure of their user are left out, unless they are `imported`.
 
         HTTP: `POST /api/sessions/append`. Access: remember.
         """
@@ -254,6 +256,7 @@ class BlockingApi:
                 "visibility": visibility,
                 "metadata": metadata,
                 "ttl_seconds": ttl_seconds,
+                "imported": imported,
             },
             is_read=False,
         )
@@ -1044,10 +1047,13 @@ class BlockingApi:
         user_id: str | None = None,
         summary: str | None = None,
         entities: Sequence[str] | None = None,
+        captured_at: datetime | str | None = None,
     ) -> types.SessionInfo:
         """End a session; without a summary it gets an extractive one.
 
         `summary` replaces the session's summary, and `entities` its checkpoint.
+
+        `captured_at` is the time of an end that has waited in a queue.
 
         HTTP: `POST /api/sessions/end`. Access: remember.
         """
@@ -1060,6 +1066,7 @@ class BlockingApi:
                 "user_id": user_id,
                 "summary": summary,
                 "entities": entities,
+                "captured_at": captured_at,
             },
             is_read=False,
         )
@@ -3747,17 +3754,26 @@ class BlockingApi:
         agent_id: str | None = None,
         user_id: str | None = None,
         harness: str | None = None,
+        captured_at: datetime | str | None = None,
     ) -> types.SessionInfo:
         """Start a session, or reopen the one with this key.
 
         `harness` names the program that runs the conversation.
+
+        `captured_at` is the time of a start that has waited in a queue.
 
         HTTP: `POST /api/sessions/start`. Access: remember.
         """
         return self._invoke(
             "start_session",
             mnemesh.types.SessionInfo,
-            {"session": session, "agent_id": agent_id, "user_id": user_id, "harness": harness},
+            {
+                "session": session,
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "harness": harness,
+                "captured_at": captured_at,
+            },
             is_read=False,
         )
 

@@ -1,7 +1,8 @@
 """Moves an agent to another node, with its key, its settings (profile) and its memories.
 
 The old home refuses writes from the start of the move and keeps all data until it sees a newer card
-from the new home. Each step can be retried after a crash.
+from the new home. Each step can be retried after a crash. What is erased meanwhile is still in the
+file, so the old home sends tombstones for unshared memories too, and the new home skips such lines.
 """
 
 from __future__ import annotations
@@ -33,14 +34,13 @@ from storage.model import (
     MemoryId,
     MemoryKind,
     NodeId,
-    Scope,
-    ScopeKind,
     id_text,
     may_own,
 )
 from storage.postgres.pool import Tx
 from storage.rows import (
     deliveries,
+    earlier_rows,
     history,
     memories,
     memory_lists,
@@ -49,12 +49,15 @@ from storage.rows import (
     scopes,
     sessions,
     tombstones,
+    user_scopes,
     withdrawals,
 )
+from storage.rows.earlier_rows import EarlierRow
 from storage.rows.knowledge import derived_memories, graphs
 from storage.rows.memories import StoredMemory
 from storage.rows.new_memories import SourceState
 from storage.rows.privacy import restrictions
+from storage.user_scope import scopes_of_user
 
 PAGE = 200
 """Memories that are read or changed in one transaction."""
@@ -241,23 +244,30 @@ async def _replace(tx: Tx, old: Memory, new: Memory) -> bool:
 async def _ended(
     tx: Tx, context: MemoryContext, agent_id: AgentId, given: Sequence[MovedMemory]
 ) -> set[MemoryId]:
-    """The ids of memories that were forgotten (tombstoned), or erased with their agent or project.
+    """The ids of memories that were deleted, or erased with their agent, project or user.
 
-    Blocks new tombstones until the commit.
+    Blocks new tombstones and erasures until the commit. Raises UserRestricted, and ScopeErased
+    while a user whose memories are newer than the erasure is still being erased.
     """
     await tombstones.lock_shared(tx)
     rows = [each.memory for each in given]
-    agent = Scope(ScopeKind.AGENT, agent_id)
-    projects = {row.project_id: Scope(ScopeKind.PROJECT, row.project_id or b"") for row in rows}
-    closed = await context.node.scopes.closed_epochs(tx, [agent, *projects.values()])
-    handle = context.node.handle(agent)  # the agent's pseudonym in tombstones
-    ended = await tombstones.of_memories(tx, [row.id for row in rows])
-    return {memory_id for memory_id, whose, _ in ended if whose == handle} | {
-        row.id
-        for row in rows
-        if row.agent_epoch <= closed.get(agent, 0)
-        or 0 < row.project_epoch <= closed.get(projects[row.project_id], 0)
-    }
+    origins = [_origin(row) for row in rows]
+    refused = await earlier_rows.refusals(tx, context.node.scopes.handle_key, origins)
+    kept = [row for at, row in enumerate(rows) if at not in refused]
+    for project_id, user_id in {(row.project_id, row.user_id) for row in kept}:
+        await user_scopes.check_writable(tx, agent_id, project_id, user_id)
+    return {rows[at].id for at in refused}
+
+
+def _origin(row: Memory) -> EarlierRow:
+    owners = earlier_rows.owners(row.agent_id, row.project_id)
+    return EarlierRow(
+        epochs=list(zip(owners, (row.agent_epoch, row.project_epoch), strict=False)),
+        made=row.first_hlc,
+        scopes=scopes_of_user(row.agent_id, row.project_id, row.user_id),
+        is_of_member=True,
+        memories=[(row.id, owners[:1])],
+    )
 
 
 async def adopt_agent(

@@ -14,11 +14,10 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from storage.errors import MnemeshError, ScopeErased, Tombstoned
+from storage.errors import MnemeshError, Tombstoned
 from storage.local_node import LocalNode
 from storage.model import (
     AgentId,
-    Handle,
     Hlc,
     Memory,
     MemoryId,
@@ -28,7 +27,8 @@ from storage.model import (
     make_memory_id,
 )
 from storage.postgres.pool import Tx
-from storage.rows import history, memories, tombstones, user_scopes
+from storage.rows import earlier_rows, history, memories
+from storage.rows.earlier_rows import EarlierRow
 from storage.rows.new_memories import SourceState
 from storage.user_scope import UserScope, scopes_of_user
 from storage.users import UserId
@@ -55,12 +55,19 @@ class ExportedMemory(msgspec.Struct, frozen=True):
     user_id: UserId | None = None
     version: Hlc = 0  # tells a returning user's memories from those that were erased
 
-    def users(self, target: Owner | None) -> list[UserScope]:
-        """The scopes of its user, and of the user that it is imported for."""
-        if self.user_id is None:
-            return []
-        own = [UserScope.of(owner, self.user_id) for owner, _ in self.epochs]
-        return own if target is None else own + scopes_of_user(*target)
+    def origin(self, target: Owner | None) -> EarlierRow:
+        """What erasures and tombstones can recognise of it, and of its copy for `target`."""
+        owners = [owner for owner, _ in self.epochs]
+        users: list[Scope] = []
+        if self.user_id is not None:
+            users += [UserScope.of(owner, self.user_id) for owner in owners]
+            users += scopes_of_user(*target) if target else ()
+        return EarlierRow(
+            epochs=[(owner, max(epoch, 1)) for owner, epoch in self.epochs],
+            made=self.version,
+            scopes=users,
+            memories=[(self.id, owners), *([(self.copy_id(*target), ())] if target else ())],
+        )
 
     def copy_id(
         self, agent_id: AgentId, project_id: ProjectId | None, user_id: UserId | None = None
@@ -101,30 +108,21 @@ async def find_copies(
         for position, (copy, scope) in copies.items()
     }
     every = [memory_id for pair in ids.values() for memory_id in pair]
-    ended = await tombstones.of_memories(tx, every)
     rows = {row.id: row for row in await memories.by_ids(tx, every)}
     # A peer's memory that was unshared and then shared again is live, despite its history.
     live = {row.id for row in rows.values() if row.deleted_at is None}
     deleted = {
         one: whose for one, whose in (await history.deleted(tx, every)).items() if one not in live
     }
-    scopes = {scope for copy, _ in copies.values() for scope, _ in copy.epochs}
-    closed = await node.scopes.closed_epochs(tx, scopes)  # the last erased epoch of each
-    users = {position: copy.users(whose) for position, (copy, whose) in copies.items()}
-    erased = await user_scopes.erased_until(
-        tx, node.scopes.handle_key, {user for each in users.values() for user in each}
-    )
+    origins = [copy.origin(whose) for copy, whose in copies.values()]
+    refused = await earlier_rows.refusals(tx, node.scopes.handle_key, origins)
     found: dict[int, Memory | MnemeshError] = {}
-    for position, (copy, whose) in copies.items():
-        if any(scope in closed and epoch <= closed[scope] for scope, epoch in copy.epochs):
-            found[position] = ScopeErased("the memory's agent or project was erased")
-        elif any(copy.version <= erased.get(user, -1) for user in users[position]):
-            found[position] = ScopeErased("the memory's user was erased")
+    for at, (position, (copy, whose)) in enumerate(copies.items()):
+        if at in refused:
+            found[position] = refused[at]
         elif any(
             one in deleted and (one != copy.id or _has_owner(copy, *deleted[one]))
             for one in ids[position]
-        ) or any(
-            each[0] in ids[position] and _tombstone_applies(node, copy, each) for each in ended
         ):
             found[position] = Tombstoned("the memory was deleted")
         elif whose is not None:
@@ -139,22 +137,5 @@ def _has_owner(copy: ExportedMemory, agent_id: AgentId, project_id: ProjectId | 
     """Whether the export names this agent and project."""
     return all(
         scope.id == (project_id if scope.kind is ScopeKind.PROJECT else agent_id)
-        for scope, _ in copy.epochs
-    )
-
-
-def _tombstone_applies(
-    node: LocalNode,
-    copy: ExportedMemory,
-    tombstone: tuple[MemoryId, Handle, ProjectId | None],
-) -> bool:
-    """False for a tombstone that another agent or project made for the id of the memory."""
-    memory_id, agent_handle, project_id = tombstone  # the handle is a pseudonym
-    if memory_id != copy.id:
-        return True
-    return all(
-        scope.id == project_id
-        if scope.kind is ScopeKind.PROJECT
-        else node.handle(scope) == agent_handle
         for scope, _ in copy.epochs
     )

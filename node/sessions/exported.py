@@ -66,7 +66,7 @@ async def restore(store: Sessions, imported: Iterable[tuple[Memory, ImportedSess
     """Create the sessions of memories that an import has stored."""
     for key, given in {key_of(row): given for row, given in imported}.items():
         if key is not None:
-            await store.start(key, given.harness, given.started_at)
-            await store.start(key, given.harness, given.active_at)
+            await store.start(key, given.harness, given.started_at, imported=True)
+            await store.start(key, given.harness, given.active_at, imported=True)
             if given.ended_at is not None:
                 await store.end(key, given.ended_at)

@@ -30,7 +30,8 @@ from storage.metadata import metadata_text
 from storage.model import AgentProfile, Memory, Visibility, to_ms
 from storage.postgres.database_errors import DatabaseUnavailable
 from storage.postgres.pool import Tx
-from storage.rows import sessions, user_scopes
+from storage.rows import earlier_rows, sessions, user_scopes
+from storage.rows.earlier_rows import EarlierRow
 from storage.rows.knowledge.graph_walk import MAX_FOCAL
 from storage.rows.sessions import Fingerprint, LoggedContext, Session, SessionKey
 
@@ -47,11 +48,15 @@ MAX_WAITING: Final = 1_000
 
 
 class Appended(msgspec.Struct, frozen=True):
-    """The turns that an append stored, and how many of its messages were stored before."""
+    """The turns that an append stored, and how many of its messages were stored before.
+
+    `erased` messages were left out, since they are from before an erasure.
+    """
 
     session: Session
     turns: Sequence[Memory]
     known: int
+    erased: int = 0
 
 
 def session_key(agent: AgentProfile, key: str) -> SessionKey:
@@ -85,15 +90,37 @@ class Sessions:
         return session
 
     async def start(
-        self, key: SessionKey, harness: str | None = None, at: datetime | None = None
+        self,
+        key: SessionKey,
+        harness: str | None = None,
+        at: datetime | None = None,
+        *,
+        imported: bool = False,
     ) -> Session:
-        """Create a session, or reopen the one with this key. Raises ScopeErased, NotHome."""
-        return await self._context.db.transact(self._open, key, harness, at, None)
+        """Create a session, or reopen the one with this key.
+
+        Raises NotHome and ScopeErased, also if `at` is before an erasure, unless it is `imported`.
+        """
+        return await self._context.db.transact(self._open, key, harness, at, None, imported)
+
+    async def check_captured(self, key: SessionKey, at: datetime) -> None:
+        """Raises ScopeErased for an event from before an erasure of the session's owner or user."""
+        mesh_key = self._context.node.scopes.handle_key
+        await self._context.db.read(earlier_rows.check, mesh_key, _captured(key, at))
 
     async def _open(
-        self, tx: Tx, key: SessionKey, harness: str | None, at: datetime | None, end: int | None
+        self,
+        tx: Tx,
+        key: SessionKey,
+        harness: str | None,
+        at: datetime | None,
+        end: int | None,
+        imported: bool,
     ) -> Session:
-        await self._context.node.scopes.epochs_for_write(tx, key.agent_id, key.project_id)
+        scopes = self._context.node.scopes
+        await scopes.epochs_for_write(tx, key.agent_id, key.project_id)
+        if at is not None and not imported:
+            await earlier_rows.check(tx, scopes.handle_key, _captured(key, at))
         await user_scopes.check_writable(tx, key.agent_id, key.project_id, key.user_id)
         if end is None:
             end = await sessions.next_position(tx, key)
@@ -108,21 +135,26 @@ class Sessions:
         *,
         position: int | None = None,
         harness: str | None = None,
+        imported: bool = False,
     ) -> Appended:
         """Store the turns that the session does not have yet, and start it if necessary.
 
         `draft` has their common fields. With `position`, that of the first turn, nothing is
-        compared: the turns before the session's end are known. Raises as `remember` does.
+        compared: the turns before the session's end are known. Unless they are `imported` on
+        purpose, turns from before an erasure of their user, agent or project are left out. Raises
+        ScopeErased if that leaves none, and as `remember` does.
         """
         context = self._context
         turns = [turn for turn in turns if turn.text.strip()]
+        erased = 0 if imported else await self._count_erased(key, turns)
+        turns, position = turns[erased:], None if position is None else position + erased
         prints = [_fingerprint(turn) for turn in turns] if position is None else []
         async with self._lock(key):
             end, known = await context.db.read(_continuation, key, prints)
             if position is not None:
                 known, end = min(max(end - position, 0), len(turns)), max(end, position)
             if known == len(turns) and (session := await context.db.read(sessions.get, key)):
-                return Appended(session, (), known)
+                return Appended(session, (), known, erased)
             stored: list[Memory] = []
             for first in range(known, len(turns), MAX_BATCH):
                 done = await remember_conversation(
@@ -133,8 +165,21 @@ class Sessions:
                 stored += done.turns
                 end = done.next_position
             at = turns[-1].created_at if turns else None
-            session = await context.db.transact(self._open, key, harness, at, end)
-        return Appended(session, stored, known)
+            session = await context.db.transact(self._open, key, harness, at, end, imported)
+        return Appended(session, stored, known, erased)
+
+    async def _count_erased(self, key: SessionKey, turns: Sequence[Turn]) -> int:
+        """The number of turns up to the last one from before an erasure; raises if that is all."""
+        dated = [(at, turn.created_at) for at, turn in enumerate(turns) if turn.created_at]
+        if not dated:
+            return 0
+        origins = [_captured(key, moment) for _, moment in dated]
+        mesh_key = self._context.node.scopes.handle_key
+        refused = await self._context.db.read(earlier_rows.refusals, mesh_key, origins)
+        count = dated[max(refused)][0] + 1 if refused else 0
+        if count == len(turns):
+            raise refused[max(refused)]
+        return count
 
     async def set_summary(
         self, session: Session, text: str, *, kind: str = summaries.GIVEN, actor: str = "api"
@@ -218,6 +263,10 @@ class Sessions:
             except DatabaseUnavailable:  # nothing was stored, and a retry can succeed
                 self._contexts = deque([*waiting, *self._contexts], maxlen=MAX_WAITING)
                 raise
+
+
+def _captured(key: SessionKey, at: datetime) -> EarlierRow:
+    return EarlierRow.captured(key.agent_id, key.project_id, key.user_id, at)
 
 
 def _fingerprint(turn: Turn) -> Fingerprint:

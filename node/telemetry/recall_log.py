@@ -21,10 +21,10 @@ from storage.local_node import LocalNode
 from storage.model import AgentId, AgentProfile, ProjectId
 from storage.postgres.database_errors import DatabaseUnavailable
 from storage.postgres.pool import Database, Tx
-from storage.rows import user_scopes
+from storage.rows import earlier_rows
+from storage.rows.earlier_rows import EarlierRow
 from storage.rows.maintenance import logged_recalls
 from storage.rows.maintenance.logged_recalls import LoggedRecall
-from storage.user_scope import scopes_of_user
 
 MAX_WAITING: Final = 1_000
 """Maximum recalls buffered for the next write; beyond it the oldest are dropped."""
@@ -93,18 +93,18 @@ class RecallLog:
     async def _insert(self, tx: Tx, recalls: Sequence[LoggedRecall]) -> None:
         keys = {(each.agent_id, each.project_id) for each in recalls}
         is_open = {key: await self._is_open(tx, *key) for key in keys}
-        kept = [
-            each
-            for each in recalls
-            if is_open[each.agent_id, each.project_id] and not await self._is_erased(tx, each)
+        kept = [each for each in recalls if is_open[each.agent_id, each.project_id]]
+        origins = [
+            EarlierRow.captured(
+                each.agent_id,
+                each.project_id,
+                each.user_id,
+                each.created_at - timedelta(milliseconds=each.duration_ms),
+            )
+            for each in kept
         ]
-        await logged_recalls.insert(tx, kept)
-
-    async def _is_erased(self, tx: Tx, recall: LoggedRecall) -> bool:
-        """Whether the recall's user was erased after it began."""
-        users = scopes_of_user(recall.agent_id, recall.project_id, recall.user_id)
-        began = recall.created_at - timedelta(milliseconds=recall.duration_ms)
-        return await user_scopes.is_erased_since(tx, self._node.scopes.handle_key, users, began)
+        refused = await earlier_rows.refusals(tx, self._node.scopes.handle_key, origins)
+        await logged_recalls.insert(tx, [one for at, one in enumerate(kept) if at not in refused])
 
     async def _is_open(self, tx: Tx, agent_id: AgentId, project_id: ProjectId | None) -> bool:
         """Whether agent and project accept writes; an erasure of either waits for the commit."""

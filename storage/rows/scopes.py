@@ -12,14 +12,14 @@ statements come from the catalog and must match `[a-z_][a-z0-9_]*`.
 from __future__ import annotations
 
 import re
-from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
+from collections.abc import AsyncGenerator, Mapping, Sequence
 from datetime import datetime
 from functools import cache
 from typing import Any, NamedTuple, Self, TypeAlias
 
 import msgspec
 
-from storage.errors import NotHome, ScopeErased, Tombstoned
+from storage.errors import NotHome, ScopeErased
 from storage.identity.access_list import AccessList
 from storage.model import (
     AgentId,
@@ -35,8 +35,9 @@ from storage.model import (
 )
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import Query, compile_query, load
-from storage.rows import tombstones, user_scopes, withdrawals
-from storage.user_scope import UserScope
+from storage.rows import earlier_rows, tombstones, user_scopes, withdrawals
+from storage.rows.earlier_rows import EarlierRow
+from storage.user_scope import UserScope, scopes_of_user
 
 SQL = load("scopes")
 SCOPE_COLUMNS = (
@@ -152,33 +153,17 @@ class Scopes(msgspec.Struct, frozen=True):
         Raises ScopeErased when its epoch is closed here or a fence (the signed record of an
         erasure) refuses its epoch or timestamp, Tombstoned when the memory is tombstoned.
         """
-        agent = Scope(ScopeKind.AGENT, agent_id).handle(self.handle_key)
-        project = Scope(ScopeKind.PROJECT, project_id).handle(self.handle_key)
-        for kind, raw_id, handle, epoch in (
-            (ScopeKind.AGENT, agent_id, agent, epochs.agent),
-            (ScopeKind.PROJECT, project_id, project, epochs.project),
-        ):
-            row = await self._share(tx, kind, raw_id, handle)
-            if epoch <= row["closed_epoch"]:
-                raise ScopeErased()
-        if await tombstones.fence_covers(
-            tx,
-            agent_handle=agent,
-            agent_epoch=epochs.agent,
-            project_handle=project,
-            project_epoch=epochs.project,
-            hlc=hlc,
-        ):
-            raise ScopeErased()
-        await user_scopes.check_not_fenced(tx, self.handle_key, agent_id, project_id, user_id, hlc)
-        if await tombstones.known(tx, [(memory_id, agent, project_id)]):
-            raise Tombstoned()
-
-    async def closed_epochs(self, tx: Tx, scopes: Collection[Scope]) -> dict[Scope, int]:
-        """The last closed or fenced epoch of those scopes that have one; inserts nothing."""
-        by_handle = {scope.handle(self.handle_key): scope for scope in scopes}
-        rows = await tx.fetch(SQL.closed_epochs, handles=list(by_handle))
-        return {by_handle[row["handle"]]: int(row["epoch"]) for row in rows}
+        owners = earlier_rows.owners(agent_id, project_id)
+        for scope in owners:  # an erasure of either waits for the commit
+            await self._share(tx, scope.kind, scope.id, scope.handle(self.handle_key))
+        row = EarlierRow(
+            epochs=list(zip(owners, (epochs.agent, epochs.project), strict=True)),
+            made=hlc,
+            scopes=[*owners, *scopes_of_user(agent_id, project_id, user_id)],
+            is_of_member=True,
+            memories=[(memory_id, owners)],
+        )
+        await earlier_rows.check(tx, self.handle_key, row)
 
     async def tombstoned(
         self, tx: Tx, agent_id: AgentId, project_id: ProjectId, memory_id: MemoryId

@@ -74,45 +74,6 @@ async def is_restricted(tx: Tx, user: UserScope, project_id: ProjectId | None) -
     return bool(restricted)
 
 
-async def check_not_fenced(
-    tx: Tx,
-    mesh_key: bytes,
-    agent_id: AgentId,
-    project_id: ProjectId,
-    user_id: str | None,
-    version: Hlc,
-) -> None:
-    """Raises ScopeErased for a version of a shared memory from before its user's erasure."""
-    users = scopes_of_user(agent_id, project_id, user_id)
-    if users:
-        rows = await tx.fetch(SQL.fenced_until, handles=[one.handle(mesh_key) for one in users])
-        if any(version <= row["hlc"] for row in rows):
-            raise ScopeErased("the memory's user was erased")
-
-
-async def erased_until(
-    tx: Tx, mesh_key: bytes, users: Collection[UserScope]
-) -> dict[UserScope, Hlc]:
-    """For those of the users who were erased, the newest timestamp of what was erased."""
-    if not users:
-        return {}
-    by_handle = {one.handle(mesh_key): one for one in users}
-    rows = await tx.fetch(SQL.erased_until, handles=list(by_handle))
-    return {by_handle[row["handle"]]: row["hlc"] for row in rows}
-
-
-async def is_erased_since(
-    tx: Tx, mesh_key: bytes, users: Collection[UserScope], since: datetime
-) -> bool:
-    """Whether an erasure of one of these scopes is running, or has ended after `since`.
-
-    For data that was collected at `since` and is stored later.
-    """
-    handles = [one.handle(mesh_key) for one in users]
-    hlc = int(since.timestamp() * 1000) << 16
-    return bool(handles and await tx.fetchval(SQL.is_erased_since, handles=handles, hlc=hlc))
-
-
 async def use_indexes(tx: Tx) -> None:
     """Keep the rest of this transaction from scanning whole tables."""
     await tx.execute(SQL.use_indexes)

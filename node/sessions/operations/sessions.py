@@ -25,6 +25,7 @@ from node.api.inputs import (
     NonBlank,
     Position,
     Tags,
+    Timestamp,
     User,
     VisibilityField,
     clamped,
@@ -65,19 +66,25 @@ class SessionName(Input):
 
 @dataclass(slots=True, kw_only=True)
 class StartInput(SessionName):
-    """`harness` names the program that runs the conversation."""
+    """`harness` names the program that runs the conversation.
+
+    `captured_at` is the time of a start that has waited in a queue.
+    """
 
     harness: Label | None = None
+    captured_at: Timestamp = None
 
 
 @dataclass(slots=True, kw_only=True)
-class AppendInput(StartInput):
+class AppendInput(SessionName):
     """New messages, or a history that ends with them; system messages are left out.
 
     With `position`, that of the first message, they are not compared with the stored ones.
     `entities` replaces the checkpoint. The other fields apply to each stored turn.
+    Messages dated before an erasure of their user are left out, unless they are `imported`.
     """
 
+    harness: Label | None = None
     messages: Annotated[list[Message], described(minItems=1, maxItems=MAX_MESSAGES)]
     position: Position | None = None
     entities: Entities | None = None
@@ -85,14 +92,19 @@ class AppendInput(StartInput):
     visibility: Annotated[VisibilityField, described(enum=["global", "private"])] | None = None
     metadata: Metadata | None = None
     ttl_seconds: Lifetime = None
+    imported: bool = False
 
 
 @dataclass(slots=True, kw_only=True)
 class EndInput(SessionName):
-    """`summary` replaces the session's summary, and `entities` its checkpoint."""
+    """`summary` replaces the session's summary, and `entities` its checkpoint.
+
+    `captured_at` is the time of an end that has waited in a queue.
+    """
 
     summary: NonBlank | None = None
     entities: Entities | None = None
+    captured_at: Timestamp = None
 
 
 @dataclass(slots=True, kw_only=True)
@@ -132,12 +144,16 @@ class SessionInfo(Result):
 
 
 class AppendedTurns(Result):
-    """The ids of the stored turns; `known` messages were stored before."""
+    """The ids of the stored turns; `known` messages were stored before.
+
+    `erased` messages were left out, since they are from before an erasure.
+    """
 
     session: str
     next_position: int
     ids: list[str]
     known: int
+    erased: int
 
 
 class SessionPage(Result):
@@ -182,7 +198,8 @@ class Transcript(SessionInfo):
 async def start_session(call: Call, given: StartInput) -> SessionInfo:
     """Start a session, or reopen the one with this key."""
     key = session_key(call.agent(given.agent_id), given.session)
-    return await _info(call, await call.services.sessions.start(key, given.harness))
+    at = given.captured_at and min(given.captured_at, call.services.memory.now())
+    return await _info(call, await call.services.sessions.start(key, given.harness, at))
 
 
 async def append_turns(call: Call, given: AppendInput) -> AppendedTurns:
@@ -204,18 +221,25 @@ async def append_turns(call: Call, given: AppendInput) -> AppendedTurns:
         if each.content and each.role not in INSTRUCTIONS
     ]
     done = await call.services.sessions.append(
-        key, make_draft(call, common), turns, position=given.position, harness=given.harness
+        key,
+        make_draft(call, common),
+        turns,
+        position=given.position,
+        harness=given.harness,
+        imported=given.imported,
     )
     if given.entities is not None:
         await call.services.db.transact(sessions.set_checkpoint, done.session.id, given.entities)
     ids = [id_text(turn.id) for turn in done.turns]
-    return AppendedTurns(key.key, done.session.next_position, ids, done.known)
+    return AppendedTurns(key.key, done.session.next_position, ids, done.known, done.erased)
 
 
 async def end_session(call: Call, given: EndInput) -> SessionInfo:
     """End a session; without a summary it gets an extractive one."""
     key, store = session_key(call.agent(given.agent_id), given.session), call.services.sessions
     session = await store.get(key)
+    if given.captured_at is not None:
+        await store.check_captured(key, given.captured_at)
     if given.summary is not None:
         await store.set_summary(session, given.summary, actor=call.credential.actor)
     if given.entities is not None:

@@ -196,9 +196,12 @@ SELECT DISTINCT project_id FROM (
 ) found WHERE project_id IS NOT NULL;
 
 -- name: projects_of_memories
--- Projects in which these memories were announced.
-SELECT DISTINCT project_id FROM memories
-WHERE id = ANY (:ids::bytea[]) AND announced_at IS NOT NULL AND project_id IS NOT NULL;
+-- Projects in which these memories were announced, or their agent moves.
+SELECT project_id FROM memories
+WHERE id = ANY (:ids::bytea[]) AND announced_at IS NOT NULL AND project_id IS NOT NULL
+UNION
+SELECT t.project_id FROM memories m JOIN tombstones t ON t.memory_id = m.id
+WHERE m.id = ANY (:ids::bytea[]) AND t.wire IS NOT NULL AND t.cause = 'erase';
 
 -- name: recipient_nodes
 -- Nodes that an erasure is sent to: members of the projects, and peers with a copy. Decommissioned

@@ -12,15 +12,6 @@ ON CONFLICT DO NOTHING;
 -- The epochs of a scope; a transaction that closes the epoch waits for this one.
 SELECT scope_id, open_epoch, closed_epoch, moved_to FROM scopes WHERE kind = :kind AND handle = :handle FOR SHARE;
 
--- name: closed_epochs
--- The last closed epoch of each of the given scopes, by this node's erasures and by fences of
--- peers.
-SELECT handle, max(epoch) AS epoch FROM (
-    SELECT handle, closed_epoch AS epoch FROM scopes WHERE handle = ANY (:handles::bytea[]) AND closed_epoch > 0
-    UNION ALL
-    SELECT scope_handle, epoch_floor FROM fences WHERE scope_handle = ANY (:handles::bytea[])
-) closed GROUP BY handle;
-
 -- name: lock_scope
 -- A scope, locked against writers.
 SELECT scope_id, kind, ext_id, handle, open_epoch, closed_epoch FROM scopes

@@ -48,25 +48,6 @@ UPDATE scopes SET restricted = :restricted WHERE scope_id = :scope_id;
 SELECT bool_or(open_epoch IS NULL) AS erasing, bool_or(restricted) AS restricted FROM scopes
 WHERE user_digest = :user AND owner_id IN (:agent, :project);
 
--- name: erased_until
--- For each of these scopes that was erased, the newest timestamp of what was erased.
-SELECT handle, max(hlc) AS hlc FROM (
-    SELECT handle, erased_hlc AS hlc FROM scopes
-    WHERE kind = 'user' AND handle = ANY (:handles::bytea[]) AND erased_hlc IS NOT NULL
-    UNION ALL
-    SELECT scope_handle, hlc_floor FROM fences WHERE scope_kind = 'user' AND scope_handle = ANY (:handles::bytea[])
-) erased GROUP BY handle;
-
--- name: is_erased_since
--- Whether an erasure of one of these scopes is running, or has ended after a timestamp.
-SELECT count(*) > 0 FROM scopes
-WHERE kind = 'user' AND handle = ANY (:handles::bytea[]) AND (open_epoch IS NULL OR erased_hlc >= :hlc);
-
--- name: fenced_until
--- For each of these scopes that has a fence, the newest timestamp that its fences refuse.
-SELECT scope_handle AS handle, max(hlc_floor) AS hlc FROM fences
-WHERE scope_kind = 'user' AND scope_handle = ANY (:handles::bytea[]) GROUP BY scope_handle;
-
 -- name: memories
 -- The user's memories in any state.
 SELECT id, origin_node, first_hlc, hlc, announced_at IS NOT NULL AS is_shared FROM memories

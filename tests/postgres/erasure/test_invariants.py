@@ -35,7 +35,7 @@ from storage.postgres.asyncio_thread import AsyncioThread
 from storage.postgres.embedded import EmbeddedServer
 from storage.postgres.pool import Database, open_database
 from storage.postgres.queries import Queries
-from storage.rows import memories, new_memories
+from storage.rows import earlier_rows, memories, new_memories
 from storage.rows.maintenance import reembed_rows, retention
 from storage.rows.scopes import Scopes
 from tests.postgres.erasure import test_journal
@@ -211,7 +211,7 @@ MUTANTS = {
         Mutant("G2", "I7", (new_memories.SQL, "insert_memories"), "s.open_epoch = e.epoch", "true"),
         Mutant("G3", "I4", tiers.drop_scope, "residency.fence(scope)", "pass"),
         Mutant("G8", "I4", driver._hide, "removal.hide_scope", "lambda *_: None"),
-        Mutant("G9", "I9", find_copies, "epoch <= closed[scope]", "False"),
+        Mutant("G9", "I9", find_copies, "at in refused", "False"),
         Mutant("G10", "I4", content_fetch._content, "await check_row_not_deleted", ""),
         Mutant("G12", "I7", Scopes._open, "raise ScopeErased()", "return 1"),
         Mutant(
@@ -229,7 +229,7 @@ MUTANTS = {
         Mutant(
             "G7", "I4", (memories.SQL, "with_vectors"), "FROM live_rows m", "FROM memory_rows m"
         ),
-        Mutant("G9", "I9", find_copies, "for each in ended", "for each in ()"),
+        Mutant("G9", "I9", earlier_rows.refusals, "in stones.get(memory_id, ())", "in ()"),
         Mutant("G14", "I4", (reembed_rows.SQL, "page"), "t.cause = 'erase'", "false"),
     ],
     "remember erase_agent advance:4 hold advance:10": [

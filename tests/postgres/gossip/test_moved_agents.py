@@ -33,7 +33,10 @@ from node.memory.modify import Changes
 from node.memory.remember import remember
 from storage.errors import Conflict, NotHome
 from storage.identity.keyring import KeyStore
-from storage.model import AgentId, AgentProfile, Memory, Scope, ScopeKind, Visibility
+from storage.model import AgentId, AgentProfile, Memory, Scope, ScopeKind, Visibility, selection_of
+from storage.user_scope import UserScope
+from tests.postgres.gossip.test_erased_users import closed, erasing
+from tests.support.erasure_nodes import request
 from tests.support.memory import lit
 from tests.support.mesh import MeshNode, Town, until
 
@@ -130,6 +133,42 @@ async def test_an_agent_moves_with_its_memories_and_all_members_follow(town: Tow
     await requests.erase(b.mesh.replica.erasure, request)
     for node in (a, b, c):
         await until(partial(has_none, node, first, secret), "erased")
+
+
+@pytest.mark.parametrize("is_adopted", [False, True])
+async def test_what_is_erased_during_a_move_does_not_come_back_from_the_file(
+    town: Town, is_adopted: bool
+) -> None:
+    """With `is_adopted`, the old home erases its list before it hears of the adoption."""
+    a, b = [await town.node(name) for name in "ab"]
+    project = await town.join("p", a, b)
+    private: dict[str, Any] = {"visibility": Visibility.PRIVATE}
+    early = await a.remember(await a.services.registry.put("writer"), "of no project", **private)
+    writer = await a.agent("writer", ROSES, project)
+    of_ann = await a.remember(writer, "Ann has a heart condition", user_id="ann", **private)
+    of_bob = await a.remember(writer, "Bob likes tea", user_id="bob", **private)
+    listed = await a.remember(writer, "Cy owes money", **private)
+    shared = await a.remember(writer, WORDS)
+    await until(partial(_is_taken, b, writer.id), "b has the card")
+    lines = await moved(a, writer, b)
+    if is_adopted:
+        await a.stop()
+        await adopted(b, lines)
+        await b.stop()
+        await a.start()
+
+    ids = tuple(sorted([early.id, listed.id, shared.id]))
+    user = UserScope.of(Scope(ScopeKind.PROJECT, project), "ann")
+    asked = [request(user), request(selection_of(ids), "list", memories=ids)]
+    begun = [await requests.erase(a.services.erasure, each) for each in asked]
+    if is_adopted:
+        await b.start()
+    await erasing(a, b)
+    for each in begun:
+        assert [node_id for node_id, _ in (await closed(a, each.erasure_id)).recipients] == [b.id]
+    await adopted(b, lines)
+    assert await b.live() == {of_bob.id}
+    assert await has_none(b, of_ann, early, listed, shared)
 
 
 class Killed(Exception):

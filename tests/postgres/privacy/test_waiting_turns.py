@@ -1,0 +1,66 @@
+"""Turns that waited somewhere while their user, agent or project was erased."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from typing import Any
+
+import pytest
+
+from erasure import requests
+from storage.model import Scope, ScopeKind, iso_time
+from storage.user_scope import UserScope
+from tests.support.erasure_nodes import predicate, request
+from tests.support.hostile_histories import stored_bytes
+from tests.support.services import Edge, edge
+from tests.support.sessions import call
+
+__all__ = ["edge"]
+
+pytestmark = pytest.mark.postgres
+
+ANN, CANARY = "zanzibar.ann@example.org", "quetzalcoatl"
+WHOSE = {"agent_id": "support", "user_id": ANN, "session": "chat"}
+
+
+def turn(edge: Edge, text: str, minutes_ago: int) -> dict[str, Any]:
+    at = edge.world.now[0] - timedelta(minutes=minutes_ago)
+    return {"role": "user", "content": text, "created_at": iso_time(at)}
+
+
+@pytest.mark.parametrize("erased", ["user", "project's user", "agent", "project"])
+async def test_what_was_captured_before_an_erasure_is_refused(edge: Edge, erased: str) -> None:
+    team = Scope(ScopeKind.PROJECT, await edge.world.project("team"))
+    agent = Scope(ScopeKind.AGENT, (await edge.world.agent("support", project_id=team.id)).id)
+    await call(edge, "append", **WHOSE, messages=[turn(edge, "Hello", 5)])
+    scope = {
+        "user": UserScope.of(agent, ANN),
+        "project's user": UserScope.of(team, ANN),
+        "agent": agent,
+        "project": team,
+    }[erased]
+    done = await requests.erase(edge.services.erasure, request(scope))
+    assert any("other machines" in each for each in predicate(done.certificate)["not_covered"])
+    edge.world.pass_time(minutes=1)
+    if scope is team:
+        await requests.reopen(edge.services.erasure, team)
+    await edge.world.agent("support", project_id=team.id)  # a new one, if it was erased
+
+    old, new = turn(edge, CANARY, 2), turn(edge, "I am back", 0)
+    for verb, body in (
+        ("append", {"messages": [old]}),
+        ("start", {"captured_at": old["created_at"]}),
+    ):
+        answer = await edge.post(f"/api/sessions/{verb}", WHOSE | body)
+        assert answer.json().get("code") == "scope_erased"
+    assert ANN.encode() not in await stored_bytes(edge.world)
+
+    for known in (0, 1):  # a chat sends its whole history each time
+        stored = await call(edge, "append", **WHOSE, messages=[old, new])
+        assert (stored["erased"], stored["known"], stored["next_position"]) == (1, known, 1)
+    late = WHOSE | {"summary": CANARY, "captured_at": old["created_at"]}
+    assert (await edge.post("/api/sessions/end", late)).json().get("code") == "scope_erased"
+    assert CANARY.encode() not in await stored_bytes(edge.world)
+
+    again = await call(edge, "append", **WHOSE | {"session": "old"}, messages=[old], imported=True)
+    assert len(again["ids"]) == 1

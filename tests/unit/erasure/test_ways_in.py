@@ -1,0 +1,107 @@
+"""Every way by which rows enter a node stores new data, or asks `earlier_rows` first.
+
+The ways are found in the source: the functions that use an INSERT into a table of users' data, and
+those that make a `Draft`. A new one fails here until it is listed.
+"""
+
+from __future__ import annotations
+
+import ast
+import re
+from functools import cache
+from itertools import pairwise
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[3]
+INSERT = re.compile(r"INSERT INTO (memories|sessions|recall_log|a2a_tasks)\b")
+
+OF_PEER = "gossip.drivers.inbound:check_not_deleted storage.rows.scopes:check_not_deleted"
+OF_WRITER = "node.memory.writer:_admit node.memory.writer:_find_imported"
+CHECKED = {
+    "gossip.drivers.inbound:store_diff": f"gossip.drivers.inbound:lock_and_check {OF_PEER}",
+    "gossip.drivers.walk_rows:persist_new": "gossip.drivers.walk_rows:persist_new "
+    f"gossip.drivers.walk_rows:_in_open_scopes {OF_PEER}",
+    "node.agents.moving:_store": "node.agents.moving:_store node.agents.moving:_ended",
+    "node.agents.moving:_replace": "node.agents.moving:_store node.agents.moving:_ended",
+    "node.memory.writer:store_batch": f"{OF_WRITER} node.memory.exported_memory:find_copies",
+    "node.memory.writer:_resolve_conflict": f"{OF_WRITER} node.memory.exported_memory:find_copies",
+    "node.sessions.spool:_apply": "node.sessions.spool:_apply node.sessions.store:append "
+    "node.sessions.store:_count_erased",
+    "node.sessions.store:_open": "node.sessions.store:_open",
+    "node.telemetry.recall_log:_insert": "node.telemetry.recall_log:_insert",
+}
+"""The ways for rows that were made earlier, each with the calls that lead to the check."""
+
+NEW = {
+    "node.agents.registry:_put": "the description in a request",
+    "node.knowledge.make_changes:_draft": "claims, whose sources are locked",
+    "node.memory.forget:_under_new_id": "a locked row that is recovered",
+    "node.memory.items.store:put": "the value in a request",
+    "node.memory.operations.writes:make_draft": "a request; an export's line goes to `store_batch`",
+    "node.memory.writer:_insert_without_conflicts": "the memory in a request",
+    "node.memory.writer:insert_rows": "claims, whose sources are locked",
+    "node.sessions.store:set_summary": "the summary of a stored session",
+    "node.workers.consolidation:_write_text": "a summary of locked rows",
+    "node.a2a.operations.tasks:_insert": "the task of a request",
+}
+"""The ways that store only what is made now, with what that is."""
+
+
+@cache
+def functions(*packages: str) -> dict[str, set[str]]:
+    """The names, such as `insert` and `memories.insert`, that each function mentions."""
+    found: dict[str, set[str]] = {}
+    for path in (path for package in packages for path in (ROOT / package).rglob("*.py")):
+        module = ".".join(path.relative_to(ROOT).with_suffix("").parts)
+        for top in ast.parse(path.read_text()).body:
+            for each in top.body if isinstance(top, ast.ClassDef) else [top]:
+                if isinstance(each, ast.FunctionDef | ast.AsyncFunctionDef):
+                    found.setdefault(f"{module}:{each.name}", set()).update(mentioned(each))
+    return found
+
+
+def mentioned(function: ast.AST) -> set[str]:
+    names = set()
+    for each in ast.walk(function):
+        if isinstance(each, ast.Call) and isinstance(each.func, ast.Name):
+            names.add(f"{each.func.id}()")
+        if isinstance(each, ast.Name):
+            names.add(each.id)
+        elif isinstance(each, ast.Attribute):
+            names |= {each.attr, f"{getattr(each.value, 'id', '')}.{each.attr}"}
+    return names
+
+
+def inserting() -> set[str]:
+    """The functions of `storage.rows` that run such an INSERT, as their callers name them."""
+    queries = {
+        (path.stem, f"SQL.{text.split()[0]}")
+        for path in (ROOT / "storage/rows/sql").glob("*.sql")
+        for text in path.read_text().split("-- name: ")[1:]
+        if INSERT.search(text)
+    }
+    return {
+        name.rpartition(".")[2].replace(":", ".")
+        for name, names in functions("storage/rows").items()
+        if any(f".{module}:" in name and query in names for module, query in queries)
+    }
+
+
+def test_every_way_in_is_listed() -> None:
+    doors = {*inserting(), "Draft()"}
+    assert {"memories.insert", "new_memories.insert", "sessions.open_session"} <= doors
+    found = {
+        name for name, names in functions("erasure", "gossip", "node").items() if names & doors
+    }
+    assert found == CHECKED.keys() | NEW.keys()
+
+
+@pytest.mark.parametrize("way", CHECKED)
+def test_a_way_for_earlier_rows_leads_to_the_check(way: str) -> None:
+    known = functions("erasure", "gossip", "node") | functions("storage/rows")
+    calls = CHECKED[way].split()
+    for caller, callee in pairwise(calls):
+        assert callee.partition(":")[2] in known[caller], f"{caller} does not call {callee}"
+    assert known[calls[-1]] & {"earlier_rows.refusals", "earlier_rows.check"}

@@ -106,6 +106,8 @@ class Draft:
     previous_source_ids: tuple[str, ...] = ()
     """Source ids under which an earlier import may have stored it; see `earlier_imports`."""
     user_id: UserId | None = None
+    captured_at: datetime | None = None
+    """When it was collected, if it has waited since; an erasure after that refuses it."""
 
 
 @dataclass(frozen=True, slots=True)

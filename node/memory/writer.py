@@ -36,8 +36,9 @@ from storage.identity.records import MAX_CORRECTED, DiffKind
 from storage.model import AgentId, Memory, MemoryId, ProjectId, Visibility, id_text
 from storage.postgres.database_errors import CommitUnknown
 from storage.postgres.pool import Tx
-from storage.rows import memories, new_memories, tombstones, user_scopes
+from storage.rows import earlier_rows, memories, new_memories, tombstones, user_scopes
 from storage.rows.diffs import DiffRow
+from storage.rows.earlier_rows import EarlierRow
 from storage.rows.knowledge import graphs, mentions
 from storage.rows.maintenance import memory_jobs
 from storage.rows.new_memories import NewMemory
@@ -179,7 +180,7 @@ async def _insert_without_conflicts(
     Nothing is stored when there are quotas, when an epoch (erasure generation) is unknown or has
     changed, or when a draft has recipients: usages and delivery rows need the transaction. So do
     drafts of agents with a knowledge graph, which are left out, since their texts are linked to
-    entities, and drafts that replace other memories.
+    entities, drafts that replace other memories, and drafts that have waited.
     """
     if context.settings.quotas != Quotas():
         return {}
@@ -187,6 +188,8 @@ async def _insert_without_conflicts(
     admitted: dict[int, Memory] = {}
     expected: set[ExpectedEpoch] = set()
     for position, draft in enumerate(batch):
+        if draft.draft.captured_at is not None:
+            continue
         if draft.draft.replaces or draft.draft.agent_id in context.graph_owners:
             continue
         epochs = context.epochs.get(draft.scope)  # scope: its agent and project
@@ -304,7 +307,7 @@ async def _admit(
     """
     open_epochs: dict[ScopeKey, Epochs | MnemeshError] = {}
     refusals: dict[tuple[AgentId, ProjectId | None, str | None], MnemeshError | None] = {}
-    outcomes = await _find_imported(tx, context, batch)
+    outcomes = await _find_imported(tx, context, batch) | await _find_erased(tx, context, batch)
     admitted: dict[int, Memory] = {}
     replaced: dict[int, Sequence[Memory]] = {}
     taken: set[MemoryId] = set()
@@ -424,6 +427,23 @@ async def _find_imported(
         position: RememberResult(found, deduped=True) if isinstance(found, Memory) else found
         for position, found in (await find_copies(tx, context.node, copies)).items()
     }
+
+
+async def _find_erased(
+    tx: Tx, context: MemoryContext, batch: Sequence[PreparedDraft]
+) -> dict[int, Outcome]:
+    """The errors, by position, of drafts that were captured before an erasure."""
+    origins = {
+        position: EarlierRow.captured(*draft.owner, draft.draft.captured_at)
+        for position, draft in enumerate(batch)
+        if draft.draft.captured_at is not None
+    }
+    if not origins:
+        return {}
+    for scope in {batch[position].scope for position in origins}:
+        await _check_writable(tx, context, scope)  # an erasure now waits for the commit
+    refused = await earlier_rows.refusals(tx, context.node.scopes.handle_key, [*origins.values()])
+    return {position: refused[at] for at, position in enumerate(origins) if at in refused}
 
 
 async def _check_writable(tx: Tx, context: MemoryContext, scope: ScopeKey) -> Epochs | MnemeshError:

@@ -148,6 +148,9 @@ class Sessions:
         turns = [turn for turn in turns if turn.text.strip()]
         erased = 0 if imported else await self._count_erased(key, turns)
         turns, position = turns[erased:], None if position is None else position + erased
+        if not imported:  # an erasure may still overtake the commit
+            times = [turn.created_at for turn in turns if turn.created_at]
+            draft = replace(draft, captured_at=min(times, default=None))
         prints = [_fingerprint(turn) for turn in turns] if position is None else []
         async with self._lock(key):
             end, known = await context.db.read(_continuation, key, prints)

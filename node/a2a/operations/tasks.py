@@ -32,6 +32,8 @@ from storage.errors import Conflict, NotFound
 from storage.local_node import LocalNode
 from storage.model import AgentProfile, id_text
 from storage.postgres.pool import Tx
+from storage.rows import earlier_rows
+from storage.rows.earlier_rows import EarlierRow
 from storage.rows.maintenance import a2a_tasks
 from storage.rows.maintenance.a2a_tasks import MAX_OPEN, StoredTask, TaskFilter, TaskSortKey
 
@@ -174,6 +176,9 @@ async def keep_task(
 async def _insert(tx: Tx, node: LocalNode, task: StoredTask) -> None:
     # Raises if the agent or project is erased, or the agent has moved to another node.
     await node.scopes.epochs_for_write(tx, task.agent_id, task.project_id)
+    if task.user_id is not None:  # the user may have been erased while the task ran
+        origin = EarlierRow.captured(task.agent_id, task.project_id, task.user_id, task.created_at)
+        await earlier_rows.check(tx, node.scopes.handle_key, origin)
     if not await a2a_tasks.insert(tx, task):
         raise Conflict(
             f"at most {MAX_OPEN} tasks can be open, and half that many per credential; cancel some"

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from erasure import requests
+from node.memory import remember
 from storage.model import Scope, ScopeKind, iso_time
 from storage.user_scope import UserScope
 from tests.support.erasure_nodes import predicate, request
@@ -64,3 +65,20 @@ async def test_what_was_captured_before_an_erasure_is_refused(edge: Edge, erased
 
     again = await call(edge, "append", **WHOSE | {"session": "old"}, messages=[old], imported=True)
     assert len(again["ids"]) == 1
+
+
+async def test_a_turn_that_is_being_embedded_during_an_erasure_is_refused(
+    edge: Edge, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    agent = Scope(ScopeKind.AGENT, (await edge.world.agent("support")).id)
+    await call(edge, "append", **WHOSE, messages=[turn(edge, "Hello", 5)])
+    write = remember.write_batch
+
+    async def erase_first(*args: Any, **options: Any) -> Any:
+        await requests.erase(edge.services.erasure, request(UserScope.of(agent, ANN)))
+        return await write(*args, **options)
+
+    monkeypatch.setattr(remember, "write_batch", erase_first)
+    answer = await edge.post("/api/sessions/append", WHOSE | {"messages": [turn(edge, CANARY, 1)]})
+    assert answer.json().get("code") == "scope_erased"
+    assert CANARY.encode() not in await stored_bytes(edge.world)

@@ -23,6 +23,7 @@ CHECKED = {
     "gossip.drivers.inbound:store_diff": f"gossip.drivers.inbound:lock_and_check {OF_PEER}",
     "gossip.drivers.walk_rows:persist_new": "gossip.drivers.walk_rows:persist_new "
     f"gossip.drivers.walk_rows:_in_open_scopes {OF_PEER}",
+    "node.a2a.operations.tasks:_insert": "node.a2a.operations.tasks:_insert",
     "node.agents.moving:_store": "node.agents.moving:_store node.agents.moving:_ended",
     "node.agents.moving:_replace": "node.agents.moving:_store node.agents.moving:_ended",
     "node.memory.writer:store_batch": f"{OF_WRITER} node.memory.exported_memory:find_copies",
@@ -44,7 +45,6 @@ NEW = {
     "node.memory.writer:insert_rows": "claims, whose sources are locked",
     "node.sessions.store:set_summary": "the summary of a stored session",
     "node.workers.consolidation:_write_text": "a summary of locked rows",
-    "node.a2a.operations.tasks:_insert": "the task of a request",
 }
 """The ways that store only what is made now, with what that is."""
 

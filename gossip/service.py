@@ -29,6 +29,8 @@ from gossip.drivers.quarantine_driver import quarantine_key
 from gossip.drivers.relay_cache import RelayCache
 from gossip.drivers.relay_dialer import RelayDialer
 from gossip.drivers.roster_exchange import Contacts
+from gossip.drivers.second_copies import SecondCopies
+from gossip.drivers.stall_watch import StallWatch
 from gossip.drivers.strangers import FirstContacts
 from gossip.drivers.transport import serve
 from gossip.gossip_context import GossipContext
@@ -43,6 +45,7 @@ TICK_S = 0.25
 PROFILE_S = 5.0
 REAPPLY_S = 1.0
 SWEEP_S = 1.0
+COPIES_S = 0.5
 SWEEP_PAGE = 1_000
 """Tombstones that are read per batch."""
 
@@ -98,6 +101,9 @@ async def run(
         nursery.start_soon(_every, mesh, "profile", PROFILE_S, Refresh(mesh).run)
         nursery.start_soon(_every, mesh, "sweep", SWEEP_S, sweep.run)
         nursery.start_soon(_every, mesh, "access", REAPPLY_S, partial(reapply_access, mesh))
+        second_copies = SecondCopies(mesh.replica, mesh.members, mesh.cards, mesh.walks)
+        nursery.start_soon(_every, mesh, "copies", COPIES_S, second_copies.run)
+        nursery.start_soon(StallWatch(mesh.replica, mesh.repair_due).run)
         nursery.start_soon(dialer.run, handler)
         nursery.start_soon(relayed.run)
         nursery.start_soon(mesh.outbox.run)

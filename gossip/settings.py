@@ -189,6 +189,7 @@ class GossipSettings(_Checked):
     hop_max: int = _hot(64, 1, 64)  # hops of a new diff
     ttl_s: int = _hot(3_600, 1, DAY_S)  # seconds that a new diff may be forwarded
     keep_all: int = _hot(0, 0, 100_000_000)  # copies per project up to which all are wanted
+    min_copies: int = _hot(0, 0, 8)  # other members that should store each memory of this node
     tau: float | None = _hot(None)  # lowest affinity of a wanted vector, -1 to 1; None: measured
     tau_floor: float | None = _hot(None)  # lower bound of a measured `tau`
     relay_cache_s: int = _hot(600, 0, DAY_S)  # seconds that diffs are cached for forwarding

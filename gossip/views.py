@@ -14,6 +14,7 @@ from gossip.gossip_context import GossipContext
 from gossip.wire.hello import version_of
 from storage.model import NodeId
 from storage.rows import outbox
+from storage.rows.mesh import scarce_memories
 
 
 class MemberView(msgspec.Struct, frozen=True):
@@ -108,14 +109,30 @@ def status(mesh: GossipContext) -> Mapping[str, Any]:
             len(each.profile.entries) for each in mesh.profile_exchange.published.values()
         ),
         "tau_ppm": mesh.profile_exchange.tau_ppm() if mesh.profile_exchange.published else None,
-        "backlog": mesh.walk_starts.backlog + queued,
+        "keeps_all": sorted(
+            each.name
+            for each in mesh.replica.access.current.projects.values()
+            if (own := mesh.replica.own_profile(each.project_id)) and own.keeps_all
+        ),
+        "backlog": mesh.walk_starts.backlog + queued + mesh.walks.owed().total(),
         "unanswered_copies": max(0, mesh.walks.core.unacked - queued),
         "relay_cache_bytes": mesh.relay.size_bytes,
     }
 
 
 async def backlog(mesh: GossipContext) -> Counter[NodeId]:
-    """What waits for each peer: unacknowledged outbox rows, and copies in its send queue."""
+    """What waits for each peer: unacknowledged outbox rows, and copies that it has not got."""
     waiting = Counter(await mesh.replica.db.read(outbox.backlog))
-    waiting.update(mesh.walks.backlog())
+    waiting.update(mesh.walks.backlog() + mesh.walks.owed())
     return waiting
+
+
+async def only_here(mesh: GossipContext) -> int:
+    """The number of this node's shared memories of which no member has confirmed a copy."""
+    db, node, total = mesh.replica.db, mesh.replica.node, 0
+    for project in [*mesh.replica.access.current.projects]:
+        members = mesh.members.of(project)
+        total += await db.read_committed(
+            scarce_memories.count_only_here, project, node.node_id, members, node.wall()
+        )
+    return total

@@ -596,6 +596,7 @@ class DeliveryReport(Record, frozen=True, kw_only=True):
     project: str | None
     not_shared: str | None
     members: list[MemberDelivery]
+    only_here: bool
 
 
 class DirectedLink(Record, frozen=True, kw_only=True):
@@ -1824,6 +1825,8 @@ class MeshStatus(Record, frozen=True, kw_only=True):
     backlog: int
     unanswered_copies: int
     relay_cache_bytes: int
+    keeps_all: list[str]
+    only_here: int | None
 
 
 class MeshSummary(Record, frozen=True, kw_only=True):

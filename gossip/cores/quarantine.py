@@ -18,7 +18,7 @@ after it was admitted; that does not count as a healed partition.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import TypeAlias
@@ -72,6 +72,10 @@ class ClockJump(msgspec.Struct, frozen=True):
     by_ms: int  # wall minus monotonic; negative when set back
 
 
+class Stalled(msgspec.Struct, frozen=True):
+    """The process did not run for a while, so deletions may be waiting unread or at its peers."""
+
+
 class MemberChanged(msgspec.Struct, frozen=True):
     """A member became alive or dead; suspects count as alive."""
 
@@ -92,7 +96,7 @@ class QuarantineTick(msgspec.Struct, frozen=True):
 
 
 QuarantineEvent: TypeAlias = (
-    Started | Synced | ClockJump | MemberChanged | MemberRemoved | QuarantineTick
+    Started | Synced | ClockJump | Stalled | MemberChanged | MemberRemoved | QuarantineTick
 )
 
 
@@ -131,7 +135,8 @@ class Quarantine:
     def is_catching_up(self) -> bool:
         """Whether copies may be here that their homes have deleted.
 
-        Unlike a quarantine, this also follows a short stop, and the loss of the last live member.
+        Unlike a quarantine, this also follows a short stop or stall, and the loss of the last live
+        member.
         """
         is_behind = not self._alive or not self._alive.isdisjoint(self._unheard | self.paused)
         return bool(self.members) and (self.cause is not None or is_behind)
@@ -152,6 +157,8 @@ class Quarantine:
             case ClockJump():
                 if abs(event.by_ms) > self.settings.jump_s * 1_000:
                     self._enter(QuarantineCause.CLOCK_JUMP, now)
+            case Stalled():
+                self._unheard = set(self._alive)
             case MemberChanged():
                 self._change(event, now)
             case MemberRemoved():
@@ -268,6 +275,10 @@ class Quarantines:
         self._settings = settings
         self._projects: dict[ProjectId, Quarantine] = {}
         self._saved: dict[ProjectId, QuarantineCause | None] = {}
+        self.stalls = 0
+        """The number of `Stalled` events so far."""
+        self.is_stalled: Callable[[], bool] = lambda: False
+        """Whether such an event is due; a request may run first when the process wakes."""
 
     def configure(self, settings: QuarantineSettings) -> None:
         """Apply other settings to every project, from the next event on."""
@@ -296,11 +307,13 @@ class Quarantines:
     def is_catching_up(self, project: ProjectId | None) -> bool:
         """Whether this node may lack deletions of a project; False for an unknown one."""
         found = None if project is None else self._projects.get(project)
-        return found is not None and found.is_catching_up
+        if found is None:
+            return False
+        return found.is_catching_up or (bool(found.members) and self.is_stalled())
 
     def any_catching_up(self) -> bool:
         """Whether this node may lack deletions of any project. Thread-safe."""
-        return any(each.is_catching_up for each in [*self._projects.values()])
+        return any(map(self.is_catching_up, [*self._projects]))
 
     def paused(self, project: ProjectId) -> Collection[NodeId]:
         """Peers with which no content of a project is exchanged now."""
@@ -329,6 +342,7 @@ class Quarantines:
 
     def handle_all(self, event: QuarantineEvent, now: Moment) -> None:
         """Apply an event to every project."""
+        self.stalls += isinstance(event, Stalled)
         for each in self._projects.values():
             each.handle(event, now)
 

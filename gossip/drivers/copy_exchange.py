@@ -1,8 +1,8 @@
 """The copies and their acks on one link.
 
 Batches wait in a bounded inbox for a task of their own, so that the link's reader stays free for
-pings and tombstones while they are stored. That task alternates between single memories and bursts.
-It pauses after copies that this node did not store, which no honest peer sends many of.
+pings and tombstones while they are stored. That task takes turns between single memories, bursts
+and repair. It pauses after copies that this node did not store, which no honest peer sends many of.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ import trio
 from gossip.cores.limits import PeerGrade
 from gossip.cores.walk_events import PENALTIES, RecvAck, Refusal, SendAck
 from gossip.drivers import repair
+from gossip.drivers.busy_database import retry_if_busy
 from gossip.drivers.card_exchange import CardExchange
 from gossip.drivers.channel import PeerChannel
 from gossip.drivers.content_fetch import ContentFetcher
@@ -25,7 +26,9 @@ from gossip.drivers.pending_replies import FetchTracker
 from gossip.drivers.send_queue import SendQueue
 from gossip.drivers.walk_driver import BATCH, Arrival, WalkDriver
 from gossip.replica import Replica
-from gossip.wire.messages import Ack, Acks, AckStatus, Branch, Cards, Copies, Copy, Hop
+from gossip.wire.field_limits import IDS_PER_FETCH
+from gossip.wire.hello import takes_batches
+from gossip.wire.messages import Ack, Acks, AckStatus, Branch, Cards, Copies, Copy, Hop, Keep
 from storage.identity import records
 from storage.local_node import Notifier
 from storage.rows import diffs
@@ -70,16 +73,17 @@ class CopyExchange:
         self._fetching = fetching  # the copies that repair has asked for
         self._singles: deque[_Read] = deque()
         self._bursts: deque[_Read] = deque()
+        self._repaired: deque[repair.Received] = deque()
         self._inbox_changed = Notifier()
 
     async def take(
-        self, message: Copy | Copies | Ack | Acks, is_admitted: bool, nursery: trio.Nursery
+        self, message: Copy | Copies | Keep | Ack | Acks, is_admitted: bool, nursery: trio.Nursery
     ) -> None:
         """Handle a message for the link's reader; `is_admitted` if it is within the peer's rate."""
         match message:
             case Copies():
                 await self._take_batch(message)
-            case Copy() if message.repair:
+            case Copy(repair=True) | Keep():
                 await self._take_repaired(message, is_admitted, nursery)
             case Copy():
                 read = self._read(message.body, message.sig, message.hop)
@@ -97,13 +101,17 @@ class CopyExchange:
         """Store the copies in the inbox until the link ends."""
         async with trio.open_nursery() as nursery:
             while True:
-                if not self._singles and not self._bursts:
+                if not (self._singles or self._bursts or self._repaired):
                     await self._inbox_changed.event.wait()
                 for inbox in (self._singles, self._bursts):
                     if inbox:
                         batch = [inbox.popleft() for _ in range(min(BATCH, len(inbox)))]
                         self._inbox_changed.notify()
                         await self._receive(batch, nursery)
+                if count := min(IDS_PER_FETCH, len(self._repaired)):
+                    repaired = [self._repaired.popleft() for _ in range(count)]
+                    self._inbox_changed.notify()
+                    await self._store_repaired(repaired)
                 if self._replica.grade(self._peer) is PeerGrade.DISCONNECT:
                     await self._channel.aclose("low_score")
 
@@ -118,8 +126,12 @@ class CopyExchange:
             (self._bursts if copy.branch.bulk else self._singles).append(read)
         if self._bursts:
             self._walks.note_burst()
+        await self._await_room()
+
+    async def _await_room(self) -> None:
+        """Wake the task that stores copies, and wait while the inbox is full."""
         self._inbox_changed.notify()
-        while len(self._singles) + len(self._bursts) > INBOX:
+        while len(self._singles) + len(self._bursts) + len(self._repaired) > INBOX:
             await self._inbox_changed.event.wait()
 
     async def _receive(
@@ -175,7 +187,7 @@ class CopyExchange:
             return error.refusal if isinstance(error, CopyRefused) else Refusal.RATE
 
     async def _store(self, arrivals: Sequence[Arrival], batch: Sequence[_Read]) -> None:
-        acks, stored = await self._walks.receive(self._peer, arrivals)
+        acks, stored = await retry_if_busy(self._walks.receive, self._peer, arrivals)
         self._answer(acks, batch)
         if isinstance(hop := batch[0].hop, Branch) and hop.bulk:
             self._walks.note_burst()
@@ -194,9 +206,11 @@ class CopyExchange:
             for item in items:
                 self._messages.post(Ack(*item, self._channel.peer_nonce))
 
-    # Repair, and new versions for holders
+    # Repair, new versions for holders, and second copies
 
-    async def _take_repaired(self, copy: Copy, is_admitted: bool, nursery: trio.Nursery) -> None:
+    async def _take_repaired(
+        self, copy: Copy | Keep, is_admitted: bool, nursery: trio.Nursery
+    ) -> None:
         diff_id = records.record_id(records.DOMAIN_DIFF, copy.body)
         asked = self._fetching.claim(diff_id)
         try:
@@ -204,30 +218,38 @@ class CopyExchange:
         except CopyRefused as error:
             self._refuse_repaired(diff_id, error.refusal)
             return
-        if not asked and inbound.record.kind != repair.REVISE:
+        record = inbound.record
+        must_keep = isinstance(copy, Keep) and record.origin == self._peer and not inbound.of_user
+        if not (asked or must_keep or record.kind == repair.REVISE):
             self._replica.hooks.count("refused_total", "unasked")
-        elif inbound.record.content is None and await repair.wants(self._replica, inbound):
-            nursery.start_soon(self._repair_long, inbound)
+        elif record.content is None and (must_keep or await repair.wants(self._replica, inbound)):
+            nursery.start_soon(self._repair_long, inbound, must_keep)
         else:
-            await self._store_repaired(inbound, inbound.record.content)
+            self._repaired.append(repair.Received(inbound, record.content, must_keep))
+            await self._await_room()
 
-    async def _repair_long(self, inbound: Inbound) -> None:
+    async def _repair_long(self, inbound: Inbound, must_keep: bool) -> None:
         content = await self._fetch(inbound)
         if isinstance(content, Refusal):
             self._refuse_repaired(inbound.diff_id, content)
         else:
-            await self._store_repaired(inbound, content)
+            await self._store_repaired([repair.Received(inbound, content, must_keep)])
 
-    async def _store_repaired(self, inbound: Inbound, content: str | None) -> None:
-        kept = False
-        try:
-            status, reason = await repair.store_copy(self._replica, self._peer, inbound, content)
+    async def _store_repaired(self, batch: Sequence[repair.Received]) -> None:
+        outcomes = await retry_if_busy(repair.store_copies, self._replica, self._peer, batch)
+        acks = []
+        for (status, reason), each in zip(outcomes, batch, strict=True):
             # Earlier releases list all memories of end users for a node that keeps everything.
-            is_declined = status is AckStatus.RELAYED and inbound.of_user
+            is_declined = status is AckStatus.RELAYED and each.inbound.of_user
             kept = status in (AckStatus.STORED, AckStatus.DUP) or is_declined
-        finally:
-            self._fetching.settle(inbound.diff_id, kept)
-        self._messages.post(Ack(inbound.diff_id, status, reason, self._channel.peer_nonce))
+            self._fetching.settle(each.inbound.diff_id, kept)
+            acks.append((each.inbound.diff_id, status, reason))
+        nonce = self._channel.peer_nonce
+        if len(acks) > 1 and takes_batches(self._channel.own, self._channel.hello):
+            self._messages.post(Acks(tuple(acks), nonce))
+        else:
+            for ack in acks:
+                self._messages.post(Ack(*ack, nonce))
 
     def _refuse_repaired(self, diff_id: bytes, refusal: Refusal) -> None:
         self._replica.hooks.count("refused_total", refusal.value)

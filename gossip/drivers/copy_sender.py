@@ -13,6 +13,7 @@ import trio
 from msgspec import structs
 
 from gossip.cores.fanout import is_leaf
+from gossip.drivers.busy_database import retry_if_busy
 from gossip.drivers.channel import PeerChannel
 from gossip.drivers.copy_queue import QueuedCopy
 from gossip.drivers.inbound import trusted_diff
@@ -70,7 +71,7 @@ class CopySender:
                 else:
                     await changed.wait()
         finally:  # the peer had read these, so no timer would resend them
-            walks.give_up(
+            walks.leave_to_repair(
                 peer, [one for one in self._unanswered if not walks.core.awaits(peer, one)]
             )
 
@@ -94,7 +95,7 @@ class CopySender:
         batch = [each for each in batch if walks.core.awaits(peer, each.send.diff_id)]
         try:
             await self._messages.flush()  # such as the card of a new agent
-            copies = await self._copies(batch)
+            copies = await retry_if_busy(self._copies, batch)
         finally:  # also on an error, so that they are sent again
             walks.leave(peer, [each.send.diff_id for each in batch])
         if gone := [each.send.diff_id for each in batch if each.send.diff_id not in copies]:

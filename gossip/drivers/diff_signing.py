@@ -174,7 +174,7 @@ async def reannounce(
         if wanted:
             writers = {(each.memory.agent_id, project) for each in wanted}
             await cards.issue_missing(writers)  # agents' signed public keys
-            made += await replica.db.transact(_announce, replica, wanted)
+            made += await replica.db.transact(sign_again, replica, wanted)
         if len(page) < PAGE:
             return made
         after = page[-1].memory.id
@@ -187,7 +187,7 @@ async def sign_for_new_model(replica: Replica) -> None:
         diffs.of_other_models, replica.node.node_id, replica.model, replica.node.wall(), after, PAGE
     ):
         revised = {stored.memory.id for stored, is_revision in page if is_revision}
-        await replica.db.transact(_announce, replica, [stored for stored, _ in page], revised)
+        await replica.db.transact(sign_again, replica, [stored for stored, _ in page], revised)
         after = page[-1][0].memory.id
 
 
@@ -197,7 +197,7 @@ def _wanted(profile: Profile, stored: StoredMemory) -> bool:
     return profile.wants(q, of_user=stored.memory.user_id is not None)
 
 
-async def _announce(
+async def sign_again(
     tx: Tx, replica: Replica, wanted: Sequence[StoredMemory], revised: Collection[MemoryId] = ()
 ) -> int:
     """Insert new diffs and mark them as seen (outcome `revived`), so that no walk starts."""

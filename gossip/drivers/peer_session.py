@@ -23,6 +23,7 @@ from gossip.drivers import (
     repair,
 )
 from gossip.drivers.access_exchange import AccessExchange
+from gossip.drivers.busy_database import retry_if_busy
 from gossip.drivers.channel import LinkError, PeerChannel, error_codes
 from gossip.drivers.content_fetch import FETCH_S, ContentFetcher, serve_content
 from gossip.drivers.copy_exchange import CopyExchange
@@ -57,6 +58,7 @@ from gossip.wire.messages import (
     Fetch,
     FetchDone,
     ForwardedProfile,
+    Keep,
     KeyHandover,
     LinkState,
     MemberRecords,
@@ -211,7 +213,7 @@ class PeerSession:
             due = mesh.repair_due.event
             for again in self.access.overdue():
                 await self.channel.send(again)
-            with trio.move_on_after(await self.repairs.pull()):
+            with trio.move_on_after(await retry_if_busy(self.repairs.pull)):
                 await due.wait()
 
     async def _send_state(self) -> None:
@@ -239,7 +241,7 @@ class PeerSession:
 
     async def _serve(self) -> None:
         async for work in self.waiting:
-            await work()
+            await retry_if_busy(work)
 
     def _enqueue(self, work: Work) -> None:
         """Queue a request for the four worker tasks, or answer Busy when 32 are queued."""
@@ -282,7 +284,7 @@ class PeerSession:
             if is_use(message):
                 mesh.members.want_link(channel.peer_id)
             admission = self._admit(message)
-            await self._handle(message, admission, nursery)
+            await retry_if_busy(self._handle, message, admission, nursery)
             if mesh.replica.grade(channel.peer_id) is PeerGrade.DISCONNECT:
                 await channel.aclose("low_score")
                 return
@@ -303,7 +305,7 @@ class PeerSession:
                 mesh.relays.take(channel, message)
             case Ping() | Pong() | LinkState() | Presences():
                 mesh.presences.take(channel, message)
-            case Copy() | Copies() | Ack() | Acks():
+            case Copy() | Copies() | Keep() | Ack() | Acks():
                 await self.copies.take(message, admission.accepted, nursery)
             case Fetch():
                 self._enqueue(partial(repair.serve_fetch, mesh.replica, channel, message))

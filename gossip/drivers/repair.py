@@ -1,4 +1,4 @@
-"""Sends and stores copies outside walks: those that `diff_repair` fetches, and new versions.
+"""Sends and stores copies outside walks: for repair, new versions and second copies.
 
 New versions also replace copies that this node has but that no longer match its profile. These
 copies neither start nor continue a walk.
@@ -8,6 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import timedelta
+from functools import cache
+
+import msgspec
 
 from gossip.cores.affinity import from_q8
 from gossip.cores.walk_events import Refusal
@@ -20,6 +23,7 @@ from gossip.drivers.inbound import (
     lock_and_check,
     store_diff,
 )
+from gossip.drivers.walk_rows import Committed, store_new
 from gossip.replica import Replica
 from gossip.wire.hello import KNOWS_USERS
 from gossip.wire.messages import (
@@ -28,12 +32,14 @@ from gossip.wire.messages import (
     Fetch,
     FetchDone,
     Hop,
+    Keep,
 )
 from storage.errors import MnemeshError, ScopeErased, Tombstoned
 from storage.identity import clock
-from storage.model import Memory, NodeId, OutboxItem
+from storage.model import Memory, MemoryId, NodeId, OutboxItem, Scope, ScopeKind
 from storage.postgres.pool import Tx
-from storage.rows import deliveries, diffs, memories, outbox, withdrawals
+from storage.rows import deliveries, diffs, memories, outbox, tombstones, withdrawals
+from storage.rows.deliveries import PeerDelivery
 from storage.rows.diffs import SignedDiff
 from storage.rows.memories import StoredMemory
 
@@ -44,6 +50,14 @@ SEEN_FOR = timedelta(days=2)
 DAY_MS = 86_400_000
 
 
+class Received(msgspec.Struct, frozen=True, eq=False):
+    """A verified copy that came outside a walk."""
+
+    inbound: Inbound
+    content: str | None  # None for a long text that is not wanted
+    must_keep: bool = False  # its home needs another holder
+
+
 async def serve_fetch(replica: Replica, channel: PeerChannel, request: Fetch) -> None:
     """Send diffs by id. Delivery rows are committed before the first frame.
 
@@ -51,16 +65,19 @@ async def serve_fetch(replica: Replica, channel: PeerChannel, request: Fetch) ->
     """
     ready = await replica.db.transact(_record_served, replica, channel, request.ids)
     sent: set[bytes] = set()
-    for signed in ready:
-        if await replica.db.read(
-            replica.node.scopes.tombstoned, signed.agent_id, signed.project_id, signed.memory_id
-        ):
-            continue
+    for signed in await replica.db.read_committed(_still_shared, replica, ready):
         await channel.send(Copy(signed.body, signed.sig, REPAIR_HOP, True))
         sent.add(signed.diff_id)
     await channel.send(
         FetchDone(len(sent), tuple(each for each in request.ids if each not in sent))
     )
+
+
+async def ask_to_keep(replica: Replica, channel: PeerChannel, ids: Sequence[bytes]) -> None:
+    """As `serve_fetch`, for diffs that the peer is to store whatever its interests."""
+    ready = await replica.db.transact(_record_served, replica, channel, ids, unasked=True)
+    for signed in await replica.db.read_committed(_still_shared, replica, ready):
+        await channel.send(Keep(signed.body, signed.sig))
 
 
 async def send_revision(replica: Replica, channel: PeerChannel, item: OutboxItem) -> None:
@@ -90,18 +107,59 @@ async def wants(replica: Replica, inbound: Inbound) -> bool:
     )
 
 
+async def store_copies(
+    replica: Replica, peer: NodeId, copies: Sequence[Received]
+) -> list[tuple[AckStatus, str]]:
+    """`store_copy` for each, with one transaction for all memories that are new here."""
+    plain: dict[MemoryId, Received] = {}
+    for each in copies:
+        inbound = each.inbound
+        if each.content is None or _is_too_old(replica, peer, inbound):
+            continue
+        if each.must_keep or await wants(replica, inbound):
+            plain.setdefault(inbound.record.memory, each)
+    committed = Committed()
+    if len(plain) > 1:
+        replica.db.check_space()
+        texts = [(each.inbound, each.content) for each in plain.values()]
+        try:
+            committed = await replica.db.transact(store_new, replica, texts)
+        except MnemeshError as error:  # unless it is temporary, each copy is tried alone
+            if error.retryable:
+                raise
+    if committed.stored:
+        await replica.hooks.stored(committed.stored)
+        replica.hooks.count("repair_items_total", "diffs", len(committed.stored))
+    done = {plain[each] for each in committed.ids}
+    return [
+        (AckStatus.STORED, "")
+        if each in done
+        else await store_copy(replica, peer, each.inbound, each.content, must_keep=each.must_keep)
+        for each in copies
+    ]
+
+
+def _is_too_old(replica: Replica, peer: NodeId, inbound: Inbound) -> bool:
+    """Whether a copy that does not come from its home may have a tombstone that was collected."""
+    age_ms = clock.wall_ms(replica.node.wall) - clock.millis(inbound.hlc)
+    return age_ms > replica.tombstones_kept_d * DAY_MS and peer != inbound.record.origin
+
+
 async def store_copy(
-    replica: Replica, peer: NodeId, inbound: Inbound, content: str | None
+    replica: Replica,
+    peer: NodeId,
+    inbound: Inbound,
+    content: str | None,
+    *,
+    must_keep: bool = False,
 ) -> tuple[AckStatus, str]:
-    """Store a diff received by repair or as a new version; returns the ack's status and reason.
+    """Store a diff received outside a walk; returns the ack's status and reason.
 
     `content` is None if this node does not want the memory.
     """
-    if content is None or not await wants(replica, inbound):
+    if content is None or not (must_keep or await wants(replica, inbound)):
         return AckStatus.RELAYED, ""  # received, but not stored
-    age_ms = clock.wall_ms(replica.node.wall) - clock.millis(inbound.hlc)
-    is_old = age_ms > replica.tombstones_kept_d * DAY_MS
-    if is_old and peer != inbound.record.origin:  # its tombstone may have been garbage-collected
+    if _is_too_old(replica, peer, inbound):
         return AckStatus.REFUSED, Refusal.EXPIRED_CLOCK.value
     replica.db.check_space()
     try:
@@ -141,35 +199,38 @@ async def _refuse_permanently(tx: Tx, replica: Replica, inbound: Inbound) -> Non
 
 
 async def _record_served(
-    tx: Tx, replica: Replica, channel: PeerChannel, ids: Sequence[bytes]
+    tx: Tx, replica: Replica, channel: PeerChannel, ids: Sequence[bytes], *, unasked: bool = False
 ) -> list[SignedDiff]:
     """Insert delivery and holder rows for the diffs that may be sent; returns them, oldest first.
 
-    The memories' rows are locked, so a concurrent deletion finds the new holders.
+    The memories' rows are locked, so a concurrent deletion finds the new holders. With `unasked`,
+    the peer's profile need not want them.
     """
+    peer = channel.peer_id
     found = [
         row
         for row in await diffs.by_ids(tx, ids)
         if row.project_id in channel.shared_projects
-        and replica.quarantines.may_send_to(row.project_id, channel.peer_id)
+        and replica.quarantines.may_send_to(row.project_id, peer)
     ]
     rows = await memories.by_ids(tx, [row.memory_id for row in found], lock=True)
     alive = {row.id: row for row in rows if row.deleted_at is None}
-    ready: list[SignedDiff] = []
+    due: list[tuple[SignedDiff, Memory]] = []
     for signed in sorted(found, key=lambda row: row.hlc):
         row = alive.get(signed.memory_id)
         if row is None or row.hlc != signed.hlc:
             continue
         if row.user_id is not None and KNOWS_USERS not in channel.hello.features:
             continue
-        if signed.kind != REVISE and not _wanted_by(replica, channel.peer_id, signed, row):
-            continue
-        try:
-            await check_row_not_deleted(tx, replica, row)
-        except (ScopeErased, Tombstoned):
-            continue
-        await _note_served(tx, replica, channel.peer_id, signed)
-        ready.append(signed)
+        if unasked or signed.kind == REVISE or _wanted_by(replica, peer, signed, row):
+            due.append((signed, row))
+    ready = await _not_deleted(tx, replica, await _not_erased(tx, replica, due))
+    served = [
+        (PeerDelivery(each.diff_id, each.memory_id, each.project_id, peer, "served"), each.agent_id)
+        for each in ready
+    ]
+    await deliveries.record_for_peers(tx, [delivery for delivery, _ in served], replica.node.wall())
+    await deliveries.put_possible_holders(tx, served)
     return ready
 
 
@@ -178,14 +239,35 @@ def _wanted_by(replica: Replica, peer: NodeId, diff: SignedDiff, row: Memory) ->
     return profile is not None and profile.wants(from_q8(diff.q8), of_user=row.user_id is not None)
 
 
-async def _note_served(tx: Tx, replica: Replica, peer: NodeId, row: SignedDiff) -> None:
-    served = deliveries.PeerDelivery(row.diff_id, row.memory_id, row.project_id, peer, "served")
-    await deliveries.record_for_peers(tx, [served], replica.node.wall())
-    await deliveries.put_holder(
-        tx,
-        row.memory_id,
-        peer,
-        row.project_id,
-        row.agent_id,
-        state="possible",  # the peer may have a copy; not acknowledged yet
+async def _not_erased(
+    tx: Tx, replica: Replica, oldest_first: Sequence[tuple[SignedDiff, Memory]]
+) -> list[SignedDiff]:
+    """A fence refuses all up to a timestamp, so an author's later diffs pass once one has."""
+    passed: set[tuple[object, ...]] = set()
+    kept = []
+    for signed, row in oldest_first:
+        author = row.agent_id, row.project_id, row.agent_epoch, row.project_epoch, row.user_id
+        if author not in passed:
+            try:
+                await check_row_not_deleted(tx, replica, row)
+            except (ScopeErased, Tombstoned):
+                continue
+            passed.add(author)
+        kept.append(signed)
+    return kept
+
+
+async def _not_deleted(tx: Tx, replica: Replica, signed: Sequence[SignedDiff]) -> list[SignedDiff]:
+    """The diffs whose memories have no tombstone."""
+    handle = cache(lambda agent: replica.node.handle(Scope(ScopeKind.AGENT, agent)))
+    keys = [(each.memory_id, handle(each.agent_id), each.project_id) for each in signed]
+    ended = await tombstones.known(tx, keys)
+    return [each for each, key in zip(signed, keys, strict=True) if key not in ended]
+
+
+async def _still_shared(tx: Tx, replica: Replica, signed: Sequence[SignedDiff]) -> list[SignedDiff]:
+    """The diffs whose memories are neither deleted nor withdrawn; checked just before sending."""
+    withdrawn = await withdrawals.withdrawn(tx, [each.memory_id for each in signed])
+    return await _not_deleted(
+        tx, replica, [one for one in signed if one.memory_id not in withdrawn]
     )

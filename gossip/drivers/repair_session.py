@@ -11,6 +11,7 @@ import trio
 
 from gossip.cores.limits import TokenBucket
 from gossip.drivers import outbox_sync, repair
+from gossip.drivers.busy_database import retry_if_busy
 from gossip.drivers.channel import PeerChannel
 from gossip.drivers.diff_repair import RETRY_MS, DiffPuller
 from gossip.drivers.diff_signing import reannounce
@@ -78,10 +79,10 @@ class RepairSession:
     async def run(self) -> None:
         """Send this node's outbox and take the peer's offers until the link ends."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._outbox.run)
+            nursery.start_soon(retry_if_busy, self._outbox.run)
             async for offer in self._offers:
                 try:
-                    self._post(await self._tombstones.take_offer(offer))
+                    self._post(await retry_if_busy(self._tombstones.take_offer, offer))
                 except trio.TooSlowError:  # the peer offers them again
                     self._mesh.replica.hooks.count("repair_sessions_total", "timeout")
 
@@ -108,7 +109,10 @@ class RepairSession:
         """Pull tombstones, then diffs; returns the milliseconds until an early retry."""
         mesh, channel, peer = self._mesh, self._channel, self._channel.peer_id
         mesh.tombstone_repair.begin(peer, project)
+        stalls = mesh.replica.quarantines.stalls
         in_sync = await self._tombstones.pull(project)
+        if stalls != mesh.replica.quarantines.stalls:  # the answer may predate the stall
+            return RETRY_MS
         mesh.replica.hooks.count("repair_sessions_total", "tombstones")
         self._synced.add(project)
         mesh.tombstone_repair.settle(peer, project)
@@ -200,6 +204,10 @@ class RepairSession:
         page = await mesh.diff_repair.serve(
             channel, request, partial(reannounce, mesh.replica, mesh.cards)
         )
+        if isinstance(page, Page | PageSince) and page.last:
+            is_repeated = isinstance(page, Page)  # such pages also list what the peer has
+            if is_repeated or not (page.ids or (isinstance(page, PageSince) and page.withheld)):
+                mesh.walks.repaired(channel.peer_id, request.project)
         await channel.send(page)
 
     def _pull_rate(self) -> tuple[int, int]:

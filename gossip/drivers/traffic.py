@@ -19,6 +19,7 @@ from gossip.wire.messages import (
     DigestPull,
     Fetch,
     ForwardedProfile,
+    Keep,
     KeyHandover,
     MemberRecords,
     Message,
@@ -60,7 +61,7 @@ def is_use(message: Message) -> bool:
     if isinstance(message, PageSince | TombIds):
         return not message.last
     return isinstance(
-        message, Copy | Copies | Fetch | Content | WantContent | Deliver | OfficerTell
+        message, Copy | Copies | Keep | Fetch | Content | WantContent | Deliver | OfficerTell
     )
 
 
@@ -74,6 +75,8 @@ def cost_of(message: Message) -> tuple[Traffic, int, int]:
         case Copy():  # a memory, forwarded from peer to peer (walk) or sent by anti-entropy repair
             traffic = Traffic.REPAIR if message.repair else Traffic.WALK
             size = len(message.body)
+        case Keep():
+            traffic, size = Traffic.REPAIR, len(message.body)
         case Copies():
             traffic, n = Traffic.WALK_BATCH, len(message.copies)
             size += sum(len(copy.body) for copy in message.copies)

@@ -44,6 +44,7 @@ from gossip.cores.walk_events import (
     WalkContext,
 )
 from gossip.drivers import walk_rows
+from gossip.drivers.busy_database import is_busy
 from gossip.drivers.copy_queue import CopyQueue, QueuedCopy
 from gossip.drivers.inbound import (
     Inbound,
@@ -55,8 +56,9 @@ from gossip.drivers.relay_cache import RelayCache, RelayedDiff
 from gossip.drivers.walk_rows import Committed, Step
 from gossip.members import Members
 from gossip.replica import Replica
+from gossip.wire.field_limits import ACKS_PER_FRAME
 from gossip.wire.hello import BATCHES
-from gossip.wire.messages import Hop
+from gossip.wire.messages import AckStatus, Hop
 from storage.errors import MnemeshError, ScopeErased, Tombstoned
 from storage.identity import clock
 from storage.identity.records import or_none
@@ -71,6 +73,10 @@ BURST_GAP_MS = 3_000
 """Time without a copy after which a peer's burst is over."""
 MAX_BURST_MS = 60_000
 """Longest time for which the bursts of peers postpone repair."""
+MAX_OWED = 200_000
+"""Most copies for one peer that are counted after they were left to repair."""
+MAX_UNRECORDED = 50_000
+"""Most outcomes of copies that wait for a busy database."""
 
 
 class Arrival(msgspec.Struct, frozen=True, eq=False):
@@ -113,7 +119,9 @@ class WalkDriver:
         self._locked: set[bytes] = set()
         self._unlocked = Notifier()
         self._timers: list[tuple[int, bytes, NodeId]] = []
-        self._given_up: list[RecordDelivery] = []
+        self._unrecorded: list[RecordDelivery] = []  # for the next `run_timers`
+        # the projects of the diffs that each peer still has to fetch by repair
+        self._owed: defaultdict[NodeId, dict[bytes, ProjectId]] = defaultdict(dict)
         self._burst_ms: tuple[int, int] | None = None  # first and last copy of peers' bursts
 
     def queue(self, peer: NodeId) -> CopyQueue:
@@ -124,11 +132,21 @@ class WalkDriver:
         """The number of copies that wait for each peer."""
         return Counter({peer: len(queue) for peer, queue in self._queues.items() if queue})
 
+    def owed(self) -> Counter[NodeId]:
+        """The number of copies that were given up, and that each peer has not fetched yet."""
+        return Counter({peer: len(owed) for peer, owed in self._owed.items() if owed})
+
+    def repaired(self, peer: NodeId, project: ProjectId) -> None:
+        """Record that a peer's repair has found nothing more to fetch."""
+        if owed := self._owed.get(peer):
+            self._owed[peer] = {key: each for key, each in owed.items() if each != project}
+
     def forget(self, peer: NodeId) -> None:
         """Drop the state for a node that is no longer a member."""
         queue = self._queues.pop(peer, None)
         if queue is not None:
             self.give_up(peer, [each.send.diff_id for each in queue.clear()])
+        self._owed.pop(peer, None)
         self.core.round_trips.forget(peer)
 
     def expects_copies(self) -> bool:
@@ -184,17 +202,34 @@ class WalkDriver:
         return _acks(self._run(self._handle([RecvCopy(peer, diff_id, hop, None, facts)])))
 
     async def receive_acks(self, acks: Sequence[RecvAck]) -> None:
-        """Handle a peer's acks of copies."""
-        await self._record(self._handle(acks))
+        """Handle a peer's acks of copies; the link's reader does not wait for a busy database."""
+        for ack in acks:
+            if ack.status is not AckStatus.RECEIVED and ack.peer in self._owed:
+                self._owed[ack.peer].pop(ack.diff_id, None)
+        effects = self._handle(acks)
+        if 0 < len(self._unrecorded) < MAX_UNRECORDED:
+            self._unrecorded += _outcomes(effects)
+        else:
+            await self._record(effects)
 
     def leave(self, peer: NodeId, diff_ids: Iterable[bytes]) -> None:
         """Start the timers of copies that were taken from a peer's queue."""
         self._run(self._handle([CopyLeft(peer, each) for each in diff_ids]))
 
     def give_up(self, peer: NodeId, diff_ids: Iterable[bytes]) -> None:
-        """Leave copies to repair; the next `run_timers` records it."""
-        effects = self._handle([CopyDropped(peer, each) for each in diff_ids])
-        self._given_up += [each for each in effects if isinstance(each, RecordDelivery)]
+        """Stop sending copies; the next `run_timers` records it."""
+        self._unrecorded += _outcomes(self._handle([CopyDropped(peer, each) for each in diff_ids]))
+
+    def leave_to_repair(self, peer: NodeId, diff_ids: Sequence[bytes]) -> None:
+        """Give up copies that the peer still needs."""
+        self._owe(peer, diff_ids)
+        self.give_up(peer, diff_ids)
+
+    def _owe(self, peer: NodeId, diff_ids: Sequence[bytes]) -> None:
+        owed, mono = self._owed[peer], self.replica.now().mono_ms
+        for diff_id in diff_ids[: max(0, MAX_OWED - len(owed))]:
+            if (relayed := self.relay.get(diff_id, mono)) is not None:
+                owed[diff_id] = relayed.project_id
 
     async def run_timers(self) -> None:
         """Resend or give up the copies whose ack is overdue, and those that got no link."""
@@ -204,8 +239,10 @@ class WalkDriver:
             _, diff_id, peer = heapq.heappop(self._timers)
             expired.append(TimerExpired(peer, diff_id))
         effects = self._run(self._handle(expired))
-        given_up, self._given_up = self._given_up, []
-        await self._record([*effects, *given_up])
+        for late in _outcomes(effects):
+            self._owe(late.peer, [late.diff_id])
+        waiting, self._unrecorded = self._unrecorded, []
+        await self._record([*waiting, *effects])
         ack = self.core.settings.ack
         for peer, queue in list(self._queues.items()):
             if not queue or self._members.channel(peer) is not None:
@@ -220,6 +257,7 @@ class WalkDriver:
         """Give up the copies for an unreachable peer, and give their branches to others."""
         replica = self.replica
         replica.hooks.count("send_failed_total", "no_link", len(diff_ids))
+        self._owe(peer, diff_ids)
 
         def job(relayed: RelayedDiff) -> _Job:
             inbound = trusted_diff(relayed.body, relayed.sig)
@@ -435,15 +473,26 @@ class WalkDriver:
                 return
             reason = "full"
         replica.hooks.count("send_failed_total", reason)
-        self.give_up(send.peer, [send.diff_id])
+        self.leave_to_repair(send.peer, [send.diff_id])
 
     async def _record(self, effects: Sequence[OutEvent]) -> None:
         replica = self.replica
-        outcomes = [effect for effect in effects if isinstance(effect, RecordDelivery)]
-        if outcomes:
-            changed = await replica.db.transact(walk_rows.record_outcomes, replica.node, outcomes)
+        outcomes = _outcomes(effects)
+        for start in range(0, len(outcomes), ACKS_PER_FRAME):
+            part = outcomes[start : start + ACKS_PER_FRAME]
+            try:
+                changed = await replica.db.transact(walk_rows.record_outcomes, replica.node, part)
+            except MnemeshError as error:
+                if not is_busy(error) or len(self._unrecorded) >= MAX_UNRECORDED:
+                    raise
+                self._unrecorded[:0] = outcomes[start:]
+                return
             for status, n in Counter(changed).items():
                 replica.hooks.count("deliveries_total", status, n)
+
+
+def _outcomes(effects: Sequence[OutEvent]) -> list[RecordDelivery]:
+    return [effect for effect in effects if isinstance(effect, RecordDelivery)]
 
 
 def _acks(effects: Sequence[OutEvent]) -> list[SendAck]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from functools import cache
+from itertools import compress
 
 import msgspec
 
@@ -77,7 +78,8 @@ async def persist_own(tx: Tx, replica: Replica, steps: Sequence[Step]) -> Commit
     """
     versions = await diffs.lock_versions(tx, [step.persist.memory_id for step in steps])
     current = [step for step in steps if versions.get(step.persist.memory_id) == step.inbound.hlc]
-    current = await _in_open_scopes(tx, replica, current)
+    is_open = await in_open_scopes(tx, replica, [step.inbound for step in current])
+    current = list(compress(current, is_open))
     deleted = await tombstones.existing(tx, list(versions))
     current = [step for step in current if step.persist.memory_id not in deleted]
     await _save(tx, replica.node, current)
@@ -85,38 +87,46 @@ async def persist_own(tx: Tx, replica: Replica, steps: Sequence[Step]) -> Commit
 
 
 async def persist_new(tx: Tx, replica: Replica, steps: Sequence[Step]) -> Committed:
-    """Commit the steps of peers' diffs whose memories have left no trace on this node yet.
+    """Commit the steps of peers' diffs whose memories have left no trace on this node yet."""
+    committed = await store_new(tx, replica, [(step.inbound, step.text) for step in steps])
+    await _save(tx, replica.node, [one for one in steps if one.persist.memory_id in committed.ids])
+    return committed
 
-    As in `lock_and_check`, writers of tombstones and fences are blocked until the commit.
+
+async def store_new(
+    tx: Tx, replica: Replica, copies: Sequence[tuple[Inbound, str | None]]
+) -> Committed:
+    """Store those copies whose memories are unknown here; one without a text is only checked.
+
+    Each must be of another memory. As in `lock_and_check`, writers of tombstones and fences are
+    blocked until the commit.
     """
-    steps = await _in_open_scopes(tx, replica, steps)
+    is_open = await in_open_scopes(tx, replica, [inbound for inbound, _ in copies])
     await tombstones.lock_shared(tx)
-    unknown = await diffs.unknown_memories(tx, [step.persist.memory_id for step in steps])
+    unknown = await diffs.unknown_memories(tx, [inbound.record.memory for inbound, _ in copies])
     is_local, now = cache(replica.node.keys.has_agent), replica.node.wall()
-    plain: list[Step] = []
+    checked: set[MemoryId] = set()
     new: list[NewMemory] = []
-    for step in steps:
-        inbound, record = step.inbound, step.inbound.record
+    for inbound, text in compress(copies, is_open):
+        record = inbound.record
         if record.memory not in unknown or record.kind == "revise" or is_local(record.agent):
             continue
         if not has_home(replica, record):
             continue
-        if step.text is not None:
-            memory = as_memory(replica, inbound, step.text, now, is_home=False)
-            diff = diff_row(replica, inbound, now)
-            if diff.origin_node != memory.origin_node:  # the agent has moved since
-                continue
+        if text is None:
+            checked.add(record.memory)
+            continue
+        memory = as_memory(replica, inbound, text, now, is_home=False)
+        diff = diff_row(replica, inbound, now)
+        if diff.origin_node == memory.origin_node:  # else the agent has moved since
             new.append(NewMemory(memory, inbound.vector, None, diff))
-        plain.append(step)
     added = await new_memories.insert_copies(tx, replica.model, new) if new else set()
-    plain = [step for step in plain if step.text is None or step.persist.memory_id in added]
-    await _save(tx, replica.node, plain)
     new = [each for each in new if each.memory.id in added]
     await replica.hooks.deliver(
         tx, [Announced(one.memory, one.diff.diff_id, one.diff.q8) for one in new if one.diff]
     )
     return Committed(
-        {step.persist.memory_id for step in plain},
+        checked | added,
         [StoredMemory(one.memory, one.vector) for one in new if one.vector is not None],
     )
 
@@ -142,14 +152,14 @@ async def persist_one(tx: Tx, replica: Replica, step: Step) -> StoredMemory | No
     return await store_diff(tx, replica, inbound, step.text, sender=step.persist.sender)
 
 
-async def _in_open_scopes(tx: Tx, replica: Replica, steps: Sequence[Step]) -> list[Step]:
-    """The steps that no erasure covers; their agents and projects stay locked against one.
+async def in_open_scopes(tx: Tx, replica: Replica, inbounds: Sequence[Inbound]) -> list[bool]:
+    """For each diff, whether no erasure covers it; agents and projects stay locked against one.
 
     A fence refuses everything up to a timestamp, so the oldest diff of each author stands for all.
     """
     oldest: dict[tuple[object, ...], Inbound] = {}
-    for step in sorted(steps, key=lambda step: step.inbound.hlc):
-        oldest.setdefault(_author(step.inbound), step.inbound)
+    for inbound in sorted(inbounds, key=lambda inbound: inbound.hlc):
+        oldest.setdefault(_author(inbound), inbound)
     closed = set()
     for author, inbound in oldest.items():
         try:
@@ -158,7 +168,7 @@ async def _in_open_scopes(tx: Tx, replica: Replica, steps: Sequence[Step]) -> li
             closed.add(author)
         except Tombstoned:  # checked last; the caller looks for the tombstones of all
             continue
-    return [step for step in steps if _author(step.inbound) not in closed]
+    return [_author(inbound) not in closed for inbound in inbounds]
 
 
 def _author(inbound: Inbound) -> tuple[object, ...]:

@@ -91,6 +91,9 @@ records, and takes part in their walks."""
 OVERLAY = "overlay"
 """The feature of a node that needs no link to every member: it gossips liveness and profiles."""
 
+KEEPS_COPIES = "keep"
+"""The feature of a node that understands `Keep`, and whose digests cover absent members' copies."""
+
 VERSION_PREFIX = "version:"
 """Begins the feature that names the sender's version of mnemesh, which is only shown to people."""
 
@@ -106,6 +109,7 @@ FEATURES = (
     DELTAS,
     OVERLAY,
     BATCHES,
+    KEEPS_COPIES,
 )
 """What this version advertises to every peer."""
 

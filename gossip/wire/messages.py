@@ -255,6 +255,13 @@ class Copies(_Fields, frozen=True, tag=14):
     copies: Annotated[tuple[WalkCopy, ...], Meta(max_length=COPIES_PER_FRAME)]
 
 
+class Keep(_Fields, frozen=True, tag=16):
+    """A diff from its origin, which too few members want; for a peer with the feature `keep`."""
+
+    body: Annotated[bytes, Meta(min_length=1, max_length=MAX_BODY)]
+    sig: Signature
+
+
 class Acks(_Fields, frozen=True, tag=15):
     """Answers `Copies`; the fields of each item are those of `Ack`."""
 
@@ -706,6 +713,7 @@ Message: TypeAlias = (
     | Content
     | Copies
     | Acks
+    | Keep
     | Tombs
     | TombsAck
     | TombPull

@@ -48,6 +48,8 @@ network:
 gossip:
   # Up to this many copies per project, this node keeps every memory that members share.
   keep_all: 20000
+  # This many other members get each memory that this node shares, even if they do not want it.
+  min_copies: 2
   # Address that peers connect to. Without it, this node only makes outgoing connections.
   # listen: 0.0.0.0:3851
   # advertise: host.example:3851

@@ -152,6 +152,11 @@ def _print_state(answer: dict[str, Any], members: list[dict[str, Any]]) -> None:
     if mesh["tau_ppm"] is not None:
         threshold = mesh["tau_ppm"] / 1e6
         interests = f"{mesh['profile_entries']} published, similarity threshold {threshold:.2f}"
+    if mesh.get("keeps_all"):
+        interests = f"every shared memory of {', '.join(mesh['keeps_all'])}" + (
+            f"; elsewhere {interests}" if len(mesh["keeps_all"]) < len(answer["projects"]) else ""
+        )
+    only_here = mesh.get("only_here")
     print_pairs(
         [
             ("Node", answer["node_id"]),
@@ -174,6 +179,7 @@ def _print_state(answer: dict[str, Any], members: list[dict[str, Any]]) -> None:
             ("Quarantined", mesh["quarantined"]),
             ("Interests", interests),
             ("Waiting to be sent", f"{mesh.get('backlog', 0):,}"),
+            ("Not on another node", None if only_here is None else f"{only_here:,}"),
             ("Unconfirmed copies", f"{mesh['unanswered_copies']:,}"),
             ("Relay cache", size(mesh["relay_cache_bytes"])),
         ]

@@ -44,6 +44,7 @@ HOT_KEYS: Final = frozenset(
         "gossip.kappa",  # forwarding budget of a new memory per interested peer
         "gossip.keep_all",
         "gossip.limits",
+        "gossip.min_copies",
         "gossip.outbox",
         "gossip.patience",  # hops allowed that get no nearer to interested peers
         "gossip.quarantine",  # a node that may have missed deletions sends no content

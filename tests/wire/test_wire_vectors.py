@@ -54,6 +54,7 @@ def test_tags_are_unique_and_published():
         "Content": 13,
         "Copies": 14,
         "Acks": 15,
+        "Keep": 16,
         "Tombs": 20,
         "TombsAck": 21,
         "TombPull": 22,

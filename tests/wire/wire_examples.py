@@ -34,6 +34,7 @@ from gossip.wire.messages import (
     ForwardedProfile,
     Hello,
     Hop,
+    Keep,
     KeyHandover,
     LinkState,
     LinkUse,
@@ -112,6 +113,7 @@ EXAMPLES: dict[str, Message] = {
             ),
         )
     ),
+    "keep": Keep(b"body", bytes(64)),
     "acks": Acks(((DIGEST, AckStatus.STORED, ""), (OTHER, AckStatus.REFUSED, "acl")), NONCE),
     "tombs": Tombs((b"record one", b"record two"), 12),
     "tombs_ack": TombsAck(12, (DIGEST,), ((OTHER, "signature"),), NONCE),

@@ -24,7 +24,7 @@ from node.telemetry.mesh_problems import key_warnings
 from node.telemetry.problem_checks import check_problems
 from node.telemetry.problem_list import NodeProblem
 from node.version import VERSION
-from storage.errors import InvalidInput, MnemeshError, NotActive
+from storage.errors import InvalidInput, MnemeshError, NotActive, Unavailable
 from storage.model import iso_time
 from storage.rows import node_state
 
@@ -124,6 +124,9 @@ class MeshStatus(Result):
     backlog: int
     unanswered_copies: int
     relay_cache_bytes: int
+    keeps_all: list[str]  # the projects in which this node wants every shared memory
+    # shared memories that no other node has confirmed, up to 100,000 a project; None if unknown
+    only_here: int | None
 
 
 class ProblemInfo(Result):
@@ -231,6 +234,7 @@ async def status(call: Call, given: Nothing) -> NodeStatus:
     services = call.services
     graph = services.memory.residency.graph.stats()
     disk = shutil.disk_usage(services.workspace.root)
+    only_here = await _only_here(call)
     return NodeStatus(
         node_id=services.local.node_id.hex(),
         mesh_id=services.local.mesh_id,
@@ -244,13 +248,23 @@ async def status(call: Call, given: Nothing) -> NodeStatus:
         disk=DiskSpace(disk.free, disk.total),
         agents=[agent.name for agent in services.agents.all()],
         projects=sorted(project.name for project in services.access.current.projects.values()),
-        mesh=msgspec.convert(views.status(services.mesh), MeshStatus),
+        mesh=msgspec.convert({**views.status(services.mesh), "only_here": only_here}, MeshStatus),
         problems=[*map(_problem, await check_problems(services))],
         name=own_name(services.mesh.replica),
         warnings=[*map(_problem, key_warnings(services.mesh))],
         role=services.role,
         version=VERSION,
     )
+
+
+async def _only_here(call: Call) -> int | None:
+    """None while the database does not answer, which the list of problems explains."""
+    with trio.move_on_after(PROBE_S):
+        try:
+            return await views.only_here(call.services.mesh)
+        except Unavailable:
+            return None
+    return None
 
 
 def _problem(found: NodeProblem) -> ProblemInfo:

@@ -47,6 +47,7 @@ class DeliveryReport(Result):
     project: str | None
     not_shared: str | None
     members: list[MemberDelivery]
+    only_here: bool = False  # it was written and shared here, and no member has confirmed a copy
 
 
 async def explain_delivery(call: Call, given: ExplainInput) -> DeliveryReport:
@@ -67,7 +68,9 @@ async def explain_delivery(call: Call, given: ExplainInput) -> DeliveryReport:
         for peer in sorted(mesh.members.of(project))
     ]
     label = project_label(call.services, project)
-    return DeliveryReport(id_text(memory.id), label, obstacle, members)
+    only_here = obstacle is None and memory.origin_node == mesh.replica.node.node_id
+    only_here &= all(each.verdict != "stored" for each in members)
+    return DeliveryReport(id_text(memory.id), label, obstacle, members, only_here)
 
 
 def _obstacle(memory: Memory, mesh: GossipContext) -> str | None:
@@ -130,6 +133,8 @@ def _delivery(
     elif not is_wanted:
         verdict = "no_interests"
         reason = "it has published no interests; give one of its agents a --description"
+        if profile is not None and profile.keeps_all:
+            reason = "the memory has a user, so only interests select it, and it has published none"
     elif (
         not mesh.replica.quarantines.may_send_to(project, peer)
         or mesh.members.peers[peer].quarantined

@@ -1,0 +1,82 @@
+"""Shared memories of this node that too few other members have confirmed; none of an end user."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from datetime import datetime
+from typing import Final, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from storage.model import AgentId, MemoryId, NodeId, ProjectId
+from storage.postgres.pool import Tx
+from storage.postgres.queries import load
+
+SQL = load("scarce_memories")
+
+PAGE: Final = 1_000
+"""Memories of any kind that one page examines."""
+LAST_ID: Final = b"\xff" * 16
+MAX_COUNTED: Final = 100_000
+
+
+class ScarceMemory(NamedTuple):
+    """A memory, and the members that have confirmed a copy."""
+
+    memory_id: MemoryId
+    agent_id: AgentId
+    vector: NDArray[np.float32]
+    holders: frozenset[NodeId]
+    diff_id: bytes | None  # of its current version; None once that has expired
+
+
+async def page(
+    tx: Tx,
+    project_id: ProjectId,
+    node_id: NodeId,
+    members: Collection[NodeId],
+    *,
+    linked: Collection[NodeId],
+    least: int,
+    model: str,
+    now: datetime,
+    after: bytes,
+) -> tuple[list[ScarceMemory], MemoryId | None]:
+    """The next memories with fewer than `least` holders that one of the `linked` members lacks.
+
+    Also returns the `after` of the next page, None after the last one.
+    """
+    last: MemoryId | None = await tx.fetchval(SQL.page_end, after=after, size=PAGE)
+    rows = await tx.fetch(
+        SQL.page,
+        project_id=project_id,
+        node_id=node_id,
+        members=list(members),
+        linked=list(linked),
+        least=least,
+        model=model,
+        now=now,
+        after=after,
+        upto=last or LAST_ID,
+    )
+    found = [
+        ScarceMemory(memory_id, agent_id, vector, frozenset(holders), diff_id)
+        for memory_id, agent_id, vector, holders, diff_id in rows
+    ]
+    return found, last
+
+
+async def count_only_here(
+    tx: Tx, project_id: ProjectId, node_id: NodeId, members: Collection[NodeId], now: datetime
+) -> int:
+    """The number of memories that none of the members has confirmed, counted up to 100,000."""
+    found: int = await tx.fetchval(
+        SQL.count_only_here,
+        project_id=project_id,
+        node_id=node_id,
+        members=list(members),
+        now=now,
+        limit=MAX_COUNTED,
+    )
+    return found

@@ -1,0 +1,37 @@
+"""A memory that too few members want is given to some anyway."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from gossip import views
+from storage.model import ReadPolicy, Visibility
+from tests.postgres.gossip.test_keep_all import SOUP, holds
+from tests.postgres.gossip.test_questions import SHIPS
+from tests.support.mesh import FAST, Town, until
+
+
+async def test_what_was_written_offline_reaches_a_server_that_does_not_want_it(town: Town) -> None:
+    server = await town.node("server")
+    ann = await town.node("ann", settings=replace(FAST, min_copies=1, listen=None))
+    team = await town.join("p", server, ann)
+    writer = await ann.agent("docker", SHIPS, team, ReadPolicy.SHARED)
+    await server.agent("cook", SOUP, team, ReadPolicy.SHARED)
+    await ann.linked(server)
+    await server.stop()
+    await ann.remember(writer, f"{SHIPS}, privately", visibility=Visibility.PRIVATE)
+    await ann.remember(writer, f"{SHIPS} for Eve", user_id="eve", visibility=Visibility.GLOBAL)
+    texts = [f"{SHIPS} one", f"{SHIPS} two", f"{SHIPS} " * 1_000]
+    first, *others = await ann.remember_many(writer, texts)
+    await ann.rows(f"DELETE FROM diffs WHERE memory_id = '\\x{first.hex()}'")  # as after a day
+    assert await views.only_here(ann.mesh) == 3
+
+    await server.start()
+    await holds(server, first, *others)
+
+    async def is_confirmed() -> bool:
+        return await views.only_here(ann.mesh) == 0
+
+    await until(is_confirmed, "the acks")
+    await ann.forget(writer, first)
+    await holds(server, *others)

@@ -496,7 +496,8 @@ class ConsistencyProof(Record, frozen=True, kw_only=True):
 class ContextPart(Record, frozen=True, kw_only=True):
     """An entry of a context. `label` is its speaker, or the path of a claim.
 
-    `id` is null for a summary that quotes several memories.
+    `id` is null for a summary that quotes several memories. `key` identifies the entry for
+    `exclude`. `agent` and `node` name the author of another agent's memory.
     """
 
     section: str
@@ -505,6 +506,9 @@ class ContextPart(Record, frozen=True, kw_only=True):
     label: str | None
     created_at: datetime | None
     score: float | None
+    key: str | None = None
+    agent: str | None = None
+    node: str | None = None
 
 
 class ContradictionInfo(Record, frozen=True, kw_only=True):
@@ -2043,6 +2047,21 @@ class ProblemInfo(Record, frozen=True, kw_only=True):
     erasure: str | None
 
 
+class ProfileEntry(Record, frozen=True, kw_only=True):
+    """An entry of a profile. To correct or remove it, change or forget the memory `memory_id`.
+
+    A `statement` quotes that memory. `source_id` differs from `memory_id` only for a `claim` that
+    was extracted from another memory.
+    """
+
+    kind: str
+    content: str
+    label: str | None
+    memory_id: str
+    source_id: str
+    created_at: datetime
+
+
 class ProjectInfo(Record, frozen=True, kw_only=True):
     """A project, its member nodes, and the ids of the agents whose home is one of them."""
 
@@ -2081,6 +2100,9 @@ class PromptContext(Record, frozen=True, kw_only=True):
     omitted: int
     degraded: list[str]
     mesh: MeshSummary | None = None
+
+    def __str__(self) -> str:
+        return self.text
 
 
 class ProposalEvidence(Record, frozen=True, kw_only=True):
@@ -2892,6 +2914,21 @@ class UsageInput(TypedDict, total=False):
     id: Required[str]
     memories: Required[int]
     bytes: Required[int]
+
+
+class UserProfile(Record, frozen=True, kw_only=True):
+    """The `text` for a prompt, which is empty if nothing is known, and its `entries` by date.
+
+    `omitted` entries did not fit.
+    """
+
+    text: str
+    tokens: int
+    entries: list[ProfileEntry]
+    omitted: int
+
+    def __str__(self) -> str:
+        return self.text
 
 
 class UserReport(Record, frozen=True, kw_only=True):

@@ -7,7 +7,7 @@ import math
 import uuid
 from collections.abc import Iterable, Mapping
 from datetime import UTC, date, datetime, time, timedelta
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, Protocol, TypeAlias, runtime_checkable
 
 import numpy as np
 
@@ -73,9 +73,20 @@ def local_time(given: datetime | str | None) -> str | None:
     return given.isoformat() + (f"[{zone}]" if zone else "")
 
 
-def id_texts(given: str | bytes | Iterable[str | bytes]) -> tuple[str, ...]:
-    """One memory id or several, as UUID text."""
-    ids = [given] if isinstance(given, str | bytes) else given
+@runtime_checkable
+class HasId(Protocol):
+    """A result that stands for a memory, such as a hit or what `remember` returned."""
+
+    @property
+    def id(self) -> str: ...
+
+
+MemoryRef: TypeAlias = str | bytes | HasId
+
+
+def id_texts(given: MemoryRef | Iterable[MemoryRef]) -> tuple[str, ...]:
+    """One memory or several, as the UUID text of their ids."""
+    ids = [given] if isinstance(given, str | bytes | HasId) else given
     return tuple(raw_id(each).hex() for each in ids)
 
 
@@ -117,11 +128,11 @@ def vector_bytes(given: Any) -> bytes | None:
         raise InvalidArgument("vector: expected a sequence of numbers") from error
 
 
-def raw_id(given: str | bytes) -> bytes:
-    """The 16 bytes of an id, which may be UUID text."""
+def raw_id(given: MemoryRef) -> bytes:
+    """The 16 bytes of a memory's id, which may be UUID text or in a result."""
     if isinstance(given, bytes):
         return given
     try:
-        return uuid.UUID(given).bytes
+        return uuid.UUID(given if isinstance(given, str) else given.id).bytes
     except (ValueError, AttributeError, TypeError) as error:
         raise InvalidArgument("the memory id is not a UUID") from error

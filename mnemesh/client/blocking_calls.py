@@ -468,12 +468,19 @@ class BlockingCalls(ABC):
         own_turns: bool = True,
         reach: Literal["local", "auto", "mesh"] | None = None,
         now: datetime | str | None = None,
+        sections: Iterable[Literal["constraints", "profile", "memories", "summary", "recent"]] = (),
+        include_general: bool = True,
+        filters: RecallFilters | None = None,
+        as_of: Moment | None = None,
+        exclude: Iterable[str] = (),
         **unknown: Never,
     ) -> types.PromptContext:
         """What a model should know to answer `query`, as one `text` of at most `max_tokens`.
 
         `session`: the session in which the context is recorded. Without `own_turns` its turns are
-        left out, for a prompt that contains them anyway. `reach` and `now` are as for `recall`.
+        left out, for a prompt that contains them anyway. `sections`: only these parts.
+        `exclude`: the `key` of each part that the model still has from an earlier context.
+        `reach`, `now`, `include_general`, `filters` and `as_of` are as for `recall`.
         """
         return self._call(
             lambda client: client.context(
@@ -484,7 +491,32 @@ class BlockingCalls(ABC):
                 own_turns=own_turns,
                 reach=reach,
                 now=now,
+                sections=sections,
+                include_general=include_general,
+                filters=filters,
+                as_of=as_of,
+                exclude=exclude,
                 **unknown,
+            )
+        )
+
+    def profile(
+        self,
+        user_id: str | None = None,
+        *,
+        max_tokens: int | None = None,
+        as_of: Moment | None = None,
+        now: datetime | str | None = None,
+        **unknown: Never,
+    ) -> types.UserProfile:
+        """What is known about a user whatever the prompt, as a `text` and as `entries`.
+
+        Each entry has a `memory_id`, with which it can be corrected or forgotten. `as_of`: the
+        profile of that time. `now`: its time zone is that of the dates.
+        """
+        return self._call(
+            lambda client: client.profile(
+                user_id, max_tokens=max_tokens, as_of=as_of, now=now, **unknown
             )
         )
 

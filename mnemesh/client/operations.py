@@ -837,6 +837,10 @@ class Api:
         now: datetime | str | None = None,
         folder: str | None = None,
         deadline_ms: int | None = None,
+        filters: types.HitFilters | None = None,
+        as_of: datetime | str | None = None,
+        repository: str | None = None,
+        exclude: Sequence[str] | None = None,
     ) -> types.PromptContext:
         """What a model should know to answer a prompt, as one text within a budget of tokens.
 
@@ -844,8 +848,10 @@ class Api:
 
         With `session` the context is recorded in that session. `own_turns: false` leaves out its
         turns since its last summary, which the model already has. `sections` selects parts of the
-        context. `reach`, `now`, `folder` and `deadline_ms` are as for a recall; dates are in the
-        zone of `now`.
+        context. `exclude` has the keys of parts that the model still has from earlier contexts;
+        their room is not filled again. With `repository`, conversations from other repositories
+        contribute only what the user said about themselves. `filters`, `as_of`, `reach`, `now`,
+        `folder` and `deadline_ms` are as for a recall; dates are in the zone of `now`.
 
         Defaults: `max_tokens=1000`, `include_general=True`, `own_turns=True`.
         HTTP: `POST /api/context`. Access: recall.
@@ -866,6 +872,10 @@ class Api:
                 "now": now,
                 "folder": folder,
                 "deadline_ms": deadline_ms,
+                "filters": filters,
+                "as_of": as_of,
+                "repository": repository,
+                "exclude": exclude,
             },
             is_read=False,
         )
@@ -2896,6 +2906,33 @@ class Api:
                 "force": force,
             },
             is_read=False,
+        )
+
+    async def profile(
+        self,
+        *,
+        agent_id: str | None = None,
+        user_id: str | None = None,
+        max_tokens: int | None = None,
+        as_of: datetime | str | None = None,
+        now: datetime | str | None = None,
+    ) -> types.UserProfile:
+        """What is known about a user whatever the prompt, as a text and as data.
+
+        Defaults: `max_tokens=4000`.
+        HTTP: `GET /api/profile`. Access: recall.
+        """
+        return await self._invoke(
+            "profile",
+            mnemesh.types.UserProfile,
+            {
+                "agent_id": agent_id,
+                "user_id": user_id,
+                "max_tokens": max_tokens,
+                "as_of": as_of,
+                "now": now,
+            },
+            is_read=True,
         )
 
     async def propose_change(

@@ -9,13 +9,17 @@
 
 from __future__ import annotations
 
+import json
 from abc import ABC, abstractmethod
 from collections.abc import Iterable
-from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, Literal
+from datetime import UTC, datetime, time, timedelta
+from typing import TYPE_CHECKING, Any, Literal, cast
 
-from mnemesh.client.arguments import as_tuple, chat_messages, local_time
+import msgspec
+
+from mnemesh.client.arguments import Moment, as_tuple, chat_messages, local_time, milliseconds
 from mnemesh.client.operations import Api
+from mnemesh.client.wire.values import RecallFilters
 
 if TYPE_CHECKING:
     from mnemesh import types
@@ -38,11 +42,18 @@ class SessionCalls(ABC):
         own_turns: bool = True,
         reach: Literal["local", "auto", "mesh"] | None = None,
         now: datetime | str | None = None,
+        sections: Iterable[Literal["constraints", "profile", "memories", "summary", "recent"]] = (),
+        include_general: bool = True,
+        filters: RecallFilters | None = None,
+        as_of: Moment | None = None,
+        exclude: Iterable[str] = (),
     ) -> types.PromptContext:
         """What a model should know to answer `query`, as one `text` of at most `max_tokens`.
 
         `session`: the session in which the context is recorded. Without `own_turns` its turns are
-        left out, for a prompt that contains them anyway. `reach` and `now` are as for `recall`.
+        left out, for a prompt that contains them anyway. `sections`: only these parts.
+        `exclude`: the `key` of each part that the model still has from an earlier context.
+        `reach`, `now`, `include_general`, `filters` and `as_of` are as for `recall`.
         """
         return await self.api.context(
             query=query,
@@ -52,6 +63,28 @@ class SessionCalls(ABC):
             own_turns=own_turns,
             reach=reach,
             now=local_time(now),
+            sections=cast("Any", [*as_tuple(sections)]) or None,
+            include_general=None if include_general else False,
+            filters=None if filters is None else _filter_fields(filters),
+            as_of=_as_of(as_of),
+            exclude=[*as_tuple(exclude)] or None,
+        )
+
+    async def profile(
+        self,
+        user_id: str | None = None,
+        *,
+        max_tokens: int | None = None,
+        as_of: Moment | None = None,
+        now: datetime | str | None = None,
+    ) -> types.UserProfile:
+        """What is known about a user whatever the prompt, as a `text` and as `entries`.
+
+        Each entry has a `memory_id`, with which it can be corrected or forgotten. `as_of`: the
+        profile of that time. `now`: its time zone is that of the dates.
+        """
+        return await self.api.profile(
+            user_id=user_id, max_tokens=max_tokens, as_of=_as_of(as_of), now=local_time(now)
         )
 
     async def start_session(
@@ -100,5 +133,23 @@ class SessionCalls(ABC):
         return await self.api.end_session(session=session, user_id=user_id, summary=summary)
 
 
-def _time_text(milliseconds: int) -> str:
-    return datetime.fromtimestamp(milliseconds / 1000, UTC).isoformat()
+def _time_text(since_1970_ms: int) -> str:
+    return (datetime(1970, 1, 1, tzinfo=UTC) + timedelta(milliseconds=since_1970_ms)).isoformat()
+
+
+def _as_of(moment: Moment | None) -> str | None:
+    at = milliseconds(moment, "as_of", day_at=time.max)
+    return None if at is None else _time_text(at)
+
+
+def _filter_fields(filters: RecallFilters) -> Any:
+    """Filters in the form of the HTTP API."""
+    fields: dict[str, Any] = {}
+    for name, value in msgspec.structs.asdict(filters).items():
+        if value is None or value == ():
+            continue
+        if name.endswith("_ms"):
+            fields[name.removesuffix("_ms")] = _time_text(value)
+        else:
+            fields[name] = json.loads(value) if name == "metadata" else value
+    return fields

@@ -26,7 +26,7 @@ class Place(Enum):
 SEARCHES: Final = frozenset({"recall", "search", "context"})
 ITEM_READS: Final = frozenset({"get_items", "search_items"})
 """These restart lifetimes unless they are told not to."""
-_AFTER_HOOKS: Final = frozenset({"context", "list_sessions", "get_session"})
+_AFTER_HOOKS: Final = frozenset({"context", "profile", "list_sessions", "get_session"})
 """These first store what hooks have left in the spool."""
 _NEED_ACTIVE: Final = frozenset({"watch", "map_memories", "last_walk", "agent_identity"})
 READS: Final = frozenset(

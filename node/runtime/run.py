@@ -47,7 +47,7 @@ from node.runtime.signals import Signals, receive_signals
 from node.runtime.workspace import Workspace
 from node.telemetry.embedder_health import PROBE_INTERVAL_S
 from node.telemetry.logs import open_logs
-from node.workers import compiler, heap_trim
+from node.workers import compiler, heap_trim, statement_scan
 from node.workers.disk_space import check_free_space
 from node.workers.gauges import measure
 from node.workers.periodic import every
@@ -434,6 +434,8 @@ def _start_workers(nursery: trio.Nursery, services: Services, signals: Signals) 
     nursery.start_soon(corrections.run, services.memory)
     nursery.start_soon(services.retention.run)
     nursery.start_soon(services.model_worker.run)
+    scan, hourly = partial(statement_scan.scan, services.db), lambda: statement_scan.INTERVAL_S
+    nursery.start_soon(partial(repeat, hourly, scan, name="statements", first_after=0.0))
     with services.local.in_background():
         nursery.start_soon(services.eviction.run)
     nursery.start_soon(services.snapshots.run)

@@ -1,35 +1,51 @@
-"""Builds the context for a prompt from a recall and from what holds whatever the query."""
+"""Builds the context for a prompt from a recall and from what holds whatever the query.
+
+The budget is a limit, not a goal. Constraints come first. The profile and the user's own hits then
+each have a reserved share, and the other hits follow as long as they are relevant.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
-from datetime import UTC, datetime, tzinfo
+from collections.abc import Collection, Iterable, Sequence
+from datetime import datetime, tzinfo
 from typing import Final
 
 import msgspec
 
-from node.knowledge.entity_names import canonical
-from node.memory.context import MemoryContext
 from node.memory.ranking import RecallHit
 from node.memory.recall import RecallResult
+from node.sessions.changes import SHORT, Changes
+from node.sessions.entries import Entries
+from node.sessions.opening import read_opening, recent_entries, summary_entry
 from node.sessions.packing import Entry, Packing, Section, by_value
-from node.sessions.store import session_key
-from node.sessions.summaries import EXTRACTIVE, Summary, summaries
+from node.sessions.profile import (
+    Profile,
+    Rows,
+    distinct,
+    nearest_first,
+    profile_of,
+    read_rows,
+    vectors_of,
+)
+from node.sessions.small_talk import is_pleasantry
+from node.sessions.summaries import EXTRACTIVE
+from storage.filters import NO_FILTERS, Filters
 from storage.item_values import ITEM
-from storage.model import NO_DETAILS, AgentProfile, Memory, MemoryKind, Reader, Resident
+from storage.model import NO_DETAILS, MemoryId, MemoryKind, Resident
 from storage.postgres.pool import Tx
-from storage.rows import memory_lists, sessions, standing
+from storage.rows import memory_lists, sessions
 from storage.rows.sessions import LoggedContext, Session, SessionKey
-from storage.rows.standing import Standing
 
-PROFILE_SHARE: Final = 3
-"""The profile gets a third of the budget before the memories that match, and the rest after."""
-USER_NAMES: Final = ("user", "the user", "me")
-"""Names of the entity that stands for the user, besides the user's id."""
-LAST_SESSIONS: Final = 50
-SUMMARIES: Final = 5
-"""Of the last sessions, so many are searched for a summary; old ones without turns are skipped."""
-RECENT: Final = 50
+PROFILE_SHARE: Final = 1 / 3
+OWN_SHARE: Final = 1 / 3
+"""Of the budget, for the hits among a user's own memories, before any general one."""
+WEAK_SHARE: Final = 1 / 2
+"""The size of a context for a prompt to which no memory is clearly relevant."""
+CLEAR: Final = 0.3
+"""The relevance from which a hit is clearly relevant."""
+OF_BEST: Final = 0.25
+"""A hit is left out if its relevance is below this share of the best one."""
+BESIDE: Final = 0.8
 MATCHES: Final = 10
 """The best hits, whose words count as matching the prompt in the feedback of a session."""
 
@@ -38,35 +54,30 @@ class Background(msgspec.Struct, frozen=True):
     """What does not depend on the query."""
 
     session: Session | None
-    standing: Sequence[Standing]
+    rows: Rows
 
 
 class Wanted(msgspec.Struct, frozen=True):
-    """The form of a context."""
+    """What a caller asks of a context."""
 
+    query: str
     max_tokens: int
     sections: Collection[Section]
     own_turns: bool
     zone: tzinfo
+    filters: Filters
+    with_opening: bool
+    """Whether it tells where the last session ended."""
 
 
-async def read_background(
-    context: MemoryContext, agent: AgentProfile, key: SessionKey | None
-) -> Background:
+async def read_background(entries: Entries, key: SessionKey | None, filters: Filters) -> Background:
     """The session, if it exists, with the constraints and the profile."""
-    reader, now = context.agents.reader(agent), context.now()
-    has_graph = agent.id in context.graph_owners
 
     async def read(tx: Tx) -> Background:
-        found = await standing.pinned(tx, reader, now)
-        if has_graph:
-            names = [*USER_NAMES, canonical(agent.user_id or "")]
-            claims = await standing.claims(tx, reader, names)
-            known = {each.id for each in claims}
-            found = [each for each in found if each.id not in known] + claims
-        return Background(None if key is None else await sessions.get(tx, key), found)
+        rows = await read_rows(tx, entries, filters)
+        return Background(None if key is None else await sessions.get(tx, key), rows)
 
-    return await context.db.read_committed(read)
+    return await entries.context.db.read_committed(read)
 
 
 def is_own_turn(memory: Resident, session: Session | None) -> bool:
@@ -80,119 +91,169 @@ def is_own_turn(memory: Resident, session: Session | None) -> bool:
     )
 
 
+class _Filler:
+    """Adds entries to a packing, each with what was said later on its subject."""
+
+    def __init__(
+        self, wanted: Wanted, hidden: Session | None, profile: Profile, changes: Changes
+    ) -> None:
+        self.packing = Packing(wanted.max_tokens, wanted.zone)
+        self._sections, self._hidden, self.changes = wanted.sections, hidden, changes
+        self._quotes: dict[bytes, list[Entry]] = {}
+        for entry in profile.statements:
+            if entry.start is not None:
+                self._quotes.setdefault(entry.ids[0], []).append(entry)
+
+    def add(self, entries: Iterable[Entry], limit: float | None = None) -> list[Entry]:
+        """Add those that keep the context within `limit` tokens; returns the others."""
+        most = None if limit is None else int(limit)
+        wanted = (x for x in entries if x.section in self._sections and self._is_new(x))
+        return [each for each in wanted if not self._add(each, most)]
+
+    def _is_new(self, entry: Entry) -> bool:
+        """Whether the model does not get the entry's text anyway."""
+        if entry.memory is None:
+            return True
+        is_in_whole = entry.start is not None and self.packing.has_whole(entry.memory.id)
+        return not (is_in_whole or is_own_turn(entry.memory, self._hidden))
+
+    def _add(self, entry: Entry, limit: int | None) -> bool:
+        packing = self.packing
+        if packing.section_of(entry) is not None:
+            return True
+        if not packing.may_fit(entry, limit):
+            return False
+        is_fact = entry.memory is not None and entry.section != "constraints"
+        later = (
+            [each for each in self.changes.after(entry) if self._is_new(each)] if is_fact else []
+        )
+        # Sections are in the order of time, so an entry that joins its successor precedes it.
+        if any(packing.section_of(each) == "profile" for each in later):
+            entry = msgspec.structs.replace(entry, section="profile")
+        for versions in (later, [self.changes.excerpt(each) for each in later]):
+            group = [entry, *(self._beside(entry, each) for each in versions)]
+            whole = {each.ids[0] for each in group if each.start is None}
+            group = [each for each in group if each.start is None or each.ids[0] not in whole]
+            quotes = [one for each in whole for one in self._quotes.get(each, ())]
+            if packing.add_all(group, limit, instead_of=quotes):
+                return True
+        return False
+
+    def _beside(self, entry: Entry, later: Entry) -> Entry:
+        """A successor in a section that is wanted, and that does not precede the entry's."""
+        if entry.section == "profile" and later.section in self._sections:
+            return later
+        return msgspec.structs.replace(later, section=entry.section)
+
+
 async def fill(
-    context: MemoryContext,
-    agent: AgentProfile,
-    background: Background,
-    found: RecallResult,
-    wanted: Wanted,
+    entries: Entries, background: Background, found: RecallResult, wanted: Wanted
 ) -> tuple[Packing, int]:
     """The context, and the number of constraints, profile entries and hits that did not fit."""
+    context, budget = entries.context, wanted.max_tokens
     hidden = None if wanted.own_turns else background.session
+    hits = [each for each in found.hits if _is_listed(each.memory, hidden)]
+    profile = profile_of(entries, background.rows, wanted.filters, (x.memory for x in hits))
+    matches = [entries.of("memories", each.memory, each.claim, each.score) for each in hits]
+    relevance = _relevance(hits)
+    compared = [*profile.claims, *profile.statements]
+    if profile.statements:
+        compared += [each for each in matches if len(each.content) <= SHORT]
+    vectors = await vectors_of(context.embedder, wanted.query, compared) if compared else {}
+    changes = Changes(wanted.query, profile.statements, matches, vectors)
+    filler = _Filler(wanted, hidden, profile, changes)
+    packing = filler.packing
 
-    def is_shown(memory: Resident) -> bool:
-        is_item = (memory.details or NO_DETAILS).source_type == ITEM
-        return memory.kind is MemoryKind.CELL and not is_item and not is_own_turn(memory, hidden)
+    left = filler.add(distinct([*await _rules(entries, found), *profile.constraints]))
+    share = packing.limit_after(int(PROFILE_SHARE * budget))
+    pinned = filler.add(profile.pinned, share)
+    left += filler.add(nearest_first(profile, vectors, relevance), share)
 
-    entries = [
-        Entry("constraints", [each.id], each.content, each.path, None)
-        for each in found.constraints
-        if each.content
-    ]
-    entries += [
-        Entry(
-            "constraints" if one.is_constraint else "profile",
-            [one.id],
-            one.content,
-            one.label,
-            None,
-        )
-        for one in background.standing
-    ]
-    entries += [
-        _entry(context, agent, "memories", hit.memory, hit)
-        for hit in found.hits
-        if is_shown(hit.memory)
-    ]
+    best = max(relevance.values(), default=0.0)
+    least = OF_BEST * best
+    good = by_value([each for each in matches if relevance[each.ids[0]] >= least])
+    limit = budget if best >= CLEAR else max(WEAK_SHARE * budget, packing.tokens + budget / 8)
+    own = [each for each in good if each.memory and each.memory.user_id is not None]
+    filler.add(own, min(limit, packing.limit_after(int(OWN_SHARE * budget))))
+    left += filler.add(good, limit) + filler.add(pinned)
 
-    def of(section: Section) -> list[Entry]:
-        return [each for each in entries if each.section == section and section in wanted.sections]
-
-    packing = Packing(wanted.max_tokens, wanted.zone)
-    left = packing.add(of("constraints"))
-    profile = packing.add(of("profile"), wanted.max_tokens // PROFILE_SHARE)
-    hits = packing.add(by_value(of("memories")))
-    left += hits + packing.add(profile)
-    # Beside hits that did not fit, the room that is left is rarely worth another read.
-    has_room = not hits or packing.tokens < 0.9 * wanted.max_tokens
-    if has_room and not {"summary", "recent"}.isdisjoint(wanted.sections):
-        reader = context.agents.reader(agent)
-        last, recent = await context.db.read(_latest, agent, reader, context.now(), hidden, wanted)
-        for summary in last:  # the stored one may be too long
-            if not packing.add([_summary_entry(summary)]):
-                break
-        residents = (Resident.of(row, context.node.node_id) for row in recent)
-        packing.add(_entry(context, agent, "recent", one) for one in residents if is_shown(one))
-    return packing, len(left)
+    limit = WEAK_SHARE * budget if wanted.query.strip() else budget
+    if wanted.with_opening and packing.tokens < limit:
+        await _add_opening(entries, filler, wanted, hidden, limit)
+    return packing, sum(packing.section_of(each) is None for each in left)
 
 
-async def _latest(
-    tx: Tx,
-    agent: AgentProfile,
-    reader: Reader,
-    now: datetime,
-    hidden: Session | None,
-    wanted: Wanted,
-) -> tuple[Sequence[Summary], list[Memory]]:
-    """The summaries of the last session that has any, and the newest memories."""
-    last: Sequence[Summary] = ()
-    if "summary" in wanted.sections:
-        page = await sessions.page(tx, session_key(agent, "any"), LAST_SESSIONS)
-        others = [each for each in page if hidden is None or each.id != hidden.id]
-        ids = [one.id for at, one in enumerate(others) if at < 2 or one.next_position][:SUMMARIES]
-        known = await summaries(tx, ids, now) if ids else {}
-        last = next((known[each] for each in ids if each in known), ())
-    if "recent" not in wanted.sections:
-        return last, []
-    return last, await memory_lists.page(tx, reader, now, limit=RECENT)
+async def fill_profile(
+    entries: Entries, profile: Profile, max_tokens: int, zone: tzinfo
+) -> tuple[Packing, int]:
+    """A profile alone, and the number of its entries that did not fit."""
+    statements = profile.statements
+    vectors = await vectors_of(entries.context.embedder, "", statements) if statements else {}
+    wanted = Wanted("", max_tokens, ("constraints", "profile"), True, zone, NO_FILTERS, False)
+    filler = _Filler(wanted, None, profile, Changes("", statements, (), vectors))
+    left = filler.add([*profile.constraints, *profile.pinned, *profile.claims, *statements])
+    return filler.packing, sum(filler.packing.section_of(each) is None for each in left)
 
 
-def _entry(
-    context: MemoryContext,
-    agent: AgentProfile,
-    section: Section,
-    memory: Resident,
-    hit: RecallHit | None = None,
-) -> Entry:
-    details = memory.details or NO_DETAILS
-    label = (hit and hit.claim) or details.who
-    if not label and details.source_type == sessions.SUMMARY:
-        label = "summary"
-    if memory.agent_id != agent.id:
-        writer = context.agents.get(memory.agent_id)
-        source = "another agent" if writer is None else f"agent {writer.name}"
-        label = f"{label} (from {source})" if label else source
-    return Entry(
-        section,
-        [memory.id],
-        memory.content,
-        label or None,
-        datetime.fromtimestamp(memory.created_ms / 1000, UTC),
-        (details.sequence or "", details.position or 0),
-        None if hit is None else hit.score,
+def _relevance(hits: Sequence[RecallHit]) -> dict[MemoryId, float]:
+    """By id. A turn is nearly as relevant as one beside it: it may answer it in other words."""
+    own = {each.memory.id: 0.8 * each.cosine for each in hits}
+    places = {
+        (details.sequence, details.position): own[each.memory.id]
+        for each in hits
+        if (details := each.memory.details) and details.position is not None
+    }
+    for each in hits:
+        if (details := each.memory.details) and details.position is not None:
+            beside = (places.get((details.sequence, details.position + x), 0.0) for x in (-1, 1))
+            own[each.memory.id] = max(own[each.memory.id], BESIDE * max(beside))
+    return own
+
+
+def _is_listed(memory: Resident, hidden: Session | None) -> bool:
+    is_item = (memory.details or NO_DETAILS).source_type == ITEM
+    return memory.kind is MemoryKind.CELL and not (
+        is_item or is_own_turn(memory, hidden) or is_pleasantry(memory.content)
     )
 
 
-def _summary_entry(summary: Summary) -> Entry:
-    ids = [row.id for row in summary.sources]
-    at = (
-        summary.sources[-1].created_at
-        if summary.kind == EXTRACTIVE
-        else summary.sources[-1].updated_at
+async def _rules(entries: Entries, found: RecallResult) -> list[Entry]:
+    """The constraints on the entities that the query names."""
+    paths = {each.id: each.path for each in found.constraints if each.content}
+    if not paths:
+        return []
+    context = entries.context
+    reader = context.agents.reader(entries.agent)
+    rows = await context.db.read_committed(
+        lambda tx: memory_lists.visible_by_ids(tx, [*paths], reader, context.now(), superseded=True)
     )
-    if summary.kind == EXTRACTIVE:
-        return Entry("summary", ids, summary.text.replace("\n", "\n  "), "excerpts", at)
-    return Entry("summary", ids, summary.text, None, at)
+    known = {row.id: entries.resident(row) for row in rows}
+    return [entries.of("constraints", known[x], path) for x, path in paths.items() if x in known]
+
+
+async def _add_opening(
+    entries: Entries, filler: _Filler, wanted: Wanted, hidden: Session | None, limit: float
+) -> None:
+    """Add the last session's summary and the newest memories."""
+    db, packing = entries.context.db, filler.packing
+    opening = await db.read(read_opening, entries, wanted.filters, hidden, wanted.sections)
+    newest = [each for each in opening.newest if _is_listed(entries.resident(each), hidden)]
+    recent = recent_entries(entries, newest)
+    for summary in opening.summaries:  # the stored one may be too long
+        sources: Sequence[Entry] = [
+            entries.of("summary", entries.resident(x)) for x in summary.sources
+        ]
+        left_out = {one for each in packing.entries for one in each.ids}
+        if summary.kind != EXTRACTIVE and summary.sources[0].id in left_out:
+            break
+        left_out |= {each.ids[0] for each in sources if filler.changes.after(each)}
+        if entries.repository is not None:  # the last answer is shown at length
+            left_out |= {each.ids[0] for each in recent}
+        entry = summary_entry(summary, left_out)
+        if entry is not None and not filler.add([entry], limit):
+            break
+    shown = {one for each in packing.entries for one in each.ids}
+    filler.add((each for each in recent if each.ids[0] not in shown), limit)
 
 
 def logged(session: Session, packing: Packing, found: RecallResult, now: datetime) -> LoggedContext:

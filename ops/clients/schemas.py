@@ -35,6 +35,9 @@ from mnemesh.client.records import Record
 
 '''
 
+PROMPTS: Final = frozenset({"PromptContext", "UserProfile"})
+"""Results that programs put into a prompt, so that `str` gives their `text`."""
+
 
 class Types:
     """Translates schemas to annotations, and collects the classes that these refer to."""
@@ -97,6 +100,8 @@ class Types:
         ]
         about = docstring(paragraphs(schema.get("description", "")), 1)
         body = f"{about}\n" + "".join(f"    {line}\n" for line in lines)
+        if name in PROMPTS:
+            body += "\n    def __str__(self) -> str:\n        return self.text\n"
         self._classes[name] = f"class {name}({bases}):\n{body if body.strip() else '    pass'}"
 
     def _field(self, key: str, schema: Schema, is_input: bool, is_required: bool) -> str:

@@ -33,6 +33,7 @@ from storage.model import (
 )
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
+from storage.statements.finder import weight_of
 from storage.users import UserId
 from storage.words.terms import INLINE_CHARACTERS, full_text_part, lexemes
 
@@ -146,6 +147,7 @@ def _columns(memory: Memory) -> dict[str, Any]:
         "hlc": memory.hlc,
         "first_hlc": memory.first_hlc,
         "words": lexemes(text),
+        "standing": weight_of(memory, memory.content),
         "indexed_chars": len(full_text_part(text)),
         "metadata": memory.metadata,
         "sequence": memory.sequence,
@@ -170,6 +172,7 @@ _CHANGEABLE: Final = (
     "content_hash",
     "hash_version",
     "words",
+    "standing",
     "indexed_chars",
     "type",
     "tags",

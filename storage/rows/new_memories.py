@@ -26,6 +26,7 @@ from storage.postgres.queries import load
 from storage.postgres.vector_types import encode_halfvecs
 from storage.rows.diffs import DiffRow
 from storage.rows.scopes import ExpectedEpoch
+from storage.statements.finder import weight_of
 from storage.words.terms import INLINE_CHARACTERS, full_text_part, lexemes
 
 SQL = load("new_memories")
@@ -174,10 +175,17 @@ def are_short(memories: Sequence[NewMemory]) -> bool:
 def statement_arguments(
     model: str, memories: Sequence[NewMemory], expected: Collection[ExpectedEpoch]
 ) -> dict[str, Any]:
-    """The parameters `memories`, `kinds`, `handles` and `epochs`; of equal texts, the first."""
+    """The parameters that describe the memories and their scopes; of equal texts, the first."""
     first = _first_of_each_text(memories)
     vectors = iter(encode_halfvecs([new.vector for new in first if new.vector is not None]))
+    weights = {
+        new.memory.id: weight
+        for new in first
+        if (weight := weight_of(new.memory, new.memory.content))
+    }
     return {
+        "standing": list(weights),
+        "weights": list(weights.values()),
         "memories": [
             _columns(new, model, None if new.vector is None else next(vectors)) for new in first
         ],

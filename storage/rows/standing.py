@@ -1,4 +1,4 @@
-"""What a context contains whatever its query: pinned memories and the claims about a user."""
+"""What a context contains whatever its query: pinned memories, claims and standing statements."""
 
 from __future__ import annotations
 
@@ -8,35 +8,93 @@ from typing import Final
 
 import msgspec
 
-from storage.model import MemoryId, Reader
+from storage.model import Hlc, Memory, MemoryId, Reader
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
-from storage.rows import memories
 from storage.rows.knowledge import graphs
+from storage.rows.memories import from_row, reader_arguments
+from storage.statements.cues import Weight
 
 SQL = load("standing")
 MOST: Final = 200
-"""Rows of each kind."""
+"""Pinned memories, and claims."""
+MOST_STATEMENTS: Final = {Weight.VITAL: 120, Weight.CLEAR: 150, Weight.POSSIBLE: 30}
+"""The newest memories of each weight that a profile reads; older ones are found by recall."""
+MOST_BYTES: Final = 2 << 20
 
 
-class Standing(msgspec.Struct, frozen=True):
-    """A pinned memory with its speaker, or a claim with its path."""
+class Claim(msgspec.Struct, frozen=True):
+    """A current claim."""
+
+    memory: Memory
+    path: str
+    is_constraint: bool
+    source: MemoryId | None
+    """A memory that it was extracted from."""
+
+
+class Text(msgspec.Struct, frozen=True):
+    """What decides the weight of a memory's standing statements, and the recorded weight."""
 
     id: MemoryId
+    hlc: Hlc
+    who: str | None
+    user_id: str | None
+    source_type: str | None
+    sequence: str | None
+    metadata: str | None
+    standing: int | None
     content: str
-    label: str | None
-    is_constraint: bool
 
 
-async def pinned(tx: Tx, reader: Reader, now: datetime) -> list[Standing]:
-    """The reader's own pinned memories, the most important first."""
-    rows = await tx.fetch(SQL.pinned, limit=MOST, **memories.reader_arguments(reader, now, False))
-    return [Standing(*row) for row in rows]
+async def pinned(tx: Tx, reader: Reader, now: datetime, as_of: datetime | None) -> list[Memory]:
+    """The reader's pinned memories and its team's pinned constraints, the most important first."""
+    arguments = reader_arguments(reader, now, as_of is not None)
+    return [from_row(row) for row in await tx.fetch(SQL.pinned, limit=MOST, **arguments)]
 
 
-async def claims(tx: Tx, reader: Reader, names: Sequence[str]) -> list[Standing]:
+async def claims(
+    tx: Tx, reader: Reader, names: Sequence[str], as_of: datetime | None
+) -> list[Claim]:
     """Current claims: about the entities with these canonical `names`, pinned ones, the user's."""
-    arguments = graphs.reader_arguments(reader)
+    arguments = graphs.reader_arguments(reader) | {"names": names, "limit": MOST, "as_of": as_of}
     return [
-        Standing(*row) for row in await tx.fetch(SQL.claims, names=names, limit=MOST, **arguments)
+        Claim(
+            from_row(row),
+            row["path"],
+            row["is_constraint"],
+            bytes.fromhex(row["source"]) if row["source"] else None,
+        )
+        for row in await tx.fetch(SQL.claims, **arguments)
     ]
+
+
+async def with_statements(
+    tx: Tx, reader: Reader, now: datetime, as_of: datetime | None, repository: str | None
+) -> list[Memory]:
+    """The agent's memories with standing statements of the reader's user, or without a user."""
+    rows = await tx.fetch(
+        SQL.statements,
+        weights=[*map(int, MOST_STATEMENTS)],
+        limits=[*MOST_STATEMENTS.values()],
+        most_bytes=MOST_BYTES,
+        as_of=as_of,
+        repository=repository,
+        **reader_arguments(reader, now, as_of is not None),
+    )
+    return [from_row(row) for row in rows]
+
+
+async def texts_after(tx: Tx, after: MemoryId, limit: int) -> list[Text]:
+    """Memories of all agents, in the order of their ids."""
+    return [Text(*row) for row in await tx.fetch(SQL.unexamined, after=after, limit=limit)]
+
+
+async def set_weights(tx: Tx, weights: Sequence[tuple[Text, int | None]]) -> None:
+    """Record the weight of each memory, unless it has changed since it was read."""
+    await tx.execute(
+        SQL.set_weights,
+        ids=[text.id for text, _ in weights],
+        versions=[text.hlc for text, _ in weights],
+        weights=[weight for _, weight in weights],
+    )

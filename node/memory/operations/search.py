@@ -173,7 +173,7 @@ _NONE: Final = HitFilters()
 async def recall_memories(call: Call, given: RecallInput) -> RecallResult:
     """Search memories by text or vector."""
     agent = call.reader(given.agent_id or session_agent(given.session_key))
-    filters = _filters_of(call, agent, given)
+    filters = filters_of(call, agent, given)
     as_of = filters.as_of
     query = RecallQuery(
         query=given.query,
@@ -277,7 +277,7 @@ def _label(text: str | None, field_name: str) -> str | None:
     return None if text is None else normal_label(text, field_name)
 
 
-def _filters_of(call: Call, agent: AgentProfile, given: RecallInput) -> Filters:
+def filters_of(call: Call, agent: AgentProfile, given: RecallInput) -> Filters:
     """The filters of a recall, including its short forms."""
     short: dict[str, Any] = {}
     for name, field_name, value in (

@@ -1,10 +1,10 @@
-"""The context for a prompt."""
+"""The context for a prompt, and the profile of a user."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import UTC
-from typing import Annotated, Final
+from typing import Annotated, Final, Literal
 
 import trio
 from msgspec import UNSET
@@ -13,6 +13,7 @@ from pydantic import Field
 from node.access.tokens import Permission
 from node.api.inputs import (
     WHOLE,
+    AsOf,
     DeadlineMs,
     Flag,
     Input,
@@ -20,6 +21,7 @@ from node.api.inputs import (
     Name,
     StorableText,
     User,
+    clamped,
     described,
 )
 from node.api.operation import Call, Operation
@@ -27,16 +29,28 @@ from node.api.results import Omittable, Result, Time
 from node.api.route import Route
 from node.knowledge.traversal import walk_from
 from node.memory.operations.recall_results import MeshSummary, mesh_summary
-from node.memory.operations.search import HitFilters, RecallInput, recall_memories
+from node.memory.operations.search import HitFilters, RecallInput, filters_of, recall_memories
 from node.memory.recall import RecallResult
-from node.memory.recall_query import MAX_LIMIT, MAX_QUERY_CHARACTERS, reads_graph
+from node.memory.recall_query import MAX_LIMIT, reads_graph
 from node.memory.settings import RecallReach
-from node.sessions.context import Background, Wanted, fill, is_own_turn, logged, read_background
+from node.sessions.context import (
+    Background,
+    Wanted,
+    fill,
+    fill_profile,
+    is_own_turn,
+    logged,
+    read_background,
+)
+from node.sessions.entries import Entries
 from node.sessions.operations.sessions import Key
-from node.sessions.packing import HEADINGS, Section
+from node.sessions.packing import HEADINGS, Entry, Section
+from node.sessions.profile import profile_of
+from node.sessions.small_talk import is_pleasantry
 from node.sessions.store import session_key
 from node.sessions.tokens import tokenizer
 from storage.errors import ungrouped
+from storage.filters import Filters
 from storage.model import AgentProfile, id_text, iso_time
 from storage.rows.sessions import Session
 
@@ -45,6 +59,9 @@ MAX_TOKENS: Final = 32_000
 TOKENS_PER_HIT: Final = 33
 """A recall asks for one hit per so many tokens of the budget."""
 MIN_HITS: Final = 20
+PROMPT_END: Final = 4_000
+"""Characters at each end of a long prompt that are searched for."""
+MAX_EXCLUDED: Final = 5_000
 
 
 @dataclass(slots=True, kw_only=True)
@@ -53,10 +70,13 @@ class ContextInput(Input):
 
     With `session` the context is recorded in that session. `own_turns: false` leaves out its turns
     since its last summary, which the model already has. `sections` selects parts of the context.
-    `reach`, `now`, `folder` and `deadline_ms` are as for a recall; dates are in the zone of `now`.
+    `exclude` has the keys of parts that the model still has from earlier contexts; their room is
+    not filled again. With `repository`, conversations from other repositories contribute only what
+    the user said about themselves. `filters`, `as_of`, `reach`, `now`, `folder` and `deadline_ms`
+    are as for a recall; dates are in the zone of `now`.
     """
 
-    query: Annotated[StorableText, Field(max_length=MAX_QUERY_CHARACTERS)] = ""
+    query: StorableText = ""
     max_tokens: Annotated[int, Field(ge=MIN_TOKENS, le=MAX_TOKENS), WHOLE] = 1_000
     agent_id: Name | None = None
     user_id: User = None
@@ -70,12 +90,31 @@ class ContextInput(Input):
     now: LocalTime = None
     folder: Annotated[StorableText, Field(max_length=4_096)] = ""
     deadline_ms: DeadlineMs = None
+    filters: HitFilters = field(default_factory=HitFilters)
+    as_of: AsOf = None
+    repository: Name | None = None
+    exclude: Annotated[list[Name], Field(max_length=MAX_EXCLUDED)] = field(default_factory=list)
+
+
+@dataclass(slots=True, kw_only=True)
+class ProfileInput(Input):
+    """The user; without one, the person who talks to an agent that has no users.
+
+    `as_of` gives the profile of that time. Dates are in the zone of `now`.
+    """
+
+    agent_id: Name | None = None
+    user_id: User = None
+    max_tokens: Annotated[int, clamped(4_000, MIN_TOKENS, MAX_TOKENS)] = 4_000
+    as_of: AsOf = None
+    now: LocalTime = None
 
 
 class ContextPart(Result):
     """An entry of a context. `label` is its speaker, or the path of a claim.
 
-    `id` is null for a summary that quotes several memories.
+    `id` is null for a summary that quotes several memories. `key` identifies the entry for
+    `exclude`. `agent` and `node` name the author of another agent's memory.
     """
 
     section: str
@@ -84,6 +123,9 @@ class ContextPart(Result):
     label: str | None
     created_at: Time | None
     score: float | None
+    key: Omittable[str] = UNSET
+    agent: Omittable[str] = UNSET
+    node: Omittable[str] = UNSET
 
 
 class PromptContext(Result):
@@ -101,63 +143,163 @@ class PromptContext(Result):
     mesh: Omittable[MeshSummary] = UNSET
 
 
+class ProfileEntry(Result):
+    """An entry of a profile. To correct or remove it, change or forget the memory `memory_id`.
+
+    A `statement` quotes that memory. `source_id` differs from `memory_id` only for a `claim` that
+    was extracted from another memory.
+    """
+
+    kind: Literal["constraint", "pinned", "claim", "statement"]
+    content: str
+    label: str | None
+    memory_id: str
+    source_id: str
+    created_at: Time
+
+
+class UserProfile(Result):
+    """The `text` for a prompt, which is empty if nothing is known, and its `entries` by date.
+
+    `omitted` entries did not fit.
+    """
+
+    text: str
+    tokens: int
+    entries: list[ProfileEntry]
+    omitted: int
+
+
 async def build_context(call: Call, given: ContextInput) -> PromptContext:
     """What a model should know to answer a prompt, as one text within a budget of tokens."""
     services, memory = call.services, call.services.memory
     agent = call.reader(given.agent_id)
     key = None if given.session is None else session_key(agent, given.session)
-    await services.spool.catch_up()
-    if not tokenizer.cache_info().currsize:
-        await trio.to_thread.run_sync(tokenizer)
+    await _prepare(call)
     asked = _recall_input(agent, given)
+    entries, filters = Entries(memory, agent, given.repository), filters_of(call, agent, asked)
     read: list[Background] = []
 
     async def read_meanwhile() -> None:
-        read.append(await read_background(memory, agent, key))
+        read.append(await read_background(entries, key, filters))
 
     with ungrouped():
         async with trio.open_nursery() as nursery:
             nursery.start_soon(read_meanwhile)
             await trio.lowlevel.checkpoint()  # lets it send its queries before the search runs
-            found = await _recall(call, agent, asked)
+            found = await _with_own(call, asked, await _recall(call, agent, asked))
     (background,) = read
     session = background.session
+    is_start = key is not None and (session is None or session.next_position == 0)
     may_write = Permission.REMEMBER in call.credential.permissions and services.agents.get(agent.id)
     if key is not None and session is None and may_write:
         session = await services.sessions.start(key)
     if session is not None and not given.own_turns:
         found = await _with_earlier(call, asked, found, session)
-    zone = (given.now and given.now.tzinfo) or UTC
-    wanted = Wanted(given.max_tokens, given.sections or HEADINGS, given.own_turns, zone)
-    packing, omitted = await fill(memory, agent, background, found, wanted)
+    sections = given.sections or HEADINGS
+    with_opening = is_start or given.sections is not None or not given.query.strip()
+    wanted = Wanted(
+        asked.query,
+        given.max_tokens,
+        sections,
+        given.own_turns,
+        (given.now and given.now.tzinfo) or UTC,
+        filters,
+        with_opening and ("summary" in sections or "recent" in sections),
+    )
+    packing, omitted = await fill(entries, background, found, wanted)
+    packing.remove(given.exclude)
     if session is not None and may_write:
         services.sessions.record(logged(session, packing, found, memory.now()))
-    parts = [
-        ContextPart(
-            each.section,
-            id_text(each.ids[0]) if len(each.ids) == 1 else None,
-            each.content,
-            each.label,
-            None if each.at is None else iso_time(each.at),
-            None if each.score is None else round(each.score, 6),
-        )
-        for each in packing.entries
-    ]
+    parts = [_part(entries, each) for each in packing.entries]
     mesh = UNSET if found.mesh is None else mesh_summary(found, found.mesh, explain=False)
     return PromptContext(packing.text(), packing.tokens, parts, omitted, [*found.degraded], mesh)
 
 
+async def show_profile(call: Call, given: ProfileInput) -> UserProfile:
+    """What is known about a user whatever the prompt, as a text and as data."""
+    memory, agent = call.services.memory, call.reader(given.agent_id)
+    await _prepare(call)
+    entries, filters = Entries(memory, agent.for_user(agent.user_id)), Filters(as_of=given.as_of)
+    rows = (await read_background(entries, None, filters)).rows
+    profile = profile_of(entries, rows, filters)
+    zone = (given.now and given.now.tzinfo) or UTC
+    packing, omitted = await fill_profile(entries, profile, given.max_tokens, zone)
+    found = [
+        ProfileEntry(
+            kind=profile.kind_of(each),
+            content=each.content,
+            label=each.label,
+            memory_id=id_text(each.ids[0]),
+            source_id=id_text(profile.sources.get(each.ids[0], each.ids[0])),
+            created_at=iso_time(each.moment[0]),
+        )
+        for each in sorted(packing.entries, key=lambda x: (x.section != "constraints", x.moment))
+    ]
+    return UserProfile(packing.text(), packing.tokens, found, omitted)
+
+
+async def _prepare(call: Call) -> None:
+    await call.services.spool.catch_up()
+    if not tokenizer.cache_info().currsize:
+        await trio.to_thread.run_sync(tokenizer)
+
+
+def _part(entries: Entries, entry: Entry) -> ContextPart:
+    agents, writer = entries.context.agents, entry.memory and entry.memory.agent_id
+    other = None if writer == entries.agent.id else writer
+    return ContextPart(
+        entry.section,
+        id_text(entry.ids[0]) if len(entry.ids) == 1 else None,
+        entry.content,
+        entry.label,
+        iso_time(entry.at),
+        None if entry.score is None else round(entry.score, 6),
+        entry.key,
+        (other and agents.display_name(other)) or UNSET,
+        (other and agents.node_name(other)) or UNSET,
+    )
+
+
 def _recall_input(agent: AgentProfile, given: ContextInput) -> RecallInput:
     return RecallInput(
-        query=given.query,
+        query=_searched(given.query),
         agent_id=given.agent_id or id_text(agent.id),
         session_key=given.session,
         limit=min(max(given.max_tokens // TOKENS_PER_HIT, MIN_HITS), MAX_LIMIT),
+        filters=given.filters,
+        as_of=given.as_of,
+        repository=given.repository,
         reach=given.reach,
         now=given.now,
         folder=given.folder,
         deadline_ms=given.deadline_ms,
     )
+
+
+def _searched(prompt: str) -> str:
+    """The text to search for: nothing for a pleasantry, and the two ends of a very long prompt."""
+    prompt = prompt.strip()
+    if is_pleasantry(prompt):
+        return ""
+    if len(prompt) <= 2 * PROMPT_END:
+        return prompt
+    return f"{prompt[:PROMPT_END]}\n{prompt[-PROMPT_END:]}"
+
+
+async def _with_own(call: Call, asked: RecallInput, found: RecallResult) -> RecallResult:
+    """Add hits among a user's own memories, if general ones crowd them out."""
+    own = sum(hit.memory.user_id is not None for hit in found.hits)
+    if call.user_id is None or len(found.hits) < asked.limit or 2 * own >= asked.limit:
+        return found
+    alone = call.for_user(call.user_id, general=False)
+    return _joined(found, await recall_memories(alone, replace(asked, reach="local")))
+
+
+def _joined(found: RecallResult, more: RecallResult) -> RecallResult:
+    known = {hit.memory.id for hit in found.hits}
+    hits = (*found.hits, *(hit for hit in more.hits if hit.memory.id not in known))
+    return replace(found, hits=hits, degraded=(*dict.fromkeys(found.degraded + more.degraded),))
 
 
 async def _recall(call: Call, agent: AgentProfile, asked: RecallInput) -> RecallResult:
@@ -178,8 +320,9 @@ async def _with_earlier(
     """Add hits from before a session whose own turns, which are not shown, crowd them out."""
     if 2 * sum(is_own_turn(hit.memory, session) for hit in found.hits) <= asked.limit:
         return found
-    earlier = replace(asked, filters=HitFilters(until=session.started_at))
-    return replace(found, hits=found.hits + (await recall_memories(call, earlier)).hits)
+    until = min(asked.filters.until or session.started_at, session.started_at)
+    earlier = replace(asked, filters=replace(asked.filters, until=until))
+    return _joined(found, await recall_memories(call, earlier))
 
 
 CONTEXT: Final = Operation(
@@ -188,6 +331,15 @@ CONTEXT: Final = Operation(
     ContextInput,
     build_context,
     Route("POST", "/api/context"),
+    rate="recall",
+    reach="within",
+)
+PROFILE: Final = Operation(
+    "profile",
+    Permission.RECALL,
+    ProfileInput,
+    show_profile,
+    Route("GET", "/api/profile"),
     rate="recall",
     reach="within",
 )

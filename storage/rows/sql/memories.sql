@@ -8,13 +8,13 @@ INSERT INTO memories (
     hash_version, type, tags, who, importance, pinned, visibility, source_type, source_id,
     idempotency_key, expires_at, deleted_at, announced_at, created_at, updated_at, updated_by, origin_node,
     agent_epoch, project_epoch, hlc, first_hlc, words, indexed_chars, original, metadata, sequence, position,
-    dated, superseded_by, superseded_at, restated_at, user_id, corrects, corrected
+    dated, superseded_by, superseded_at, restated_at, user_id, corrects, corrected, standing
 ) VALUES (
     :id, :kind, :agent_id, :project_id, :scope_label, :content, :normalized_content, :content_hash,
     :hash_version, :type, :tags, :who, :importance, :pinned, :visibility, :source_type, :source_id,
     :idempotency_key, :expires_at, :deleted_at, :announced_at, :created_at, :updated_at, :updated_by, :origin_node,
     :agent_epoch, :project_epoch, :hlc, :first_hlc, :words::text::tsvector, :indexed_chars, :original, :metadata, :sequence, :position,
-    :dated, :superseded_by, :superseded_at, :restated_at, :user_id, :corrects, :corrected
+    :dated, :superseded_by, :superseded_at, :restated_at, :user_id, :corrects, :corrected, :standing
 ) ON CONFLICT DO NOTHING
 RETURNING id;
 
@@ -224,7 +224,7 @@ FROM unnest(:ids::bytea[], :successors::bytea[]) AS s (id, successor) WHERE m.id
 -- Update the columns that a new version can change.
 UPDATE memories SET
     scope_label = :scope_label, content = :content, original = :original, normalized_content = :normalized_content, content_hash = :content_hash,
-    hash_version = :hash_version, words = :words::text::tsvector, indexed_chars = :indexed_chars,
+    hash_version = :hash_version, words = :words::text::tsvector, indexed_chars = :indexed_chars, standing = :standing,
     type = :type, tags = :tags, who = :who, importance = :importance, pinned = :pinned,
     visibility = :visibility, source_visibility = coalesce(source_visibility, visibility),
     created_at = :created_at, expires_at = :expires_at, deleted_at = :deleted_at, announced_at = :announced_at, updated_at = :updated_at, updated_by = :updated_by,

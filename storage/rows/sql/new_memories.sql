@@ -8,7 +8,8 @@
 -- caller may want to merge. Arrays come from sub-selects, so that their length is unknown to the planner: it keeps one
 -- generic plan instead of planning again for each length, which costs more than the insert of a
 -- row. While `is_importing`, words enter their GIN index 2,500 rows at a time, which saves a quarter
--- of the server's time and WAL.
+-- of the server's time and WAL. `standing` has the ids of the memories with standing statements, and
+-- `weights` their weights.
 WITH open_scopes AS MATERIALIZED (
     SELECT s.scope_id FROM scopes s
     JOIN unnest((SELECT :kinds::text[]), (SELECT :handles::bytea[]), (SELECT :epochs::integer[]))
@@ -31,14 +32,14 @@ WITH open_scopes AS MATERIALIZED (
         idempotency_key, expires_at, announced_at, created_at, updated_at, updated_by, origin_node,
         agent_epoch, project_epoch, hlc, first_hlc, words, indexed_chars, request_digest,
         original, metadata, sequence, position, source_digest, dated, superseded_by, superseded_at, user_id,
-        corrects
+        corrects, standing
     )
     SELECT id, kind, agent_id, project_id, scope_label, content, normalized_content, content_hash,
            hash_version, type, tags, who, importance, pinned, visibility, source_type, source_id,
            idempotency_key, expires_at, announced_at, created_at, updated_at, updated_by, origin_node,
            agent_epoch, project_epoch, hlc, hlc, words::tsvector, indexed_chars, request_digest,
            original, metadata, sequence, position, source_digest, dated, superseded_by, superseded_at, user_id,
-           corrects
+           corrects, (:weights::smallint[])[array_position(:standing::bytea[], g.id::bytea)]
     FROM given g
     WHERE :as_variants::boolean OR g.source_id IS NOT NULL OR NOT EXISTS (
         -- IS NOT DISTINCT FROM keeps the planner from choosing the index of agents.

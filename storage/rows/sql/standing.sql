@@ -1,13 +1,52 @@
 -- What a context contains whatever its query.
 
 -- name: pinned
--- The agent's pinned memories: those of the user, then the general ones.
-SELECT m.id, m.content, m.who AS label, m.type = 'constraint' AS is_constraint FROM live_rows m
-WHERE m.agent_id = :reader AND m.pinned AND user_key(m.user_id) = ANY (ARRAY[user_key(:user_id), user_key(NULL)])
+-- The agent's pinned memories, and the pinned constraints that others share with it: the user's first.
+SELECT m.* FROM live_rows m
+WHERE m.id = ANY (ARRAY(
+    SELECT id FROM memories
+    WHERE agent_id = :reader AND pinned AND user_key(user_id) = ANY (ARRAY[user_key(:user_id), user_key(NULL)])
+    UNION ALL
+    SELECT id FROM memories
+    WHERE pinned AND type = 'constraint' AND visibility = 'global' AND :policy <> 'isolated' AND agent_id <> :reader))
   AND m.kind = 'cell' AND m.source_type IS DISTINCT FROM 'store-item'
   AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general, :all_users, :now,
                      :with_superseded)
 ORDER BY m.user_id IS NULL, m.importance DESC, m.created_at DESC, m.id LIMIT :limit;
+
+-- name: statements
+-- For each weight, the newest memories with standing statements of the reader's user, or without a user. With a
+-- repository, its own and all others are counted apart. Long texts are left out beyond `most_bytes`.
+SELECT m.* FROM (
+    SELECT s.id, s.size, sum(s.size) OVER (ORDER BY s.size, s.id) AS total
+    FROM unnest(:weights::smallint[], :limits::integer[]) AS w (weight, most)
+    CROSS JOIN unnest(CASE WHEN :repository::text IS NULL THEN ARRAY[true] ELSE ARRAY[true, false] END) AS r (is_here)
+    CROSS JOIN LATERAL (
+        SELECT id, octet_length(content) AS size FROM memories
+        WHERE agent_id = :reader AND user_key(user_id) = user_key(:user_id) AND standing = w.weight
+          AND deleted_at IS NULL AND true_at(created_at, superseded_at, :as_of)
+          AND (:with_superseded OR superseded_by IS NULL)
+          AND in_repository(metadata, source_type, project_id, visibility, :repository, false) = r.is_here
+        ORDER BY created_at DESC LIMIT w.most
+    ) s
+) found
+CROSS JOIN LATERAL (SELECT * FROM live_rows WHERE id = found.id OFFSET 0) m
+WHERE found.total <= :most_bytes::integer AND m.kind = 'cell'
+  AND memory_visible(m, :reader, :policy, :group, :projects, :project, :confined, :user_id, :general, :all_users, :now,
+                     :with_superseded);
+
+-- name: unexamined
+-- The memories after an id that may be a user's own words.
+SELECT id, hlc, who, user_id, source_type, sequence, metadata, standing,
+       CASE WHEN kind = 'cell' AND who IS DISTINCT FROM 'assistant' THEN coalesce(original, content) ELSE '' END AS content
+FROM memories WHERE id > :after::bytea ORDER BY id LIMIT :limit;
+
+-- name: set_weights
+-- Record the weights of memories that have not changed since they were read. Rows are locked in the order of their ids.
+UPDATE memories m SET standing = g.weight
+FROM unnest(:ids::bytea[], :versions::bigint[], :weights::smallint[]) AS g (id, hlc, weight)
+WHERE m.id = g.id AND m.hlc = g.hlc
+  AND m.id = ANY (ARRAY(SELECT id FROM memories WHERE id = ANY (:ids::bytea[]) ORDER BY id FOR NO KEY UPDATE));
 
 -- name: claims
 -- The current claims about the user, about pinned entities, and about the most mentioned entities of the user's own
@@ -32,8 +71,13 @@ WITH readable AS MATERIALIZED (
          ORDER BY mentions DESC, id LIMIT :limit)
     ) found GROUP BY id, name
 )
-SELECT c.id, c.content, concat_ws(' / ', e.name, p.name, nullif(c.group_key, 'general'), c.claim_key) AS label,
-       c.kind = 'constraint' AS is_constraint
-FROM chosen e JOIN entity_aspects p ON p.entity_id = e.id AND p.archived_at IS NULL
-JOIN claims c ON c.aspect_id = p.id AND c.status = 'active' AND c.graph_id = ANY (ARRAY(SELECT graph_id FROM readable))
-ORDER BY c.kind <> 'constraint', e.place, c.importance * p.weight DESC, c.created_at DESC, c.id LIMIT :limit;
+SELECT m.*, c.path, c.is_constraint, (SELECT min(encode(d.source_id, 'hex')) FROM derived_memories d WHERE d.memory_id = c.id) AS source
+FROM (
+    SELECT c.id, concat_ws(' / ', e.name, p.name, nullif(c.group_key, 'general'), c.claim_key) AS path,
+           c.kind = 'constraint' AS is_constraint,
+           row_number() OVER (ORDER BY c.kind <> 'constraint', e.place, c.importance * p.weight DESC, c.created_at DESC, c.id) AS place
+    FROM chosen e JOIN entity_aspects p ON p.entity_id = e.id AND p.archived_at IS NULL
+    JOIN claims_at(:as_of) c ON c.aspect_id = p.id AND c.status = 'active' AND c.graph_id = ANY (ARRAY(SELECT graph_id FROM readable))
+    ORDER BY place LIMIT :limit
+) c CROSS JOIN LATERAL (SELECT * FROM live_rows WHERE id = c.id OFFSET 0) m
+ORDER BY c.place;

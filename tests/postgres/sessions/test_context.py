@@ -50,15 +50,15 @@ async def test_the_sections_come_in_order_and_the_first_survive_a_small_budget(e
     await post(edge, "memory/remember", content="zebra quilt", user_id="ann")
     edge.world.configure(min_score=0.3)
 
-    found = await sections(edge, "What is the Harbour fee?", user_id="ann")
+    found = await sections(edge, "What is the Harbour fee?", user_id="ann", session="new")
     assert list(found) == ["constraints", "profile", "memories", "summary", "recent"]
     assert found["constraints"] == ["Never moor at the north pier"]
     assert found["profile"] == ["Answer briefly", "Lives in Tromsø"]
     assert found["memories"][0] == "The harbour fee is 30 crowns"
     assert (found["summary"], found["recent"]) == (["Fees were discussed"], ["zebra quilt"])
-    small = await post(edge, "context", query="The Harbour fee?", user_id="ann", max_tokens=55)
+    small = await post(edge, "context", query="The Harbour fee?", user_id="ann", max_tokens=65)
     assert [part["section"] for part in small["parts"]] == ["constraints"]
-    assert small["tokens"] <= 55
+    assert small["tokens"] <= 65
     assert small["omitted"] > 0
 
 

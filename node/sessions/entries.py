@@ -1,0 +1,57 @@
+"""Turns memories into the entries of a context, labelled with who said them and where."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+
+import msgspec
+
+from node.memory.context import MemoryContext
+from node.sessions.packing import Entry, Section
+from storage.filters import CONVERSATION, repository_of
+from storage.model import NO_DETAILS, AgentProfile, Memory, Resident
+from storage.rows import sessions
+
+
+class Entries(msgspec.Struct, frozen=True):
+    """Makes the entries for one reader, who may be working in a repository."""
+
+    context: MemoryContext
+    agent: AgentProfile
+    repository: str | None = None
+
+    def resident(self, row: Memory) -> Resident:
+        return Resident.of(row, self.context.node.node_id)
+
+    def of(
+        self, section: Section, memory: Resident, path: str = "", score: float | None = None
+    ) -> Entry:
+        """The entry of a whole memory; `path` is that of a claim."""
+        details = memory.details or NO_DETAILS
+        label = path or details.who
+        if not label and details.source_type == sessions.SUMMARY:
+            label = "summary"
+        if origin := self._origin(memory):
+            label = f"{label} ({origin})" if label else origin.removeprefix("from ")
+        return Entry(
+            section,
+            [memory.id],
+            memory.content,
+            label or None,
+            datetime.fromtimestamp(memory.stated_ms / 1000, UTC),
+            (details.sequence or "", details.position or 0),
+            score,
+            memory,
+        )
+
+    def _origin(self, memory: Resident) -> str:
+        details, parts = memory.details or NO_DETAILS, []
+        if memory.agent_id != self.agent.id:
+            parts.append(f"from agent {self.context.agents.author(memory.agent_id)}")
+        if self.repository is not None:
+            other = repository_of(details.metadata)
+            is_said = details.source_type in CONVERSATION
+            if other != self.repository and (other or is_said):
+                # Another repository's name may be that of a client, so only a team's note has it.
+                parts.append(f"in {other}" if parts and other else "said elsewhere")
+        return ", ".join(parts)

@@ -1,0 +1,1 @@
+"""Standing statements: what people say about themselves, and how they want to be answered."""

@@ -1,0 +1,285 @@
+"""Finds the standing statements in a text. No IO.
+
+A standing statement says who someone is, what they want or avoid, or how they want to be answered.
+It is quoted and never parsed, so a wrong guess costs a line of the profile but states nothing
+false. Questions, tasks in hand, pasted material and the assistant's words are not statements.
+
+Each row records the weight of its weightiest statement, so that a profile reads only those rows.
+"""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from collections import defaultdict
+from collections.abc import Iterator
+from functools import cache
+from typing import Final, NamedTuple, Protocol
+
+from storage.metadata import metadata_object
+from storage.statements.cues import GRAMMARS, Cue, Grammar, Weight
+
+VERSION: Final = 1
+"""Raising it makes each node read its stored memories again, in the background."""
+EXAMINED: Final = 4_000
+"""Characters that are read at each end of a text; the middle of a longer one is pasted material."""
+LONGEST: Final = 320
+"""Characters of a statement."""
+WHOLE: Final = 200
+"""Characters up to which a sentence is quoted from its beginning."""
+CACHED: Final = 20_000
+USER_ROLES: Final = frozenset({"user", "human"})
+ROLES: Final = USER_ROLES | {"assistant"}
+NOT_SAID: Final = frozenset({"chunk", "store-item", "session-summary"})
+"""The source types of memories that are nobody's own words."""
+
+_PLAIN: Final = {
+    code: unicodedata.normalize("NFD", chr(code).lower())[0] for code in range(0x41, 0x180)
+} | {0x2019: "'", 0xB4: "'", 0xA0: " "}
+_WORD: Final = re.compile(r"[a-zß]+")
+_QUOTED: Final = re.compile(
+    r"```.*?(?:```|\Z)|^(?:[ \t]*>|\t| {4})[^\n]*|<(\w[\w-]*)[^<>\n]*>.*?</\1>"
+    r"|\"[^\"]{25,}\"|“[^”]{25,}”|„[^“]{25,}“|«[^»]{25,}»|(?<!\w)'(?:i|my)\b.{15,300}?'(?!\w)"
+    r"|^(?:-{2,} ?(?:original|forwarded)|from: |dear \w).*",
+    re.DOTALL | re.MULTILINE,
+)
+_SENTENCE: Final = re.compile(
+    r"\w(?:[^.!?\n\0]|[.!?](?=[^\s.!?\0])|(?:(?<=\b[a-z])|(?<=\b(?:dr|mr|ms|st|nr|vs))"
+    r"|(?<=\b(?:mrs|str))|(?<=str))\.|(?<=\b\d)\.(?= [a-z]+ \d)|(?<=\b\d\d)\.(?= [a-z]+ \d))*[.!?]*"
+)
+_CODE: Final = re.compile(r"[{}]|[=!]=|\w\(\)|\w = |=>|^\d+:\d\d|\d{4}-\d\d-\d\d[t ]\d")
+_PAUSE: Final = r"[,;:(¿]|\s[-–—]\s|[–—]"
+_PASTES: Final = re.compile(
+    rf"\b(?:{'|'.join(each.pastes for each in GRAMMARS)})[^.!?:\n]{{0,60}}:(?=\s)"
+)
+_HEALTH: Final = re.compile("|".join(each.vital for each in GRAMMARS))
+_HERE: Final = re.compile(
+    r"\b(?:repo\w*|proje[ck]t\w*|codebase|client|branch|main|master|here|hier|this|our)\b|\w/\w"
+)
+
+
+class Statement(NamedTuple):
+    """A part of a text."""
+
+    start: int
+    end: int
+    weight: Weight
+    is_personal: bool
+    """Whether it is about the person in general, and so holds in every repository."""
+
+
+_found: dict[int, tuple[Statement, ...]] = {}
+"""By the hash of a text, so that no text outlives its memory here."""
+
+
+class Said(Protocol):
+    """The fields of a memory that tell whose words it has."""
+
+    @property
+    def who(self) -> str | None: ...
+    @property
+    def user_id(self) -> str | None: ...
+    @property
+    def source_type(self) -> str | None: ...
+    @property
+    def sequence(self) -> str | None: ...
+    @property
+    def metadata(self) -> str | None: ...
+
+
+class _Language:
+    """The compiled form of a grammar."""
+
+    def __init__(self, grammar: Grammar) -> None:
+        self.common = frozenset(_WORD.findall(grammar.common))
+        self.cues: dict[str, list[tuple[Cue, re.Pattern[str]]]] = defaultdict(list)
+        for cue in grammar.cues:
+            rest = re.compile(cue.rest)
+            for word in cue.first.split():
+                self.cues[word].append((cue, rest))
+        fillers = rf"(?>(?:\W*(?:{grammar.fillers}|{grammar.joins})\b)*)\W*"
+        self.fillers = re.compile(fillers)
+        self.boundary = re.compile(rf"{_PAUSE}|\b(?:{grammar.joins})\b")
+        self.asks = re.compile(rf"{fillers}(?:{grammar.asks})\b")
+        self.request = re.compile(grammar.requests)
+        self.question = re.compile(rf"(?:{_PAUSE}|\b(?:{grammar.joins})\b)\s*(?:{grammar.asks})\b")
+        self.loose_end = re.compile(rf"(?:[\s,;:(¿–—-]|\b(?:{grammar.joins})\b){{1,12}}$")
+        self.unreal = re.compile(rf"\b(?:{grammar.unreal})\b")
+        self.vital = re.compile(grammar.vital)
+        self.style = re.compile(grammar.style)
+
+
+@cache
+def _languages() -> list[_Language]:
+    return [_Language(each) for each in GRAMMARS]
+
+
+_FIRST_WORDS: Final = {
+    is_note: frozenset(
+        word
+        for grammar in GRAMMARS
+        for cue in grammar.cues
+        if is_note or not cue.in_notes
+        for word in cue.first.split()
+    )
+    for is_note in (False, True)
+}
+
+
+def plain(text: str) -> str:
+    """A text in lower case and without accents, with every character in its place."""
+    return text.lower() if text.isascii() else text.translate(_PLAIN)
+
+
+def is_own_words(memory: Said) -> bool:
+    """Whether a memory is a user's turn or a note, and not an answer or a part of a document."""
+    if memory.source_type in NOT_SAID:
+        return False
+    if memory.who is None:
+        return memory.sequence is None
+    who = memory.who.casefold()
+    if who not in ROLES and memory.metadata and '"role"' in memory.metadata:  # a named speaker
+        return str(metadata_object(memory.metadata).get("role")) in USER_ROLES
+    return who in USER_ROLES or who == (memory.user_id or "").casefold()
+
+
+def weight_of(memory: Said, text: str) -> int | None:
+    """The weight of the weightiest statement in a memory's text; None if it has none."""
+    if not is_own_words(memory):
+        return None
+    return max((int(each.weight) for each in _find(text, _is_note(memory))), default=None)
+
+
+def statements_of(memory: Said, text: str) -> tuple[Statement, ...]:
+    """The standing statements in a memory's text, in their order."""
+    if not is_own_words(memory):
+        return ()
+    key = hash((text, _is_note(memory)))
+    if key not in _found:
+        if len(_found) >= CACHED:
+            _found.clear()
+        _found[key] = find(text, _is_note(memory))
+    return _found[key]
+
+
+def find(text: str, is_note: bool = False) -> tuple[Statement, ...]:
+    """The standing statements in a user's text; a note may speak of them in the third person."""
+    return tuple(_find(text, is_note))
+
+
+def _is_note(memory: Said) -> bool:
+    return memory.who is None and memory.user_id is not None
+
+
+def _find(text: str, is_note: bool) -> Iterator[Statement]:
+    if len(text) <= 2 * EXAMINED:
+        yield from _in_part(plain(text), 0, is_note)
+        return
+    yield from _in_part(plain(text[:EXAMINED].rpartition(" ")[0]), 0, is_note)
+    if (last := text.rfind("\n\n", len(text) - EXAMINED, len(text.rstrip()))) > 0:
+        yield from _in_part(plain(text[last:]), last, is_note)
+
+
+def _in_part(text: str, offset: int, is_note: bool) -> Iterator[Statement]:
+    first_words = _FIRST_WORDS[is_note]
+    if first_words.isdisjoint(_WORD.findall(text)):
+        return
+    text = _QUOTED.sub(lambda found: "\0" * len(found[0]), text)
+    if ":" in text:
+        text = _without_paste(text)
+    for sentence in _SENTENCE.finditer(text):
+        words = frozenset(_WORD.findall(sentence[0]))
+        if first_words.isdisjoint(words) or _CODE.search(sentence[0]):
+            continue
+        counts = [len(words & each.common) for each in _languages()]
+        most = max(counts)
+        for language, count in zip(_languages(), counts, strict=True):
+            if count == most and (found := [*_in_sentence(sentence[0], language, is_note)]):
+                at = offset + sentence.start()
+                yield from (one._replace(start=at + one.start, end=at + one.end) for one in found)
+                break
+
+
+def _without_paste(text: str) -> str:
+    """The text up to a phrase such as "translate this:"."""
+    for found in _PASTES.finditer(text):
+        is_field = text.endswith(("my ", "my new "), 0, found.start())  # "my email: ..."
+        if not is_field and not text.startswith(
+            "\0", len(text) - len(text[found.end() :].lstrip())
+        ):
+            return text[: found.end()]
+    return text
+
+
+def _in_sentence(sentence: str, language: _Language, is_note: bool) -> Iterator[Statement]:
+    """The statements of one sentence, which may also contain questions."""
+    last: Statement | None = None
+    for word in _WORD.finditer(sentence):
+        for cue, rest in language.cues.get(word[0], ()):
+            if (cue.in_notes and not is_note) or not rest.match(sentence, word.end()):
+                continue
+            found = _around(sentence, word.start(), cue, language)
+            if found is None:
+                continue
+            if last is not None and found.start < last.end:
+                is_personal = last.is_personal if found.weight < last.weight else found.is_personal
+                is_personal = is_personal and (last.is_personal or last.weight is Weight.POSSIBLE)
+                last = last._replace(weight=max(last.weight, found.weight), is_personal=is_personal)
+            else:
+                if last is not None:
+                    yield last
+                last = found
+            break
+    if last is not None:
+        yield last
+
+
+def _around(sentence: str, at: int, cue: Cue, language: _Language) -> Statement | None:
+    """The statement whose cue is at this index, unless the cue is part of a question."""
+    boundaries = [each.end() for each in language.boundary.finditer(sentence, max(at - 400, 0), at)]
+    clause = boundaries[-1] if boundaries else 0
+    before = sentence[clause:at]
+    if cue.opens_clause and not language.fillers.fullmatch(before):
+        return None
+    if (
+        cue.opens_clause
+        and cue.weight is not Weight.VITAL
+        and sentence[clause - 1 : clause].isalpha()
+    ):
+        return None  # its subject precedes the conjunction
+    if language.unreal.search(before) and cue.weight is not Weight.VITAL:
+        return None
+    is_question = sentence.endswith("?")
+    is_asked = bool(language.asks.match(before) or language.request.search(before))
+    if is_asked and is_question and not cue.opens_clause:
+        return None
+    ending = language.request.search(sentence, at + 1)
+    if is_question and (asked := language.question.search(sentence, at + 1)):
+        ending = asked if ending is None or asked.start() < ending.start() else ending
+    if ending is None and is_question and not (boundaries or before):
+        return None
+    end = len(sentence) if ending is None else ending.start()
+    start = 0
+    if is_asked:
+        start = at
+    elif end > WHOLE or language.asks.match(sentence) or language.request.search(sentence, 0, at):
+        start = clause + len(before) - len(before.lstrip())
+    if end - start > LONGEST:
+        cuts = [each.start() for each in language.boundary.finditer(sentence, at, start + LONGEST)]
+        if not cuts:
+            return None
+        end = cuts[-1]
+    if loose := language.loose_end.search(sentence, max(end - 24, at), end):
+        end = loose.start()
+    quote = sentence[start:end]
+    if " " not in quote and not language.vital.search(quote):
+        return None
+    weight = Weight.VITAL if language.vital.search(sentence, at, end) else cue.weight
+    is_personal = cue.is_personal or bool(language.style.search(quote))
+    is_personal = is_personal and weight is not Weight.POSSIBLE and not _HERE.search(quote)
+    return Statement(start, end, weight, is_personal)
+
+
+def is_about_health(text: str) -> bool:
+    """Whether a text mentions an allergy, a diet, a disability or the speaker's name."""
+    return _HEALTH.search(plain(text)) is not None

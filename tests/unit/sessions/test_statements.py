@@ -1,0 +1,123 @@
+"""Which parts of a message are standing statements."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+import pytest
+
+from storage.statements.cues import Weight
+from storage.statements.finder import find, statements_of
+
+# The statements are in square brackets.
+MESSAGES = """
+[I'm allergic to wool, so please never suggest merino stuff.]
+[My shoe size is 41 now]
+[Always show prices in euros.]
+[hi im vegan] can u suggest a cake
+[btw i dont eat pork]
+The parcel came yesterday. [I bank with Nordsee.] Where is my refund?
+Can you suggest a base layer, [I'm allergic to wool?]
+[I have two kids], what should we do on Sunday?
+Thanks! [From now on, send everything to Am Hafen 8.] Did the jacket ship?
+[vegetarian here], any ideas for dinner
+[allergic to peanuts]
+[not a fan of spicy food]
+[wool gives me a rash]
+[no emojis please]
+[keep your answers short]
+[Call me Sam.]
+could you please [always use metric units?]
+[i'm in 9th grade and i learn best with examples]
+[my daughter is lactose intolerant]
+[we moved to Rostock last week]
+[I play the cello.]
+[We decided to use Postgres.]
+[My address is Goethestr. 4 in Jena.]
+[Ich bin übrigens Vegetarierin.] Was kann ich heute kochen?
+[bin allergisch gegen nüsse], habt ihr was ohne?
+[Bitte antworte immer auf Deutsch.]
+[Meine Schuhgröße ist jetzt 41.]
+[Wolle vertrage ich nicht.]
+[Je suis allergique aux noix], que me conseillez-vous ?
+[j'habite à lyon]
+[Réponds toujours en français.]
+[hola, soy celíaca], ¿qué me recomiendas?
+[no me gusta el picante]
+[A partir de ahora muestra los precios en euros.]
+[Sono allergica al lattosio.] Cosa mi consigli?
+[mi sono trasferito a Torino]
+[Moro em Lisboa e não como carne.]
+[ik ben allergisch voor wol], wat raad je aan?
+[Antwoord altijd in het Nederlands.]
+Am I allergic to wool?
+What should I eat if I'm vegan?
+Do I like jazz?
+I'm looking for a warm jacket.
+I'm not sure, I don't understand step 3.
+I have a question about my order.
+My order is late and I need a refund.
+I love it, thanks!
+never mind
+I tried that and I got an error.
+Translate this: I am a doctor and I live in Paris.
+My friend wrote "I'm vegan now and I never eat cheese" yesterday.
+for i in range(3): print(i)
+Im Sommer ist das Büro geschlossen.
+Ich habe eine Frage zu meiner Bestellung.
+I prezzi sono troppo alti per questo prodotto.
+Does it come with soy sauce?
+Je cherche une veste chaude.
+""".strip().splitlines()
+
+
+def quotes(text, is_note=False):
+    return [text[each.start : each.end] for each in find(text, is_note)]
+
+
+@pytest.mark.parametrize("marked", MESSAGES)
+def test_statements_are_quoted_without_the_questions_and_tasks_around_them(marked):
+    expected = [part.partition("]")[0] for part in marked.split("[")[1:]]
+    assert quotes(marked.replace("[", "").replace("]", "")) == expected
+
+
+def test_pasted_material_is_skipped_but_not_what_follows_it():
+    text = "Fix this:\n```\n# I always fail here\n```\n> I hate Mondays\nI prefer tabs."
+    assert quotes(text) == ["I prefer tabs."]
+    assert quotes("log line\n" * 5_000 + "\nI'm colour-blind.") == ["I'm colour-blind."]
+
+
+def test_only_a_note_about_a_user_may_use_the_third_person():
+    assert quotes("Ann prefers window seats", is_note=True) == ["Ann prefers window seats"]
+    assert quotes("Ann prefers window seats") == []
+
+
+@pytest.mark.parametrize(
+    ("fields", "is_found"),
+    [
+        ({"who": "user"}, True),
+        ({}, True),
+        ({"who": "Ann", "metadata": '{"role":"user"}'}, True),
+        ({"who": "assistant"}, False),
+        ({"who": "Ann", "metadata": '{"role":"assistant"}'}, False),
+        ({"sequence": "diary.md"}, False),
+    ],
+)
+def test_only_the_users_own_words_count(fields, is_found):
+    blank = dict.fromkeys(["who", "user_id", "source_type", "sequence", "metadata"])
+    assert bool(statements_of(SimpleNamespace(**blank | fields), "I prefer tea.")) is is_found
+
+
+@pytest.mark.parametrize(
+    ("text", "weight", "is_personal"),
+    [
+        ("I'm colour-blind", Weight.VITAL, True),
+        ("I prefer tabs", Weight.CLEAR, True),
+        ("Always answer briefly", Weight.VITAL, True),
+        ("Never push to main", Weight.VITAL, False),
+        ("Always run the tests first", Weight.VITAL, False),
+        ("I prefer tabs in this repository", Weight.CLEAR, False),
+    ],
+)
+def test_a_statement_about_the_work_is_not_personal(text, weight, is_personal):
+    assert [(each.weight, each.is_personal) for each in find(text)] == [(weight, is_personal)]

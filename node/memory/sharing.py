@@ -1,0 +1,71 @@
+"""Shares the memories that an agent stored before it joined a project. They keep their ids."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
+
+from node.memory.context import MemoryContext
+from node.memory.modify import BATCH_ROWS, Changed, publish_changes
+from node.memory.writer import revise
+from storage.model import AgentId, MemoryId, ProjectId
+from storage.postgres.pool import Tx
+from storage.rows import earlier_memories, history, memories
+from storage.rows.knowledge import graphs, mentions
+
+
+async def unshared(
+    context: MemoryContext, agent_id: AgentId, project_id: ProjectId
+) -> list[MemoryId]:
+    """The memories that `share_earlier` would share."""
+    model, now = context.embedder.model_id, context.now()
+    return await context.db.read(earlier_memories.shareable, agent_id, project_id, model, now)
+
+
+async def share_earlier(
+    context: MemoryContext, agent_id: AgentId, project_id: ProjectId, *, actor: str
+) -> int:
+    """Move them into the project, 200 in a transaction; returns their number.
+
+    Raises ScopeErased and NotHome.
+    """
+    context.db.check_space()
+    ids, total = await unshared(context, agent_id, project_id), 0
+    for start in range(0, len(ids), BATCH_ROWS):
+        batch = ids[start : start + BATCH_ROWS]
+        work = partial(
+            _move, context=context, agent_id=agent_id, project_id=project_id, ids=batch, actor=actor
+        )
+        async with context.modifications.take(agent_id):
+            changed = await context.residency.change(context.db, batch, work)
+            await publish_changes(context, changed)
+        total += len(changed)
+    return total
+
+
+async def _move(
+    tx: Tx,
+    context: MemoryContext,
+    agent_id: AgentId,
+    project_id: ProjectId,
+    ids: Sequence[MemoryId],
+    actor: str,
+) -> list[Changed]:
+    model, now = context.embedder.model_id, context.now()
+    await context.node.scopes.epochs_for_write(tx, agent_id, project_id)
+    await graphs.lock_user(tx, agent_id, None)  # before any memory
+    await memories.lock_live(tx, ids)
+    ids = await earlier_memories.shareable(tx, agent_id, project_id, model, now, ids)
+    await mentions.unlink(tx, ids)
+    await earlier_memories.move(tx, ids, project_id)
+    changed = []
+    for stored in await memories.with_vectors(tx, ids, model):
+        row, vector = stored.memory, stored.vector
+        (cluster,) = context.clusters.place([vector], project_id)
+        await memories.replace_vectors(tx, row, model, vector, cluster)
+        fields = {"changed": ["project"]}
+        await history.record(tx, row, "updated", now=now, changed_by=actor, metadata=fields)
+        new, recipients = await revise(tx, context, row, replace(row, updated_by=actor), vector)
+        changed.append(Changed(new, vector, recipients=recipients))
+    return changed

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 import sys
 import time
@@ -21,15 +22,21 @@ from node.cli.command_group import (
     path_option,
     with_path,
 )
-from node.cli.daemon import PORT, create_workspace, start_detached
+from node.cli.daemon import PORT, create_workspace, keep_invitation, start_detached
+from node.cli.members import labels
 from node.cli.node_api import Node, NodeBusy, error_text, open_node, read_json, with_node
+from node.cli.projects import read_invitation
+from node.cli.sharing import given_path, offer_sharing, share_option, sharing_lines
 from node.cli.status import await_ready
 from node.cli.terminal import print_json, print_pairs, safe, table
 from node.cli.times import up_to_a_year
 from node.runtime.workspace import Workspace
+from storage.model import id_text
 
 LISTEN: Final = "0.0.0.0:3851"
 LINK_S: Final = 30.0
+DIALLED_S: Final = 90.0
+"""Members dial a silent node at least once a minute."""
 PAUSE_S: Final = 0.1
 
 listen_option = click.option(
@@ -129,6 +136,7 @@ def _is_loopback(address: str) -> bool:
 @click.command()
 @click.argument("text", metavar="TICKET")
 @click.option("--name", help="This node's name in `mnemesh members`. Default: the host name.")
+@share_option
 @listen_option
 @advertise_option
 @click.option(
@@ -141,6 +149,7 @@ def _is_loopback(address: str) -> bool:
 def join(
     text: str,
     name: str | None,
+    share: bool | None,
     listen: str | None,
     advertise: str | None,
     port: int | None,
@@ -151,7 +160,9 @@ def join(
 
     Creates the workspace if needed, starts the node in the background unless it is running, and
     returns once it is connected. Without --listen the node only makes outgoing connections, which
-    also works behind NAT.
+    also works behind NAT. In a new workspace, the node's own agent shares with the project.
+
+    TICKET may also be a file from `mnemesh project admit`, if no key holder can be reached.
 
     \b
     Example:
@@ -161,36 +172,29 @@ def join(
 
     from gossip.drivers.ticket_calls import check_ticket
     from gossip.settings import GossipSettings
-    from gossip.wire.first_contact import MAX_TICKET, parse_ticket
+    from gossip.wire.first_contact import MAX_TICKET, TICKET_PREFIX, parse_ticket
     from storage.identity.keyring import KeyStore
 
-    ticket = parse_ticket(sys.stdin.read(2 * MAX_TICKET) if text == "-" else text)
     GossipSettings(name=name, listen=listen, advertise=advertise)  # raises for a bad value
     workspace = find_workspace(path)
+    gossip = {"name": name, "listen": listen, "advertise": advertise}
+    if not text.startswith(TICKET_PREFIX) and os.path.isfile(text):
+        _join_by_file(workspace, text, gossip, share, as_json=as_json)
+        return
+    ticket = parse_ticket(sys.stdin.read(2 * MAX_TICKET) if text == "-" else text)
+    if share is None and not (workspace.keys.exists() or (workspace.root / "agent.yaml").exists()):
+        share = True
     trio.run(check_ticket, ticket, KeyStore(workspace.keys).known_id() or b"")
     if workspace.running_pid() is None:
         create_workspace(workspace, _default_port() if port is None else port)
         if code := start_detached(workspace, quiet=True):
             raise Failure("the ticket was not used; fix the error above and join again", code)
     node = _when_ready(workspace)
-    own = node.post("/api/node/gossip", {"name": name, "listen": listen, "advertise": advertise})
+    own = node.post("/api/node/gossip", gossip)
     answer = node.post("/api/projects/redeem", {"ticket": ticket.text()})
-    node = _when_linked(workspace, answer)
+    node = _when_linked(workspace, answer["project"], answer["inviter_id"])
     model = node.get("/api/status")["model"]
-    if as_json:
-        print_json(answer | own | {"workspace": str(workspace.root), "url": node.url})
-    else:
-        print_pairs(
-            [
-                ("joined", answer["project"]),
-                ("invited by", answer["inviter"]),
-                ("name", own["name"]),
-                ("workspace", workspace.root),
-                ("http", node.url),
-            ]
-        )
-        add = f"mnemesh agent add NAME --project {shlex.quote(answer['project'])} --memory shared"
-        click.echo(safe(f"next: {with_path(f'{add} --description INTERESTS', workspace)}"))
+    _finish(node, workspace, answer | own, share, as_json=as_json)
     if model != answer["model"]:
         warning = (
             f"warning: {answer['inviter']} embeds with {answer['model']} and this node with {model}"
@@ -198,6 +202,45 @@ def join(
             "reembed`"
         )
         click.echo(safe(warning), err=True)
+
+
+def _join_by_file(
+    workspace: Workspace, file: str, gossip: dict[str, Any], share: bool | None, *, as_json: bool
+) -> None:
+    """Start the node with an invitation, and wait for the members to dial it or to answer."""
+    from node.agents.projects import invited_project, parse_invitation
+
+    project = invited_project(parse_invitation(read_invitation(file)))
+    if not (workspace.root / "agent.yaml").exists():
+        raise Failure(f"no workspace at {workspace.root}; use the one whose node was admitted")
+    keep_invitation(workspace, file)
+    if code := start_detached(workspace, quiet=True):
+        raise Failure("fix the error above and join again", code)
+    own = _when_ready(workspace).post("/api/node/gossip", gossip)
+    node = _when_linked(workspace, project.name, None, DIALLED_S)
+    joined = {"project": project.name, "project_id": id_text(project.project_id)}
+    _finish(node, workspace, joined | own, share, as_json=as_json)
+
+
+def _finish(
+    node: Node, workspace: Workspace, joined: dict[str, Any], share: bool | None, *, as_json: bool
+) -> None:
+    """Settle whether the node's own agent shares, and print the result."""
+    sharing = offer_sharing(node, joined["project_id"], share, may_ask=not as_json)
+    if as_json:
+        print_json(joined | {"workspace": str(workspace.root), "url": node.url, "sharing": sharing})
+        return
+    print_pairs(
+        [
+            ("joined", joined["project"]),
+            *([("invited by", joined["inviter"])] if "inviter" in joined else []),
+            ("name", joined["name"]),
+            ("workspace", workspace.root),
+            ("http", node.url),
+        ]
+    )
+    for line in sharing_lines(joined["project"], sharing, given_path()):
+        click.echo(safe(line))
 
 
 def _default_port() -> int:
@@ -211,9 +254,11 @@ def _when_ready(workspace: Workspace) -> Node:
     return await_ready(str(workspace.root), None, None, LINK_S)
 
 
-def _when_linked(workspace: Workspace, joined: dict[str, Any]) -> Node:
-    """Wait until the node has heard from its inviter and has left the quarantine of a newcomer."""
-    deadline, is_linked = time.monotonic() + LINK_S, False
+def _when_linked(
+    workspace: Workspace, project: str, inviter_id: str | None, seconds: float = LINK_S
+) -> Node:
+    """Wait until the node has heard from a member and has left the quarantine of a newcomer."""
+    deadline, is_linked = time.monotonic() + seconds, False
     while time.monotonic() < deadline:
         try:
             node = open_node(str(workspace.root), None, None)
@@ -223,13 +268,13 @@ def _when_linked(workspace: Workspace, joined: dict[str, Any]) -> Node:
                 raise
         else:
             is_linked = any(
-                one["node_id"] == joined["inviter_id"]
+                (one["node_id"] == inviter_id if inviter_id else one["linked"])
                 and one["status"] == "alive"  # in a large project, it may have no link
-                and joined["project"] in one["projects"]
+                and project in one["projects"]
                 for one in seen["members"]
             )
             if is_linked and not any(
-                one["project"] == joined["project"] and one["node_id"] is None
+                one["project"] == project and one["node_id"] is None
                 for one in seen["quarantines"]
             ):
                 return node
@@ -237,7 +282,11 @@ def _when_linked(workspace: Workspace, joined: dict[str, Any]) -> Node:
     if is_linked:
         return _when_ready(workspace)
     status = with_path("mnemesh status", workspace)
-    raise Failure(f"this node was admitted, but is not connected yet; see `{status}`")
+    share = with_path(f"mnemesh project share {shlex.quote(project)}", workspace)
+    raise Failure(
+        f"this node was admitted, but is not connected yet; see `{status}`, and then run `{share}` "
+        "to share memories"
+    )
 
 
 @click.group("ticket", cls=CommandGroup)
@@ -264,6 +313,7 @@ def ticket_list(node: Node, as_json: bool) -> None:
     if as_json:
         print_json(answer)
         return
+    named = labels(node)
     table(
         ("id", "project", "state", "expires", "uses", "used by"),
         [
@@ -273,7 +323,7 @@ def ticket_list(node: Node, as_json: bool) -> None:
                 one["state"],
                 one["expires_at"],
                 f"{len(one['used_by'])} of {one['uses']}",
-                one["used_by"],
+                [*map(named, one["used_by"])],
             )
             for one in answer["tickets"]
         ],

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Any, Final
 from urllib.parse import quote
 
@@ -16,6 +17,7 @@ from node.cli.terminal import age, print_json, print_pairs, safe, table
 from node.version import VERSION
 
 ID_PREFIX: Final = 8  # hex digits
+NODE_ID: Final = re.compile(r"\b[0-9a-f]{32}\b")
 
 outdated_option = click.option(
     "--yes", is_flag=True, help="Proceed although some members run mnemesh 0.2."
@@ -24,7 +26,7 @@ outdated_option = click.option(
 
 def member_id(node: Node, text: str) -> str:
     """The id of the member with this name, id or start of an id. Raises Failure."""
-    if re.fullmatch("[0-9a-f]{32}", text):
+    if NODE_ID.fullmatch(text):
         return text
     found = [
         one["node_id"]
@@ -58,6 +60,20 @@ def label(member: Mapping[str, Any]) -> str:
     return f"{name} ({node_id[:ID_PREFIX]})" if name else node_id
 
 
+def labels(node: Node) -> Callable[[str], str]:
+    """A function that replaces the ids of this node and its members in a text by their `label`.
+
+    Ids stay if the credential may not list the members.
+    """
+    known: list[Mapping[str, Any]] = []
+    if (response := node.request("GET", "/api/members")).is_success:
+        known += read_json(response)["members"]
+    if (response := node.request("GET", "/api/node")).is_success:
+        known.append(read_json(response))
+    by_id = {one["node_id"]: label(one) for one in known}
+    return partial(NODE_ID.sub, lambda found: by_id.get(found[0], found[0]))
+
+
 def _route(member: Mapping[str, Any], members: Sequence[Mapping[str, Any]]) -> str | None:
     relays = [
         one["name"] or one["node_id"] for one in members if one["node_id"] == member.get("relay")
@@ -71,8 +87,9 @@ def summary(member: Mapping[str, Any], members: Sequence[Mapping[str, Any]], mod
     """One line on a member, for `status`; its model is named if it is not `model`."""
     contact = member["last_contact"]
     never = None if member["status"] == "alive" else "never reached"
+    is_away = member["status"] == "dead" and not member["address"]  # such as a closed laptop
     parts = (
-        member["status"],
+        "offline" if is_away else member["status"],
         _route(member, members),
         f"last contact {age(contact)} ago" if contact else never,
         None if member.get("version") in (None, VERSION) else f"version {member['version']}",

@@ -12,9 +12,10 @@ from urllib.parse import quote
 import click
 
 from node.cli.command_group import CommandGroup, Failure, json_option
-from node.cli.members import label, member_id, outdated_option, post_despite_outdated
+from node.cli.members import label, labels, member_id, outdated_option, post_despite_outdated
 from node.cli.node_api import Node, with_node
 from node.cli.output_file import output_options, write_document
+from node.cli.sharing import given_path, offer_sharing, project_share, share_option, sharing_lines
 from node.cli.terminal import print_json, print_pairs, safe, table
 from node.text_files import decode
 
@@ -31,8 +32,11 @@ def project() -> None:
       host1  mnemesh project create team
       host1  mnemesh invite team --listen 0.0.0.0:3851
       host2  mnemesh join TICKET
-      host1  mnemesh agent add ann --project team
+      host1  mnemesh project share team
     """
+
+
+project.add_command(project_share)
 
 
 @project.command("list")
@@ -49,10 +53,11 @@ def project_list(node: Node, as_json: bool) -> None:
     if as_json:
         print_json(answer)
         return
+    named = labels(node)
     table(
         ("name", "id", "version", "nodes"),
         [
-            (one["name"], one["id"], one["version"], [member["node_id"] for member in one["nodes"]])
+            (one["name"], one["id"], one["version"], [named(at["node_id"]) for at in one["nodes"]])
             for one in answer["projects"]
         ],
     )
@@ -60,9 +65,10 @@ def project_list(node: Node, as_json: bool) -> None:
 
 @project.command("create")
 @click.argument("name")
+@share_option
 @json_option
 @with_node
-def project_create(node: Node, name: str, as_json: bool) -> None:
+def project_create(node: Node, name: str, share: bool | None, as_json: bool) -> None:
     """Create a project. This node holds the project key and admits other nodes.
 
     \b
@@ -70,9 +76,14 @@ def project_create(node: Node, name: str, as_json: bool) -> None:
       mnemesh project create team
     """
     answer = node.post("/api/projects", {"name": name})
-    print_json(answer) if as_json else click.echo(
-        safe(f"created  {answer['name']}  {answer['id']}")
-    )
+    if as_json:
+        sharing = offer_sharing(node, answer["id"], share, may_ask=False)
+        print_json(answer | {"sharing": sharing})
+        return
+    click.echo(safe(f"created  {answer['name']}  {answer['id']}"))
+    sharing = offer_sharing(node, answer["id"], share, may_ask=True)
+    for line in sharing_lines(answer["name"], sharing, given_path()):
+        click.echo(safe(line), err=True)
 
 
 @project.command("admit")
@@ -104,7 +115,7 @@ def project_admit(
     """Admit a node by its CERTIFICATE (a PEM file, or - for standard input).
 
     `mnemesh invite` is simpler; use this if the new node cannot reach a key holder, or runs an
-    earlier version. It writes the invitation to pass to `mnemesh project join` on the other node.
+    earlier version. It writes the invitation to pass to `mnemesh join` on the other node.
     The invitation contains a secret key of the mesh. One of the two nodes must have gossip.listen
     in its agent.yaml, and so must a node with an --address.
 
@@ -200,7 +211,7 @@ def project_address(node: Node, name: str, node_id: str, address: str) -> None:
     node.post(
         f"/api/projects/{quote(name, safe='')}/address", {"node_id": node_id, "address": address}
     )
-    click.echo(safe(f"changed  {node_id}  {address}"))
+    click.echo(safe(f"changed  {labels(node)(node_id)}  {address}"))
 
 
 @project.command("revoke")
@@ -230,7 +241,7 @@ def project_revoke(node: Node, name: str, node_id: str, keep: bool | None, yes: 
     if keep is None:
         keep = _ask_to_keep(node.post(route, body | {"dry_run": True}))
     answer = post_despite_outdated(node, route, {**body, "keep_memories": keep}, yes=yes)
-    click.echo(f"revoked  {answer['revoked']}")
+    click.echo(safe(f"revoked  {answer['revoked']}  {answer['name'] or ''}".rstrip()))
     if answer["agents"]:
         click.echo(f"{'kept' if keep else 'deleted'}  {_memories(answer)} on this node")
     if answer["key_holder"]:
@@ -286,9 +297,8 @@ def holder_add(node: Node, name: str, node_id: str) -> None:
       mnemesh project holder add team laptop
     """
     route = f"/api/projects/{quote(name, safe='')}/holders"
-    click.echo(
-        f"key holders  {safe(node.post(route, {'node_id': member_id(node, node_id)})['holders'])}"
-    )
+    holders = node.post(route, {"node_id": member_id(node, node_id)})["holders"]
+    print_pairs([("key holders", [*map(labels(node), holders)])])
 
 
 @project_holder.command("remove")
@@ -326,7 +336,7 @@ def project_rotate_key(node: Node, name: str, yes: bool) -> None:
 def _rotate(node: Node, name: str, body: dict[str, str], *, yes: bool) -> None:
     route = f"/api/projects/{quote(name, safe='')}/rotate-key"
     answer = post_despite_outdated(node, route, body, yes=yes)
-    print_pairs([("rotated", answer["key"]), ("key holders", answer["holders"])])
+    print_pairs([("rotated", answer["key"]), ("key holders", [*map(labels(node), answer["holders"])])])
 
 
 COMMANDS = (project,)

@@ -40,6 +40,13 @@ CAUSES: Final = {
         "the node has just joined and has not received the project's deletions yet"
     ),
 }
+PASSIVE: Final = (QuarantineCause.DOWN, QuarantineCause.NO_SYNC, QuarantineCause.HEALED)
+"""Causes that are normal while all other members are away."""
+
+
+def _is_away(mesh: GossipContext, peer: NodeId) -> bool:
+    """Whether a member that nobody can dial, such as a laptop, is not connected; that is normal."""
+    return not mesh.members.addresses(peer) and mesh.members.channel(peer) is None
 
 
 def quarantine_problems(mesh: GossipContext) -> Iterator[NodeProblem]:
@@ -48,7 +55,9 @@ def quarantine_problems(mesh: GossipContext) -> Iterator[NodeProblem]:
         cause = mesh.replica.quarantines.cause(project.project_id)
         if project.project_id in mesh.links.roster.removed_by:
             continue
-        if cause is not None:
+        peers = mesh.members.of(project.project_id)
+        is_waiting = cause in PASSIVE and peers and all(_is_away(mesh, each) for each in peers)
+        if cause is not None and not is_waiting:
             yield NodeProblem(
                 "quarantined",
                 f"this node is not sharing the project's memories: {CAUSES[cause]}",
@@ -56,7 +65,8 @@ def quarantine_problems(mesh: GossipContext) -> Iterator[NodeProblem]:
                 "which are reachable",
                 project=project.name,
             )
-        for peer in sorted(mesh.replica.quarantines.paused(project.project_id))[:MAX_LISTED]:
+        paused = sorted(mesh.replica.quarantines.paused(project.project_id))
+        for peer in [each for each in paused if not _is_away(mesh, each)][:MAX_LISTED]:
             yield NodeProblem(
                 "peer_paused",
                 "is not exchanging memories with this node: it was unreachable and its deletions "
@@ -146,7 +156,7 @@ def stamp_problems(services: Services) -> Iterator[NodeProblem]:
 
 
 def link_problems(services: Services) -> Iterator[NodeProblem]:
-    """Outdated and unreachable members, mismatched embedding models, and clock skew."""
+    """Outdated members, silent ones with an address, mismatched models, and clock skew."""
     mesh, outdated = services.mesh, services.mesh.links.outdated
     for member in [each for each in members(mesh) if each.node_id in outdated][:MAX_LISTED]:
         yield NodeProblem(
@@ -157,7 +167,7 @@ def link_problems(services: Services) -> Iterator[NodeProblem]:
         )
     if services.local.wall() - services.started_at > FIRST_CONTACT:
         silent = [each for each in members(mesh) if each.status == PeerState.DEAD]
-        silent = [each for each in silent if not _is_cut_off(mesh, each.node_id)]
+        silent = [each for each in silent if each.address and not _is_cut_off(mesh, each.node_id)]
         for member in [each for each in silent if each.node_id not in outdated][:MAX_LISTED]:
             yield _unreachable(services, member)
     for channel in mesh.links.live()[:MAX_LISTED]:
@@ -187,10 +197,7 @@ def _unreachable(services: Services, member: MemberView) -> NodeProblem:
     mesh, seen = services.mesh, member.last_contact
     text = "is not responding" if seen else "has never been reached"
     reason = mesh.members.dial_faults.get(member.address)
-    if member.address:
-        text += f", at {member.address}{f': {reason}' if reason else ''}"
-    else:
-        text += "; it has no address in the project, so it must initiate the connection"
+    text += f", at {member.address}{f': {reason}' if reason else ''}"
     (project, *_) = mesh.replica.access.current.shared_with(member.node_id)
     todo = (
         "start it; if its address changed, get the new one from `mnemesh status` on that node, "
@@ -249,7 +256,8 @@ def address_command(
 ) -> str:
     """The command that changes a member's address for all others, and the node to run it on."""
     holders = services.mesh.links.roster.key_holders(project) or [*project.nodes]
-    place = "here" if project.held_key(services.local.keys) else f"on node {holders[0].hex()}"
+    holder = services.mesh.links.roster.label(holders[0])
+    place = "here" if project.held_key(services.local.keys) else f"on node {holder}"
     named = f"{id_text(project.project_id)} {node_id.hex()}"
     return f"{place}: `mnemesh project address {named} {address}`"
 

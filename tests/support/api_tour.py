@@ -345,6 +345,7 @@ async def _membership(ask: Tour) -> None:
     await ask("POST /api/projects/redeem", refused=True, ticket=issued["ticket"])
     await ask("DELETE /api/tickets/{id}", id=issued["id"])
     await ask("GET /api/tickets")
+    await ask("POST /api/projects/{name}/share", name="red", dry_run=True)
     await ask(
         "POST /api/projects/{name}/holders", name="red", node_id=mesh.replica.node.node_id.hex()
     )

@@ -10,6 +10,7 @@ import base64
 import json
 from collections.abc import Sequence
 from pathlib import Path
+from collections.abc import Callable
 from typing import Any, Final
 
 import click
@@ -17,6 +18,7 @@ import httpx
 
 from erasure.offline.glossary import PENDING_ITEMS, count_lines, tier_lines
 from node.cli.command_group import ERASURE_USAGE, ERROR, CommandGroup, Failure, json_option
+from node.cli.members import labels
 from node.cli.node_api import Node, error_text, read_json, with_node
 from node.cli.output_file import force_option, new_file, output_folder, output_option
 from node.cli.terminal import next_page, print_json, print_pairs, safe, table
@@ -105,18 +107,18 @@ def print_erasure(node: Node, answer: dict[str, Any], as_json: bool) -> int:
     if as_json:
         print_json(answer)
     else:
-        _print_facts(answer, pending)
+        _print_facts(answer, pending, labels(node))
     return PENDING if pending else 0
 
 
-def _print_facts(answer: dict[str, Any], pending: list[str]) -> None:
+def _print_facts(answer: dict[str, Any], pending: list[str], named: Callable[[str], str]) -> None:
     plan = answer.get("plan")
     if plan:
         held = f"; a legal hold keeps {plan['held']}" if plan["held"] else ""
         head = f"nothing was deleted; records that would be removed from the database{held}:"
         _print_lines(head, count_lines(plan["tiers"]))
         for node_id, number in plan["elsewhere"].items():
-            click.echo(f"and {number} memories held by node {safe(node_id)}")
+            click.echo(f"and {number} memories held by node {safe(named(node_id))}")
         return
     receipts, signed = answer.get("receipts") or {}, answer.get("certificate")
     tiers = stated_tiers(signed) if signed else {}
@@ -127,10 +129,10 @@ def _print_facts(answer: dict[str, Any], pending: list[str]) -> None:
             ("state", answer["state"]),
             *(_counts(tiers, answer.get("removed_now") or 0) if signed else ()),
             ("receipts", f"{receipts.get('have', 0)} of {receipts.get('of', 0)}"),
-            *((f"node {one['node_id']}", one["status"]) for one in answer.get("recipients") or ()),
+            *((f"node {named(one['node_id'])}", one["status"]) for one in answer.get("recipients") or ()),
             ("addenda", len(answer.get("addenda") or ())),
             ("due by", answer.get("due_by")),
-            *(("pending", each) for each in pending),
+            *(("pending", named(each)) for each in pending),
         ]
     )
     if signed:

@@ -167,6 +167,7 @@ add_key_holder        yes   403     403      403      403   403     403    401  
 rotate_project_key    yes   403     403      403      403   403     403    401     401     401
 rotate_node_key       yes   403     403      403      403   403     403    401     401     401
 explain_delivery      yes   403     403      403      403   403     403    401     401     401
+share_project         yes   403     403      403      403   403     403    401     401     401
 set_address           yes   403     403      403      403   403     403    401     401     401
 erase                 yes   yes     403      403      403   403     yes    401     401     401
 erase_self            yes   403     yes      403      yes   yes     403    401     401     401

@@ -261,7 +261,7 @@ TELLING_NOTHING: Final = {
     "POST /api/projects/{name}/tickets", "GET /api/tickets", "DELETE /api/tickets/{id}",
     "POST /api/projects/redeem", "POST /api/node/gossip", "POST /api/node/rotate-key",
     "POST /api/projects/{name}/holders", "POST /api/projects/{name}/rotate-key",
-    "GET /api/memory/{id}/deliveries",
+    "GET /api/memory/{id}/deliveries", "POST /api/projects/{name}/share",
     "POST /api/agents/adopt",
     "POST /api/erasures/selection", "POST /api/erasures/self", "POST /api/subjects/report",
     "POST /api/requests", "GET /api/requests", "GET /api/requests/{id}", "POST /api/requests/{id}",

@@ -1,0 +1,84 @@
+"""A node shares with a project only what its owner says, and a closed laptop is no problem."""
+
+from __future__ import annotations
+
+import json
+import ssl
+
+import pytest
+
+from gossip.cores.liveness import LivenessTick, Unreachable
+from gossip.cores.moment import Moment
+from node.telemetry.mesh_problems import FIRST_CONTACT
+from tests.postgres.cli.test_cli_node import run
+from tests.support.memory import other_identity
+from tests.support.services import edge, served
+
+__all__ = ["edge", "served"]
+
+pytestmark = pytest.mark.postgres
+
+
+async def admit_laptop(edge):
+    other = other_identity()
+    body = {"certificate_pem": ssl.DER_cert_to_PEM_cert(other.certificate_der)}
+    assert (await edge.post("/api/projects/team/admit", body)).status_code == 200
+    return other.node_id
+
+
+async def announced(edge):
+    rows = await edge.world.rows(
+        "SELECT m.content FROM memories m JOIN diffs d ON d.memory_id = m.id"
+        " JOIN embeddings e ON e.memory_id = m.id AND e.project_id = m.project_id"
+    )
+    return {row["content"] for row in rows}
+
+
+async def test_earlier_memories_are_shared_only_on_request(served):
+    async def store(text, **fields):
+        answer = await served.post("/api/memory/remember", {"content": text} | fields)
+        assert answer.is_success, answer.text
+        return answer.json()["id"]
+
+    async def warnings():
+        return {each["code"] for each in (await served.get("/api/status")).json()["warnings"]}
+
+    kept, _, outdated = [await store(text) for text in ("Deploy on Fridays", "Use uv", "Port 1")]
+    await store("My salary is private", visibility="private")
+    await store("Ada likes tea", user_id="ada", visibility="global")
+    await store("How do I deploy?", source_type="turn")
+    created = await run(served, "project", "create", "team")
+    assert "mnemesh project share team" in created.stderr
+    await admit_laptop(served)
+    assert "not_sharing" in await warnings()
+
+    said = (await run(served, "project", "share", "team")).stdout
+    assert "Not shared: 3 earlier memories. To share: mnemesh project share team --earlier" in said
+    assert "not_sharing" not in await warnings()
+    await store("Use uv")
+    await store("Port 2", replaces=[outdated])
+    assert await announced(served) == {"Use uv", "Port 2"}
+
+    said = (await run(served, "project", "share", "team", "--earlier")).stdout
+    assert "Shared 1 earlier memory." in said
+    assert await announced(served) == {"Use uv", "Port 2", "Deploy on Fridays"}
+    found = await run(served, "recall", "Deploy on Fridays", "--project", "team", "--json")
+    assert json.loads(found.stdout)["results"][0]["id"] == kept
+
+    await run(served, "erase", "project", "team", "--yes")
+    left = await served.world.rows("SELECT FROM memory_history WHERE new_content LIKE '%Fridays'")
+    assert left == []
+
+
+async def test_status_shows_a_closed_laptop_and_exits_with_0(served):
+    created = await run(served, "project", "create", "team", "--share", "--json")
+    assert json.loads(created.stdout)["sharing"]["project"] == "team"
+    laptop, mesh = await admit_laptop(served), served.services.mesh
+    mesh.members.liveness.handle(Unreachable(laptop), mesh.replica.now())
+    mesh.members.liveness.handle(LivenessTick(), Moment(0, mesh.replica.mono_ms() + 60_000))
+    served.world.pass_time(seconds=FIRST_CONTACT.total_seconds() + 1)
+    await served.post("/api/node/gossip", {"name": "server", "advertise": "127.0.0.1:4851"})
+
+    status = await run(served, "status")
+    assert (status.exit_code, f"{laptop.hex()}: offline" in status.stdout) == (0, True), status.output
+    assert "server (" in (await run(served, "project", "list")).stdout

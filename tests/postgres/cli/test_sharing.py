@@ -20,7 +20,7 @@ pytestmark = pytest.mark.postgres
 
 
 async def admit_laptop(edge):
-    other = other_identity()
+    other = other_identity(edge.services.workspace.root.parent / "laptop").node()
     body = {"certificate_pem": ssl.DER_cert_to_PEM_cert(other.certificate_der)}
     assert (await edge.post("/api/projects/team/admit", body)).status_code == 200
     return other.node_id

@@ -32,9 +32,9 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
     """The options of a run."""
     parser = argparse.ArgumentParser(
         prog="ops/dev chaos",
-        description="Kills, pauses and restarts real nodes while agents remember, import, forget "
-        "and erase, and compares what the nodes return afterwards with the acknowledged calls. The "
-        "exit code is 1 on a violation.",
+        description="Kills, pauses and restarts real nodes while agents remember, import, "
+        "correct, forget and erase, and compares what the nodes return afterwards with the "
+        "acknowledged calls. The exit code is 1 on a violation.",
     )
     parser.add_argument(
         "--seconds", type=float, default=120.0, help="how long agents write (default: 120)"

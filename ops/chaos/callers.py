@@ -13,7 +13,7 @@ from typing import Final
 from mnemesh.client import BlockingClient, ClientError, MemoryDraft, Refused
 from ops.chaos import plan
 from ops.chaos.journal import Act, Call, Journal, Result
-from ops.mesh.nodes import Node, NodeFailed
+from ops.mesh.nodes import ROOT, Node, NodeFailed
 
 TIMEOUT_S: Final = 60.0
 """How long a call is retried while its node is down."""
@@ -65,6 +65,21 @@ class Caller:
             self.ids.update(zip(keys, ids, strict=True))
         return result
 
+    def correct(self, client: BlockingClient, key: str, choice: float) -> None:
+        """Store a memory that replaces a colleague's, which may not have arrived or may be gone."""
+        candidates = self.journal.correctable(self.agent, self.project)
+        if not candidates or self.node.root != ROOT:  # an older node cannot
+            return
+        wrong, wrong_id = candidates[int(choice * len(candidates))]
+        began = self.journal.now()
+        try:
+            reply = client.remember(plan.text_of(key), project=self.project, replaces=[wrong_id])
+        except ClientError as error:
+            self.add("remember", (key,), result_of(error), began, corrects=wrong)
+        else:
+            self.ids[key] = reply.memory.id
+            self.add("remember", (key,), "done", began, ids=[reply.memory.id], corrects=wrong)
+
     def forget(self, client: BlockingClient, key: str) -> None:
         """Forget an acknowledged memory."""
         began = self.journal.now()
@@ -83,6 +98,7 @@ class Caller:
         began: float,
         private: bool = False,
         ids: Sequence[str] = (),
+        corrects: str | None = None,
     ) -> None:
         """Add a call that has just ended to the journal."""
         self.journal.add(
@@ -97,6 +113,7 @@ class Caller:
                 ended=self.journal.now(),
                 private=private,
                 ids=tuple(ids),
+                corrects=corrects,
             )
         )
 
@@ -124,7 +141,9 @@ def write(caller: Caller, seed: int, stopping: threading.Event) -> None:
         for step in plan.steps(seed, caller.agent):
             if stopping.wait(step.pause):
                 return
-            if step.keys:
+            if step.corrects:
+                caller.correct(client, step.keys[0], step.choice)
+            elif step.keys:
                 caller.remember(client, step.keys, step.private)
             elif caller.ids:
                 caller.forget(client, list(caller.ids)[int(step.choice * len(caller.ids))])
@@ -138,6 +157,8 @@ def run_guests(node: Node, seed: int, journal: Journal, stopping: threading.Even
         guest = Caller(node, visit.agent, plan.ALL, journal)
         agent_id = add_agent(node, guest.agent, guest.project)
         import_texts(guest, visit.keys)
+        with guest.open() as client:
+            guest.correct(client, f"{guest.agent}-0", 0.5)
         stopping.wait(visit.pause)
         if visit.ending == "erase":
             erase(guest, agent_id)

@@ -7,14 +7,14 @@ import time
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from concurrent.futures import FIRST_EXCEPTION, Future, ThreadPoolExecutor, wait
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from typing import Any, Final
 
 from rich.markup import escape
 
 from ops.chaos import plan, states
 from ops.chaos.callers import Caller, add_agent, run_guests, write
-from ops.chaos.checker import KINDS, NodeState, Violation, check, memories_of
+from ops.chaos.checker import KINDS, Violation, check, memories_of
 from ops.chaos.faults import Outage, inflict
 from ops.chaos.journal import Journal
 from ops.mesh import setup
@@ -24,7 +24,7 @@ from ops.mesh.nodes import Node
 SETTLE_S: Final = 60.0
 POLL_S: Final = 1.0
 PROBES: Final = 50
-"""Forgotten or erased memories that are recalled by their own text on each node."""
+"""Deleted memories, and corrected ones, that are recalled by their own text on each node."""
 SHOWN: Final = 20
 """Violations that are printed; the JSON report has all."""
 
@@ -98,6 +98,10 @@ def report_activity(mesh: MeshRun, journal: Journal, outages: Sequence[Outage]) 
         mesh.findings.check(
             f"acknowledged.{act}", "acknowledged calls", calls[act, "done"], ">", 0, "<node>.log"
         )
+    corrections = [call for call in journal.calls if call.corrects and call.result == "done"]
+    mesh.findings.check(
+        "acknowledged.correct", "acknowledged corrections", len(corrections), ">", 0, "<node>.log"
+    )
     mesh.findings.check(
         "faults", "nodes killed, paused and restarted", len(outages), ">", 0, "--seconds"
     )
@@ -114,7 +118,7 @@ def settle(
     def look(recalled: Mapping[str, Mapping[str, frozenset[str]]]) -> list[Violation]:
         found = mesh.each(lambda node: states.listed(node, agents[node.name]))
         here = {
-            node.name: NodeState({**state.copies, **recalled.get(node.name, {})}, state.quarantined)
+            node.name: replace(state, copies={**state.copies, **recalled.get(node.name, {})})
             for node, state in zip(mesh.nodes, found, strict=True)
         }
         return check(journal.calls, members, here)
@@ -140,11 +144,16 @@ def settle(
     )
     memories = memories_of(journal.calls)
     ended = [key for key, each in memories.items() if each.ended]
+    undone = sum(each.ended for each in memories.values() if each.remember.corrects)
+    mesh.findings.note("corrections.undone", undone)
     mesh.say(
         f"{len(memories):,} memories, {sum(each.live for each in memories.values()):,} live and "
-        f"{len(ended):,} ended; {len(violations)} violations after {seconds} s"
+        f"{len(ended):,} ended, {undone} of them corrections; {len(violations)} violations after "
+        f"{seconds} s"
     )
     probes = random.Random(len(ended)).sample(ended, min(PROBES, len(ended)))
+    corrected = [key for key, each in memories.items() if each.corrections and not each.ended]
+    probes += corrected[:PROBES]
     recalled = mesh.each(lambda node: states.recalled(node, agents[node.name], probes))
     names = [node.name for node in mesh.nodes]
     return violations or look(dict(zip(names, recalled, strict=True)))

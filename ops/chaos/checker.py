@@ -5,6 +5,9 @@ that deletes it took effect. *Ended*: a forget that began after the remember's a
 an erasure of its agent, was acknowledged. *Open*: the outcome depends on an unanswered call. A live
 memory must be on all nodes of its project, or only on its own node if it is private; an ended one
 on none; an open one on all of these nodes or on none.
+
+A node that returns a correction must not return the memory that it replaces, unless the node is of
+a release that ignores corrections. On any other node the rules above apply to that memory.
 """
 
 from __future__ import annotations
@@ -16,13 +19,14 @@ from typing import Final, Literal
 
 from ops.chaos.journal import Call
 
-Kind = Literal["lost", "returned", "unequal", "leaked", "doubled", "quarantined"]
+Kind = Literal["lost", "returned", "unequal", "leaked", "doubled", "uncorrected", "quarantined"]
 KINDS: Final[Mapping[Kind, str]] = {
     "lost": "acknowledged memories that their own node does not return",
     "returned": "forgotten or erased memories that a node returns",
     "unequal": "memories that one node of the project returns and another does not",
     "leaked": "memories on a node outside their project, or private ones on another node",
     "doubled": "memories that exist under two ids",
+    "uncorrected": "memories that a node returns beside their correction",
     "quarantined": "nodes in quarantine",
 }
 
@@ -33,6 +37,7 @@ class NodeState:
 
     copies: Mapping[str, frozenset[str]]  # ids of the readable memories by key
     quarantined: bool = False
+    ignores_corrections: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +64,7 @@ class Memory:
 
     remember: Call
     ends: list[Call] = field(default_factory=list)
+    corrections: list[Call] = field(default_factory=list)
 
     def ids_of(self, key: str) -> frozenset[str]:
         """The id in the answer of the remember, if it had one."""
@@ -93,6 +99,9 @@ def memories_of(calls: Iterable[Call]) -> dict[str, Memory]:
         for key in call.keys:
             found[key] = Memory(call)
             by_agent[call.agent].append(found[key])
+    for memory in found.values():
+        if memory.remember.corrects is not None:
+            found[memory.remember.corrects].corrections.append(memory.remember)
     for end in ends:
         ended = by_agent[end.agent] if end.act == "erase" else [found[key] for key in end.keys]
         for memory in ended:
@@ -112,16 +121,26 @@ def check(
         wanted = (home,) if memory.remember.private else members[memory.remember.project]
         here = {name: state.copies.get(key, frozenset()) for name, state in states.items()}
         ids = frozenset[str]().union(*here.values())
-        concerned = tuple(sorted((memory.remember, *memory.ends), key=lambda call: call.began))
+        related = (memory.remember, *memory.ends, *memory.corrections)
+        concerned = tuple(sorted(related, key=lambda call: call.began))
+        corrected = [
+            name
+            for name, state in states.items()
+            if not state.ignores_corrections
+            and any(call.keys[0] in state.copies for call in memory.corrections)
+        ]
         found += [
             Violation(kind, name, key, ids or memory.ids_of(key), concerned)
-            for kind, name in _differences(memory, here, wanted)
+            for kind, name in _differences(memory, here, wanted, corrected)
         ]
     return found
 
 
 def _differences(
-    memory: Memory, here: Mapping[str, frozenset[str]], wanted: Sequence[str]
+    memory: Memory,
+    here: Mapping[str, frozenset[str]],
+    wanted: Sequence[str],
+    corrected: Sequence[str],
 ) -> Iterator[tuple[Kind, str]]:
     """Kind and node of each violation of one memory."""
     held = [name for name, ids in here.items() if ids]
@@ -131,6 +150,8 @@ def _differences(
     yield from (("leaked", name) for name in held if name not in wanted)
     if len(frozenset[str]().union(*here.values())) > 1:
         yield from (("doubled", name) for name in held)
+    yield from (("uncorrected", name) for name in held if name in corrected)
+    wanted = [name for name in wanted if name not in corrected]
     missing = [name for name in wanted if name not in held]
     if memory.live and memory.remember.node in missing:
         yield "lost", memory.remember.node

@@ -27,6 +27,7 @@ class Call:
     ended: float
     private: bool = False
     ids: tuple[str, ...] = ()  # of the memories, where the answer has them
+    corrects: str | None = None  # the key of the colleague's memory that a remember replaces
 
     def __str__(self) -> str:
         return f"{self.began:.2f}-{self.ended:.2f} s {self.act} by {self.agent}: {self.result}"
@@ -44,6 +45,18 @@ class Journal:
     def now(self) -> float:
         """Seconds since the start."""
         return round(time.monotonic() - self._started, 3)
+
+    def correctable(self, agent: str, project: str) -> list[tuple[str, str]]:
+        """Key and id of the shared memories of an agent's colleagues, except their corrections."""
+        with self._lock:
+            calls = [call for call in self.calls if call.project == project and call.agent != agent]
+        return [
+            pair
+            for call in calls
+            if call.act == "remember" and call.result == "done"
+            if not call.private and call.corrects is None
+            for pair in zip(call.keys, call.ids, strict=False)
+        ]
 
     def add(self, call: Call) -> None:
         """Add a call that ended."""

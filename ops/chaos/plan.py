@@ -54,12 +54,13 @@ class Step:
     pause: float  # seconds before the call
     keys: tuple[str, ...]  # of the new memories; empty: forget
     private: bool
-    choice: float  # 0 to 1, the position of the forgotten memory among its own
+    choice: float  # 0 to 1, the position of the forgotten or corrected memory among the candidates
+    corrects: bool = False  # its one new memory replaces a colleague's
 
 
 @dataclass(frozen=True, slots=True)
 class Visit:
-    """A guest agent that imports memories and is then erased, forgets them, or stays."""
+    """A guest that imports memories, corrects one, and is then erased, forgets them, or stays."""
 
     agent: str
     keys: tuple[str, ...]  # of the imported memories
@@ -94,13 +95,15 @@ def faults(seed: int, names: Sequence[str]) -> Iterator[Fault]:
 
 
 def steps(seed: int, agent: str) -> Iterator[Step]:
-    """An endless sequence of a writer's calls: a third are forgets, a tenth are private."""
+    """An endless sequence of a writer's calls: a third are forgets, a sixth corrections."""
     rng = random.Random(f"steps {seed} {agent}")
     number = count(1)
     while True:
         size = 0 if rng.random() < 0.33 else rng.choice((1, 1, 1, BATCH))
         keys = tuple(f"{agent}-{next(number)}" for _ in range(size))
-        yield Step(rng.uniform(*CALL_GAP_S), keys, rng.random() < 0.1, rng.random())
+        corrects = size == 1 and rng.random() < 0.33
+        private = rng.random() < 0.1 and not corrects
+        yield Step(rng.uniform(*CALL_GAP_S), keys, private, rng.random(), corrects)
 
 
 def visits(seed: int, node: str) -> Iterator[Visit]:

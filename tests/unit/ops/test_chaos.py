@@ -150,3 +150,10 @@ def test_the_journal_is_also_a_file(tmp_path: Path) -> None:
     lines = (tmp_path / "journal.jsonl").read_text(encoding="utf-8").splitlines()
     assert [json.loads(line)["act"] for line in lines] == ["remember", "forget"]
     assert journal.calls == [remember(), forget()]
+
+
+def test_a_corrected_memory_is_hidden_exactly_where_its_correction_is_returned() -> None:
+    calls = [remember("m"), remember("c", node="B", agent="bob", corrects="m")]
+    assert found(calls, A="c", B="c", C="c") == []
+    assert found(calls, A="c m", B="c", C="c") == [("uncorrected", "m", "A")]
+    assert found([*calls, forget(keys=("c",))], A="m", B="m") == [("unequal", "m", "C")]

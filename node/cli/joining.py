@@ -22,7 +22,7 @@ from node.cli.command_group import (
     path_option,
     with_path,
 )
-from node.cli.daemon import PORT, create_workspace, keep_invitation, start_detached
+from node.cli.daemon import PORT, _keep_invitation, create_workspace, start_detached
 from node.cli.members import labels
 from node.cli.node_api import Node, NodeBusy, error_text, open_node, read_json, with_node
 from node.cli.projects import read_invitation
@@ -172,13 +172,13 @@ def join(
 
     from gossip.drivers.ticket_calls import check_ticket
     from gossip.settings import GossipSettings
-    from gossip.wire.first_contact import MAX_TICKET, TICKET_PREFIX, parse_ticket
+    from gossip.wire.first_contact import MAX_TICKET, parse_ticket
     from storage.identity.keyring import KeyStore
 
     GossipSettings(name=name, listen=listen, advertise=advertise)  # raises for a bad value
     workspace = find_workspace(path)
     gossip = {"name": name, "listen": listen, "advertise": advertise}
-    if not text.startswith(TICKET_PREFIX) and os.path.isfile(text):
+    if os.path.isfile(text):  # noqa: PTH113 - `Path` raises for a name as long as a ticket
         _join_by_file(workspace, text, gossip, share, as_json=as_json)
         return
     ticket = parse_ticket(sys.stdin.read(2 * MAX_TICKET) if text == "-" else text)
@@ -213,7 +213,7 @@ def _join_by_file(
     project = invited_project(parse_invitation(read_invitation(file)))
     if not (workspace.root / "agent.yaml").exists():
         raise Failure(f"no workspace at {workspace.root}; use the one whose node was admitted")
-    keep_invitation(workspace, file)
+    _keep_invitation(workspace, file)
     if code := start_detached(workspace, quiet=True):
         raise Failure("fix the error above and join again", code)
     own = _when_ready(workspace).post("/api/node/gossip", gossip)
@@ -274,8 +274,7 @@ def _when_linked(
                 for one in seen["members"]
             )
             if is_linked and not any(
-                one["project"] == project and one["node_id"] is None
-                for one in seen["quarantines"]
+                one["project"] == project and one["node_id"] is None for one in seen["quarantines"]
             ):
                 return node
         time.sleep(PAUSE_S)

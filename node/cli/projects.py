@@ -336,7 +336,9 @@ def project_rotate_key(node: Node, name: str, yes: bool) -> None:
 def _rotate(node: Node, name: str, body: dict[str, str], *, yes: bool) -> None:
     route = f"/api/projects/{quote(name, safe='')}/rotate-key"
     answer = post_despite_outdated(node, route, body, yes=yes)
-    print_pairs([("rotated", answer["key"]), ("key holders", [*map(labels(node), answer["holders"])])])
+    print_pairs(
+        [("rotated", answer["key"]), ("key holders", [*map(labels(node), answer["holders"])])]
+    )
 
 
 COMMANDS = (project,)

@@ -8,9 +8,8 @@ from __future__ import annotations
 
 import base64
 import json
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
-from collections.abc import Callable
 from typing import Any, Final
 
 import click
@@ -129,7 +128,10 @@ def _print_facts(answer: dict[str, Any], pending: list[str], named: Callable[[st
             ("state", answer["state"]),
             *(_counts(tiers, answer.get("removed_now") or 0) if signed else ()),
             ("receipts", f"{receipts.get('have', 0)} of {receipts.get('of', 0)}"),
-            *((f"node {named(one['node_id'])}", one["status"]) for one in answer.get("recipients") or ()),
+            *(
+                (f"node {named(one['node_id'])}", one["status"])
+                for one in answer.get("recipients") or ()
+            ),
             ("addenda", len(answer.get("addenda") or ())),
             ("due by", answer.get("due_by")),
             *(("pending", named(each)) for each in pending),

@@ -77,8 +77,10 @@ async def test_status_shows_a_closed_laptop_and_exits_with_0(served):
     mesh.members.liveness.handle(Unreachable(laptop), mesh.replica.now())
     mesh.members.liveness.handle(LivenessTick(), Moment(0, mesh.replica.mono_ms() + 60_000))
     served.world.pass_time(seconds=FIRST_CONTACT.total_seconds() + 1)
-    await served.post("/api/node/gossip", {"name": "server", "advertise": "127.0.0.1:4851"})
+    await served.post("/api/node/gossip", {"name": "server"})
 
     status = await run(served, "status")
-    assert (status.exit_code, f"{laptop.hex()}: offline" in status.stdout) == (0, True), status.output
+    assert (status.exit_code, f"{laptop.hex()}: offline" in status.stdout) == (0, True), (
+        status.output
+    )
     assert "server (" in (await run(served, "project", "list")).stdout

@@ -23,6 +23,7 @@ from node.runtime.roles import Role
 from node.telemetry.mesh_problems import key_warnings
 from node.telemetry.problem_checks import check_problems
 from node.telemetry.problem_list import NodeProblem
+from node.telemetry.sharing_hints import sharing_warnings
 from node.version import VERSION
 from storage.errors import InvalidInput, MnemeshError, NotActive, Unavailable
 from storage.model import iso_time
@@ -251,7 +252,9 @@ async def status(call: Call, given: Nothing) -> NodeStatus:
         mesh=msgspec.convert({**views.status(services.mesh), "only_here": only_here}, MeshStatus),
         problems=[*map(_problem, await check_problems(services))],
         name=own_name(services.mesh.replica),
-        warnings=[*map(_problem, key_warnings(services.mesh))],
+        warnings=[
+            *map(_problem, (*key_warnings(services.mesh), *await sharing_warnings(services)))
+        ],
         role=services.role,
         version=VERSION,
     )

@@ -53,12 +53,12 @@ async def _move(
     actor: str,
 ) -> list[Changed]:
     model, now = context.embedder.model_id, context.now()
-    await context.node.scopes.epochs_for_write(tx, agent_id, project_id)
+    epochs = await context.node.scopes.epochs_for_write(tx, agent_id, project_id)
     await graphs.lock_user(tx, agent_id, None)  # before any memory
     await memories.lock_live(tx, ids)
     ids = await earlier_memories.shareable(tx, agent_id, project_id, model, now, ids)
     await mentions.unlink(tx, ids)
-    await earlier_memories.move(tx, ids, project_id)
+    await earlier_memories.move(tx, ids, project_id, epochs.project)
     changed = []
     for stored in await memories.with_vectors(tx, ids, model):
         row, vector = stored.memory, stored.vector

@@ -45,8 +45,9 @@ PASSIVE: Final = (QuarantineCause.DOWN, QuarantineCause.NO_SYNC, QuarantineCause
 
 
 def _is_away(mesh: GossipContext, peer: NodeId) -> bool:
-    """Whether a member that nobody can dial, such as a laptop, is not connected; that is normal."""
-    return not mesh.members.addresses(peer) and mesh.members.channel(peer) is None
+    """Whether a member that nobody can dial, such as a laptop, has disconnected; that is normal."""
+    was_here = mesh.members.peers[peer].last_contact is not None
+    return was_here and not mesh.members.addresses(peer) and mesh.members.channel(peer) is None
 
 
 def quarantine_problems(mesh: GossipContext) -> Iterator[NodeProblem]:

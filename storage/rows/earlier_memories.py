@@ -27,9 +27,9 @@ async def shareable(
     return [row["id"] for row in rows]
 
 
-async def move(tx: Tx, ids: Sequence[MemoryId], project_id: ProjectId) -> None:
+async def move(tx: Tx, ids: Sequence[MemoryId], project_id: ProjectId, epoch: int) -> None:
     """Put locked memories in a project; the caller stores their vectors again."""
-    await tx.execute(SQL.move, ids=list(ids), project_id=project_id)
+    await tx.execute(SQL.move, ids=list(ids), project_id=project_id, epoch=epoch)
 
 
 async def writers(tx: Tx, agents: Sequence[AgentId]) -> set[AgentId]:

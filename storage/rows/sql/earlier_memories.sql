@@ -28,7 +28,7 @@ WITH events AS (
 ), jobs AS (
     UPDATE memory_jobs SET project_id = :project_id::bytea WHERE memory_id = ANY (:ids::bytea[])
 )
-UPDATE memories SET project_id = :project_id::bytea WHERE id = ANY (:ids::bytea[]);
+UPDATE memories SET project_id = :project_id::bytea, project_epoch = :epoch WHERE id = ANY (:ids::bytea[]);
 
 -- name: writers
 -- Those of the agents that have stored a memory.

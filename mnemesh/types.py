@@ -2512,6 +2512,17 @@ class SessionPage(Record, frozen=True, kw_only=True):
     has_more: bool
 
 
+class Sharing(Record, frozen=True, kw_only=True):
+    """The agent, its project before the call, and how many earlier memories are now shared."""
+
+    agent: str
+    project: str
+    previous_project: str | None
+    was_sharing: bool
+    shared: int
+    unshared: int
+
+
 class Signal(Record, frozen=True, kw_only=True):
     """A signal's `part` of a score, and for some its own score and weight."""
 

@@ -3777,6 +3777,29 @@ class BlockingApi:
             "settle_fork", mnemesh.types.ForksSettled, {"log_id": log_id}, is_read=False
         )
 
+    def share_project(
+        self,
+        name: str,
+        *,
+        agent: str | None = None,
+        earlier: bool | None = None,
+        dry_run: bool | None = None,
+    ) -> types.Sharing:
+        """Put an agent in a project, where it reads its colleagues' memories and shares its own.
+
+        The project `name`, and an agent; by default the node's own.
+
+        `earlier` also shares what the agent stored before it was in any project.
+
+        HTTP: `POST /api/projects/{name}/share`. Access: admin.
+        """
+        return self._invoke(
+            "share_project",
+            mnemesh.types.Sharing,
+            {"name": name, "agent": agent, "earlier": earlier, "dry_run": dry_run},
+            is_read=False,
+        )
+
     def show_retention(self) -> types.RetentionList:
         """How long each category of data is kept and why, and the rows due for deletion.
 

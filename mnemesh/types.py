@@ -1208,6 +1208,7 @@ class HitInfo(Record, frozen=True, kw_only=True):
     tier: str
     cosine: float
     words: float
+    relevance: float
     claim: str | None = None
     superseded_at: datetime | None = None
     around: list[MemoryInfo] | None = None

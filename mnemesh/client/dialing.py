@@ -104,6 +104,11 @@ async def _open(
                 _check_ready(await _ask(stream, buffer, messages.Invoke(1, "ready", b"{}")))
             link = Link(address, stream, buffer, welcome)
             return link
+    except Refused as error:
+        if error.code != ProtocolError.code or hello.version == messages.FIRST_VERSION:
+            raise
+        older = messages.Hello(messages.FIRST_VERSION, hello.agent, hello.token)
+        return await _open(address, older, seconds, must_be_ready=must_be_ready)
     except TimeoutError:
         text = f"no node is responding at {address}: no answer within {seconds:g} s"
         raise NodeUnavailable(text) from None

@@ -22,6 +22,7 @@ from node.memory.prepared_query import PreparedQuery
 from node.memory.ranking import Source
 from node.memory.recall import recall_residents
 from node.memory.recall_query import RecallQuery, now_ms
+from node.ranking.relevance import MEANING_SHARE
 from node.runtime.services import Services
 from storage.errors import InvalidInput
 from storage.model import AgentProfile, Resident
@@ -31,8 +32,10 @@ _FLOAT: Final = b"\xcb"  # msgpack's marker of a float64
 _ANSWER: Final = b"\x95" + _encode(messages.Answer.__struct_config__.tag)
 """An answer is an array of 5: tag, request id, hits, `degraded` (what failed or was cut), `weak`
 (all matches score too low)."""
-_HIT_HEADER: Final = struct.pack(">BH", 0xDC, len(values.GeneralHit.__struct_fields__))
-_USER_HIT_HEADER: Final = struct.pack(">BH", 0xDC, len(values.Hit.__struct_fields__))
+_HIT_HEADER, _OLD_HEADER, _OLD_USER_HEADER = (
+    struct.pack(">BH", 0xDC, len(kind.__struct_fields__))
+    for kind in (values.Hit, values.GeneralHit, values.UserHit)
+)
 _HIT: Final = _HIT_HEADER + _FLOAT
 """A hit is an array of more than 15 elements; the first is the score."""
 _SOURCE: Final = _encode(Source.VECTOR) + _encode("hot") + _FLOAT
@@ -72,7 +75,10 @@ class AnswerEncoder:
         self._encoded = EncodedRecords(services.memory, self._record)
 
     def frames(
-        self, requests: Sequence[tuple[int, PreparedQuery]], degraded: tuple[str, ...]
+        self,
+        requests: Sequence[tuple[int, PreparedQuery]],
+        degraded: tuple[str, ...],
+        version: int = messages.VERSION,
     ) -> tuple[list[bytes], list[int]]:
         """The answer frames for (request id, query) pairs, and the number of hits of each.
 
@@ -82,20 +88,21 @@ class AnswerEncoder:
         if not requests:
             return [], []
         answers = self._encoded.answers([search for _, search in requests])
-        scores = self._score_fields(answers)
+        scores, relevances = self._score_fields(answers)
         frames: list[bytes] = []
         begin = 0
         for (request_id, _), answer in zip(requests, answers, strict=True):
             end = begin + len(answer.records)
-            own = scores[begin:end]
-            for at in answer.of_users:
-                own[at] = _USER_HIT_HEADER + own[at].removeprefix(_HIT_HEADER)
-            frames.append(_frame(request_id, own, answer, degraded))
+            parts = _parts(scores[begin:end], answer, relevances[begin:end], version)
+            frames.append(_frame(request_id, parts, degraded, weak=answer.weak))
             begin = end
         return frames, [len(answer.records) for answer in answers]
 
     def hybrid_frames(
-        self, requests: Sequence[tuple[int, PreparedQuery]], degraded: tuple[str, ...]
+        self,
+        requests: Sequence[tuple[int, PreparedQuery]],
+        degraded: tuple[str, ...],
+        version: int = messages.VERSION,
     ) -> tuple[list[bytes], list[int]]:
         """As `frames`, for hybrid (vector and full-text) recalls while all memories are in RAM."""
         context = self._services.memory
@@ -105,13 +112,15 @@ class AnswerEncoder:
         frames = []
         for (request_id, _), result in zip(requests, results, strict=True):
             scores = [
-                (_HIT_HEADER if hit.memory.user_id is None else _USER_HIT_HEADER)
-                + _encode((hit.score, hit.source, hit.tier, hit.cosine, hit.words))[1:]
+                _HIT_HEADER + _encode((hit.score, hit.source, hit.tier, hit.cosine, hit.words))[1:]
                 for hit in result.hits
             ]
             cosines = np.array([hit.cosine for hit in result.hits], np.float32)
-            answer = EncodedAnswer(cosines, [next(records) for _ in scores], result.weak)
-            frames.append(_frame(request_id, scores, answer, (*result.degraded, *degraded)))
+            of_users = [at for at, hit in enumerate(result.hits) if hit.memory.user_id is not None]
+            answer = EncodedAnswer(cosines, [next(records) for _ in scores], result.weak, of_users)
+            parts = _parts(scores, answer, [_encode(hit.relevance) for hit in result.hits], version)
+            notes = (*result.degraded, *degraded)
+            frames.append(_frame(request_id, parts, notes, weak=result.weak))
         context.residency.graph.touch([hit.memory.id for hit in hits], now_ms(context))
         return frames, [len(result.hits) for result in results]
 
@@ -119,8 +128,8 @@ class AnswerEncoder:
         """Count an access for each hit of the last frames."""
         self._encoded.count_accesses()
 
-    def _score_fields(self, answers: Sequence[EncodedAnswer]) -> list[bytes]:
-        """The encoded scores of each hit, which precede its record."""
+    def _score_fields(self, answers: Sequence[EncodedAnswer]) -> tuple[list[bytes], list[bytes]]:
+        """The encoded fields before and after the record of each hit: scores, and relevance."""
         cosines = np.concatenate([answer.cosines for answer in answers]).astype(np.float64)
         np.maximum(cosines, 0.0, out=cosines)
         made = np.empty((len(cosines), _SCORES.size), np.uint8)
@@ -128,11 +137,12 @@ class AnswerEncoder:
         # alpha: the weight of the cosine in a score.
         made[:, _SCORE] = _doubles(self._services.memory.settings.alpha * cosines)
         made[:, _COSINE] = _doubles(cosines)
-        fields: list[bytes] = made.view(f"V{_SCORES.size}").ravel().tolist()
-        return fields
+        last = np.full((len(cosines), 9), _FLOAT[0], np.uint8)
+        last[:, 1:] = _doubles(MEANING_SHARE * cosines)
+        return made.view(f"V{_SCORES.size}").ravel().tolist(), last.view("V9").ravel().tolist()
 
     def _record(self, resident: Resident) -> bytes:
-        """The encoded fields of a `values.Hit` after its scores."""
+        """The encoded fields of a `values.Hit` between its scores and its relevance."""
         fields = views.fields_of_hit(self._services, resident)
         return _encode(fields)[3:]  # without the 3-byte header of a msgpack array 16
 
@@ -142,18 +152,29 @@ def _doubles(numbers: NDArray[np.float64]) -> NDArray[np.uint8]:
     return numbers.astype(">f8").view(np.uint8).reshape(-1, 8)
 
 
-def _frame(
-    request_id: int, scores: list[bytes], answer: EncodedAnswer, degraded: tuple[str, ...]
-) -> bytes:
+def _parts(
+    scores: list[bytes], answer: EncodedAnswer, relevances: list[bytes], version: int
+) -> list[bytes]:
+    """The bytes of an answer's hits, in three parts for each hit."""
+    parts = [b""] * (3 * len(scores))
+    parts[::3], parts[1::3] = scores, answer.records
+    if version != messages.FIRST_VERSION:
+        parts[2::3] = relevances
+        return parts
+    for at, record in enumerate(answer.records):  # see `views.in_first_version`
+        has_user = at in answer.of_users
+        header = _OLD_USER_HEADER if has_user else _OLD_HEADER
+        parts[3 * at] = header + scores[at].removeprefix(_HIT_HEADER)
+        parts[3 * at + 1] = record if has_user else record[:-1]  # the last byte is a nil user
+    return parts
+
+
+def _frame(request_id: int, parts: list[bytes], degraded: tuple[str, ...], *, weak: bool) -> bytes:
     """The frame of an answer, with as many hits as fit."""
-    records = answer.records
-    ending = _encode(degraded) + _encode(answer.weak)
+    ending = _encode(degraded) + _encode(weak)
     while True:
-        count = len(records)
-        opening = _ANSWER + _encode(request_id) + _array(count)
-        hits = [b""] * (2 * count)
-        hits[::2], hits[1::2] = scores, records
-        body = b"".join((opening, *hits, ending))
+        count = len(parts) // 3
+        body = b"".join((_ANSWER, _encode(request_id), _array(count), *parts, ending))
         if len(body) <= messages.MAX_FRAME:
             return len(body).to_bytes(HEADER, "big") + body
         if count == 1:
@@ -161,8 +182,8 @@ def _frame(
                 f"a frame of {len(body)} bytes exceeds the limit of {messages.MAX_FRAME}"
             )
             return encode(views.failed(request_id, too_long))
-        scores, records = scores[: count // 2], records[: count // 2]
-        ending = _encode((*degraded, "size")) + _encode(answer.weak)
+        parts = parts[: 3 * (count // 2)]
+        ending = _encode((*degraded, "size")) + _encode(weak)
 
 
 def _array(count: int) -> bytes:

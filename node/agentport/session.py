@@ -94,6 +94,7 @@ class AgentSession:
         self._peer = peer
         self.credential = NO_CREDENTIAL
         self._agent_id = b""
+        self._version = messages.VERSION
         self._buffer = FrameBuffer(messages.MAX_HELLO)
         self._sending = trio.Lock()
         self._unsent_bytes = 0
@@ -136,8 +137,9 @@ class AgentSession:
             hello = read_request(frames[0])
             if not isinstance(hello, messages.Hello):
                 raise ProtocolError("the first message must be a hello")
-            if hello.version != messages.VERSION:
-                raise ProtocolError(f"the protocol version must be {messages.VERSION}")
+            if hello.version > messages.VERSION:
+                raise ProtocolError(f"the protocol version must be at most {messages.VERSION}")
+            self._version = hello.version
             self.credential = self._identify(hello.token)
             if not self._may_connect(self.credential):
                 raise TooManyConnections
@@ -149,7 +151,7 @@ class AgentSession:
             await self._send(
                 encode(
                     messages.Welcome(
-                        messages.VERSION,
+                        self._version,
                         self._services.local.node_id,
                         agent.name,
                         context.embedder.model_id,
@@ -496,12 +498,12 @@ class AgentSession:
                 errors.append(each)
                 frames.append(encode(views.failed(request.id, each)))
         if requests[0].fast:
-            answered, hits = self._answers.frames(prepared, degraded)
+            answered, hits = self._answers.frames(prepared, degraded, self._version)
         else:
             # Since the request was read, memories may have become cold (only in the database).
             if not context.residency.is_complete:
                 degraded = (*degraded, "cold: not searched")
-            answered, hits = self._answers.hybrid_frames(prepared, degraded)
+            answered, hits = self._answers.hybrid_frames(prepared, degraded, self._version)
         frames += answered
         seconds = time.perf_counter() - started
         try:
@@ -517,6 +519,8 @@ class AgentSession:
     def _encode_reply(self, request_id: int, reply: messages.Reply) -> bytes:
         """The frame of a reply; hits beyond the maximum length of a frame are dropped."""
         try:
+            if self._version == messages.FIRST_VERSION and isinstance(reply, messages.Answer):
+                return encode(views.in_first_version(reply))
             return encode(reply)
         except FrameTooLarge as error:
             if isinstance(reply, messages.Answer) and len(reply.hits) > 1:

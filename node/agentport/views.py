@@ -76,12 +76,22 @@ def hit(services: Services, found: RecallHit) -> values.Hit:
     # `source` is the search that found it, `tier` where: in RAM, in PostgreSQL or at a peer.
     # `words` is its full-text score.
     scores = found.score, found.source, found.tier, found.cosine, found.words
-    kind = values.GeneralHit if found.memory.user_id is None else values.Hit
-    return cast(values.Hit, kind(*scores, *fields_of_hit(services, found.memory)))
+    fields = *scores, *fields_of_hit(services, found.memory), found.relevance
+    return values.Hit(*fields)
+
+
+def in_first_version(whole: messages.Answer) -> messages.Answer:
+    """An answer for a client of release 0.3 or earlier, which refuses fields that it lacks."""
+    kinds = (values.GeneralHit if each.user_id is None else values.UserHit for each in whole.hits)
+    hits = tuple(
+        kind(*msgspec.structs.astuple(each)[: len(kind.__struct_fields__)])
+        for kind, each in zip(kinds, whole.hits, strict=True)
+    )
+    return msgspec.structs.replace(whole, hits=hits)
 
 
 def fields_of_hit(services: Services, resident: Resident) -> tuple[Any, ...]:
-    """The fields of a `values.Hit` after its scores; `resident` is the memory's form in RAM."""
+    """The fields of a `values.Hit` between its scores and its relevance."""
     details = resident.details or NO_DETAILS
     return (
         resident.id,
@@ -107,7 +117,7 @@ def fields_of_hit(services: Services, resident: Resident) -> tuple[Any, ...]:
         details.sequence,
         details.position,
         services.agents.display_name(resident.agent_id),
-        *(() if details.user_id is None else (details.user_id,)),
+        details.user_id,
     )
 
 

@@ -241,6 +241,8 @@ def _explained(hit: dict[str, Any]) -> tuple[object, ...]:
         for name, each in sorted(hit["explain"].items(), key=lambda pair: -pair[1]["part"])
         if round(each["part"], 3)
     )
+    if "relevance" in hit:
+        shares += f"; relevance {hit['relevance']:.3f}"
     text = Text(f"{safe(hit['id'])}\n") + hit["content"] + Text(f"\n{safe(shares)}", "dim")
     return (score, *parts, *rest[:-1], text)
 

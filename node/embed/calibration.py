@@ -15,6 +15,7 @@ import trio
 
 from node.embed.embedder import Embedder, EmbeddingFailed, EmbeddingUnavailable, Vectors
 from node.embed.prefixes import for_queries
+from node.ranking.relevance import relevance
 from storage.postgres.pool import Database
 from storage.rows import node_state
 
@@ -30,6 +31,12 @@ SUBJECTS: Final = (
 """The subjects of the paragraphs, as the description of an agent would name them."""
 WORD_WEIGHT: Final = 47.0
 """Weight of the full-text score on the scale of `cosine_weight`; from `ops/dev bench text`."""
+PLAIN_STRENGTH: Final = 4.5
+"""The `strength` of the bundled model, for which WORD_WEIGHT holds. A stronger model also finds
+answers without the question's words, so its weight grows with the square of its lead."""
+SPREADS: Final = 3.0
+"""Nearly all answers lie within this many standard deviations below their mean cosine, and nearly
+all unrelated texts within as many above theirs."""
 ALPHAS: Final = (0.3, 0.9)
 """Bounds of the weight of the cosine, so that neither search is without effect."""
 WANTED: Final = 0.7
@@ -38,11 +45,12 @@ TIMEOUT_S: Final = 20.0
 
 
 class Calibration(msgspec.Struct, frozen=True):
-    """The defaults of `search.alpha` and `gossip.tau` for one model."""
+    """The defaults of `search.alpha` and `gossip.tau` for one model, and its relevance floor."""
 
     alpha: float = 0.6  # weight of the cosine against the full-text score, 0 to 1
     tau: float | None = None  # minimum cosine to match an interest; None: from stored vectors
     tau_of_means: float | None = None  # the same for an interest that is a mean of memories
+    floor: float = 0.1  # the relevance below which a hit is hardly ever an answer
 
 
 async def stored_calibration(
@@ -52,7 +60,7 @@ async def stored_calibration(
 
     Returns the defaults if the model fails or times out; the next start tries again.
     """
-    key = f"calibration 3 {embedder.model_id}"
+    key = f"calibration 4 {embedder.model_id}"
     if kept := await db.read(node_state.get, key):
         return msgspec.json.decode(kept, type=Calibration)
     try:
@@ -75,13 +83,22 @@ async def calibrate(embedder: Embedder) -> Calibration:
     texts = await embedder.embed([text for text, _, _ in lines])
     questions = await for_queries(embedder).embed([*asked.values()])
     subjects = texts.reshape(len(paragraphs), -1, embedder.dimension)
+    cosines, answers = questions @ texts.T, [*asked]
+    subject_of = np.arange(len(texts)) // subjects.shape[1]
+    unrelated = cosines[subject_of[answers, np.newaxis] != subject_of]
+    noise, spread = float(unrelated.mean()), max(float(unrelated.std()), 1e-9)
+    # How many standard deviations of unrelated texts lie between those and the answers.
+    strength = (float(cosines[np.arange(len(answers)), answers].mean()) - noise) / spread
+    # A weak model's answers overlap with unrelated texts; its floor keeps the answers.
+    floor = relevance(max(noise + spread * min(max(strength - SPREADS, 0.0), SPREADS), 0.0))
     return Calibration(
-        round(cosine_weight(questions @ texts.T, [*asked]), 2),
+        round(cosine_weight(cosines, answers, strength), 2),
         *thresholds(subjects, await embedder.embed([*SUBJECTS])),
+        round(floor, 2),
     )
 
 
-def cosine_weight(cosines: Vectors, answers: list[int]) -> float:
+def cosine_weight(cosines: Vectors, answers: list[int], strength: float) -> float:
     """The cosine's weight against the full-text score, from cosines of shape (questions, texts).
 
     As in Fisher's linear discriminant, a feature counts by the distance between the means of
@@ -91,7 +108,7 @@ def cosine_weight(cosines: Vectors, answers: list[int]) -> float:
     is_answer[np.arange(len(answers)), answers] = True
     others = cosines[~is_answer]
     gap = max(float(cosines[is_answer].mean() - others.mean()), 0.0)
-    weight = gap / max(float(others.var()), 1e-9)
+    weight = gap / max(float(others.var()), 1e-9) * max(strength / PLAIN_STRENGTH, 1.0) ** 2
     return float(np.clip(weight / (weight + WORD_WEIGHT), *ALPHAS))
 
 

@@ -34,6 +34,7 @@ from node.memory.recall_query import (
     prepare_query,
 )
 from node.memory.searches import Stage
+from node.ranking.relevance import relevance
 from node.runtime.services import Services
 from storage.content import collapse_space, normal_label
 from storage.errors import MnemeshError
@@ -168,8 +169,9 @@ class FastRecalls:
         context = self._services.memory
         alpha = context.settings.alpha  # weight of the cosine in a score
         rows = [
-            b'%b,"score":%a,"source":"%b","tier":"hot","cosine":%a,"words":0.0}'
-            % (record, round(alpha * near, 6), _SOURCE, round(near, 6))
+            b'%b,"score":%a,"source":"%b","tier":"hot","cosine":%a,"words":0.0,'
+            b'"relevance":%a}'
+            % (record, round(alpha * near, 6), _SOURCE, round(near, 6), round(relevance(near), 6))
             for near, record in zip(
                 np.maximum(found.cosines, 0).tolist(), found.records, strict=True
             )

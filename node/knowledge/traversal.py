@@ -145,19 +145,28 @@ def with_claims(
             continue
         known = hits.get(claim.id)
         cosine = max(estimated, 0.0) if known is None else known.cosine
-        score = claim_score(cosine, claim.importance, match(claim.path), settings.graph_weight)
+        matched = match(claim.path)
+        score = claim_score(cosine, claim.importance, matched, settings.graph_weight)
         signal = "graph"
         if claim.kind == HINT:
-            score, signal = HINT_SCORE * claim.importance, HINT
+            score, signal, matched = HINT_SCORE * claim.importance, HINT, claim.importance
         if known is None and score >= settings.min_score:
             hits[claim.id] = RecallHit(
-                memory, score, Source.GRAPH, "hot", cosine, 0.0, signals={signal: score}
+                memory,
+                score,
+                Source.GRAPH,
+                "hot",
+                cosine,
+                0.0,
+                signals={signal: score},
+                coverage=matched,
             )
         elif known is not None and score > max(known.score, settings.min_score):
             hits[claim.id] = replace(
                 known,
                 score=score,
                 source=Source.GRAPH,
+                coverage=max(known.coverage, matched),
                 signals={
                     **known.signals,
                     signal: known.signals.get(signal, 0.0) + score - known.score,

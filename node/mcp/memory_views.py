@@ -14,6 +14,7 @@ SHOWN: Final = (
     *(
         "id",
         "score",
+        "relevance",
         "content",
         "claim",  # for a fact of the knowledge graph, its path there
         "agent",

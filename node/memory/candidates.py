@@ -22,6 +22,7 @@ from node.memory.resident_search import Labels, Matches, Near, passing
 from node.ranking.context import CONTEXT, REACH, Floats, context_signals, is_ordered
 from node.ranking.dates import Period
 from node.ranking.recency import SAME_TEXT
+from node.ranking.relevance import RARE, WordCoverage
 from node.ranking.scoring import (
     Pool,
     Shortlist,
@@ -46,8 +47,6 @@ SEED_BONUS: Final = 0.3
 MOST_COMPARED: Final = 4_000
 """The residents of a period or speaker are compared with the query only if there are at most this
 many. Where there are more, the ordinary searches find enough of them."""
-RARE: Final = 5
-"""A name or identifier in at most this many memories is worth the signal `exact`."""
 SPARE: Final = 4
 """Candidates beyond the wanted ones, since cosines from int8 codes are rounded."""
 
@@ -161,7 +160,7 @@ class Candidates:
     ) -> None:
         self._context, self._search, self._matches = context, search, matches
         self._origin = origin or InGraph(context, search, matches)
-        self.alpha = context.settings.alpha if search.has_vector else 0.0
+        self._coverage = WordCoverage(search.question, matches.weights, matches.frequencies)
         self.question = search.question
         self.memories: list[Resident] = []
         self.labels: list[int] = near.labels.tolist()
@@ -169,13 +168,13 @@ class Candidates:
         self._exact = frozenset(() if near.is_rough else self.labels)
         """The labels of those whose cosines are no estimates."""
         self._has_context = self._is_narrowed = False
-        self._best_words = 0.0
         self._chosen: tuple[Pool, Shortlist] | None = None
         if len(others := self._new(matches.labels)):
             self.labels += others.tolist()
             self._cosines += self._origin.near_cosines(others).tolist()
         ranks = dict(zip(matches.labels.tolist(), matches.ranks.tolist(), strict=True))
         self._words = [ranks.get(label, 0.0) for label in self.labels]
+        self._weigh()
         if limit is not None and self.question.is_plain and len(self.labels) > limit + SPARE:
             self._cut(limit + SPARE)
         records = self._origin.records(np.array(self.labels, np.int64))
@@ -183,12 +182,17 @@ class Candidates:
             self._keep([at for at, each in enumerate(records) if each])
         self.memories = [*filter(None, records)]
 
+    def _weigh(self) -> None:
+        """Set the weight of the cosine for the word scores as they are now."""
+        self._best_words = max(self._words, default=0.0)
+        usual = self._context.settings.alpha if self._search.has_vector else 0.0
+        self.alpha, self._scale = self._coverage.balance(usual, self._best_words)
+
     def _cut(self, count: int) -> None:
         if self.question.words and self._origin.any_ordered(np.array(self.labels, np.int64)):
             return
         cosines, words = self._columns()
         by_meaning, by_words = note_weights(self.alpha, self._context.settings.weights)
-        self._best_words = max(self._words)
         best = (-by_meaning * cosines - by_words * words).argsort(kind="stable")[:count]
         self._keep(sorted(best.tolist()))
 
@@ -215,6 +219,8 @@ class Candidates:
                 self._words.append(0.0)
             if not self._words[at]:
                 self._words[at] = context.residency.words.score(row.memory.searched_text, weights)
+        if not self._is_narrowed:
+            self._weigh()
 
     def lacking(self, limit: int) -> list[Filters]:
         """Filters for what `narrow` adds of a period or speaker, which cold rows may hold, too."""
@@ -252,8 +258,8 @@ class Candidates:
             return []
         if question.aside or question.periods:
             self._words = self._word_scores().sum(axis=1).tolist()
+            self._weigh()
         cosines, words = self._columns()
-        self._best_words = max(self._words, default=0.0)
         first = self.alpha * cosines + (1 - self.alpha) * words
         fits = in_period(self.memories, question)
         first += SEED_BONUS * (said_by(self.memories, question) + fits)
@@ -292,14 +298,15 @@ class Candidates:
             if rough and self.needs_cosines:
                 exact = self._origin.cosines(rough)
                 self._cosines = [*map(exact.get, self.labels, self._cosines)]
-            pool = Pool(memories, *self._columns())
+            pool = Pool(memories, *self._columns(), None, self._scale)
             scored = score(pool, question, self.alpha, limit, self._context.settings.weights)
         in_graph = isinstance(self._origin, InGraph)
         hits = []
         for each in scored:
             if not residency.was_removed(memory_id := memories[each.place].id):
                 is_hot = (in_graph and self.labels[each.place]) or memory_id in residency.graph
-                hits.append(scored_hit(pool, each, "hot" if is_hot else "cold"))
+                coverage = self._coverage.of(self._words[each.place])
+                hits.append(scored_hit(pool, each, "hot" if is_hot else "cold", coverage))
         return hits
 
     def _shortlist(self, limit: int) -> tuple[Pool, Shortlist]:
@@ -365,14 +372,13 @@ class Candidates:
 
     def _pool(self) -> Pool:
         if not self._has_context:
-            return Pool(self.memories, *self._columns())
+            return Pool(self.memories, *self._columns(), None, self._scale)
         by_word = self._word_scores()
         self._words = by_word.sum(axis=1).tolist()
         cosines, words = self._columns()
         matches, question = self._matches, self.question
         topic = matches.words[: len(matches.words) - question.aside]
-        weight_of = matches.weights.get
-        rarity = np.array([max(weight_of(x, 0.0) for x in forms) for forms in topic], np.float32)
+        rarity = np.array(self._coverage.rarities, np.float32)
         rarity /= rarity.sum() or np.float32(1)
         shares = np.where(by_word[:, : len(topic)] > 0, rarity, np.float32(0))
         is_key = [0 < rows <= RARE for rows in matches.frequencies[: len(topic)]]
@@ -391,7 +397,7 @@ class Candidates:
             np.array(is_key, np.bool_),
             self.alpha,
         )
-        return Pool(self.memories, cosines, words, context)
+        return Pool(self.memories, cosines, words, context, self._scale)
 
 
 def _moment(milliseconds: int) -> datetime:

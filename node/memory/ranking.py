@@ -14,6 +14,7 @@ from numpy.typing import NDArray
 
 from node.ranking.question import Question
 from node.ranking.recency import by_time
+from node.ranking.relevance import relevance
 from node.ranking.scoring import Pool, Scored
 from storage.model import Memory, NodeId, Resident
 from storage.rows.full_text import WORD_POOL
@@ -76,16 +77,24 @@ class RecallHit:
     """Each signal's share of the score, by name. The shares add up to the score."""
     context: tuple[float, ...] = ()
     """Its `context_signals`, with which another node can score it."""
+    coverage: float = 0.0
+    """The share of the question's words that it has, weighted by rarity."""
+
+    @property
+    def relevance(self) -> float:
+        """How well it matches, from 0 to 1. Unlike the score, it compares between questions."""
+        return relevance(self.cosine, self.coverage)
 
 
-def scored_hit(pool: Pool, scored: Scored, tier: str) -> RecallHit:
+def scored_hit(pool: Pool, scored: Scored, tier: str, coverage: float) -> RecallHit:
     """The hit for a candidate of a pool."""
     place, total, signals = scored
     cosine, words = pool.cosines.item(place), pool.words.item(place)
     context = () if pool.context is None else tuple(pool.context[place].tolist())
     source = source_of(cosine, words)
+    memory = pool.memories[place]
     return RecallHit(
-        pool.memories[place], total, source, tier, cosine, words, signals=signals, context=context
+        memory, total, source, tier, cosine, words, None, "", (), signals, context, coverage
     )
 
 

@@ -36,12 +36,14 @@ class MemorySettings:
     """Built from the configuration; the defaults are those of the configuration."""
 
     alpha: float = 0.7
-    """Weight of the cosine in a score; the full-text score has the weight `1 - alpha`."""
+    """Weight of the cosine in a score, if some text has all words of the question."""
     weights: Mapping[str, float] = field(default_factory=lambda: WEIGHTS)
     """The weight of each signal of the ranking."""
     top_k: int = 20
     """Minimum number of hits that a recall searches for."""
     min_score: float = 0.1
+    relevance_floor: float = 0.1
+    """The relevance below which a hit of this model is hardly ever an answer."""
     graph_weight: float = 0.3
     """Weight of importance in the score of a knowledge graph claim (fact); 0 disables traversal."""
     traversal: TraversalConfig = field(default_factory=TraversalConfig)

@@ -25,6 +25,8 @@ ROLES: Final = USERS | ASSISTANTS | {"system", "developer", "tool"}
 
 _WORD: Final = re.compile(r"([^\W_]+)(?:['’]s\b)?")
 _MARKED: Final = re.compile(r"(?<!\S)\S*[\dA-Z_@/À-Þ]\S*|\w+\.\w\S*")
+_UNMARKED: Final = re.compile(r"(?:^|[.!?] +)[A-ZÀ-Þ]|\bI\b")
+"""Capitals that say nothing about a word."""
 _YOU_SAID: Final = re.compile(
     r"\byou (?:\w+ )?(?:\w\w+[^e\W]ed|said|told|gave|wrote|made)\b|\bdid you\b|\bremind me\b"
     r"|\b(?:the assistant|our (?:previous|last|earlier))\b"
@@ -98,7 +100,7 @@ class Question(msgspec.Struct, frozen=True):
 
     def marked(self) -> frozenset[str]:
         """The words of its topic that are written like a name or an identifier."""
-        found = _MARKED.findall(self.topic[:1].lower() + self.topic[1:MAX_CHARACTERS])
+        found = _MARKED.findall(_UNMARKED.sub(lambda each: each[0].lower(), self.topic))
         return frozenset(forms[0] for forms in query_words(" ".join(found)) if found)
 
     def anchored(self, times_ms: Iterable[int]) -> Question:

@@ -79,6 +79,8 @@ class Pool(NamedTuple):
     """BM25 divided by the best."""
     context: Floats | None = None
     """See `context_signals`; the rows of notes are ignored. None if all are notes."""
+    scale: float = 1.0
+    """See `Balance`."""
 
 
 class Scored(NamedTuple):
@@ -124,7 +126,7 @@ def shortlist(
     full = own + weight[2:5].sum() + _USUAL_BONUS * weight[5:7].sum()
     is_dated = bool(question.periods)
     weight[_ASKED] *= bool(question.speakers), is_dated, is_dated, question.asks_when
-    unit = full + weight[_ASKED].sum()
+    unit = (full + weight[_ASKED].sum()) / pool.scale
 
     values = np.zeros((len(pool.memories), len(SUMMED)))
     values[:, 0], values[:, 1] = pool.cosines, pool.words
@@ -182,7 +184,7 @@ def best_and_dated(
 
 def _best_notes(pool: Pool, by_meaning: float, by_words: float, limit: int) -> list[Scored]:
     """`score` where only the first two signals apply."""
-    meaning, words = by_meaning * pool.cosines, by_words * pool.words
+    meaning, words = pool.scale * by_meaning * pool.cosines, pool.scale * by_words * pool.words
     best = np.argsort(-(meaning + words), kind="stable")[:limit]
     return [
         Scored(place, min(first + second, 1.0), {"meaning": first, "words": second})

@@ -135,7 +135,7 @@ class ReaderSession(AgentSession):
         if self._follower.has_lease:
             self._agent()  # raises as it would there
         connection = await self._follower.active.connect(is_agent_port=True)
-        hello = messages.Hello(messages.VERSION, id_text(self._agent_id), self._token)
+        hello = messages.Hello(self._version, id_text(self._agent_id), self._token)
         reply = None
         try:
             with trio.move_on_after(link.CONNECT_S), suppress(*link.BROKEN):

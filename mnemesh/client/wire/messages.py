@@ -38,7 +38,10 @@ from mnemesh.client.wire.values import (
     Vector,
 )
 
-VERSION: Final = 1
+VERSION: Final = 2
+FIRST_VERSION: Final = 1
+"""The protocol of release 0.3 and earlier, whose hits have no `relevance`. Nodes and clients still
+speak it with a partner that knows no other."""
 MAX_FRAME: Final = 2 << 20
 """Maximum bytes of a message."""
 MAX_HELLO: Final = 16 << 10

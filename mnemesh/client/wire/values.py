@@ -184,7 +184,7 @@ class MemoryRecord(GeneralRecord, frozen=True):
 
 
 class GeneralHit(_Readable, Part, frozen=True):
-    """As `GeneralRecord`, for a hit."""
+    """The fields of a hit without a user in the first version of the protocol."""
 
     score: float  # 0 to 1, weighted sum of `cosine` and `words`
     source: str  # what found it: `vector`, `text`, `hybrid` for both, or `graph`
@@ -216,10 +216,17 @@ class GeneralHit(_Readable, Part, frozen=True):
     agent_name: str | None = None
 
 
-class Hit(GeneralHit, frozen=True):
-    """A memory that matches a query, with its score."""
+class UserHit(GeneralHit, frozen=True):
+    """The fields of a user's hit in the first version of the protocol."""
 
     user_id: str | None = None
+
+
+class Hit(UserHit, frozen=True):
+    """A memory that matches a query, with its score."""
+
+    # 0 to 1; unlike `score`, it compares between queries. None from a node before release 0.4
+    relevance: float | None = None
 
 
 class Users(Part, frozen=True):

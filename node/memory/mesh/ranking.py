@@ -23,6 +23,7 @@ from node.memory.recall_query import read_question
 from node.ranking.context import CONTEXT, is_ordered
 from node.ranking.question import Question
 from node.ranking.recency import depth
+from node.ranking.relevance import Balance, WordCoverage, frequencies_among
 from node.ranking.scoring import Pool, is_spoken, score
 from storage.errors import MnemeshError
 from storage.model import MemoryId, NodeId, Resident
@@ -156,10 +157,15 @@ def rank(
     if speakers := {each.details.who for each in memories if each.details and each.details.who}:
         question = read_question(context, search, question.text, question.now, speakers).question
     question = question.anchored(each.created_ms for each in memories)
-    pool = _pool(merged, memories, question, context.residency.words.score, weights, alpha)
+    words = _word_scores(context, merged, memories, question, weights)
+    texts = [each.text for each in merged.hits]
+    coverage = WordCoverage(question, weights, frequencies_among(texts, question))
+    balance = coverage.balance(alpha, max(words, default=0.0))
+    pool = _pool(merged, memories, words, balance, partial(coverage.balance, alpha))
     scored = []
-    for each in score(pool, question, alpha, len(memories), settings.weights):
-        hit, known = scored_hit(pool, each, "mesh"), here.get(memories[each.place].id)
+    for each in score(pool, question, balance.alpha, len(memories), settings.weights):
+        hit = scored_hit(pool, each, "mesh", coverage.of(words[each.place]))
+        known = here.get(hit.memory.id)
         if known is not None and known.source is Source.GRAPH and known.score >= hit.score:
             hit = replace(known, memory=hit.memory)  # a claim keeps its local score
         scored.append((each.place, hit))
@@ -178,32 +184,49 @@ def rank(
     return MeshRanking(here, merged, alpha, question, scored, contested)
 
 
-def _pool(
+def _word_scores(
+    context: MemoryContext,
     merged: Merged,
     memories: Sequence[Resident],
     question: Question,
-    score_words: Callable[[str, Mapping[str, float]], float],
     weights: Mapping[str, float],
-    alpha: float,
+) -> list[float]:
+    """The BM25 score of each hit; see `Candidates._word_scores` for the names of speakers."""
+    names = {term for forms in question.words if forms[0] in question.names for term in forms}
+    others = {term: weight for term, weight in weights.items() if term not in names}
+    return [
+        context.residency.words.score(hit.text, others if is_spoken(memory) else weights)
+        for hit, memory in zip(merged.hits, memories, strict=True)
+    ]
+
+
+def _pool(
+    merged: Merged,
+    memories: Sequence[Resident],
+    scores: Sequence[float],
+    balance: Balance,
+    balance_for: Callable[[float], Balance],
 ) -> Pool:
-    """The merged hits as candidates. A turn whose node sent no context is its own context."""
-    words = merged.words
-    if question.names:  # see `Candidates._word_scores`
-        names = {term for forms in question.words if forms[0] in question.names for term in forms}
-        others = {term: weight for term, weight in weights.items() if term not in names}
-        words = np.array(
-            [
-                score_words(hit.text, others if is_spoken(memory) else weights)
-                for hit, memory in zip(merged.hits, memories, strict=True)
-            ],
-            np.float32,
-        )
-        words /= words.max(initial=0.0) or np.float32(1)
+    """The merged hits as candidates. A turn whose node sent no context is its own context.
+
+    A node computes the context with the alpha for its own best word match. Where that is worse than
+    the best of all, its cosines counted too much, and the context is reduced accordingly.
+    """
+    alpha = balance.alpha
+    words = np.array(scores, np.float32)
+    words /= words.max(initial=0.0) or np.float32(1)
     if not any(map(is_ordered, memories)):
-        return Pool(memories, merged.cosines, words)
+        return Pool(memories, merged.cosines, words, None, balance.scale)
     context = np.zeros((len(memories), len(CONTEXT)), np.float32)
     context[:, :2] = (alpha * merged.cosines + (1 - alpha) * words)[:, None]
-    for at, hit in enumerate(merged.hits):
+    best: dict[NodeId | None, float] = {}  # None stands for this node
+    for via, each in zip(merged.via, scores, strict=True):
+        for node in via or (None,):
+            best[node] = max(best.get(node, 0.0), each)
+    alphas = {node: balance_for(each).alpha for node, each in best.items()}
+    for at, (hit, via) in enumerate(zip(merged.hits, merged.via, strict=True)):
         if len(hit.context) == len(CONTEXT):
             context[at] = hit.context
-    return Pool(memories, merged.cosines, words, context)
+            if theirs := alphas[via[0] if via else None]:
+                context[at, : CONTEXT.index("exact")] *= alpha / theirs
+    return Pool(memories, merged.cosines, words, context, balance.scale)

@@ -48,10 +48,13 @@ class Recorded(FakeEmbedder):
 
 
 async def test_weight_and_threshold_follow_the_scale_of_a_model() -> None:
-    assert await calibrate(bundled()) == Calibration(alpha=0.5, tau=0.19, tau_of_means=0.25)
+    assert await calibrate(bundled()) == Calibration(
+        alpha=0.5, tau=0.19, tau_of_means=0.25, floor=0.09
+    )
     narrow = await calibrate(Narrow())
     assert (narrow.alpha, narrow.tau) == (0.8, pytest.approx(0.8, abs=0.02))
     assert narrow.tau_of_means == pytest.approx(0.87, abs=0.02)
+    assert narrow.floor == pytest.approx(0.62, abs=0.01)
 
 
 @pytest.mark.parametrize("model", [bundled, Narrow])

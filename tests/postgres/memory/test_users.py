@@ -268,9 +268,12 @@ async def test_a_client_for_a_user(port: Port) -> None:
 
 async def test_general_memories_keep_the_layout_that_older_clients_read(port: Port) -> None:
     await remember(port.edge, GENERAL)
-    raw = await port.raw()
+    raw = await port.raw(hello=False)
+    await raw.say(messages.Hello(messages.FIRST_VERSION))
+    await raw.hear()
     for request, kind in (
         (messages.List(1), values.GeneralRecord),
+        (messages.Recall(1, "shop", explain=True), values.GeneralHit),
         (messages.Recall(1, "shop"), values.GeneralHit),
     ):
         await raw.stream.send_all(encode(request))

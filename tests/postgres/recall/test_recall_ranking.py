@@ -229,7 +229,8 @@ async def test_speakers_of_other_agents_and_forgotten_ones_are_unknown(world):
     await world.store(ours, "Mira plays the cello")
     before = await world.recall(ours, "What does Mira play?")
     said = await world.store(theirs, "hello", who="Mira", sequence="chat", position=0)
-    assert await world.recall(ours, "What does Mira play?") == before
+    (hit,) = (await world.recall(ours, "What does Mira play?")).hits
+    assert (hit.cosine, hit.signals.keys()) == (before.hits[0].cosine, {"meaning", "words"})
     await forget.forget(world.context, theirs, [said.id])
     timeline = vars(world.graph.lookup._state.residents.timeline)
     assert not any(value for value in timeline.values() if isinstance(value, dict))

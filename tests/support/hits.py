@@ -92,6 +92,8 @@ def services(graph: HotGraph, alpha: float = 0.7, degraded: str | None = None) -
     names = {AGENT: "eve"}
     agents = SimpleNamespace(
         name_changes=0,
+        node_name=lambda agent: None,
+        roster=SimpleNamespace(renames=0),
         label=lambda agent: names.get(agent) or id_text(agent),
         display_name=names.get,
     )

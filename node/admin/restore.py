@@ -42,7 +42,7 @@ from storage.postgres.asyncio_thread import open_asyncio_thread
 from storage.postgres.connector import Target
 from storage.postgres.embedded import open_embedded
 from storage.postgres.pool import Database, Tx, open_database
-from storage.rows import erasures, ledger, node_state
+from storage.rows import erasures, generations, ledger, node_state
 
 log = logging.getLogger(__name__)
 
@@ -158,7 +158,7 @@ async def finish_restore(
     """
     if catch_up and (seen_ms := await db.read(node_state.last_seen_ms)) is not None:
         _check_age("the database", now - datetime.fromtimestamp(seen_ms / 1000, UTC), config)
-    await db.transact(node_state.mark_restored, catch_up=catch_up)
+    await db.transact(_mark_restored, catch_up=catch_up)
     (workspace.ledger / node_state.FILE_NAME).unlink(missing_ok=True)
     copy = workspace.ledger / journal.FILE
     if copy.exists() and not await ledger_check.recover(db, workspace.ledger):
@@ -217,7 +217,12 @@ async def _fill(target: Target, folder: Path, say: ProgressCallback, *, catch_up
 
         await trio.to_thread.run_sync(dump.restore, target, folder / DUMP, tick)
         async with open_database(asyncio_thread, target) as db:
-            await db.transact(node_state.mark_restored, catch_up=catch_up)
+            await db.transact(_mark_restored, catch_up=catch_up)
+
+
+async def _mark_restored(tx: Tx, *, catch_up: bool) -> None:
+    await node_state.mark_restored(tx, catch_up=catch_up)
+    await generations.renew(tx)
 
 
 def _check_age(name: str, age: timedelta, config: Config) -> None:

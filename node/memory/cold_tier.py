@@ -4,6 +4,9 @@ The index follows the rows rather than the calls that change them, so no way of 
 it. A search first catches up with this process's commits; a worker does so each second, builds the
 index where it is missing, and saves and merges its files. While the index is not current, recalls
 search the rows instead, which is correct but slow.
+
+The files carry a mark of the database's generation, and are rebuilt if the database lacks it. When
+another server answers, the index goes back to its files, since later changes may have been lost.
 """
 
 from __future__ import annotations
@@ -14,11 +17,12 @@ import random
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Collection, Sequence
+from functools import partial
 from itertools import islice
 from typing import Final
 
-import msgspec
 import trio
+from msgspec.structs import replace
 
 from node.telemetry.metrics import HotMetrics
 from storage.cold.entries import Entry
@@ -31,6 +35,7 @@ from storage.local_node import LocalNode
 from storage.model import MemoryId
 from storage.postgres.pool import Database
 from storage.rows import cold_rows
+from storage.rows.generations import Marks
 
 log = logging.getLogger(__name__)
 
@@ -62,6 +67,7 @@ class ColdTier:
     ) -> None:
         self.index = index
         self._db, self._node, self._metrics = db, node, metrics
+        self.marks = Marks(db)
         self.drops_deletions = True
         """False in a process that only follows the rows."""
         self.searching = trio.CapacityLimiter(1)
@@ -88,6 +94,10 @@ class ColdTier:
     def is_built(self) -> bool:
         """Whether the index has read all rows once, and is not known to be damaged."""
         return self._seen is not None and self._seen.after is None and self._damage is None
+
+    @property
+    def _unchecked(self) -> bytes | None:
+        return self._seen.unchecked if self._seen is not None else None
 
     @property
     def measured_recall(self) -> float | None:
@@ -148,6 +158,10 @@ class ColdTier:
             self._imported = 0
             await self.try_catch_up(IMPORT_WAIT_S)
 
+    def reindex(self, ids: Collection[MemoryId]) -> None:
+        """Read these rows again before the next search."""
+        self._pending.extend(ids)
+
     def report_damage(self, error: Exception) -> None:
         """Stop searching the index; the next `tick` starts to rebuild it."""
         self._damage = error
@@ -158,7 +172,7 @@ class ColdTier:
         if not is_quiet or time.monotonic() - self._polled_at >= POLL_S:
             await self._step(self._poll)
         was_built = self.is_built
-        while self._pending or not self.is_built:
+        while self._pending or not self.is_built or self._unchecked is not None:
             if self.index.unsaved >= 1:
                 await self._maintain(saves=True)
                 await self._step(self._poll)
@@ -216,27 +230,50 @@ class ColdTier:
 
     async def _poll(self) -> None:
         """Remove the rows that were deleted, and queue those that were written."""
-        writes, seen, self._imported = self._db.writes, self._seen, 0
-        found = await self._db.read_committed(cold_rows.changes, seen.snapshot if seen else None)
-        database, last_change = (seen.database, seen.last_change) if seen else ("", None)
-        if seen and seen.after is None and found.continues(seen.database, seen.last_change[1]):
-            # The new primary has every indexed change, but may reuse later transaction ids.
-            database, last_change = found.database, None
-            found = await self._db.read_committed(cold_rows.changes, seen.last_change[0])
-        if seen is not None and (found.database != database or not found.is_whole):
+        writes, self._imported = self._db.writes, 0
+        found = await self._changes()
+        while self._seen is not None and found.is_whole and found.server != self._seen.server:
+            await self._return_to_files(found.server)
+            found = await self._changes()
+        if not found.is_whole:
             raise Damaged("the database was restored or replaced")
         if len(found.deleted):
             await self._apply(found.deleted, ())
         self._pending.extend(found.written)
-        if last_change is None or found.written or len(found.deleted):
-            last_change = found.snapshot, found.position
-        after = seen.after if seen else b""
-        self._seen = Progress(found.database, found.snapshot, after, last_change)
+        self._seen = replace(self._seen or Progress(found.server, ""), snapshot=found.snapshot)
         self._polled_writes, self._polled_at = writes, time.monotonic()
         self._note_progress()
 
+    async def _changes(self) -> cold_rows.Changes:
+        seen, saved = self._seen, self.index.saved
+        since, mark = seen.snapshot if seen else None, saved.mark if saved else None
+        return await self._db.read_committed(cold_rows.changes, since, mark)
+
+    async def _return_to_files(self, server: str) -> None:
+        """Follow another server from the saved state, which its history is known to contain."""
+        with trio.CancelScope(shield=True):
+            await trio.to_thread.run_sync(self.index.revert)
+        saved, self._done = self.index.saved, self._done + len(self._pending)
+        self._pending.clear()
+        if saved is None:
+            raise Damaged("the database server changed before the index was saved")
+        # Rows are removed from the files in place, perhaps for changes that this server never had.
+        unchecked = b"" if self.index.rows < saved.rows else saved.unchecked
+        self._seen = self.index.progress = replace(saved, server=server, unchecked=unchecked)
+        self._has_news = True
+
+    async def _queue_missing(self, seen: Progress, after: bytes) -> None:
+        """Queue those of the next rows that the index lacks."""
+        ids = await self._db.read_committed(cold_rows.ids_after, after, PAGE_ROWS)
+        held = await trio.to_thread.run_sync(self.index.holds, ids)
+        self._pending.extend(each for each in ids if each not in held)
+        self._seen = replace(seen, unchecked=ids[-1] if len(ids) == PAGE_ROWS else None)
+
     async def _read_page(self) -> None:
         """Index the next changed rows, or else the next rows of the first build."""
+        if not self._pending and self._seen and self._seen.unchecked is not None:
+            await self._queue_missing(self._seen, self._seen.unchecked)
+            self._note_progress()
         seen, model = self._seen, self.index.model
         if self._pending:
             ids = list(dict.fromkeys(islice(self._pending, PAGE_ROWS)))
@@ -257,7 +294,7 @@ class ColdTier:
                 self._done += 1
         elif seen is not None:
             after = None if read == len(ids) < PAGE_ROWS else ids[read - 1]
-            self._seen = msgspec.structs.replace(seen, after=after)
+            self._seen = replace(seen, after=after)
         self._note_progress()
 
     async def _apply(self, removed: Keys, added: Sequence[Entry]) -> None:
@@ -276,7 +313,7 @@ class ColdTier:
             index.verify()
             index.wipe()
             if saves:
-                index.save(check)
+                index.save(check, partial(trio.from_thread.run, self.marks.after_reading))
             while index.merge(check) and index.unsaved < 2:
                 check()
 

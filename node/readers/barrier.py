@@ -117,7 +117,7 @@ class Barrier:
             (confirmed if replica.has_replayed else unconfirmed).append(_describe(replica))
         return confirmed, unconfirmed
 
-    async def _replicas(self, lsn: int) -> list[Replica]:
+    async def _replicas(self, lsn: int | None) -> list[Replica]:
         deadline = trio.current_time() + REPLAY_S
         while True:
             found = await self._db.read_committed(followers.replicas, lsn)

@@ -123,7 +123,7 @@ class ReaderDatabase(Database):
             return True
         run, beat = self.last_beat
         await set_search_path(connection, None)
-        return ((await followers.followed(Tx(connection), run, None)).beat or 0) >= beat
+        return await followers.last_beat(Tx(connection), run) >= beat
 
 
 @asynccontextmanager

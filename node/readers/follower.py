@@ -13,7 +13,7 @@ import math
 import platform
 import secrets
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from datetime import datetime
 from functools import partial
@@ -38,8 +38,9 @@ from storage.postgres.asyncio_thread import AsyncioThreadClosed
 from storage.postgres.connector import NotConnected, Target
 from storage.postgres.database_errors import DatabaseUnavailable
 from storage.postgres.pool import Tx
-from storage.rows import followers, node_state
+from storage.rows import followers, generations, node_state
 from storage.rows.followers import History, Position
+from storage.rows.generations import Mark
 
 log = logging.getLogger(__name__)
 
@@ -179,7 +180,13 @@ class Follower:
         given = self.run_id, self._name, self._role, previous
         await self._call(self._beats.run, followers.register, *given)
         await file.write_bytes(self.run_id)
+        self._commit_marks(partial(self._call, self._beats.run, generations.add_mark))
+        await self._call(self._beats.run, generations.add_mark)  # one for the mirror to compare
         await self._mirror.begin()
+
+    def _commit_marks(self, commit: Callable[[], Awaitable[Mark]] | None) -> None:
+        """Choose how the saved indexes get their marks; a standby's own connections only read."""
+        self.services.snapshots.marks.commit = self.services.memory.cold.marks.commit = commit
 
     async def load(self) -> None:
         """Load the indexes from their files, and catch up with the rows."""
@@ -366,6 +373,7 @@ class Follower:
 
     async def close(self) -> None:
         """End the lease, so that no deletion waits for it, and close the sessions."""
+        self._commit_marks(None)
         self._lease_end = -math.inf
         with suppress(NotConnected):  # then the lease runs out
             await self._call(self._beats.run, followers.expire, self.run_id, None)

@@ -35,6 +35,7 @@ from storage.rows import (
     memories,
     tombstones,
 )
+from storage.rows.generations import Mark
 from storage.rows.knowledge import graphs
 from storage.words.user_words import resident_of
 
@@ -59,6 +60,8 @@ class Mirror:
         self.lock = trio.StrictFIFOLock()
         """Held from reading rows until they are in the graph."""
         self._snapshot: str | None = None
+        self._generation: Mark | None = None
+        """An early mark of the database, which a restore or a new generation voids."""
         self._topics_snapshot: str | None = None
         self._stale = set(TOPICS)
         self._passed_at = time.monotonic()
@@ -77,6 +80,7 @@ class Mirror:
         """Note where to follow from; call it before any row is loaded."""
         found = await self._services.db.read_committed(cold_rows.changes, None)
         self._snapshot = self._settled = found.snapshot
+        self._generation = found.newest_mark
 
     @property
     def mark(self) -> tuple[str | None, int]:
@@ -104,6 +108,7 @@ class Mirror:
             state, found = await services.db.read_committed(self._read)
             if not found.is_whole:
                 raise StartAgain("the database no longer has all changes since the last pass")
+            self._generation = self._generation or found.newest_mark
             is_late = time.monotonic() - self._passed_at > TOPICS_S
             self._stale.update(TOPICS if is_late else state.topics)
             self._topics_snapshot, self._passed_at = state.snapshot, time.monotonic()
@@ -120,7 +125,7 @@ class Mirror:
     async def _read(self, tx: Tx) -> tuple[followers.Followed, cold_rows.Changes]:
         """Both from one server, and the changes last, so that they include the beat."""
         state = await followers.followed(tx, self._run, self._topics_snapshot)
-        return state, await cold_rows.changes(tx, self._snapshot)
+        return state, await cold_rows.changes(tx, self._snapshot, self._generation, state.snapshot)
 
     async def _reload_topics(self) -> None:
         services, stale = self._services, self._stale

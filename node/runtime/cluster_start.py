@@ -21,12 +21,13 @@ from storage.postgres.asyncio_thread import AsyncioThread, AsyncioThreadClosed
 from storage.postgres.cluster_lock import ClusterLock, new_holder
 from storage.postgres.node_lock import hold_lock, in_use
 from storage.postgres.pool import Database, Tx
-from storage.rows import node_files, node_state
+from storage.rows import generations, node_files, node_state
 from storage.rows.node_files import SealedFiles
 from storage.settings import DatabaseSettings
 
 WAS_ACTIVE: Final = "was-active"
-"""A file beside the ledger with the database's timeline when the workspace last became active."""
+"""A file beside the ledger with the database's timeline and a mark, from when the workspace last
+became active."""
 RETRY_S: Final = 0.5
 
 
@@ -113,7 +114,7 @@ class ClusterStart:
         """Return with the lock, or when a standby can load: the active node has started once."""
         is_announced = False
         while (user := await self._thread.call(lock.take_unless_used)) is not None:
-            if not self._candidate.waits and was_active_on(self._workspace) is None:
+            if not self._candidate.waits and not was_active(self._workspace):
                 raise in_use(user, "stop that one first, or add --standby to wait for it")
             await self.read_keys()
             is_old = bool(await migrate.pending(self._thread, self._dsn))
@@ -134,13 +135,20 @@ def place_of(workspace: Workspace) -> str:
 
 async def note_active(workspace: Workspace, db: Database) -> None:
     """Record that the workspace has become the active one."""
-    timeline = await db.read(node_files.timeline)
-    await trio.to_thread.run_sync(write_file, workspace.ledger / WAS_ACTIVE, timeline.encode())
+    timeline, mark = await db.read(node_files.timeline), await db.transact(generations.add_mark)
+    text = f"{timeline}\n{mark.hex()}"
+    await trio.to_thread.run_sync(write_file, workspace.ledger / WAS_ACTIVE, text.encode())
 
 
-def was_active_on(workspace: Workspace) -> str | None:
-    """The timeline on which the workspace last became active; None if it never did."""
-    try:
-        return (workspace.ledger / WAS_ACTIVE).read_text(encoding="ascii")
-    except FileNotFoundError:
-        return None
+def was_active(workspace: Workspace) -> bool:
+    """Whether the workspace has ever been the active one."""
+    return (workspace.ledger / WAS_ACTIVE).exists()
+
+
+async def has_same_history(workspace: Workspace, db: Database) -> bool:
+    """False if the database has failed over or was restored since the workspace became active."""
+    text = await trio.Path(workspace.ledger / WAS_ACTIVE).read_text(encoding="ascii")
+    timeline, _, mark = text.partition("\n")  # 0.3 wrote no mark
+    if await db.read(node_files.timeline) != timeline:
+        return False
+    return not mark or (await db.read(generations.find, bytes.fromhex(mark)))[1]

@@ -18,7 +18,7 @@ import trio
 from erasure import journal
 from node.readers.follower import open_follower
 from node.runtime import app, failover
-from node.runtime.cluster_start import note_active, was_active_on
+from node.runtime.cluster_start import has_same_history, note_active, was_active
 from node.runtime.failover import StartAgain
 from node.runtime.roles import Role
 from node.runtime.services import Services
@@ -27,7 +27,7 @@ from storage.errors import ungrouped
 from storage.postgres import migrate
 from storage.postgres.cluster_lock import ClusterLock
 from storage.postgres.database_errors import DatabaseUnavailable
-from storage.rows import deletion_log, memories, node_files, node_state
+from storage.rows import deletion_log, memories, node_state
 from storage.rows.deletion_log import open_deletion_log
 
 log = logging.getLogger(__name__)
@@ -106,14 +106,13 @@ async def _check_files(services: Services) -> None:
 async def _has_lost_deletions(services: Services) -> bool:
     """Whether a failover has lost deletions from the time when this workspace was active."""
     db, workspace = services.db, services.workspace
-    timeline = was_active_on(workspace)
-    if timeline is None:
+    if not was_active(workspace):
         return False
     with open_deletion_log(workspace.ledger, is_shared=True) as deletions:
         position = await db.read(deletion_log.position, deletions.key) or 0
         if not await trio.to_thread.run_sync(deletions.after, position, 1):
             return False
-        if await db.read(node_files.timeline) != timeline:
+        if not await has_same_history(workspace, db):
             return True
         # Without a failover, the process ended before it could commit them.
         await trio.to_thread.run_sync(deletions.discard_after, position)

@@ -23,7 +23,7 @@ SYNCHRONOUS: Final = (
 async def setup_problems(
     db: Database, dsn: str | None, *, is_shared: bool = False
 ) -> list[NodeProblem]:
-    """Other roles with access to the tables; replicas that commits do not wait for.
+    """Other roles with access, long transactions, and replicas that commits do not wait for.
 
     `is_shared` says that the node has a cluster key, and so may have standbys.
     """
@@ -37,6 +37,16 @@ async def setup_problems(
                 "database_exposed",
                 f"other database roles can read or change the memories: {', '.join(access.roles)}",
                 f"run in this database as an administrator: {' '.join(access.statements)}",
+            )
+        )
+    if holders := await db.read(server_setup.long_transactions):
+        found.append(
+            NodeProblem(
+                "long_transaction",
+                "PostgreSQL cannot remove old versions of rows, which slows queries down and "
+                f"holds up physical erasure, because of {'; '.join(holders)}",
+                "commit or end the transaction, for example with pg_terminate_backend(pid) or "
+                "ROLLBACK PREPARED",
             )
         )
     has_hosts = len(set(servers(dsn))) > 1

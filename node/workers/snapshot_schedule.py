@@ -2,6 +2,7 @@
 
 A snapshot is only a cache of the rows. Its stamp (a position in the database's history) is at least
 25 s old, so every commit that it may lack counts as a later change. A forked child writes it.
+It may also have changes from after its stamp, so it is used only if the database has its mark.
 
 No step before the node serves takes time in proportion to all rows. A large graph is not saved,
 only the list of its residents: they are read from the rows while the cold index answers.
@@ -39,7 +40,8 @@ from storage.hot.snapshot import (
 from storage.local_node import LocalNode
 from storage.model import MemoryId
 from storage.postgres.pool import Database
-from storage.rows import resident_rows
+from storage.rows import generations, resident_rows
+from storage.rows.generations import Marks
 
 log = logging.getLogger(__name__)
 
@@ -107,11 +109,14 @@ class Snapshots:
         self.last: SnapshotReport | None = None
         self.last_at: datetime | None = None
         self.folder = folder
+        self.marks = Marks(db)
         self._residency = residency
         self._db = db
         self._node = node
         self._metrics = metrics
         self._stamps: deque[tuple[float, SnapshotStamp]] = deque()
+        self._server = ""
+        """The database server of the newest stamp."""
         self._changed: Sequence[MemoryId] = ()
         """Changed rows that `run` has yet to reload into the graph."""
         self._listed: tuple[Listing, SnapshotStamp] | None = None
@@ -222,10 +227,14 @@ class Snapshots:
         writes. Raises SnapshotFailed, and what `check` raises.
         """
         mark = self._now()
+        server = stamp.server if stamp else self._server
         stamp = stamp or self._settled_stamp()
+        commit_mark = partial(trio.from_thread.run, self.marks.after_reading, server)
         try:
             residency = self._residency
-            written = self.folder.write(residency.graph, stamp, timeout_s, check, residency.words)
+            written = self.folder.write(
+                residency.graph, stamp, timeout_s, check, residency.words, commit_mark
+            )
         except SnapshotInterrupted:
             raise
         except SnapshotFailed as error:
@@ -271,7 +280,8 @@ class Snapshots:
             if found is None:
                 return await self._read_rows()
             image, stamp = found
-            check_stamp(stamp, present)
+            _, has_mark = await self._db.read_committed(generations.find, stamp.mark)
+            check_stamp(stamp, present, has_mark=has_mark)
             if image.listing:
                 self._listed, self._residency.has_cold = (image.listing, stamp), True
                 return GraphLoadResult(0, "snapshot")
@@ -370,6 +380,7 @@ class Snapshots:
         """The present position of the database."""
         stamp = await self._db.read(resident_rows.stamp, self._node.clock.last)
         self._stamps.append((time.monotonic(), stamp))
+        self._server = stamp.server
         return stamp
 
     def _settled_stamp(self) -> SnapshotStamp:
@@ -416,10 +427,10 @@ class Snapshots:
                 self._metrics.starts_total.labels(source).inc()
 
 
-def check_stamp(stamp: SnapshotStamp, present: SnapshotStamp) -> None:
-    """Raises SnapshotRefused when the database is another cluster or older than the stamp."""
-    if stamp.system != present.system:
-        raise SnapshotRefused("foreign: from another database cluster")
+def check_stamp(stamp: SnapshotStamp, present: SnapshotStamp, *, has_mark: bool) -> None:
+    """Raises SnapshotRefused when the database has another history or is older than the stamp."""
+    if not has_mark:
+        raise SnapshotRefused("foreign: the database was restored, replaced or has lost changes")
     # Transaction id, number of the last deletion and audit log entry, hybrid logical clock.
     for name in ("xid", "recv_seq", "ledger_seq", "hlc"):
         if getattr(stamp, name) > getattr(present, name):

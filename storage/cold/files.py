@@ -48,14 +48,18 @@ overwriting needs space, and a write to a mapping can report its lack only by SI
 class Progress(msgspec.Struct, frozen=True):
     """How far the index has followed the database."""
 
-    database: str
-    """Identifies the database and its history."""
+    server: str
+    """The run of the database server that the index has read last."""
     snapshot: str
     """The index has the changes of all transactions that this PostgreSQL snapshot sees."""
     after: bytes | None = b""
     """The last id that the first build has read; None when it has read all."""
-    last_change: tuple[str, int] = ("", 0)
-    """The snapshot that first saw the newest change, and the end of the write-ahead log then."""
+    unchecked: bytes | None = None
+    """Rows after this id may be missing, since a failover may have undone their removal."""
+    mark: bytes = b""
+    """In a manifest: a mark of the database from after all that the files have."""
+    rows: int = 0
+    """In a manifest: the rows that the files had before that mark."""
 
 
 class Manifest(msgspec.Struct, frozen=True):

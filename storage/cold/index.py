@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Final
 
 import numpy as np
+from msgspec.structs import replace
 
 from storage.cold.entries import Entry, TextTotals, segment_of
 from storage.cold.files import MANIFEST, SUFFIX, ColdFolder, Manifest, Progress, SegmentFile
@@ -39,6 +40,9 @@ MOST_REMOVED: Final = 0.2
 GAPS_S: Final = 3_600.0
 """Seconds after which a segment with any removed row is rewritten. Until then the gaps in its
 posting lists show which of the remaining words some removed row had."""
+
+Marker = Callable[[str], bytes]
+"""Commits a mark of the database that follows all reads from a server; may raise."""
 
 
 class _Interrupted(Exception):
@@ -124,6 +128,11 @@ class ColdIndex:
             self.progress = self.saved = None
             self.folder.keep_only(())
 
+    def revert(self) -> None:
+        """Drop the segments in memory, as a crash would."""
+        with self._interrupting(), self._lock:
+            self.segments, self.progress = tuple(self.files), self.saved
+
     def apply(self, removed: Keys, added: Sequence[Entry]) -> None:
         """Hide the rows with these keys, then add entries. From one thread at a time."""
         made = segment_of(added, self.dimension, self.totals) if added else None
@@ -179,16 +188,18 @@ class ColdIndex:
                         each.check()
                         each.sync()
 
-    def save(self, check: Callable[[], object] = lambda: None) -> None:
-        """Write the segments in memory to a file, and record the progress."""
+    def save(
+        self, check: Callable[[], object] = lambda: None, mark: Marker = lambda server: b""
+    ) -> None:
+        """Write the segments in memory to a file, and record the progress with a new mark."""
         with self._merging:
-            self._rewrite(lambda: [*filter(self._is_new, self.segments)], check, saves=True)
+            self._rewrite(lambda: [*filter(self._is_new, self.segments)], check, mark)
 
     def merge(self, check: Callable[[], object] = lambda: None) -> bool:
         """Do one merge of files that is due; False when none was done. `check` may raise."""
         with self._merging:
             chosen = self._due()
-            return bool(chosen) and self._rewrite(lambda: chosen, check, saves=False)
+            return bool(chosen) and self._rewrite(lambda: chosen, check)
 
     def rewrite_gaps(self, check: Callable[[], object] = lambda: None) -> None:
         """Rewrite every file that has removed rows."""
@@ -197,7 +208,7 @@ class ColdIndex:
                 chosen = [each for each in self.files if each.live < each.size][:1]
                 if not chosen:
                     return
-                self._rewrite(chosen.copy, check, saves=False)
+                self._rewrite(chosen.copy, check)
 
     def stray_files(self) -> list[str]:
         """Files in the folder that are no part of the index."""
@@ -257,9 +268,15 @@ class ColdIndex:
         return _similar(files)
 
     def _rewrite(
-        self, choose: Callable[[], Sequence[Segment]], check: Callable[[], object], *, saves: bool
+        self,
+        choose: Callable[[], Sequence[Segment]],
+        check: Callable[[], object],
+        mark: Marker | None = None,
     ) -> bool:
-        """Replace segments by one file; False if an erasure interrupted it. Needs `_merging`."""
+        """Replace segments by one file; False if an erasure interrupted it. Needs `_merging`.
+
+        With `mark` the manifest gets the present progress; otherwise it keeps the saved one.
+        """
 
         def step() -> None:
             check()
@@ -269,10 +286,10 @@ class ColdIndex:
 
         with self._lock:
             self.readable()
-            progress, totals = self.progress if saves else self.saved, copy.copy(self.totals)
+            progress, totals = self.progress if mark else self.saved, copy.copy(self.totals)
             if progress is None:
                 return False
-            chosen = choose()
+            chosen, rows = choose(), self.rows
             merge = Merge(chosen) if any(each.live for each in chosen) else None
             path = self.folder.new_name()
             self._sources, self.writing = chosen, path.name
@@ -280,6 +297,8 @@ class ColdIndex:
         try:
             if merge is not None:
                 made.append(merge.run(partial(SegmentFile.create, path), step))
+            if mark is not None:
+                progress = replace(progress, mark=mark(progress.server), rows=rows)
             self._commit(chosen, made, progress, totals)
         except BaseException as error:
             if path.exists():
@@ -294,9 +313,9 @@ class ColdIndex:
             self.segments = (*(each for each in self.segments if each not in chosen), *made)
             self._sources, self.writing, self.saved = (), None, progress
             for each in made:
-                if merge is not None and len(rows := each.find(merge.removed_since())[1]):
+                if merge is not None and len(gone := each.find(merge.removed_since())[1]):
                     each.is_dirty = True
-                    each.hide(rows)
+                    each.hide(gone)
             self.folder.keep_only([MANIFEST, *(each.path.name for each in self.files)])
         return True
 

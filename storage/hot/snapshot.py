@@ -1,6 +1,7 @@
 """The snapshot file of the hot graph, from which a node starts without reading its rows.
 
     magic (8) | length of the header (4) | header | columns | SHA-256 of all before (32)
+    | mark of the database (24) | CRC-32 of the mark (4)
 
 The header is a MessagePack map with the owner, the stamp, and names and sizes in bytes of the
 columns. The file is replaced atomically. It is a cache: a file with any defect is refused, and the
@@ -20,6 +21,7 @@ import stat
 import sys
 import threading
 import time
+import zlib
 from collections.abc import Callable, Iterator, Mapping, Set
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -55,11 +57,14 @@ from storage.words.saved_words import WORD_COLUMNS
 from storage.words.word_index import WordIndex
 
 MAGIC: Final = b"MNEMEHOT"
-FORMAT: Final = 9  # version of the file format
+FORMAT: Final = 10  # version of the file format
 NAME: Final = "graph.snapshot"
 NEW_FILE: Final = "graph.snapshot.new"
 REFUSED: Final = "graph.snapshot.refused"
 DIGEST_BYTES: Final = 32
+MARK_BYTES: Final = 24
+TRAILER_BYTES: Final = MARK_BYTES + 4
+"""The mark is written last, because it must be committed after the graph was copied."""
 MAX_HEADER: Final = 1 << 16  # bytes
 CHUNK: Final = 4 << 20
 """Bytes that are read or written per batch."""
@@ -107,8 +112,8 @@ class SnapshotInterrupted(SnapshotFailed):
 class SnapshotStamp:
     """A state of the database; the snapshot contains every change up to it."""
 
-    system: str
-    """Identifier of the PostgreSQL cluster."""
+    server: str
+    """The run of the database server."""
     xid: int
     """The oldest transaction that was still running."""
     recv_seq: int
@@ -117,6 +122,8 @@ class SnapshotStamp:
     """Sequence number of the newest entry of the audit log of erasures."""
     hlc: int
     """The newest timestamp of the hybrid logical clock."""
+    mark: bytes = bytes(MARK_BYTES)
+    """In a file: a mark of the database's generation from after all that the snapshot has."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,6 +162,7 @@ class SnapshotFolder:
         timeout_s: float = TIMEOUT_S,
         check: Callable[[], object] | None = None,
         words: WordIndex | None = None,
+        mark: Callable[[], bytes] | None = None,
     ) -> SnapshotReport:
         """Replace the snapshot by the current graph and its BM25 index. For a worker thread.
 
@@ -162,6 +170,8 @@ class SnapshotFolder:
         never replaces the file. Afterwards the folder has no other file. `check` is called every
         10 ms and cancels by raising. Raises SnapshotFailed, also after `timeout_s`, and
         SnapshotInterrupted for `holders_of` and `remove`, which must not wait for a large file.
+
+        `mark` is called once the graph is copied, and replaces the mark of the stamp.
 
         Where forking is unsafe, this thread writes, and other users of the graph wait for it.
         """
@@ -194,6 +204,8 @@ class SnapshotFolder:
                     if check is not None:
                         check()
                 header, size = _peek(fresh)
+                if mark is not None:
+                    _replace_mark(fresh, mark())
                 fresh.replace(self.path)
                 sync_folder(self._folder)
                 self._unlink_others()
@@ -278,7 +290,7 @@ def write_image(path: Path, image: Image, owner: SnapshotOwner, stamp: SnapshotS
         "dim": owner.dim,
         "space": "ip",
         "schema": owner.schema,
-        "stamp": {name: getattr(stamp, name) for name in SnapshotStamp.__slots__},
+        "stamp": {name: getattr(stamp, name) for name in SnapshotStamp.__slots__ if name != "mark"},
         "residents": len(image.residents) + len(image.listing),
         "flat": image.is_flat,
         "next_serial": image.next_serial,  # counter from which new labels are made
@@ -297,8 +309,26 @@ def write_image(path: Path, image: Image, owner: SnapshotOwner, stamp: SnapshotS
         ]
         for part in parts:
             _write_all(file, part, digest)
-        _write_all(file, digest.digest(), None)
+        _write_all(file, digest.digest() + _trailer(stamp.mark), None)
         os.fsync(file.fileno())
+
+
+def _trailer(mark: bytes) -> bytes:
+    return mark + zlib.crc32(mark).to_bytes(4, "little")
+
+
+def _replace_mark(path: Path, mark: bytes) -> None:
+    with path.open("r+b", buffering=0) as file:
+        file.seek(-TRAILER_BYTES, os.SEEK_END)
+        _write_all(file, _trailer(mark), None)
+        os.fsync(file.fileno())
+
+
+def _read_mark(file: BinaryIO) -> bytes:
+    trailer = file.read(TRAILER_BYTES)
+    if trailer != _trailer(trailer[:MARK_BYTES]):
+        raise SnapshotRefused("corrupt: the checksum differs")
+    return trailer[:MARK_BYTES]
 
 
 def read_image(path: Path, owner: SnapshotOwner) -> tuple[Image, SnapshotStamp] | None:
@@ -307,6 +337,7 @@ def read_image(path: Path, owner: SnapshotOwner) -> tuple[Image, SnapshotStamp] 
         if file is None:
             return None
         header, columns = _checked(file)
+        mark = _read_mark(file)
     _check_owner(header, owner)
     try:
         image = Image(
@@ -321,7 +352,7 @@ def read_image(path: Path, owner: SnapshotOwner) -> tuple[Image, SnapshotStamp] 
             is_flat=header["flat"],
             listing=Listing(*(columns[f"listed_{name}"] for name in ("ids", "heat", "last_ms"))),
         )
-        stamp = SnapshotStamp(**header["stamp"])
+        stamp = SnapshotStamp(**header["stamp"], mark=mark)
     except BadImage as error:
         raise SnapshotRefused(f"inconsistent: {error}") from error
     except (KeyError, TypeError) as error:
@@ -346,7 +377,7 @@ def check_file(path: Path) -> int | None:
         if file is None:
             return None
         header, head, size = _read_header(file)
-        digest, left = hashlib.sha256(head), size - len(head) - DIGEST_BYTES
+        digest, left = hashlib.sha256(head), size - len(head) - DIGEST_BYTES - TRAILER_BYTES
         while left:
             piece = file.read(min(CHUNK, left))
             if not piece:
@@ -355,6 +386,7 @@ def check_file(path: Path) -> int | None:
             left -= len(piece)
         if file.read(DIGEST_BYTES) != digest.digest():
             raise SnapshotRefused("corrupt: the checksum differs")
+        _read_mark(file)
         return int(header["residents"])
 
 
@@ -392,7 +424,7 @@ def _read_header(file: BinaryIO) -> tuple[dict[str, Any], bytes, int]:
     try:
         header = records.unpack_map(head, max_bytes=MAX_HEADER)
         sizes = [size for _, size in header["columns"]]
-        whole = len(start) + length + sum(sizes) + DIGEST_BYTES
+        whole = len(start) + length + sum(sizes) + DIGEST_BYTES + TRAILER_BYTES
     except (InvalidInput, KeyError, TypeError, ValueError) as error:
         raise SnapshotRefused("corrupt: the header does not decode") from error
     if header.get("format") != FORMAT:

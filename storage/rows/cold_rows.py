@@ -26,7 +26,8 @@ from storage.model import (
 )
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
-from storage.rows import memories
+from storage.rows import generations, memories
+from storage.rows.generations import Mark
 from storage.rows.memories import FoundRow, from_row, split_ids
 
 SQL = load("cold_rows")
@@ -35,38 +36,28 @@ SQL = load("cold_rows")
 class Changes(NamedTuple):
     """What has changed between two snapshots of a database."""
 
-    database: str
+    server: str
+    """Changes with every restart and failover. Snapshots of two servers need a mark to compare."""
     snapshot: str
     is_whole: bool
     """False if changes are missing, and a copy must be rebuilt."""
     written: list[MemoryId]
     deleted: NDArray[np.int64]
     """The keys of the ids; a row may have been written again afterwards."""
-    position: int
-    """The end of the write-ahead log, which is after every commit that `snapshot` sees."""
-    promoted_at: int | None
-    """Where the log of the former primary ends, if the server was promoted since it started."""
-
-    def continues(self, database: str, position: int) -> bool:
-        """Whether a promotion made this database of another, and kept its log up to `position`."""
-        cluster, _, timeline = self.database.rpartition(":")
-        is_next = database == f"{cluster}:{int(timeline) - 1}"
-        return is_next and 0 < position <= (self.promoted_at or 0)
+    newest_mark: Mark | None
 
 
-async def changes(tx: Tx, since: str | None) -> Changes:
-    """The changes since a snapshot; none without one."""
-    row = await tx.fetchrow(SQL.changes, since=since)
-    assert row is not None  # a row of sub-queries
+async def changes(
+    tx: Tx, since: str | None, mark: Mark | None = None, snapshot: str | None = None
+) -> Changes:
+    """The changes since a snapshot, if the database has `mark`; none without a snapshot.
+
+    `snapshot` is one that was just taken, and saves two round trips on a replica.
+    """
+    row = await generations.fetch_changes(tx, SQL.changes, since, snapshot, mark=mark)
     written, deleted = split_ids(row["written"]), np.array(row["deleted"], np.int64)
     return Changes(
-        row["database"],
-        row["snapshot"],
-        row["is_whole"],
-        written,
-        deleted,
-        row["position"],
-        row["promoted_at"],
+        row["server"], row["snapshot"], row["is_whole"], written, deleted, row["newest_mark"]
     )
 
 

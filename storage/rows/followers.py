@@ -6,10 +6,12 @@ from collections.abc import Collection, Sequence
 from datetime import datetime
 from typing import Final, NamedTuple
 
+from storage.errors import Unavailable
 from storage.model import MemoryId
+from storage.postgres.database_errors import DatabaseUnavailable
 from storage.postgres.pool import Record, Tx
 from storage.postgres.queries import load
-from storage.rows import node_state
+from storage.rows import generations, node_state
 from storage.rows.memories import split_ids
 
 SQL = load("followers")
@@ -45,7 +47,8 @@ class Position(NamedTuple):
     """What a primary has committed."""
 
     snapshot: str
-    lsn: int
+    lsn: int | None
+    """None on a managed server that does not tell it."""
     started: datetime
 
 
@@ -139,26 +142,40 @@ def _rows(rows: Sequence[Record]) -> list[FollowerRow]:
 
 
 async def position(tx: Tx) -> Position:
-    """The position of the primary. Fails on a replica."""
-    (row,) = await tx.fetch(SQL.position)
-    return Position(*row)
+    """The position of the primary. Raises DatabaseUnavailable on a replica."""
+    return Position(*_of_primary(await tx.fetchrow(SQL.position)))
 
 
 async def history(tx: Tx) -> History:
-    """The history of the primary. Fails on a replica."""
-    (row,) = await tx.fetch(SQL.history)
-    return History(*row)
+    """The history of the primary. Raises DatabaseUnavailable on a replica."""
+    return History(*_of_primary(await tx.fetchrow(SQL.history)))
+
+
+def _of_primary(row: Record | None) -> Record:
+    if row is None:
+        raise DatabaseUnavailable("the server is no longer the primary")
+    return row
+
+
+async def last_beat(tx: Tx, run: bytes) -> int:
+    """The last beat of a follower that the server has; 0 without one."""
+    return int(await tx.fetchval(SQL.beat, run=run) or 0)
 
 
 async def followed(tx: Tx, run: bytes, since: str | None) -> Followed:
     """The beat of a follower, and the topics that have changed since a snapshot."""
-    (row,) = await tx.fetch(SQL.followed, run=run, since=since)
-    return Followed(*row)
+    return Followed(*await generations.fetch_changes(tx, SQL.followed, since, run=run))
 
 
-async def has_replayed(tx: Tx, lsn: int) -> bool:
-    """Whether the server has the primary's log up to a position."""
-    return bool(await tx.fetchval(SQL.has_replayed, lsn=lsn))
+async def has_replayed(tx: Tx, lsn: int | None) -> bool:
+    """Whether the server has the primary's log up to a position. Raises Unavailable."""
+    found: bool | None = await tx.fetchval(SQL.has_replayed, lsn=lsn)
+    if found is None:
+        raise Unavailable(
+            "readers.replica needs pg_current_wal_flush_lsn and pg_last_wal_replay_lsn, which "
+            "the server refuses; remove the setting to read from the primary"
+        )
+    return found
 
 
 async def hidden(tx: Tx) -> list[MemoryId]:
@@ -171,6 +188,6 @@ async def drop_topics(tx: Tx) -> None:
     await tx.execute(SQL.drop_topics)
 
 
-async def replicas(tx: Tx, lsn: int) -> list[Replica]:
+async def replicas(tx: Tx, lsn: int | None) -> list[Replica]:
     """The replicas of the primary, and whether each has replayed its log up to a position."""
     return [Replica(*row) for row in await tx.fetch(SQL.replicas, lsn=lsn)]

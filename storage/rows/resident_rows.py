@@ -35,7 +35,7 @@ async def stamp(tx: Tx, hlc: Hlc) -> SnapshotStamp:
     row = await tx.fetchrow(SQL.stamp)
     assert row is not None  # a row of sub-queries
     # `recv_seq` numbers the newest deletion record, `ledger_seq` the newest erasure log entry.
-    return SnapshotStamp(row["system"], row["xid"], row["recv_seq"], row["ledger_seq"], hlc)
+    return SnapshotStamp(row["server"], row["xid"], row["recv_seq"], row["ledger_seq"], hlc)
 
 
 async def live_count(tx: Tx, model: str, now: datetime, limit: int) -> int:

@@ -4,13 +4,18 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
+from datetime import timedelta
 from functools import cache
+from typing import Final
 
 from storage.postgres.migrate import SCHEMA_FILE
 from storage.postgres.pool import Tx
 from storage.postgres.queries import load
 
 SQL = load("server_setup")
+LONG_TRANSACTIONS: Final = 1_000
+LONG_TIME: Final = timedelta(seconds=5)
+"""A transaction is long once it is this many transactions and this much time old."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,3 +58,9 @@ async def outside_access(tx: Tx) -> OutsideAccess:
 async def waits_for_standby(tx: Tx) -> bool:
     """Whether replication is synchronous, so that a failover loses no commit."""
     return bool(await tx.fetchval(SQL.waits_for_standby))
+
+
+async def long_transactions(tx: Tx) -> list[str]:
+    """Up to three open transactions that keep the server from removing old rows, in words."""
+    rows = await tx.fetch(SQL.long_transactions, later=LONG_TRANSACTIONS, least=LONG_TIME)
+    return [f"{row['holder']}, {row['later']:,} transactions old" for row in rows]

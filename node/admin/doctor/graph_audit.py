@@ -1,8 +1,8 @@
-"""Audits the hot graph (the in-memory vector index) against the rows while the node serves.
+"""Audits the hot graph (the in-memory vector index) and the cold index while the node serves.
 
-Everything is compared page by page. Differences are reported only if a second comparison confirms
-them, since a write may be in progress. A repair changes the graph and the vectors, never the
-memories.
+Everything is compared with the rows, page by page. Differences are reported only if a second
+comparison confirms them, since a write may be in progress. A repair changes the indexes and the
+vectors, never the memories.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ import numpy as np
 import trio
 from numpy.typing import NDArray
 
+from node.admin.doctor import cold_audit
 from node.memory.context import MemoryContext
 from storage.model import Memory, MemoryId, Resident, id_text
 from storage.postgres.pool import Tx
@@ -70,6 +71,7 @@ KINDS: Final = (
     ORPHAN,
     MISFILED,
     COLD,
+    *cold_audit.KINDS,
 )
 
 
@@ -175,6 +177,7 @@ async def _compare_all(context: MemoryContext) -> _Findings:
     found.by_kind[INDEX].update(faulty)
     found.orphaned_labels = await _orphaned_labels(context, drop=False)
     await _check_tables(context, found)
+    found.by_kind.update(await cold_audit.compare(context))
     after = residency.graph.stats()
     # `degraded`: the index is not filled yet
     same = after.changes_total == before.changes_total and not residency.degraded
@@ -278,7 +281,9 @@ async def _repair(context: MemoryContext, found: _Findings) -> None:
         await _embed(context, part)
     if found.orphaned_labels:
         await _orphaned_labels(context, drop=True)
-    to_reload = set().union(*(by_kind[kind] for kind in KINDS if kind not in (ORPHAN, MISFILED)))
+    context.cold.reindex(set().union(*(by_kind[kind] for kind in (*cold_audit.KINDS, UNEMBEDDED))))
+    others = (ORPHAN, MISFILED, *cold_audit.KINDS)
+    to_reload = set().union(*(by_kind[kind] for kind in KINDS if kind not in others))
     for part in _batches(sorted(to_reload)):
         await residency.refresh(context.db, part)
     if residency.graph.stats().evicted_total != found.evicted:

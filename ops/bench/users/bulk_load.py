@@ -38,7 +38,7 @@ from storage.postgres.data_folder import SUPERUSER
 from storage.postgres.embedded import allow_login, run_embedded
 from storage.postgres.pool import Tx, bind
 from storage.postgres.vector_types import register_vectors
-from storage.rows import cold_rows, new_memories
+from storage.rows import cold_rows, generations, new_memories
 from storage.rows.new_memories import NewMemory
 from storage.settings import EmbeddedSettings
 from storage.words.terms import full_text_part
@@ -113,9 +113,10 @@ async def _progress(owner: dict[str, Any]) -> Progress:
     connection = await asyncpg.connect(**owner)
     try:
         now = await cold_rows.changes(Tx(connection), None)
+        mark = await generations.add_mark(Tx(connection))
     finally:
         await connection.close()
-    return Progress(now.database, now.snapshot, None)
+    return Progress(now.server, now.snapshot, None, mark=mark)
 
 
 def _join(parts: Sequence[Path], into: ColdFolder, progress: Progress) -> None:

@@ -141,6 +141,7 @@ CREATE TABLE public.memories (
     changed xid8 DEFAULT pg_current_xact_id(),
     corrects bytea[],
     corrected boolean DEFAULT false NOT NULL,
+    standing smallint,
     CONSTRAINT memories_agent_epoch_check CHECK ((agent_epoch >= 1)),
     CONSTRAINT memories_importance_check CHECK (((importance >= (0)::double precision) AND (importance <= (1)::double precision))),
     CONSTRAINT memories_kind_check CHECK ((kind = ANY (ARRAY['cell'::text, 'l1'::text, 'l2'::text, 'beacon'::text, 'agent'::text]))),
@@ -274,6 +275,16 @@ CREATE FUNCTION public.cluster_group(project_id bytea, visibility text, user_id 
     SELECT CASE WHEN visibility = 'global' AND user_id IS NULL THEN project_id END
 $$;
 
+CREATE FUNCTION public.cluster_identifier() RETURNS text
+    LANGUAGE plpgsql
+    SET search_path TO 'pg_catalog'
+    AS $$
+BEGIN
+    RETURN (SELECT system_identifier::text FROM pg_control_system());
+EXCEPTION WHEN OTHERS THEN
+    RETURN '';
+END $$;
+
 CREATE FUNCTION public.count_mentions() RETURNS trigger
     LANGUAGE plpgsql
     SET search_path TO 'pg_catalog', 'public'
@@ -337,6 +348,16 @@ BEGIN
     END IF;
     RETURN NEW;
 END $$;
+
+CREATE FUNCTION public.has_mark(mark bytea) RETURNS boolean
+    LANGUAGE sql STABLE
+    SET search_path TO 'pg_catalog', 'public'
+    AS $$
+    SELECT EXISTS (
+        SELECT FROM generations g
+        WHERE uuid_send(g.id) = substr(mark, 1, 16) AND int8send(g.marks) >= substr(mark, 17)
+          AND g.xmin = g.changed::xid)
+$$;
 
 CREATE FUNCTION public.hold_user_memories() RETURNS trigger
     LANGUAGE plpgsql
@@ -867,6 +888,16 @@ CREATE FUNCTION public.sendable_rows(agents bytea[], visibilities text[], at tim
           SELECT FROM live_rows s WHERE s.id = d.source_id AND s.visibility = ANY (visibilities)))
 $$;
 
+CREATE FUNCTION public.server_timeline() RETURNS text
+    LANGUAGE plpgsql
+    SET search_path TO 'pg_catalog'
+    AS $$
+BEGIN
+    RETURN left(pg_walfile_name(pg_current_wal_lsn()), 8);
+EXCEPTION WHEN OTHERS THEN
+    RETURN extract(epoch FROM pg_postmaster_start_time())::text;
+END $$;
+
 CREATE FUNCTION public.session_is_held(agent bytea, project bytea, owner text, key text) RETURNS boolean
     LANGUAGE sql STABLE
     RETURN ((EXISTS (SELECT FROM public.erasure_holds WHERE (erasure_holds.released_at IS NULL))) AND (public.is_held(NULL::bytea, agent, project) OR (EXISTS (SELECT FROM public.memories m WHERE ((m.sequence = session_is_held.key) AND (public.user_key(m.user_id) = public.user_key(session_is_held.owner)) AND ((m.agent_id)::bytea = session_is_held.agent) AND public.is_held((m.id)::bytea, (m.agent_id)::bytea, (m.project_id)::bytea))))));
@@ -896,6 +927,19 @@ CREATE FUNCTION public.user_visible(owner text, reader_user text, general boolea
     AS $$
     SELECT owner = reader_user OR (general AND is_general(owner)) OR (all_users AND (general OR owner IS NOT NULL))
 $$;
+
+CREATE FUNCTION public.wal_position() RETURNS bigint
+    LANGUAGE plpgsql
+    SET search_path TO 'pg_catalog'
+    AS $$
+BEGIN
+    IF pg_is_in_recovery() THEN
+        RETURN (pg_last_wal_replay_lsn() - '0/0')::bigint;
+    END IF;
+    RETURN (pg_current_wal_flush_lsn() - '0/0')::bigint;
+EXCEPTION WHEN OTHERS THEN
+    RETURN NULL;
+END $$;
 
 CREATE FUNCTION public.witnessed_forward() RETURNS trigger
     LANGUAGE plpgsql
@@ -1343,6 +1387,14 @@ CREATE TABLE public.followers (
     answered bytea,
     erasing text[] DEFAULT '{}'::text[] NOT NULL,
     CONSTRAINT followers_role_check CHECK ((role = ANY (ARRAY['reader'::text, 'standby'::text, 'active'::text])))
+);
+
+CREATE TABLE public.generations (
+    server timestamp with time zone NOT NULL,
+    database oid NOT NULL,
+    id uuid DEFAULT gen_random_uuid() NOT NULL,
+    marks bigint DEFAULT 1 NOT NULL,
+    changed xid8 DEFAULT pg_current_xact_id() NOT NULL
 );
 
 CREATE TABLE public.gossip_floors (
@@ -2075,6 +2127,9 @@ ALTER TABLE ONLY public.fences
 ALTER TABLE ONLY public.followers
     ADD CONSTRAINT followers_pkey PRIMARY KEY (run);
 
+ALTER TABLE ONLY public.generations
+    ADD CONSTRAINT generations_pkey PRIMARY KEY (server, database);
+
 ALTER TABLE ONLY public.gossip_floors
     ADD CONSTRAINT gossip_floors_pkey PRIMARY KEY (project_id);
 
@@ -2396,6 +2451,9 @@ CASE
     ELSE NULL::bytea
 END)) NULLS NOT DISTINCT WHERE ((source_id IS NOT NULL) AND (deleted_at IS NULL) AND (COALESCE(source_visibility, visibility) <> 'archived'::text));
 ALTER INDEX public.memories_source ALTER COLUMN 2 SET STATISTICS 0;
+
+CREATE INDEX memories_standing ON public.memories USING btree (agent_id, public.user_key(user_id), standing, created_at DESC) WHERE (standing IS NOT NULL);
+ALTER INDEX public.memories_standing ALTER COLUMN 2 SET STATISTICS 0;
 
 CREATE INDEX memories_summaries ON public.memories USING btree (kind, agent_id) WHERE (kind <> 'cell'::text);
 

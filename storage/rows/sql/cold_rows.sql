@@ -2,26 +2,18 @@
 
 -- name: changes
 -- The present snapshot, with the ids of the rows written and the keys of those deleted by
--- transactions that it sees and `since` does not. `is_whole` is false if the database has gone back
--- behind `since`, or has dropped such deletions. `database` changes with a restore or a promotion.
--- A replica's snapshot does not list the transactions that are running, so there the returned one
--- ends at the oldest of them, and later changes are found more than once.
+-- transactions that it sees and `since` does not. `is_whole` is false if the database lacks `mark`,
+-- has gone back behind `since`, or has dropped such deletions. See `generations.fetch_changes`.
 WITH bounds AS MATERIALIZED (
     SELECT pg_snapshot_xmin(s) AS oldest, pg_snapshot_xmax(s) AS first,
            ARRAY(SELECT pg_snapshot_xip(s)) AS running, pg_snapshot_xmax(pg_current_snapshot()) AS next
     FROM coalesce(:since::text::pg_snapshot, pg_current_snapshot()) AS s
 )
-SELECT CASE WHEN pg_is_in_recovery() THEN format('%1$s:%1$s:', pg_snapshot_xmin(pg_current_snapshot()))
-            ELSE pg_current_snapshot()::text END AS snapshot,
-       concat_ws(':', (SELECT system_identifier FROM pg_control_system()),
-                 (SELECT oid FROM pg_database WHERE datname = current_database()),
-                 CASE WHEN pg_is_in_recovery()
-                      THEN (SELECT timeline_id FROM pg_control_checkpoint())
-                      ELSE ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::integer END) AS database,
-       (CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END
-        - '0/0')::bigint AS position,
-       (CASE WHEN NOT pg_is_in_recovery() THEN pg_last_wal_replay_lsn() END - '0/0')::bigint AS promoted_at,
-       b.first <= b.next AND NOT EXISTS (
+SELECT coalesce(:snapshot::text, pg_current_snapshot()::text) AS snapshot,
+       extract(epoch FROM pg_postmaster_start_time())::text AS server,
+       (SELECT uuid_send(id) || int8send(marks) FROM generations WHERE xmin = changed::xid
+        ORDER BY server DESC LIMIT 1) AS newest_mark,
+       (:mark::bytea IS NULL OR has_mark(:mark::bytea)) AND b.first <= b.next AND NOT EXISTS (
            SELECT FROM node_state n
            WHERE n.key = 'deletions_dropped' AND encode(n.value, 'escape')::xid8 >= b.oldest
              AND encode(n.value, 'escape')::xid8 < b.next) AS is_whole,
@@ -30,7 +22,7 @@ SELECT CASE WHEN pg_is_in_recovery() THEN format('%1$s:%1$s:', pg_snapshot_xmin(
             UNION ALL SELECT id FROM memories WHERE changed = ANY (b.running)) w) AS written,
        ARRAY(SELECT key FROM deleted_memories WHERE changed >= b.first AND changed < b.next
              UNION ALL SELECT key FROM deleted_memories WHERE changed = ANY (b.running)) AS deleted
-FROM bounds b;
+FROM bounds b WHERE :snapshot::text IS NOT NULL OR NOT pg_is_in_recovery();
 
 -- name: ids_after
 -- The ids of the next rows, concatenated.

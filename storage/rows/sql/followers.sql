@@ -55,31 +55,39 @@ WHERE run <> :run
 RETURNING run, name, role, beat, lease_ms, answered, erasing, pg_notify('mnemesh_followers', '')::text;
 
 -- name: position
--- What the primary has committed. The snapshot changes with every commit.
-SELECT pg_current_snapshot()::text AS snapshot, (pg_current_wal_flush_lsn() - '0/0')::bigint AS lsn,
-       pg_postmaster_start_time() AS started;
+-- What the primary has committed; no row on a replica. The snapshot changes with every commit.
+SELECT pg_current_snapshot()::text AS snapshot, wal_position() AS lsn, pg_postmaster_start_time() AS started
+WHERE NOT pg_is_in_recovery();
 
 -- name: history
--- The cluster and database, its timeline, and whether commits wait for a replica.
-SELECT (SELECT system_identifier FROM pg_control_system()) || ':'
-           || (SELECT oid FROM pg_database WHERE datname = current_database()) AS database,
-       left(pg_walfile_name(pg_current_wal_lsn()), 8) AS timeline,
+-- The cluster and database, its timeline, and whether commits wait for a replica; no row on a
+-- replica.
+SELECT cluster_identifier() || ':' || (SELECT oid FROM pg_database WHERE datname = current_database()) AS database,
+       server_timeline() AS timeline,
        current_setting('synchronous_standby_names') <> ''
-           AND current_setting('synchronous_commit') NOT IN ('off', 'local') AS is_synchronous;
+           AND current_setting('synchronous_commit') NOT IN ('off', 'local') AS is_synchronous
+WHERE NOT pg_is_in_recovery();
+
+-- name: beat
+-- The last beat of a follower.
+SELECT beat FROM followers WHERE run = :run;
 
 -- name: followed
--- What a server has: how far it has replayed, a follower's beat, and the topics since a snapshot.
--- As in `cold_rows.changes`, the snapshot of a replica ends before the oldest running transaction.
-SELECT CASE WHEN pg_is_in_recovery() THEN format('%1$s:%1$s:', pg_snapshot_xmin(pg_current_snapshot()))
-            ELSE pg_current_snapshot()::text END AS snapshot,
+-- What a server has: a follower's beat, and the topics since a snapshot. See
+-- `generations.fetch_changes`.
+SELECT coalesce(:snapshot::text, pg_current_snapshot()::text) AS snapshot,
        (SELECT beat FROM followers WHERE run = :run) AS beat,
-       ARRAY(SELECT DISTINCT topic FROM changed_topics
-             WHERE changed >= pg_snapshot_xmin(:since::text::pg_snapshot)
-               AND NOT pg_visible_in_snapshot(changed, :since::text::pg_snapshot)) AS topics;
+       ARRAY(SELECT topic FROM changed_topics
+             WHERE changed >= pg_snapshot_xmax(:since::text::pg_snapshot)
+               AND changed < pg_snapshot_xmax(pg_current_snapshot())
+             UNION SELECT topic FROM changed_topics
+             WHERE changed = ANY (ARRAY(SELECT pg_snapshot_xip(:since::text::pg_snapshot)))) AS topics
+WHERE :snapshot::text IS NOT NULL OR NOT pg_is_in_recovery();
 
 -- name: has_replayed
--- Whether the server is the primary, or has replayed its log up to a position.
-SELECT NOT pg_is_in_recovery() OR (pg_last_wal_replay_lsn() - '0/0')::bigint >= :lsn::bigint;
+-- Whether the server is the primary, or has replayed its log up to a position; NULL if the primary
+-- or the replica does not tell its position.
+SELECT NOT pg_is_in_recovery() OR wal_position() >= :lsn::bigint;
 
 -- name: hidden
 -- The ids of memories that have a row but must not be read, concatenated.

@@ -46,4 +46,4 @@ SELECT to_regclass('public.node_files') IS NOT NULL;
 
 -- name: timeline
 -- The primary's timeline, which each promotion changes.
-SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8);
+SELECT server_timeline();

@@ -1,9 +1,9 @@
 -- Comparisons of the stored rows with the hot graph, the HNSW index in memory.
 
 -- name: stamp
--- The state of the database for a snapshot of the hot graph: cluster identity, oldest running
+-- The state of the database for a snapshot of the hot graph: the server, oldest running
 -- transaction, newest tombstone or fence, ledger size.
-SELECT (SELECT system_identifier::text FROM pg_control_system()) AS system,
+SELECT extract(epoch FROM pg_postmaster_start_time())::text AS server,
        pg_snapshot_xmin(pg_current_snapshot())::text::bigint AS xid,
        greatest(coalesce((SELECT max(recv_seq) FROM tombstones), 0),
                 coalesce((SELECT max(recv_seq) FROM fences), 0)) AS recv_seq,

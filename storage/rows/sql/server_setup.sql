@@ -51,3 +51,20 @@ SELECT EXISTS (SELECT FROM pg_class WHERE relnamespace = 'public'::regnamespace
 -- Whether a commit of this session waits until a standby has it.
 SELECT current_setting('synchronous_standby_names') <> ''
    AND current_setting('synchronous_commit') NOT IN ('off', 'local');
+
+-- name: long_transactions
+-- Transactions in any database that have written and stayed open for long, oldest first. The start
+-- of another role's transaction may be hidden; then only the number of later ones counts. The
+-- node's own statements, such as the rewrite of a table, are left out.
+SELECT holder, later FROM (
+    SELECT format('a transaction of the role %s in the database %s (pid %s)', usename, datname, pid) AS holder,
+           age(backend_xid) AS later, now() - xact_start AS open_for
+    FROM pg_stat_activity
+    WHERE backend_xid IS NOT NULL AND usename IS NOT NULL
+      AND NOT coalesce(usename = current_user AND datname = current_database() AND state = 'active', false)
+    UNION ALL
+    SELECT format('the prepared transaction %L in the database %s', gid, database), age(transaction), now() - prepared
+    FROM pg_prepared_xacts
+) AS found
+WHERE open_for > interval '5 minutes' OR (later >= :later::integer AND coalesce(open_for > :least::interval, true))
+ORDER BY later DESC LIMIT 3;

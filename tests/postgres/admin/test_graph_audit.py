@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -10,11 +11,12 @@ import numpy as np
 import pytest
 import trio
 
-from node.admin.doctor import graph_audit
+from node.admin.doctor import cold_audit, graph_audit
 from node.admin.doctor.graph_audit import audit_graph
 from node.memory.residency import Residency
+from storage.cold.segment import keys_of_ids
 from storage.model import Details, Memory, Visibility
-from storage.rows import tombstones
+from storage.rows import cold_rows, tombstones
 from storage.rows.tombstones import Tombstone
 from tests.support.memory import World, lit
 from tests.support.services import Edge, edge
@@ -122,6 +124,19 @@ async def claim_cold(world: World, memory: Memory) -> None:
     world.context.residency.has_cold = True
 
 
+async def drop_cold_entry(world: World, memory: Memory) -> None:
+    assert await world.context.cold.catch_up()
+    world.context.cold.index.apply(keys_of_ids([memory.id]), ())
+
+
+async def put_cold_entry(world: World, memory: Memory, **changes: Any) -> None:
+    cold = world.context.cold
+    assert await cold.catch_up()
+    _, (entry,) = await world.db.read(cold_rows.entries, [memory.id], cold.index.model, 1_000)
+    entry = msgspec.structs.replace(entry, **changes)
+    cold.index.apply(keys_of_ids([entry.id]), [entry])
+
+
 PLANTED: dict[str, tuple[Plant, str]] = {
     "row gone": (drop_row, graph_audit.NO_ROW),
     "row deleted": (delete_softly, graph_audit.DELETED),
@@ -139,6 +154,10 @@ PLANTED: dict[str, tuple[Plant, str]] = {
     "misfiled vector": (misfile_vector, graph_audit.MISFILED),
     "cold denied": (deny_cold, graph_audit.COLD),
     "cold claimed": (claim_cold, graph_audit.COLD),
+    "cold entry gone": (drop_cold_entry, cold_audit.MISSING),
+    "cold words": (partial(put_cold_entry, text="other words"), cold_audit.OUTDATED),
+    "cold access": (partial(put_cold_entry, is_global=False), cold_audit.OUTDATED),
+    "cold entry left": (partial(put_cold_entry, id=bytes(16)), cold_audit.SURPLUS),
 }
 
 

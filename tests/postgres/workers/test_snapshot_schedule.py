@@ -315,7 +315,7 @@ async def test_the_database_of_another_time_refuses_the_file(saved: World) -> No
         {"xid": stamp.xid + 10**6},
         {"recv_seq": stamp.recv_seq + 1},
         {"ledger_seq": stamp.ledger_seq + 1},
-        {"system": "another"},
+        {"mark": bytes(24)},
     ):
         await saved.restart()
         graph = saved.graph

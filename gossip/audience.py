@@ -6,12 +6,12 @@ from dataclasses import dataclass
 
 from gossip.cores import energy
 from gossip.cores.affinity import from_q8
-from gossip.cores.profile import View
+from gossip.cores.profile import Profile, View
 from gossip.cores.tombstone_walk import Surroundings
 from gossip.drivers.links import Links
 from gossip.members import Members
 from gossip.replica import Replica
-from gossip.wire.hello import shares_deltas
+from gossip.wire.hello import KEEPS_COPIES, shares_deltas
 from storage.model import NodeId, ProjectId
 
 
@@ -30,6 +30,22 @@ class Audience:
     def neighbours(self, project: ProjectId) -> list[NodeId]:
         """The live members to which this node keeps a standing link."""
         return [*filter(self.members.overlay.is_standing, self.live(project))]
+
+    def absent_homes(self, project: ProjectId) -> frozenset[NodeId]:
+        """The nodes whose memories only their holders can offer now: offline, or removed."""
+        access = self.replica.access.current.projects.get(project)
+        away = {each for each in self.members.of(project) if not self.members.is_expected(each)}
+        return frozenset({*away, *(access.kept if access else ())})
+
+    def describers(self, project: ProjectId) -> list[Profile]:
+        """The profiles of the members that are present, and describe copies in their digests."""
+        present = self.members.of(project) - self.absent_homes(project)
+        found = [
+            self.replica.profiles.get(each, project)
+            for each in present
+            if KEEPS_COPIES in (self.members.peers[each].features or ())
+        ]
+        return [each for each in found if each and each.model == self.replica.model]
 
     def surroundings(self, project: ProjectId) -> Surroundings:
         """What the walk of a tombstone chooses from."""

@@ -41,7 +41,7 @@ from gossip.questions.question_server import QuestionServer
 from gossip.replica import Replica
 from gossip.settings import AskSettings, GossipSettings
 from storage.local_node import Notifier
-from storage.model import NodeId
+from storage.model import NodeId, ProjectId
 from storage.postgres.cached_read import CachedRead
 from storage.rows import repair
 
@@ -170,6 +170,7 @@ class GossipContext:
         self.asker = Asker(
             replica, members, self.audience, self.digests, calls, self.quarantine.peer_synced
         )
+        self.own_digests.audience = self.audience
         self.server = QuestionServer(replica, members, calls)
         self.officers = OfficerExchange(replica, members, calls)
 
@@ -204,6 +205,13 @@ class GossipContext:
     def address(self) -> str:
         """host:port where peers reach this node; empty when it does not listen."""
         return next(iter(own_addresses(self.replica.settings, self.links.bound)), "")
+
+    def lacks_copies(self, project: ProjectId | None) -> bool:
+        """Whether other members may have shared memories that this node has not. Thread-safe."""
+        if project is None or not self.members.of(project):
+            return False
+        own = self.replica.own_profile(project)
+        return own is None or not own.keeps_all or self.diff_repair.is_behind(project)
 
     # Events that concern several parts
 

@@ -9,7 +9,7 @@ A digest is a pure function of the memories that it describes: `build` gives the
 same set, so after a removal the next digest is the one of a node that never had the memory.
 
     key = digest_key(handle_key, project)
-    rows = [DigestRow(vector, text), ...]            # live, shared memories of local agents
+    rows = [DigestRow(vector, text), ...]            # live, shared memories
     body = build(rows, DigestHead(node, project, model, version), key)   # in a worker thread
     signature = sign(private, body)
     digest = decode_signed(body, signature, peer, public)                # at the receiver

@@ -3,7 +3,7 @@
 Each group of similar memories in a digest gets a bound: the estimated score of its best memory. Up
 to three members are asked at once: those that together store the best groups, as originals or as
 replicas. A member whose hits score far below its bound is trusted less, and soon no longer asked;
-there is no other feedback.
+there is no other feedback. A member that keeps everything is asked first, whatever its digest says.
 
 Usage, with one `KnownDigests` per node:
 
@@ -20,6 +20,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from types import MappingProxyType
 from typing import Final, NamedTuple
+from zlib import crc32
 
 import msgspec
 import numpy as np
@@ -40,13 +41,19 @@ SUFFICIENT_SHARE: Final = 0.9
 """No member is asked if the third-best local hit reaches this share of the best bound."""
 GOOD_BOUND: Final = 0.5
 """Bound of a member that probably has an answer."""
-TOP_GROUPS: Final = 16
+TOP_GROUPS: Final = 48
 """Number of top groups that the chosen members should cover."""
 RUNNERS_UP: Final = 8
 """Number of top members that are also listed, as replacements and to explain the choice."""
-REPLICA_PROBABILITY: Final = 0.8
+REPLICA_PROBABILITY: Final = 0.7
 """Probability that a member has a replica of a memory that matches its interests."""
-SHARPNESS: Final = 8
+GROUP_PROBABILITY: Final = 0.45
+"""The same for the best memory of a group whose mean matches them."""
+KEEPER_PROBABILITY: Final = 0.5
+"""The same for a member that keeps everything. It is low so that the best home is asked too."""
+KEEPER_TRUST: Final = 0.5
+"""The trust below which such a member is no longer asked first."""
+SHARPNESS: Final = 6
 """Exponent applied to scores, so that the best memories count most."""
 NEAR_SHARE: Final = 0.5
 """An answer is near its bound if its best hit reaches this share of it."""
@@ -174,9 +181,12 @@ class KnownDigests:
         best = _largest(scores, TOP_GROUPS)
         has = trust[:, None] * self._copies(question, [*map(profiles.get, live)], index, best)
         has[homes[index.homes[best]], np.arange(len(best))] = 1
-        picks = _cover(scores[best], has, most)
         bounds = np.zeros(len(live) + 1, np.float32)  # the last slot takes offline members
         bounds[homes] = index.best(scores)
+        keeper = _keeper(question, [*map(profiles.get, live)], trust)
+        picks = _cover(scores[best], has, most, keeper)
+        if keeper is not None:
+            bounds[keeper] = max(scores.max(initial=0.0), 1e-3)
         for pick in picks:
             bounds[pick] = max(bounds[pick], (scores[best] * has[pick]).max())
         known = self._digests.get(question.project, {})
@@ -197,19 +207,15 @@ class KnownDigests:
         index: DigestIndex,
         groups: NDArray[np.int64],
     ) -> Scores:
-        """How likely each member has a copy of each group, shape (members, n).
-
-        0 for groups of several memories, since a member may replicate only some of them.
-        """
+        """How likely each member has the best memory of each group, shape (members, n)."""
         dimension = question.vector.size
         if not len(groups) or not any(profiles):
             return np.zeros((len(profiles), len(groups)), np.float32)
         if self._wanted is None or not self._wanted.is_built_from(profiles, dimension):
             self._wanted = ReplicaEstimator(profiles, dimension)
         wanting = self._wanted.probabilities(index.signs(groups))
-        return (
-            wanting * index.is_single[groups].astype(np.float32) * np.float32(REPLICA_PROBABILITY)
-        )
+        if_wanted = np.where(index.is_single[groups], REPLICA_PROBABILITY, GROUP_PROBABILITY)
+        return wanting * if_wanted.astype(np.float32)
 
     def _trust(self, members: Sequence[NodeId], now: Moment) -> Scores:
         """The trust in each member, 0 to 1."""
@@ -229,7 +235,17 @@ class KnownDigests:
         )
 
 
-def _cover(scores: Scores, has: Scores, most: int) -> list[int]:
+def _keeper(question: Question, profiles: Sequence[Profile | None], trust: Scores) -> int | None:
+    """A member that keeps everything. If there are several, they share the questions."""
+    found = [
+        at
+        for at, each in enumerate(profiles)
+        if each is not None and each.keeps_all and trust[at] >= KEEPER_TRUST
+    ]
+    return found[crc32(question.vector.tobytes()) % len(found)] if found else None
+
+
+def _cover(scores: Scores, has: Scores, most: int, keeper: int | None) -> list[int]:
     """Greedy set cover: up to `most` members that together store the best memories.
 
     `has` is the probability that each member stores each memory. Ties go to the first member. Stops
@@ -237,10 +253,13 @@ def _cover(scores: Scores, has: Scores, most: int) -> list[int]:
     """
     picks: list[int] = []
     left = scores.copy()
+    if keeper is not None:
+        picks, left = [keeper], left * np.float32(1 - KEEPER_PROBABILITY)
     while len(picks) < most and left.max(initial=0.0) >= LEAST_SHARE * scores.max(initial=1e-9):
         gains = has @ left**SHARPNESS
+        gains[picks] = 0
         pick = int(gains.argmax())
-        if pick in picks:
+        if not gains[pick]:
             break
         picks.append(pick)
         left = left * (1 - has[pick])

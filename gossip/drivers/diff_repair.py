@@ -83,6 +83,7 @@ class Exchange:
     has_new_agent: bool = False  # unless this is set
     signed_ms: int | None = None  # when diffs were last signed for the peer
     owes_signing: bool = False  # the peer has sent a full pull since
+    is_behind: bool = False  # the running pull has found more missing diffs than one fetch takes
     cursor: DiffCursor = field(default_factory=DiffCursor)
     pulling: trio.Lock = field(default_factory=trio.Lock)  # two links may overlap
 
@@ -112,6 +113,10 @@ class DiffRepair:
         for (_, each), exchange in self.exchanges.items():
             if each == project:
                 exchange.pulled_ms, exchange.has_new_agent = None, True
+
+    def is_behind(self, project: ProjectId) -> bool:
+        """Whether many diffs are being fetched, as after joining. Thread-safe."""
+        return any(key[1] == project and each.is_behind for key, each in [*self.exchanges.items()])
 
     def retry_missing(self) -> None:
         """Have the next pulls ask again for the diffs that could not be stored."""
@@ -291,8 +296,11 @@ class DiffPuller:
                 exchange.pulled_ms = None
         pull = self._pull_since if has_deltas else self._pull_all
         async with exchange.pulling:
-            with self.pages.expecting():
-                return await pull(profile, exchange)
+            try:
+                with self.pages.expecting():
+                    return await pull(profile, exchange)
+            finally:
+                exchange.is_behind = False
 
     async def _pull_since(self, profile: Profile, exchange: Exchange) -> Pulled:
         shared, project, cursor = self._shared, profile.project, exchange.cursor
@@ -316,7 +324,7 @@ class DiffPuller:
                 cursor.reset()
                 after = cursor.start(0, now)
                 continue
-            is_complete = await self._obtain(page, pulled) and not page.withheld
+            is_complete = await self._obtain(page, pulled, exchange) and not page.withheld
             after = page.upto_seq
             if cursor.advance(after, shared.mono_ms(), is_complete=is_complete):
                 mark = await self._save(project, mark, seq=after)
@@ -363,7 +371,7 @@ class DiffPuller:
             if isinstance(page, Busy):
                 pulled.retry_ms = page.retry_ms
                 return pulled
-            await self._obtain(page, pulled)
+            await self._obtain(page, pulled, exchange)
             if page.last:
                 if full and pulled.kept == pulled.asked:
                     exchange.pulled_ms = now
@@ -374,7 +382,7 @@ class DiffPuller:
         pulled.cut = True
         return pulled
 
-    async def _obtain(self, page: Page | PageSince, pulled: Pulled) -> bool:
+    async def _obtain(self, page: Page | PageSince, pulled: Pulled, exchange: Exchange) -> bool:
         """Fetch what a page lists and this node lacks; True if all of it is stored now."""
         db, gaps = self._shared.db, pulled.asked - pulled.kept
 
@@ -386,6 +394,7 @@ class DiffPuller:
 
         if page.ids or page.revised:
             lacking = await db.read(_missing_ids, page)
+            exchange.is_behind |= len(lacking) > IDS_PER_FETCH
             await self._shared.transfers.obtain(self._channel.peer_id, lacking, take)
         return pulled.asked - pulled.kept == gaps
 

@@ -3,6 +3,9 @@
 A digest is built from the rows when a peer pulls it, and is cached. It becomes invalid (void) as
 soon as a memory in it is deleted, hidden or changed, or expires; the peers that have it are
 notified within a second. New memories are added when they reach 5 % of all, or after 10 min.
+
+It describes this node's own memories, and its share of the copies whose homes are absent. Copies of
+present members would only blur it, since these describe their memories themselves.
 """
 
 from __future__ import annotations
@@ -11,18 +14,23 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
+from itertools import compress
 from typing import Final
 
+import numpy as np
 import trio
 
+from gossip.audience import Audience
 from gossip.cores import digest
 from gossip.cores.digest import DigestHead, DigestRow
+from gossip.cores.placement import should_describe
 from gossip.members import Members
 from gossip.replica import Replica
 from gossip.wire.messages import DigestMsg
 from storage.local_node import LocalNode
 from storage.model import Hlc, Memory, MemoryId, NodeId, ProjectId, Visibility
 from storage.rows.mesh import shared_rows
+from storage.rows.mesh.shared_rows import DescribedMemory
 
 NEW_SHARE: Final = 0.05
 """Fraction of new memories that triggers a rebuild of the digest."""
@@ -44,6 +52,10 @@ class _Built:
     built_ms: int
     new: int = 0
     """Number of memories published to peers since the build began."""
+    absent: frozenset[NodeId] = frozenset()
+    """The homes whose copies it may describe."""
+    has_copies: bool = False
+    """Whether this node has any copy in the project; if not, absences change nothing."""
 
     def is_current(self, mono_ms: int) -> bool:
         late = mono_ms - self.built_ms >= LATEST_MS
@@ -56,6 +68,8 @@ class OwnDigests:
 
     in_use: bool = False
     """Whether a peer ever pulled a digest; until then, changes need not be reported here."""
+    audience: Audience | None = None
+    """Says who is absent; without it, no copies are described."""
     _built: dict[ProjectId, _Built] = field(default_factory=dict)
     _peers: defaultdict[ProjectId, set[NodeId]] = field(default_factory=lambda: defaultdict(set))
     """Peers that have the digest."""
@@ -76,7 +90,7 @@ class OwnDigests:
     def stored(self, rows: Iterable[Memory], node_id: NodeId) -> None:
         """Account for memories that were stored, changed or reloaded; call it after the commit."""
         for row in rows:
-            if row.origin_node != node_id or row.project_id is None or row.user_id is not None:
+            if row.project_id is None or row.user_id is not None:
                 continue
             version = row.hlc if row.is_shared else None
             if self._building:
@@ -84,11 +98,12 @@ class OwnDigests:
             built = self._built.get(row.project_id)
             if built is None:
                 continue
+            built.has_copies |= row.origin_node != node_id
             if row.id in built.versions:
                 if built.versions[row.id] != version:
                     self._void(row.project_id)
             elif version is not None and row.visibility is Visibility.GLOBAL:  # not private
-                built.new += 1
+                built.new += row.origin_node == node_id or row.origin_node in built.absent
 
     def removed(self, ids: Collection[MemoryId]) -> None:
         """Invalidate digests with these deleted, hidden or changed memories, after the commit."""
@@ -123,13 +138,14 @@ class OwnDigests:
     # Messages to peers
 
     def send_invalidations(self, node: LocalNode, members: Members) -> None:
-        """Invalidate digests with expired memories, and notify peers that have an invalid one.
+        """Invalidate digests after an expiry or a change of absences, and notify their peers.
 
         Called four times a second. A peer whose link ended has dropped the digest.
         """
         now = node.wall()
         for project, built in [*self._built.items()]:
-            if built.expires_at is not None and built.expires_at <= now:
+            has_expired = built.expires_at is not None and built.expires_at <= now
+            if has_expired or (built.has_copies and built.absent != self._absent(project)):
                 self._void(project)
         for project, peer in [*self._unnotified]:
             notice = DigestMsg(project, node.clock.now(), b"", b"")
@@ -156,6 +172,33 @@ class OwnDigests:
             return DigestMsg(project, known, b"", b"")
         return built.message
 
+    def _absent(self, project: ProjectId) -> frozenset[NodeId]:
+        return self.audience.absent_homes(project) if self.audience else frozenset()
+
+    async def _copies(
+        self, replica: Replica, project: ProjectId, absent: Collection[NodeId]
+    ) -> tuple[bool, list[DescribedMemory]]:
+        """Whether this node has copies in a project, and those that it describes."""
+        if self.audience is None or project not in replica.access.current.projects:
+            return False, []
+        access, own = replica.access.current.projects[project], replica.node.node_id
+        homes = {
+            agent: one.home_node for agent, one in access.cards.items() if one.home_node != own
+        }
+        if not await replica.db.read(shared_rows.count_copies, project, homes, 1):
+            return False, []
+        agents = [agent for agent, home in homes.items() if home in absent]
+        rows = await replica.db.read(
+            shared_rows.described_copies, project, own, replica.model, replica.node.wall(), agents
+        )
+        chosen = await trio.to_thread.run_sync(
+            should_describe,
+            replica.own_profile(project),
+            self.audience.describers(project),
+            np.array([row.vector for row in rows], np.float32),
+        )
+        return True, list(compress(rows, chosen))
+
     async def _build(self, replica: Replica, project: ProjectId) -> _Built | None:
         """A new digest; None when a memory in it changed meanwhile."""
         started, drops = replica.mono_ms(), self._drops
@@ -167,6 +210,9 @@ class OwnDigests:
             rows = await replica.db.read(
                 shared_rows.described, project, replica.node.node_id, replica.model, now
             )
+            absent = self._absent(project)
+            has_copies, copies = await self._copies(replica, project, absent)
+            rows += copies
             head = DigestHead(replica.node.node_id, project, replica.model, version)
             # The key for hashing words, derived from a secret that all nodes of the mesh share.
             key = digest.digest_key(replica.node.scopes.handle_key, project)
@@ -201,6 +247,8 @@ class OwnDigests:
             min((row.expires_at for row in rows if row.expires_at is not None), default=None),
             started,
             new,
+            absent,
+            has_copies or bool(new),
         )
         self._built[project] = built
         return built

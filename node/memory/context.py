@@ -68,6 +68,8 @@ class MemoryContext:
     """Starts the walks of committed tombstones; never blocks."""
     is_catching_up: Callable[[ProjectId | None], bool]
     """Whether this node may lack deletions that peers made in a project. Thread-safe."""
+    lacks_copies: Callable[[ProjectId | None], bool] = lambda _: False
+    """Whether other members of a project may have memories that this node has not. Thread-safe."""
     reranker: Reranker | None = None
     """Rescores the best hits of a recall, if one is configured."""
     commits: GroupCommit[Any, Any] = field(default_factory=GroupCommit)

@@ -179,7 +179,7 @@ def _profiles(profiles: KnownProfiles) -> ExternalTier:
 
 
 def _digests(own: OwnDigests, members: MemberDigests) -> ExternalTier:
-    """Digests: all of an erased project, or those of an erased agent's home, as in `_profiles`.
+    """Digests: all of the project of an erased scope, since members also describe copies.
 
     The fence of an agent or project already invalidates this node's own digests, which are then
     rebuilt. Digests that cover a memory of the target are dropped here.
@@ -189,7 +189,7 @@ def _digests(own: OwnDigests, members: MemberDigests) -> ExternalTier:
         whole, fence = _whole(target), target.fence
         keys = {key for key in [*members.pulled_ms] if key[1] in whole}
         if whole and fence is not None and fence.home is not None:
-            keys |= {(fence.home, project_id) for project_id in fence.projects}
+            keys |= {key for key in [*members.pulled_ms] if key[1] in fence.projects}
         described = own.described().items()
         mine = [project for project, rows in described if any(one in rows for one in target.ids)]
         return [

@@ -106,6 +106,7 @@ class _Publisher:
                 services.mesh.replica.quarantines.any_catching_up(),
                 self._address,
                 services.local.identity.certificate_der,
+                any(map(services.mesh.lacks_copies, services.access.current.projects)),
             )
             sealed = link.seal(services.authority, record)
             if self._published != (term, sealed):

@@ -55,6 +55,8 @@ class Published(msgspec.Struct, frozen=True):
     address: tuple[str, int] | None
     """None until there is a reader."""
     certificate: bytes
+    lacks_copies: bool = False
+    """Whether it does not keep everything of some project."""
 
 
 class Greeting(msgspec.Struct, frozen=True):
@@ -165,6 +167,11 @@ class ActiveNode:
     def is_catching_up(self) -> bool:
         """Whether the node may lack deletions of its peers."""
         return self.record is not None and self.record.is_catching_up
+
+    @property
+    def lacks_copies(self) -> bool:
+        """Whether the active node does not keep everything of some project."""
+        return self.record is not None and self.record.lacks_copies
 
     def is_replaced(self, connection: Connection) -> bool:
         """Whether a connection leads to a node that is no longer active."""

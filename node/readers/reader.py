@@ -145,6 +145,7 @@ async def open_reader(
         services.reader_refusal = lambda: follower.refusal
         db.has_lease = lambda: follower.has_lease
         services.memory.is_catching_up = lambda _: follower.active.is_catching_up
+        services.memory.lacks_copies = lambda _: follower.active.lacks_copies
         await follower.load()
         yield follower
 

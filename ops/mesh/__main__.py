@@ -15,7 +15,16 @@ from pathlib import Path
 from rich.console import Console
 
 from ops.corpus import CorpusError, Document, load_default, load_folder
-from ops.mesh import ask_checks, erasure_check, forget_checks, recall_checks, report, setup, writes
+from ops.mesh import (
+    ask_checks,
+    erasure_check,
+    forget_checks,
+    recall_checks,
+    report,
+    setup,
+    team_checks,
+    writes,
+)
 from ops.mesh.api import ApiError, Unreachable
 from ops.mesh.evidence import EvidenceFault
 from ops.mesh.mesh_run import PROJECT, MeshRun, NotInTime
@@ -127,7 +136,9 @@ def run(options: argparse.Namespace, documents: Sequence[Document], console: Con
 
 def run_phases(mesh: MeshRun, rng: random.Random) -> None:
     """All phases in order."""
+    team_checks.keep_everything(mesh.nodes)
     setup.build_mesh(mesh)
+    team_checks.check_small_team(mesh)
     writes.write_through_kill(mesh)
     writes.write_all(mesh)
     recall_checks.check_gossip(mesh)

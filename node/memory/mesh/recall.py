@@ -15,7 +15,7 @@ from typing import Final, TypeVar
 import msgspec
 import trio
 
-from gossip.cores.ask import Finish
+from gossip.cores.ask import ANSWERED, Finish
 from gossip.cores.member_choice import MemberChoice
 from gossip.gossip_context import GossipContext
 from gossip.questions.ask_driver import MeshAnswer
@@ -29,6 +29,7 @@ from node.memory.prepared_query import PreparedQuery, ResidentFilter
 from node.memory.ranking import HitOrigin
 from node.memory.recall import RecallResult, good_hits, recall, reranked
 from node.memory.recall_query import RecallQuery, now_ms, prepare_queries
+from node.ranking.echoes import is_stored_question
 from node.ranking.recency import depth
 from storage.errors import InvalidInput, MnemeshError
 from storage.filters import NO_FILTERS, readable_agents
@@ -38,6 +39,8 @@ T = TypeVar("T")
 
 DECIDING_RANK: Final = 3
 """Rank of the local hit whose score decides whether `auto` queries members."""
+DEFAULT_SHARE: Final = 0.5
+"""Share of `ask.deadline_ms` for a recall that did not ask for the mesh."""
 LEAST_HITS: Final = 10
 """Minimum hit limit per member, since hits are re-ranked."""
 NOT_READABLE: Final = (
@@ -51,25 +54,40 @@ SEND_PAUSE_S: Final = 0.001
 
 
 async def recall_mesh(
-    context: MemoryContext, mesh: GossipContext, query: RecallQuery, *, auto: bool
+    context: MemoryContext,
+    mesh: GossipContext,
+    query: RecallQuery,
+    *,
+    auto: bool,
+    by_default: bool = False,
 ) -> RecallResult:
     """`recall` plus the hits of the project's members; `RecallResult.mesh` lists those queried.
 
-    With `auto`, members are queried only if the third local hit scores low. Raises as `recall`; a
-    member or network failure gives a partial answer, reported in `degraded`.
+    With `auto`, members are queried only if the third local hit scores low; stored questions do
+    not count. Raises as `recall`; a member or network failure gives a partial answer, reported in
+    `degraded`. `by_default` halves the deadline, and reports absent members only if nobody answers.
     """
     if query.fast:  # `fast` searches only the in-memory index; `reach` asks for other nodes
         raise InvalidInput("fast and reach cannot be combined")
-    begun = trio.current_time()
+    asked_at = begun = trio.current_time()
     (search,) = await prepare_queries(context, [query])
     if isinstance(search, MnemeshError):
         raise search
+    if by_default:  # a slow embedder must not use up the short deadline
+        begun = trio.current_time()
     if search.has_vector:
         query = msgspec.structs.replace(query, vector=search.vector)
     limit = query.limit
     if context.reranker is not None:  # it reads the merged hits
         query = msgspec.structs.replace(query, limit=max(limit, context.reranker.candidates))
-    result = await _recall_mesh(context, mesh, query, search, begun, auto=auto)
+    deadline_s = mesh.replica.ask.deadline_ms / 1_000 * (DEFAULT_SHARE if by_default else 1)
+    ends = begun + deadline_s
+    if query.deadline_s is not None:
+        ends = min(ends, asked_at + query.deadline_s)
+    result = await _recall_mesh(context, mesh, query, search, ends, auto=auto)
+    if by_default and _is_routine(result.mesh):
+        degraded = tuple(each for each in result.degraded if each != MESH_PARTIAL)
+        result = replace(result, degraded=degraded)
     return await reranked(context, search.question, result, limit)
 
 
@@ -78,7 +96,7 @@ async def _recall_mesh(
     mesh: GossipContext,
     query: RecallQuery,
     search: PreparedQuery,
-    begun: float,
+    ends: float,
     *,
     auto: bool,
 ) -> RecallResult:
@@ -92,14 +110,11 @@ async def _recall_mesh(
         return _result(
             context, query, await recall(context, query, with_reranker=False), answer, None
         )
-    deadline_s = mesh.replica.ask.deadline_ms / 1_000
-    if query.deadline_s is not None:
-        deadline_s = min(deadline_s, query.deadline_s)
     question = _question(context, search, project)
-    ends = begun + deadline_s
     if auto:
         own = await recall(context, query, with_reranker=False)
-        third = own.hits[DECIDING_RANK - 1].score if len(own.hits) >= DECIDING_RANK else 0.0
+        answers = [hit for hit in own.hits if not is_stored_question(hit)]
+        third = answers[DECIDING_RANK - 1].score if len(answers) >= DECIDING_RANK else 0.0
         answer = await _ask(mesh, question, ends, third)
     else:  # only when asked for, since the user's id is sent to other nodes
         question = msgspec.structs.replace(question, user=write_user(search.reader.users))
@@ -129,6 +144,15 @@ async def _recall_mesh(
             _judge(mesh, query, finish, ranking)
         answer = replace(answer, finish=replace(finish, replies=()))
     return _result(context, query, own, answer, ranking)
+
+
+def _is_routine(answer: MeshAnswer | None) -> bool:
+    """Whether all went as well as it can in a team, where some laptop is nearly always closed."""
+    if answer is None or answer.choice is None:
+        return False
+    if answer.finish is None:
+        return not answer.choice.order
+    return answer.reason is None and any(each.status == ANSWERED for each in answer.finish.asked)
 
 
 def _project_to_ask(context: MemoryContext, search: PreparedQuery) -> ProjectId | None:

@@ -23,7 +23,7 @@ DESCRIBED_CHARACTERS: Final = 4_096
 
 
 class DescribedMemory(NamedTuple):
-    """The fields of a local memory from which a digest is built."""
+    """The fields of a memory from which a digest is built."""
 
     memory_id: MemoryId
     version: Hlc
@@ -75,6 +75,28 @@ async def described(
         )
         for row in rows
     ]
+
+
+async def described_copies(
+    tx: Tx,
+    project_id: ProjectId,
+    node_id: NodeId,
+    model: str,
+    now: datetime,
+    agents: Collection[AgentId],
+) -> list[DescribedMemory]:
+    """The newest 20,000 copies that this node has of these agents' memories."""
+    rows = await tx.fetch(
+        SQL.described_copies,
+        project_id=project_id,
+        node_id=node_id,
+        agents=list(agents),
+        model=model,
+        now=now,
+        characters=DESCRIBED_CHARACTERS,
+        limit=MAX_DESCRIBED,
+    )
+    return [DescribedMemory(*row) for row in rows]
 
 
 async def for_reply(

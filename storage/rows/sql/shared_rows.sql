@@ -7,6 +7,14 @@ WHERE memory_announced(m, :project_id, :now) AND m.announced_at IS NOT NULL AND 
   AND m.kind = 'cell'
 ORDER BY m.created_at DESC, m.id LIMIT :limit;
 
+-- name: described_copies
+-- As `described`, for the copies of these agents' memories.
+SELECT m.id, m.hlc, m.expires_at, left(coalesce(m.storage_form, m.content), :characters) AS text, e.vector
+FROM live_rows m JOIN embeddings e ON e.memory_id = m.id AND e.model = :model
+WHERE memory_announced(m, :project_id, :now) AND m.announced_at IS NOT NULL AND m.agent_id = ANY (:agents::bytea[])
+  AND m.origin_node <> :node_id AND m.kind = 'cell'
+ORDER BY m.created_at DESC, m.id LIMIT :limit;
+
 -- name: for_reply
 -- Announced memories with their vectors and, while it is kept, the signed diff of this version.
 SELECT m.*, e.vector, d.body, d.sig

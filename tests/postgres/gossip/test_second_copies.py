@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from gossip import views
+from node.memory.mesh.recall import recall_mesh
+from node.memory.recall_query import RecallQuery
 from storage.model import ReadPolicy, Visibility
 from tests.postgres.gossip.test_keep_all import SOUP, holds
 from tests.postgres.gossip.test_questions import SHIPS
@@ -35,3 +37,29 @@ async def test_what_was_written_offline_reaches_a_server_that_does_not_want_it(t
     await until(is_confirmed, "the acks")
     await ann.forget(writer, first)
     await holds(server, *others)
+
+
+async def test_a_holder_is_asked_for_the_memories_of_a_member_that_is_offline(town: Town) -> None:
+    ann, server, bob = [await town.node(name) for name in ("ann", "server", "bob")]
+    team = await town.join("p", ann, server, bob)
+    writer = await ann.agent("docker", SHIPS, team, ReadPolicy.SHARED)
+    await server.agent("archive", SHIPS, team, ReadPolicy.SHARED)
+    reader = await bob.agent("cook", SOUP, team, ReadPolicy.SHARED)
+    await ann.linked(server, bob)
+    await bob.linked(server)
+    fact = await ann.remember(writer, f"{SHIPS} on Mondays")
+    await holds(server, fact.id)
+
+    async def is_found() -> bool:
+        query = RecallQuery(query=SHIPS, agent=reader)
+        found = await recall_mesh(bob.context, bob.mesh, query, auto=False, by_default=True)
+        return [hit.memory.id for hit in found.hits] == [fact.id] and not found.degraded
+
+    await until(is_found, "the author answers")
+    assert not server.mesh.own_digests.holding([fact.id])
+    await ann.stop()
+
+    async def is_described() -> bool:
+        return await is_found() and server.mesh.own_digests.holding([fact.id]) == [team]
+
+    await until(is_described, "the holder describes it and answers")

@@ -204,3 +204,11 @@ def test_a_node_whose_own_hits_are_as_good_need_not_ask() -> None:
     unknown = MemberChoice((MemberBound(node(1), 0.0),), 1, {})
     assert not unknown.is_needless(0.9)
     assert MemberChoice((), 0, {}).is_needless(0.0)
+
+
+def test_a_member_that_keeps_everything_is_asked_first_and_the_best_home_too() -> None:
+    made = known(digest(1, PARSER), digest(2, SOCKET), digest(3, MAIL))
+    server = replace(profile(3, MAIL), keep_all_dim=2)
+    found = choose(made, PARSER, [1, 2, 3], server)
+    assert (members(found)[:2], found.wanted) == ([3, 1], 2)
+    assert members(choose(made, PARSER, [2, 3], server))[0] == 3

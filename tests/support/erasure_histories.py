@@ -24,6 +24,7 @@ from erasure.offline.signed_json import Envelope
 from erasure.requests import EraseRequest
 from gossip.drivers import content_fetch, repair
 from gossip.drivers.inbound import Inbound, trusted_diff
+from gossip.wire.hello import FEATURES
 from gossip.wire.messages import WantContent
 from node.memory import reads
 from node.memory.exported_memory import ExportedMemory, find_copies
@@ -34,6 +35,7 @@ from storage.rows import cluster_rows, diffs, outbox, registry
 from storage.rows.maintenance import reembed_rows, retention
 from storage.rows.outbox import OutboxTopic
 from storage.rows.privacy.holds import HoldFacts
+from storage.user_scope import UserScope, scopes_of_user
 from tests.postgres.erasure.test_mesh import _forge
 from tests.support import erasure_nodes, evidence
 from tests.support.erasure_nodes import ErasureNode, Wall, agent, predicate, project, request
@@ -42,6 +44,7 @@ from tests.support.postgres import USED
 
 T = TypeVar("T")
 BATCH_ROWS = 2
+USERS = ("ann@example.org", "bob@example.org")
 MODEL = FakeEmbedder.model_id
 
 
@@ -61,6 +64,13 @@ def eraser(world: World) -> ErasureNode:
     return ErasureNode(world.services.erasure, world.graph, Wall(world.now[0]), [])
 
 
+def scopes_of(whose: AgentProfile | Memory) -> list[Scope]:
+    """The agent, the project and, for a user, their scopes in both."""
+    agent_id = whose.agent_id if isinstance(whose, Memory) else whose.id
+    owners = [agent(agent_id), project(whose.project_id or b"")]
+    return [*owners, *scopes_of_user(agent_id, whose.project_id, whose.user_id)]
+
+
 @dataclass(frozen=True)
 class Note:
     """A memory with the word that only it has, and its signed diff."""
@@ -68,6 +78,11 @@ class Note:
     row: Memory
     word: str
     diff: Inbound
+
+    @property
+    def exported(self) -> ExportedMemory:
+        row, epochs = self.row, tuple(self.epochs.items())
+        return ExportedMemory(row.id, epochs, user_id=row.user_id, version=row.hlc)
 
     @property
     def epochs(self) -> dict[Scope, int]:
@@ -148,10 +163,23 @@ class History:
     # Work of the home
 
     async def remember(self, n: int) -> None:
-        writer, word = pick(self.agents, n), f"{self.name}x{len(self.notes)}x"
-        is_open = self.closed.isdisjoint([agent(writer.id), project(writer.project_id or b"")])
+        await self._write(pick(self.agents, n))
+
+    async def confide(self, n: int) -> None:
+        """`remember` for a user."""
+        await self._write(pick(self.agents, n).for_user(pick(USERS, n // 3)))
+
+    def _is_open(self, writer: AgentProfile) -> bool:
+        orders = [one for one in self.orders.values() if not reached(one.state, State.CERTIFIED)]
+        users = {one.request.scope for one in orders if isinstance(one.request.scope, UserScope)}
+        return (self.closed | users).isdisjoint(scopes_of(writer))
+
+    async def _write(self, writer: AgentProfile) -> None:
+        word, is_open = f"{self.name}x{len(self.notes)}x", self._is_open(writer)
         try:
-            row = await self.home.store(writer, f"tide moon {word}", project_id=writer.project_id)
+            row = await self.home.store(
+                writer, f"tide moon {word}", project_id=writer.project_id, user_id=writer.user_id
+            )
         except ScopeErased:
             assert not is_open, "I27"
             return
@@ -202,6 +230,16 @@ class History:
 
     async def erase_project(self, n: int) -> None:
         await self._erase_scope([project(one) for one in self.projects], n)
+
+    async def erase_user(self, n: int) -> None:
+        """Erase a user for an agent or a project, also one who has returned."""
+        scope = pick(self._erasable_users(), n)
+        ids = {one for one, note in self.notes.items() if scope in scopes_of(note.row)}
+        await self._intend(request(scope), ids)
+
+    def _erasable_users(self) -> list[Scope]:
+        rows = [note.row for one, note in self.notes.items() if one not in self.erased()]
+        return [scope for row in rows for scope in scopes_of(row)[2:]]
 
     async def erase_unhidden(self, n: int) -> None:
         """`erase_project`, up to the commit of its intent; the caches still have the project."""
@@ -261,10 +299,7 @@ class History:
         await self.home.context.residency.reload(self.home.db, [*self.notes])
 
     async def import_(self, _: int) -> None:
-        lines = {
-            n: (ExportedMemory(one, tuple(note.epochs.items())), None)
-            for n, (one, note) in enumerate(self.notes.items())
-        }
+        lines = {n: (note.exported, None) for n, note in enumerate(self.notes.values())}
         refused = await self.home.db.read(find_copies, self.home.node, lines)
         assert {lines[n][0].id for n in refused} == self.erased(), "I9"
 
@@ -342,13 +377,15 @@ class History:
     async def read(self, _: int) -> None:
         """Each remaining agent recalls, lists and gets by id."""
         home, certified = self.home, self.erased(State.CERTIFIED)
-        for reader in self.agents:
+        users = {None, *(note.row.user_id for note in self.notes.values())}
+        for reader in (one.for_user(user) for one in self.agents for user in users):
             if not self.notes or self.closed & {
                 agent(reader.id),
                 project(reader.project_id or b""),
             }:
                 continue
-            own = {one for one, note in self.notes.items() if note.row.agent_id == reader.id}
+            whose = {one: (it.row.agent_id, it.row.user_id) for one, it in self.notes.items()}
+            own = {one for one in whose if whose[one] == (reader.id, reader.user_id)}
             for answer in (
                 [hit.memory for hit in (await home.recall(reader, "tide moon", limit=50)).hits],
                 (await reads.page(home.context, reader, limit=200))[0],
@@ -455,6 +492,7 @@ class History:
 
     async def _served(self, world: World, asker: World) -> set[MemoryId]:
         link: Any = SimpleNamespace(peer_id=asker.node.node_id, shared_projects=self.projects)
+        link.hello = SimpleNamespace(features=FEATURES)
         served = set()
         for one, note in self.notes.items():
             want = WantContent(one, records.content_digest(note.row.content.encode()), 0)

@@ -22,9 +22,10 @@ from storage.model import MemoryId
 from storage.postgres.pool import Tx
 from storage.rows import ledger
 from tests.support import evidence
-from tests.support.erasure_histories import History, Interrupted, eraser, pick
+from tests.support.erasure_histories import Interrupted, eraser, pick
 from tests.support.memory import Opened, World
 from tests.support.postgres import USED
+from tests.support.private_histories import PrivateHistory
 
 CENTROIDS = """SELECT centroid::text, dirty, size,
     ARRAY(SELECT memory_id::bytea FROM embeddings e WHERE e.cluster_id = c.cluster_id)
@@ -53,7 +54,7 @@ def flip(data: bytes, rng: random.Random) -> bytes:
 
 
 @dataclass
-class HostileHistory(History):
+class HostileHistory(PrivateHistory):
     """`tamper` and `shorten` follow an `audit`."""
 
     centroids: dict[str, set[MemoryId]] = field(default_factory=dict)  # with their inputs

@@ -23,10 +23,12 @@ from erasure import (
     notices,
     removal,
     requests,
+    selection,
     tree_heads,
     verification,
 )
 from gossip.drivers import content_fetch, inbound, repair
+from node.agents import moving
 from node.memory.exported_memory import find_copies
 from node.privacy import tiers
 from node.workers.snapshot_schedule import Snapshots
@@ -51,21 +53,25 @@ Play = Callable[[str], Awaitable[HostileHistory]]
 SEEDS = range(int(os.environ.get("ERASURE_SEEDS", "3")))
 
 WORK = ["remember", "remember", "copy", "copy", "consolidate", "snapshot", "hold"]
+PRIVATE = ["confide", "confide", "capture", "capture", "hoard", "hoard", "hoard", "flush"]
 MEANWHILE = [
     *WORK,
     *["advance", "deliver"] * 4,
     *["fail"] * 2,
     *("restart", "release", "collect", "finish", "follow", "reopen", "read", "forge"),
     *("insert_late", "reload", "import_", "reembed", "fetch", "come_back"),
+    *("confide", "capture", "flush", "hoard", "erase_listed", "erase_user"),
+    *["move", "adopt"] * 2,
 ]
 
 
 def generate(seed: int) -> str:
     """A history with an erasure of each kind; they can overlap in time and in memories."""
     rng = random.Random(seed)
-    steps = ["remember"] * 5 + rng.sample(WORK, len(WORK))
-    for erase in rng.sample(["erase_agent", "erase_project", "erase_selection"], 3):
-        steps += [erase, *rng.sample(MEANWHILE, rng.randint(2, 20))]
+    steps = ["remember"] * 5 + rng.sample(WORK + PRIVATE, len(WORK + PRIVATE))
+    steps += ["capture", "move"][: rng.randint(1, 2)]
+    for erase in rng.sample(["erase_agent", "erase_project", "erase_selection", "erase_user"], 4):
+        steps += [erase, *rng.sample(MEANWHILE, rng.randint(2, 14))]
     return " ".join(f"{step}:{rng.randrange(24)}" for step in [*steps, "audit", "copy", "read"])
 
 
@@ -231,6 +237,11 @@ MUTANTS = {
         ),
         Mutant("G9", "I9", earlier_rows.refusals, "in stones.get(memory_id, ())", "in ()"),
         Mutant("G14", "I4", (reembed_rows.SQL, "page"), "t.cause = 'erase'", "false"),
+    ],
+    "hoard hoard:2 capture move erase_user erase_listed settle flush adopt audit": [
+        Mutant("G15", "I31", moving._origin, "made=row.first_hlc", "made=1 << 62"),
+        Mutant("G15", "I31", selection._shared, "if row.agent_id in moves:", "if False:"),
+        Mutant("G16", "I31", earlier_rows._Erased.covers, "self.is_running or ", "False and "),
     ],
     "remember erase_agent advance:4 hold advance:10": [
         Mutant("hold", "I24", removal._remove_batch, "if held:", "if False:"),

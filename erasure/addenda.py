@@ -90,7 +90,7 @@ async def _extend_chains(
             if pending == before:
                 continue
         elif change.removed:
-            pending = issue.pending(ctx, row, now, found=True)
+            pending = await issue.pending(tx, ctx, row, now, found=True)
         asked_by = None if origin else issue.notice_of(documents, about)
         certificates = [
             one.sha256
@@ -150,11 +150,12 @@ def chains(
 def pending_after(chain: list[ReceivedDocument]) -> Pending:
     """What is pending after a certificate or receipt and its addenda, which are in order."""
     stated = chain[-1].predicate["pending"]
-    until = stated["backups"]["clear_after"]
+    until, due = stated["backups"]["clear_after"], stated.get("physical_due")
     return Pending(
         tuple(stated["physical"]),
         stated["backups"]["stance"],
         date.fromisoformat(until) if until else None,
+        datetime.fromisoformat(due) if due else None,
     )
 
 

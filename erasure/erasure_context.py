@@ -155,6 +155,11 @@ async def _no_clusters() -> None:
     """Default of `clusters_changed`."""
 
 
+def _may_have_backups() -> bool:
+    """Default of `has_made_backup`."""
+    return True
+
+
 def _no_checkpoint(point: str) -> None:
     """Default of `checkpoint`."""
 
@@ -197,6 +202,8 @@ class ErasureContext:
     confirm_elsewhere: Callable[[str], Awaitable[tuple[list[str], list[str]]]] | None = None
     count: Count = _no_metrics  # called after the commit of what it counts
     not_covered: tuple[str, ...] = ()  # more places that certificates list as out of reach
+    has_own_server: bool = True  # PostgreSQL is the embedded one
+    has_made_backup: Callable[[], bool] = _may_have_backups  # by `mnemesh backup`, at any time
     checkpoint: Callable[[str], None] = _no_checkpoint
     outbox_due: Notifier = field(default_factory=Notifier)  # outbox rows were committed
     run_due: Notifier = field(default_factory=Notifier)  # a new erasure (intent) was committed
@@ -212,6 +219,13 @@ class ErasureContext:
         """Why erasures cannot continue, by erasure id."""
         failing = self.node.health.failing(TaskKind.ERASURE)
         return {erasure_id: failure.cause for erasure_id, failure in failing.items()}
+
+    def knows_no_backups(self) -> bool:
+        """Whether `erasure.backup_window` is `auto`, and the node has never made a backup.
+
+        The operator of an external server backs it up unseen.
+        """
+        return self.settings.counts_backups and self.has_own_server and not self.has_made_backup()
 
     def run_lock(self, erasure_id: str) -> trio.Lock:
         """The lock of one erasure's run: a repeated request waits for it and joins the run."""

@@ -15,7 +15,7 @@ from typing import Any
 import trio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from erasure import journal, selection, tree_heads
+from erasure import journal, rewrite_times, selection, tree_heads
 from erasure.certificates import (
     Certificate,
     Closure,
@@ -49,12 +49,14 @@ from erasure.parts import (
     Tier,
     Verification,
 )
+from erasure.settings import MANUAL
 from storage.identity import clock
 from storage.local_node import LocalNode
 from storage.model import NodeId, ProjectId, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows import erasures, ledger, outbox, providers, scopes, tombstones, user_scopes
 from storage.rows.erasures import DocumentRow, ErasureRow, RecipientRow
+from storage.rows.maintenance import rewrite
 from storage.rows.outbox import OutboxTopic
 from storage.rows.scopes import Bounds
 
@@ -79,6 +81,8 @@ WAITING = (
     "turns that wait on other machines, as in the spool of a hook or an application's queue",
 )
 """Listed in `not_covered`: a node refuses what arrives from there, but cannot delete it there."""
+OTHER_BACKUPS = "backups that other programs made, such as snapshots of the disk"
+"""Listed in `not_covered` by a node that states no backups because it has made none."""
 MIN_RECEIPT_WAIT = timedelta(days=1)
 """Minimum wait for receipts, from the start of an erasure, even if its due date has passed."""
 
@@ -330,7 +334,9 @@ async def store_document(
     )
 
 
-def pending(ctx: ErasureContext, row: ErasureRow, at: datetime, *, found: bool) -> Pending:
+async def pending(
+    tx: Tx, ctx: ErasureContext, row: ErasureRow, at: datetime, *, found: bool
+) -> Pending:
     """Bytes left in database files and backups; none when no record was `found`.
 
     Backups are stated as the operator declared them: `erasure.backup_window`, 0 for none.
@@ -338,18 +344,22 @@ def pending(ctx: ErasureContext, row: ErasureRow, at: datetime, *, found: bool) 
     if not found:
         return Pending()
     physical = (*LEFT_BYTES, "pg.log") if SERVER_LOG in ctx.not_covered else LEFT_BYTES
-    window = row.config.get("backup_window_ms")
+    due = None
+    if ctx.settings.physical != MANUAL:
+        due = rewrite_times.due(ctx, at, await rewrite.database_bytes(tx))
+    window = 0 if ctx.knows_no_backups() else row.config.get("backup_window_ms")
     if not window:
-        return Pending(physical, "undeclared" if window is None else "none")
+        return Pending(physical, "undeclared" if window is None else "none", None, due)
     # "beyond-use": backups exist, unused, until they expire.
-    return Pending(physical, "beyond-use", (at + timedelta(milliseconds=window)).date())
+    return Pending(physical, "beyond-use", (at + timedelta(milliseconds=window)).date(), due)
 
 
 async def not_covered(tx: Tx, ctx: ErasureContext) -> tuple[str, ...]:
     """What no search of this node covers, whatever the scope."""
     one_role = [ONE_ROLE] if await ledger.role_owns_tables(tx) else []
     sent = [f"copies kept by the recipient {each}" for each in await providers.recipients(tx)]
-    return (*NOT_COVERED, *WAITING, *ctx.not_covered, *one_role, *sent)
+    backups = [OTHER_BACKUPS] if ctx.knows_no_backups() else []
+    return (*NOT_COVERED, *WAITING, *ctx.not_covered, *one_role, *sent, *backups)
 
 
 async def _enqueue(
@@ -395,7 +405,7 @@ async def _summary(tx: Tx, ctx: ErasureContext, row: ErasureRow, entry: LedgerRe
         tiers=tiers,
         graph=Graph(counted["graph"]),  # how the in-memory vector index was cleaned
         retained=tuple(Retained(**one) for one in verified["retained"]),
-        pending=pending(ctx, row, completed, found=found),
+        pending=await pending(tx, ctx, row, completed, found=found),
         verification=Verification(**{**done, "scanned": tuple(done["scanned"])}),
         ledger=entry,
         not_covered=(

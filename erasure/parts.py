@@ -119,9 +119,13 @@ class Pending(msgspec.Struct, frozen=True):
     physical: tuple[str, ...] = ()  # kinds of database files, `schema.LEFT_BYTES` or `pg.log`
     stance: str = "none"  # backup policy, one of `schema.STANCES`
     clear_after: date | None = None  # the last backup with a copy is deleted by then
+    physical_due: datetime | None = None  # the node plans to rewrite the files by then
 
     def as_json(self) -> dict[str, Json]:
-        return {
+        due: dict[str, Json] = (
+            {"physical_due": stamp(self.physical_due)} if self.physical_due else {}
+        )
+        return due | {
             "backups": {"clear_after": day_text(self.clear_after), "stance": self.stance},
             "physical": sorted(set(self.physical)),
         }

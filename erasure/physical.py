@@ -70,8 +70,13 @@ async def clean(ctx: ErasureContext, erasure_id: str) -> int:
     `not_covered`. Raises NotFound, StillRunning, FilesKept.
     """
     others = await ctx.db.read(_others_with_old_bytes, ctx, erasure_id)
-    removals = {one: await ctx.db.read(_removals, ctx, one) for one in (erasure_id, *others)}
-    left = await ctx.db.read(_has_old_bytes, ctx, erasure_id) is not False or bool(others)
+    return (await clean_all(ctx, [erasure_id, *others]))[0]
+
+
+async def clean_all(ctx: ErasureContext, ids: Sequence[str]) -> list[int]:
+    """`clean` for exactly these erasures, with one rewrite; returns their numbers of addenda."""
+    removals = {one: await ctx.db.read(_removals, ctx, one) for one in ids}
+    left = any([await ctx.db.read(_has_old_bytes, ctx, one) is not False for one in ids])
     evidence: list[Evidence] = []
     not_covered = set(ctx.not_covered)
     if left:
@@ -79,6 +84,8 @@ async def clean(ctx: ErasureContext, erasure_id: str) -> int:
         await _renew_log(ctx, evidence, not_covered)
     window = ctx.settings.backup_window_ms
     kept = "not declared" if window is None else f"kept for {window // 86_400_000} days"
+    if ctx.knows_no_backups():
+        kept = "the node has made none"
     evidence.append(Evidence("declaration", "backups", ctx.node.wall(), kept))
     change = LateChange(
         AddendumKind.PHYSICAL,
@@ -91,7 +98,7 @@ async def clean(ctx: ErasureContext, erasure_id: str) -> int:
     for one, count in zip(removals, signed, strict=True):
         if count:
             await tree_heads.publish(ctx, one)  # the signed Merkle root of the erasure log
-    return signed[0]
+    return signed
 
 
 async def _has_old_bytes(tx: Tx, ctx: ErasureContext, erasure_id: str) -> bool | None:

@@ -2,14 +2,22 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
-from typing import Final, Literal
+from datetime import UTC, datetime, timedelta
+from typing import Final, Literal, NamedTuple
 
 from storage.errors import InvalidInput
 from storage.model import NodeId
 
 DAY_MS: Final = 86_400_000
 YEAR_MS: Final = 365 * DAY_MS
+AUTO: Final = "auto"
+MANUAL: Final = "manual"
+_WINDOW: Final = re.compile(
+    r"([01]?[0-9]|2[0-3]):([0-5][0-9]) ?- ?([01]?[0-9]|2[0-3]):([0-5][0-9])"
+)
+_DAY: Final = timedelta(days=1)
 
 RELOADABLE: Final = frozenset(
     {
@@ -17,6 +25,7 @@ RELOADABLE: Final = frozenset(
         "graph",
         "k_min",
         "backup_window_ms",
+        "physical",
         "max_offline_ms",
         "due_ms",
         "audit_until_ms",
@@ -28,6 +37,23 @@ RELOADABLE: Final = frozenset(
 """Fields that a reload changes for later erasures."""
 
 
+class Window(NamedTuple):
+    """A period of each day, from `start` after midnight in UTC; it may go past midnight."""
+
+    start: timedelta
+    length: timedelta
+
+    def includes(self, moment: datetime) -> bool:
+        return self._since_start(moment) < self.length
+
+    def next_end(self, moment: datetime) -> datetime:
+        """The end of the first window that begins after `moment`."""
+        return moment - self._since_start(moment) + _DAY + self.length
+
+    def _since_start(self, moment: datetime) -> timedelta:
+        return (moment - datetime.fromtimestamp(0, UTC) - self.start) % _DAY
+
+
 @dataclass(frozen=True, slots=True)
 class ErasureSettings:
     """Settings of a node's erasures. Raises InvalidInput with the key of a wrong value."""
@@ -37,6 +63,8 @@ class ErasureSettings:
     graph: Literal["rebuild", "overwrite"] = "overwrite"
     k_min: int = 5  # minimum memories in a cluster summary, so that it reveals none of them
     backup_window_ms: int | None = None  # age at which backups are deleted; None: not stated
+    counts_backups: bool = False  # without a window: there are none until the node makes one
+    physical: str = MANUAL  # when files are rewritten: MANUAL, AUTO or a window "02:00-04:00"
     max_offline_ms: int = 30 * DAY_MS  # then an erasure gives up on an unreachable peer
     due_ms: int = 30 * DAY_MS  # from the request to the closure
     audit_until_ms: int = 6 * YEAR_MS  # how long HMACs of erased ids and their key are kept
@@ -61,6 +89,20 @@ class ErasureSettings:
             raise InvalidInput("erasure.graph: expected rebuild or overwrite")
         if self.mode != "clear":
             raise InvalidInput("erasure.mode: expected clear")
+        if self.physical not in (AUTO, MANUAL) and not (self.window and self.window.length):
+            raise InvalidInput(
+                "erasure.physical: expected auto, manual, or a daily window in UTC such as "
+                "02:00-04:00"
+            )
+
+    @property
+    def window(self) -> Window | None:
+        """The daily window for rewrites of the database files, if `physical` is one."""
+        match = _WINDOW.fullmatch(self.physical)
+        if match is None:
+            return None
+        start, end = (timedelta(hours=int(match[n]), minutes=int(match[n + 1])) for n in (1, 3))
+        return Window(start, (end - start) % _DAY)
 
 
 def _within(key: str, value: int, low: int, high: int, low_text: str, high_text: str) -> None:

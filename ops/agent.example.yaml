@@ -110,7 +110,8 @@ erasure:                            # a running erasure keeps the values it star
   batch_rows: 500                   # [hot] rows per transaction, 1 to 10000
   graph: overwrite                  # [hot] overwrite only erased vectors, or rebuild the hot graph
   k_min: 5                          # [hot] minimum memories in a cluster summary, 2 to 100
-  backup_window: null               # [hot] how long your backups are kept, 0d to 10y
+  backup_window: null               # [hot] how long your backups are kept, 0d to 10y; auto: none until `mnemesh backup`
+  physical: manual                  # [hot] rewrite of database files: manual, auto, or a window in UTC such as 02:00-04:00
   max_offline: 30d                  # [hot] a peer silent for longer is reported absent
   due: 30d                          # [hot] deadline for completing an erasure, 1d to 90d
   audit_until: 6y                   # [hot] retention of erased ids' keyed hashes and their key, 1y to 100y

@@ -408,7 +408,10 @@ class Crosscheck:
             pending = (chain[-1] if chain else one).predicate["pending"]
             if pending["physical"]:  # files that still contain deleted bytes
                 self.report.add_pending(
-                    PendingKind.PHYSICAL, ", ".join(pending["physical"]), node_id=one.node_id
+                    PendingKind.PHYSICAL,
+                    ", ".join(pending["physical"]),
+                    node_id=one.node_id,
+                    until=pending.get("physical_due"),
                 )
             backups = pending["backups"]
             if backups["stance"] != "none":

@@ -83,7 +83,8 @@ class PendingItem:
     def text(self) -> str:
         """The item as one human-readable line."""
         where = f" at node {self.node_id}" if self.node_id else ""
-        until = f", until {self.until}" if self.until else ""
+        word = "; the node plans its rewrite by" if self.kind is PendingKind.PHYSICAL else ", until"
+        until = f"{word} {self.until}" if self.until else ""
         return f"{self.kind.value}{where}: {self.what}{until}"
 
     def as_json(self) -> dict[str, Json]:

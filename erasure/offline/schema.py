@@ -221,7 +221,8 @@ _PENDING = record(
                 "clear_after": optional(day),
             }
         ),
-    }
+    },
+    {"physical_due": time},  # a plan: only an addendum says that the files were rewritten
 )
 # `paths` are read paths and storage locations, `probes` single searches of them; `hits` are records
 # that reads still return, `residue` those still in storage.

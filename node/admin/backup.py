@@ -100,9 +100,11 @@ async def write_backup(
     DumpFailed.
     """
     building = _staging_path(folder, workspace)
-    window = config.erasure.backup_window
+    window = config.erasure.settings().backup_window_ms
     try:
         building.mkdir(mode=0o700, parents=True)  # inside `try`: a signal may follow
+        workspace.backed_up.touch(0o600)  # first, so that a restored workspace has it too
+        sync_folder(workspace.backed_up.parent)
         facts, head = await db.read(_dump, workspace, target, building, say)
         manifest = Manifest(
             created_at=now,

@@ -60,6 +60,14 @@ auth:
 # Memories that were not recalled for this long leave RAM. Recalls still find them.
 eviction:
   idle: 7d
+
+erasure:
+  # Erased bytes leave the database files at a quiet moment within a day. A database of more than
+  # 512 MiB needs a daily window in UTC instead, such as 02:00-04:00.
+  physical: auto
+  # Certificates state that there are no backups until you run `mnemesh backup`. If you back up
+  # this folder in any way, say how long you keep the backups, such as 30d.
+  backup_window: auto
 """
 
 

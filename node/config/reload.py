@@ -34,6 +34,7 @@ HOT_KEYS: Final = frozenset(
         "erasure.k_min",  # fewest memories in a summary of similar ones
         "erasure.keep_names",
         "erasure.max_offline",
+        "erasure.physical",
         "erasure.officer_nodes",  # nodes that may search and erase a person's data here
         "eviction",
         "gossip.ack",

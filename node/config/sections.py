@@ -43,7 +43,7 @@ from node.config.field_types import (
     keyed,
     warnings_of,
 )
-from node.config.units import parse_size
+from node.config.units import parse_duration, parse_size
 from node.embed.settings import EmbeddingSettings, Provider, RerankerSettings
 from node.memory.settings import Quota
 from node.ranking.scoring import SIGNALS
@@ -170,13 +170,19 @@ class EvictionSection(Section):
         return HotSettings(ceiling=self.ceiling, idle_ms=self.idle)
 
 
+def _backup_window(value: object) -> object:
+    return value if value == "auto" else parse_duration(value)
+
+
 class ErasureSection(Section):
     """Erasures; ErasureSettings checks the ranges."""
 
     batch_rows: int = 500  # rows per transaction
     graph: Literal["rebuild", "overwrite"] = "overwrite"  # how vectors leave the hot graph
     k_min: int = 5  # minimum size of a cluster of similar memories that gets a summary
-    backup_window: Duration | None = None  # how long your backups are kept; None: not stated
+    # How long your backups are kept; None: not stated; auto: none exist until the node makes one.
+    backup_window: Annotated[int | Literal["auto"], BeforeValidator(_backup_window)] | None = None
+    physical: str = "manual"  # when database files are rewritten: manual, auto or 02:00-04:00
     max_offline: Duration = 30 * DAY_MS  # a peer that is silent for longer is reported absent
     due: Duration = 30 * DAY_MS  # deadline of an erasure, counted from its request
     keep_names: Duration = YEAR_MS  # how long the list of erasures has names; 0: never
@@ -193,7 +199,9 @@ class ErasureSection(Section):
             batch_rows=self.batch_rows,
             graph=self.graph,
             k_min=self.k_min,
-            backup_window_ms=self.backup_window,
+            backup_window_ms=None if self.backup_window == "auto" else self.backup_window,
+            counts_backups=self.backup_window == "auto",
+            physical=self.physical,
             max_offline_ms=self.max_offline,
             due_ms=self.due,
             audit_until_ms=self.audit_until,

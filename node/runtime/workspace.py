@@ -49,6 +49,11 @@ class Workspace(msgspec.Struct, frozen=True):
         return self.root / "memory" / "pg"
 
     @property
+    def backed_up(self) -> Path:
+        """An empty file that exists once `mnemesh backup` has run; see `erasure.backup_window`."""
+        return self.root / "memory" / "backed-up"
+
+    @property
     def hot(self) -> Path:
         """Snapshots of the in-memory vector index."""
         return self.root / "memory" / "hot"

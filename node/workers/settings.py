@@ -40,7 +40,7 @@ def retention_periods(config: Config) -> list[dict[str, str]]:
     Each has `category`, `purpose`, `kept`, `note` and the key in agent.yaml (`rule`).
     """
     kept, erased = config.retention, config.erasure
-    window = erased.backup_window
+    window = erased.settings().backup_window_ms
     history = format_duration(kept.history_ttl)
     rows = (
         ("memories", "answering agents", "until deleted", "or until they expire", ""),
@@ -189,7 +189,7 @@ def retention_settings(config: Config) -> RetentionSettings:
         a2a_task_ttl_ms=config.a2a.task_retention_days * DAY_MS,
         recall_log_ttl_ms=config.telemetry.retention_days * DAY_MS,
         tombstone_ttl_ms=max(
-            section.tomb_min_retention_d * DAY_MS, config.erasure.backup_window or 0
+            section.tomb_min_retention_d * DAY_MS, config.erasure.settings().backup_window_ms or 0
         ),
         batch_limit=section.batch_limit,
     )

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import date, datetime
 from typing import Final
 
+from storage.model import NodeId
 from storage.postgres.pool import Database, Tx
 from storage.postgres.queries import Query, load
 
@@ -36,6 +37,35 @@ class TableFile:
 
     node: int  # changes with a rewrite
     is_past: bool  # it has no rows that were deleted before the given transaction id
+
+
+@dataclass(frozen=True, slots=True)
+class LeftBytes:
+    """What the newest document that this node signed for an erasure lists as pending."""
+
+    erasure_id: str
+    entry: int  # of that document in the ledger
+    since: datetime  # when it was signed
+    has_bytes: bool  # in the database files
+    due: datetime | None  # their rewrite
+    has_backups: bool
+    backups_until: date | None
+
+
+async def left_bytes(tx: Tx, node_id: NodeId, after: int) -> list[LeftBytes]:
+    """For the erasures with a document after the ledger entry `after`, in the ledger's order."""
+    rows = await tx.fetch(SQL.left_bytes, node_id=node_id, after=after)
+    return [LeftBytes(**dict(row)) for row in rows]
+
+
+async def database_bytes(tx: Tx) -> int:
+    """The size of the database's files, without the write-ahead log."""
+    return int(await tx.fetchval(SQL.database_bytes))
+
+
+async def last_write(tx: Tx) -> int:
+    """A number that grows whenever an agent of this node stores or changes a memory."""
+    return int(await tx.fetchval(SQL.last_write))
 
 
 async def server(tx: Tx) -> WalRetention:

@@ -87,3 +87,25 @@ CHECKPOINT;
 -- Segments of the write-ahead log that were last written before a time, those kept for reuse
 -- included.
 SELECT count(*) FROM pg_ls_waldir() WHERE modification <= :since;
+
+-- name: left_bytes
+-- What is pending according to the newest certificate, receipt or addendum of this node, for each
+-- erasure that has one after a ledger entry.
+SELECT erasure_id, ledger_seq AS entry, coalesce(p ->> 'completed_at', p ->> 'at')::timestamptz AS since,
+       p #> '{pending,physical}' <> '[]' AS has_bytes, (p #>> '{pending,physical_due}')::timestamptz AS due,
+       p #>> '{pending,backups,stance}' <> 'none' AS has_backups,
+       (p #>> '{pending,backups,clear_after}')::date AS backups_until
+FROM (SELECT DISTINCT ON (erasure_id) erasure_id, ledger_seq, envelope FROM erasure_documents
+      WHERE node_id = :node_id AND ledger_seq > :after AND doc IN ('certificate', 'receipt', 'addendum')
+      ORDER BY erasure_id, ledger_seq DESC) d,
+LATERAL (SELECT convert_from(decode(convert_from(envelope, 'UTF8')::jsonb ->> 'payload', 'base64'), 'UTF8')::jsonb
+                -> 'predicate' AS p OFFSET 0) stated
+ORDER BY ledger_seq;
+
+-- name: database_bytes
+-- The size of the database; unlike the size of a table, it takes no lock.
+SELECT pg_database_size(current_database());
+
+-- name: last_write
+-- The number of the newest event of any memory.
+SELECT coalesce(max(id), 0) FROM memory_history;

@@ -136,7 +136,7 @@ def init(
     if model is not None:
         made["model"] = chosen.model_id
     if invitation is not None:
-        made["joins"] = _keep_invitation(workspace, invitation)
+        made["joins"] = keep_invitation(workspace, invitation)
     if as_json:
         print_json(made)
     else:
@@ -171,7 +171,7 @@ def _compare_port(workspace: Workspace, config: Path, port: int) -> None:
         )
 
 
-def _keep_invitation(workspace: Workspace, source: str) -> str:
+def keep_invitation(workspace: Workspace, source: str) -> str:
     """Store an invitation for the next start; returns its mesh id."""
     from node.agents.projects import check_invited, parse_invitation
     from node.cli.projects import read_invitation

@@ -22,7 +22,7 @@ from node.cli.command_group import (
     path_option,
     with_path,
 )
-from node.cli.daemon import PORT, _keep_invitation, create_workspace, start_detached
+from node.cli.daemon import PORT, create_workspace, keep_invitation, start_detached
 from node.cli.members import labels
 from node.cli.node_api import Node, NodeBusy, error_text, open_node, read_json, with_node
 from node.cli.projects import read_invitation
@@ -213,7 +213,7 @@ def _join_by_file(
     project = invited_project(parse_invitation(read_invitation(file)))
     if not (workspace.root / "agent.yaml").exists():
         raise Failure(f"no workspace at {workspace.root}; use the one whose node was admitted")
-    _keep_invitation(workspace, file)
+    keep_invitation(workspace, file)
     if code := start_detached(workspace, quiet=True):
         raise Failure("fix the error above and join again", code)
     own = _when_ready(workspace).post("/api/node/gossip", gossip)

@@ -69,8 +69,9 @@ _VERSION: Final = re.compile("[0-9a-f]{16}")
     "--replaces",
     multiple=True,
     metavar="ID",
-    help="A memory that this one supersedes; repeatable.",
+    help="A memory that this one supersedes, also a colleague's; repeatable.",
 )
+@click.option("--pinned", is_flag=True, help="Put it in every context; see `mnemesh context`.")
 @metadata_option
 @json_option
 @with_node
@@ -88,6 +89,7 @@ def remember(
     scope: str | None,
     at: str | None,
     replaces: tuple[str, ...],
+    pinned: bool,
     metadata: dict[str, Any] | None,
     as_json: bool,
 ) -> None:
@@ -118,6 +120,7 @@ def remember(
             "scope": scope,
             "created_at": at,
             "replaces": list(replaces) or None,
+            "pinned": pinned or None,
             "metadata": metadata,
         },
     )

@@ -78,15 +78,20 @@ class Host:
     def pid(self) -> int:
         return int(self._daemon_file("pid"))
 
+    def environment(self) -> dict[str, str]:
+        """The environment of its programs."""
+        foreign = ("MNEMESH_", "XDG_", "CLAUDE_", "CODEX_")
+        kept = {k: v for k, v in os.environ.items() if not k.startswith(foreign)}
+        own = {"HOME": str(self.home), "PYTHONPATH": str(self.checkout)}
+        return kept | own | {"OPENBLAS_NUM_THREADS": "1", "OMP_NUM_THREADS": "1"}
+
     def run(self, *arguments: str, check: bool = True) -> subprocess.CompletedProcess[str]:
         """Run `mnemesh` in the home folder. With `check`, raises NodeFailed unless it succeeds."""
-        kept = {k: v for k, v in os.environ.items() if not k.startswith(("MNEMESH_", "XDG_"))}
-        own = {"HOME": str(self.home), "PYTHONPATH": str(self.checkout)}
         with self.namespace.entered():
             done = subprocess.run(
                 [*COMMAND, *arguments],
                 cwd=self.home,
-                env=kept | own | {"OPENBLAS_NUM_THREADS": "1", "OMP_NUM_THREADS": "1"},
+                env=self.environment(),
                 stdin=subprocess.DEVNULL,
                 capture_output=True,
                 text=True,

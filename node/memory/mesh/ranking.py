@@ -17,6 +17,7 @@ import trio
 from gossip.cores.merge_hits import MemberHit, MemberReply, Merged, merge
 from gossip.questions.remote_hits import RemoteRecord, records_of, without
 from node.memory.context import MemoryContext
+from node.memory.mesh.corrected_hits import without_corrected
 from node.memory.prepared_query import PreparedQuery
 from node.memory.ranking import HitOrigin, RecallHit, Source, scored_hit
 from node.memory.recall_query import read_question
@@ -96,6 +97,8 @@ async def rank_checked(
     `forged` checks the deciding ones, and the others only if one of these is dropped. Raises what
     `outdated` raises.
     """
+    if not search.superseded:
+        own, replies = await without_corrected(context, own, replies, forged, outdated)
     every = records_of(replies)
     ranked: list[tuple[MeshRanking, set[RemoteRecord], set[RemoteRecord]]] = []
 

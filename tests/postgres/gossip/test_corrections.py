@@ -9,6 +9,7 @@ import pytest
 from node.memory import corrections, reads
 from node.memory import forget as ending
 from node.memory.drafts import Draft
+from node.memory.mesh.recall import recall_mesh
 from node.memory.modify import Changes, modify
 from node.memory.recall import recall
 from node.memory.recall_query import RecallQuery
@@ -154,3 +155,22 @@ async def test_a_memory_is_current_again_although_its_text_was_stored_twice(town
         return len(found) == 2
 
     await until(both_are_current, "the corrected memory is current")
+
+
+async def test_nodes_without_copies_correct_what_they_find_by_asking(town):
+    ann, bob = await pair(town, replace(FAST, tau=0.99))
+
+    async def asks(who):
+        query = RecallQuery(query="staging port", agent=who.agent)
+        found = await recall_mesh(who.node.context, who.node.mesh, query, auto=False)
+        return {hit.memory.content for hit in found.hits}
+
+    wrong = await ann.says(WRONG)
+    await until(lambda: asks(bob), "bob finds it at ann")
+    await bob.says(RIGHT, wrong)
+    assert await asks(bob) == {RIGHT}
+
+    async def is_corrected():
+        return await asks(ann) == {RIGHT}
+
+    await until(is_corrected, "ann finds the correction at bob")

@@ -24,7 +24,17 @@ if TYPE_CHECKING:
 
     __all__: list[str]
 else:
-    _MODULES = ("adapters", "client", "embedded", "hook", "lease", "scrub", "versions")
+    _MODULES = (
+        "adapters",
+        "assistants",
+        "client",
+        "credentials",
+        "embedded",
+        "hook",
+        "lease",
+        "scrub",
+        "versions",
+    )
     _EMBEDDED = ("EmbeddedClient", "open", "open_async")
 
     def __getattr__(name: str) -> Any:

@@ -10,22 +10,23 @@ empties itself, oldest event first, through whichever address is ready.
 It always exits with status 0: the harness takes 2 as an order to block the prompt.
 """
 
-# Without pathlib, which takes several milliseconds to import.
-# ruff: noqa: PTH100, PTH103, PTH104, PTH108, PTH112, PTH113, PTH118, PTH120, PTH123, PTH208
-
 from __future__ import annotations
 
 import fcntl
 import json
 import os
-import socket
 import sys
 import time
 
 if __name__ == "__main__":
     sys.path.append(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 
-from mnemesh.scrub import scrub
+from mnemesh.assistants import autostart
+from mnemesh.assistants.http import request
+from mnemesh.assistants.progress import Progress
+from mnemesh.assistants.repository import off_marker, repository
+from mnemesh.assistants.speakers import cleaned, summary_of, typed
+from mnemesh.versions import restart_notice
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -48,6 +49,8 @@ FORWARD_S = 1.0
 REJECTED = ("invalid", "content_too_large", "content_suppressed", "scope_erased", "tombstoned")
 """Error codes with which the node will never accept an event."""
 AT_PROMPTS = ["constraints", "profile", "memories"]
+NEWER_FIELDS = ("repository", "exclude", "captured_at")
+"""Fields of requests that nodes before 0.4 refuse."""
 
 
 def main(arguments: list[str]) -> None:
@@ -64,55 +67,76 @@ def main(arguments: list[str]) -> None:
 
 def handle(event: dict[str, Any], options: dict[str, str]) -> dict[str, Any]:
     """Record an event; returns the output for the harness."""
-    asked = record_event(event, options)
-    name, url = event["hook_event_name"], None
-    if "url" in options:
-        try:
-            url = first_ready(options["url"].split(","))
-            problem = forward(options["path"], url)
-        except OSError as error:
-            problem = f"{error.strerror or error}; turns are stored later"
-        if problem and (url is None or name == "SessionStart"):
-            return {"systemMessage": f"mnemesh: {problem}"} if name == "SessionStart" else {}
-    return {} if asked is None else inject(name, asked, options, url)
+    name, folder = event["hook_event_name"], event.get("cwd") or os.getcwd()
+    owner = {
+        "session": event["session_id"],
+        "agent_id": options.get("agent"),
+        "user_id": options.get("user"),
+    }
+    project = os.environ.get("CLAUDE_PROJECT_DIR") if options["harness"] != "codex" else None
+    # An event with an `agent_id` is a subagent's, and has the session of its parent.
+    if event.get("agent_id") or off_marker(folder) or (project and off_marker(project)):
+        return {}
+    if not os.path.isdir(options["path"]):
+        raise FileNotFoundError(f"there is no workspace at {options['path']}")
+    here = repository(folder, project)
+    progress = Progress(options["path"], owner)
+    try:
+        query = record_event(event, options, owner | {"repository": here}, progress)
+        url = None
+        if "url" in options:
+            try:
+                url = first_ready(options["url"].split(","))
+                problem = forward(options["path"], url)
+            except OSError as error:
+                problem = f"{error.strerror or error}; turns are stored later"
+            if problem and (url is None or name == "SessionStart"):
+                return {"systemMessage": f"mnemesh: {problem}"} if name == "SessionStart" else {}
+        if query is None:
+            return {}
+        asked = owner | {"folder": folder, "repository": None if "everywhere" in options else here}
+        return inject(name, asked, query, options, url, progress)
+    finally:
+        progress.save()
 
 
-def record_event(event: dict[str, Any], options: dict[str, str]) -> dict[str, Any] | None:
-    """Write an event to the spool; returns the request for its context, if it gets one."""
-    name, session = event["hook_event_name"], event["session_id"]
-    owner = {"session": session, "agent_id": options.get("agent"), "user_id": options.get("user")}
+def record_event(
+    event: dict[str, Any], options: dict[str, str], owner: dict[str, Any], progress: Progress
+) -> str | None:
+    """Write an event to the spool; returns the query for its context, if it gets one."""
+    name, harness = event["hook_event_name"], options["harness"]
+    transcript = event.get("transcript_path")
 
     def record(kind: str, text: str = "") -> None:
-        more = {"harness": options["harness"], "share": "share" in options}
+        more = {"harness": harness, "share": "share" in options}
         spool(options["path"], owner | more | {"kind": kind, "text": text})
 
-    asked = owner | {"folder": event.get("cwd") or "", "own_turns": False}
-    if name == "SessionStart":
-        record("summary" if event.get("source") == "compact" else "start")
-    elif name == "UserPromptSubmit":
-        if not (prompt := cleaned(event["prompt"])):
-            return None
-        record("user", prompt)
-        query = prompt if len(prompt) <= 2 * QUERY else f"{prompt[:QUERY]} {prompt[-QUERY:]}"
-        asked |= {"query": query, "sections": AT_PROMPTS}
-    elif name == "Stop":
-        if answer := cleaned(event.get("last_assistant_message")):
+    # No Stop comes after an answer that the user interrupts.
+    if name == "Stop" or (progress.is_answering and name in ("UserPromptSubmit", "SessionEnd")):
+        if answer := progress.new_answer(transcript, harness, event.get("last_assistant_message")):
             record("assistant", answer)
-        return None
+        progress.is_answering = False
+    if name == "SessionStart":
+        progress.delete_old()
+        progress.needs_opening = True
+        progress.is_compacted = event.get("source") == "compact"
+        if event.get("source") in ("compact", "clear"):
+            progress.shown = []
+        record("summary" if progress.is_compacted else "start")
+        return ""
+    if name == "UserPromptSubmit":
+        progress.is_answering, progress.is_compacted = True, False
+        if prompt := cleaned(typed(event["prompt"])):
+            record("user", prompt)
+            return prompt if len(prompt) <= 2 * QUERY else f"{prompt[:QUERY]} {prompt[-QUERY:]}"
     elif name == "PostCompact":
-        is_private = has_private_text(event.get("transcript_path"))
-        record("summary", "" if is_private else cleaned(event.get("compact_summary")))
-        return None
-    else:
-        if name == "SessionEnd":
-            record("end")
-        return None
-    return asked
-
-
-def cleaned(text: str | None) -> str:
-    """What may be stored of a text, without the characters that PostgreSQL refuses."""
-    return scrub((text or "").replace("\x00", "").encode(errors="replace").decode())
+        if not progress.is_compacted:  # else SessionStart came first, and its context is new
+            progress.shown = []
+        summary = "" if has_private_text(transcript) else event.get("compact_summary") or ""
+        record("summary", cleaned(summary_of(summary)))
+    elif name == "SessionEnd":
+        record("end")
+    return None
 
 
 def pieces(text: str) -> Iterator[str]:
@@ -140,8 +164,6 @@ def has_private_text(transcript: str | None) -> bool:
 def spool(workspace: str, event: dict[str, Any]) -> None:
     """Write an event durably. The names of the files sort by time."""
     folder = os.path.join(workspace, SPOOL)
-    if not os.path.isdir(workspace):
-        raise FileNotFoundError(f"there is no workspace at {workspace}")
     os.makedirs(folder, 0o700, exist_ok=True)
     name = os.path.join(folder, f"{time.time_ns():020}-{os.getpid()}")
     with open(os.open(f"{name}.part", os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
@@ -152,30 +174,65 @@ def spool(workspace: str, event: dict[str, Any]) -> None:
 
 
 def inject(
-    name: str, asked: dict[str, Any], options: dict[str, str], url: str | None
+    name: str,
+    asked: dict[str, Any],
+    query: str,
+    options: dict[str, str],
+    url: str | None,
+    progress: Progress,
 ) -> dict[str, Any]:
-    """The output with the context. A problem is shown once, when the session starts."""
+    """The output with the context. A problem is shown once, when the session starts.
+
+    If the node missed the start of the session, a prompt also gets the context for the start.
+    """
+    wanted: list[dict[str, Any]] = [{}] if progress.needs_opening else []
+    wanted += [{"query": query, "sections": AT_PROMPTS}] if query else []
     asked = asked | {
-        "max_tokens": min(int(options.get("max-tokens", 1_000)), MAX_TOKENS),
+        "own_turns": False,
+        "max_tokens": min(int(options.get("max-tokens", 1_000)), MAX_TOKENS // len(wanted)),
         "reach": options.get("reach"),
         "deadline_ms": SEARCH_MS,
         "now": time.strftime("%Y-%m-%dT%H:%M:%S%z"),
     }
-    try:
-        if url is None:
-            answer = ask_workspace(options["path"], asked)
-        else:
-            answer = request(url, "/api/context", asked, time.monotonic() + WAIT_S)
-    except OSError as error:
-        answer = {"error": f"the node did not answer ({error.strerror or error})"}
-    if answer.get("text"):
-        return {"hookSpecificOutput": {"hookEventName": name, "additionalContext": answer["text"]}}
-    if "error" in answer and name == "SessionStart":
-        return {"systemMessage": f"mnemesh has no context for this session: {answer['error']}"}
-    return {}
+    texts, problem = [], None
+    deadline = time.monotonic() + WAIT_S
+    for each in wanted:
+        body = asked | each | {"exclude": progress.shown or None}
+        try:
+            if url is None:
+                answer = ask_workspace(options["path"], body, deadline)
+            else:
+                answer = request_any_release(url, "/api/context", body, deadline)
+        except OSError as error:
+            answer = {"error": f"the node did not answer ({error.strerror or error})"}
+        if "error" in answer:
+            if name == "SessionStart":
+                problem = f"mnemesh has no context yet: {answer['error']}"
+            break
+        progress.needs_opening = False
+        progress.shown += [part["key"] for part in answer["parts"] if "key" in part]
+        texts += [answer["text"]] if answer["text"] else []
+    daemon = os.path.join(options["path"], ".daemon")
+    if (notice := restart_notice(daemon)) and is_locked(os.path.join(daemon, "lock")):
+        problem = f"mnemesh: {notice}"  # with every prompt, since an older node mixes repositories
+    output: dict[str, Any] = {"systemMessage": problem} if problem else {}
+    if texts:
+        context = {"hookEventName": name, "additionalContext": "\n".join(texts)}
+        output["hookSpecificOutput"] = context
+    return output
 
 
-def ask_workspace(workspace: str, body: dict[str, Any]) -> dict[str, Any]:
+def request_any_release(
+    url: str, path: str, body: dict[str, Any], deadline: float, *login: str | None
+) -> dict[str, Any]:
+    """As `request`, but repeated without NEWER_FIELDS for a node that does not know them."""
+    answer = request(url, path, body, deadline, *login)
+    if str(answer.get("error")).removeprefix("unknown field: ") in NEWER_FIELDS:
+        return request(url, path, body | dict.fromkeys(NEWER_FIELDS), deadline, *login)
+    return answer
+
+
+def ask_workspace(workspace: str, body: dict[str, Any], deadline: float) -> dict[str, Any]:
     """The answer of the workspace's node to a request for a context. Raises OSError."""
     daemon = os.path.join(workspace, ".daemon")
 
@@ -184,11 +241,13 @@ def ask_workspace(workspace: str, body: dict[str, Any]) -> dict[str, Any]:
             return file.read().strip()
 
     if not is_locked(os.path.join(daemon, "lock")):  # another program may have its port by now
-        return {"error": "the node is not running; turns are stored after `mnemesh up`"}
+        return {"error": autostart.start(workspace)}
+    if not os.path.exists(os.path.join(daemon, "http")):
+        return {"error": "the node is starting"}
     url = read("http")
     token = os.environ.get("MNEMESH_TOKEN") or read("credential")
     certificate = read("http.crt") if url.startswith("https:") else None
-    return request(url, "/api/context", body, time.monotonic() + WAIT_S, token, certificate)
+    return request_any_release(url, "/api/context", body, deadline, token, certificate)
 
 
 def first_ready(urls: list[str]) -> str:
@@ -254,72 +313,19 @@ def store(url: str, event: dict[str, Any], at_ms: int, deadline: float) -> dict[
     """Send one spooled event; of a compaction, only the session's start."""
     kind = event["kind"]
     body = {name: event[name] for name in ("session", "agent_id", "user_id")}
+    at = time.strftime(f"%Y-%m-%dT%H:%M:%S.{at_ms % 1000:03}Z", time.gmtime(at_ms // 1000))
     if kind == "end":
-        return request(url, "/api/sessions/end", body, deadline)
+        return request_any_release(url, "/api/sessions/end", body | {"captured_at": at}, deadline)
     body["harness"] = event["harness"]
     if kind not in ("user", "assistant"):
-        return request(url, "/api/sessions/start", body, deadline)
-    at = time.strftime(f"%Y-%m-%dT%H:%M:%S.{at_ms % 1000:03}Z", time.gmtime(at_ms // 1000))
+        return request_any_release(url, "/api/sessions/start", body | {"captured_at": at}, deadline)
+    if event.get("repository"):
+        body["metadata"] = {"repository": event["repository"]}
     body["visibility"] = "global" if event["share"] else "private"
     body["messages"] = [
         {"role": kind, "content": piece, "created_at": at} for piece in pieces(event["text"])
     ]
     return request(url, "/api/sessions/append", body, deadline)
-
-
-def request(
-    url: str,
-    path: str,
-    body: dict[str, Any] | None,
-    deadline: float,
-    token: str | None = None,
-    certificate: str | None = None,
-) -> dict[str, Any]:
-    """The answer to a POST, or to a GET without a `body`. Raises OSError."""
-    scheme, _, rest = url.partition("://")
-    address, slash, prefix = rest.partition("/")
-    host, _, port = address.rpartition(":")
-    if not (host and port.isdigit()):
-        host, port = address, "443" if scheme == "https" else "80"
-    host, token = host.strip("[]"), token or os.environ.get("MNEMESH_TOKEN")
-    head = f"{'GET' if body is None else 'POST'} {slash}{prefix}{path} HTTP/1.0\r\n"
-    head += f"Host: {address}\r\n" + (f"Authorization: Bearer {token}\r\n" if token else "")
-    content = b""
-    if body is not None:
-        content = json.dumps({key: one for key, one in body.items() if one is not None}).encode()
-        head += f"Content-Type: application/json\r\nContent-Length: {len(content)}\r\n"
-    head += "\r\n"
-    wait_s = max(deadline - time.monotonic(), 0.001)
-    # As bytes, the host needs no IDNA codec, which takes 2 ms to import.
-    connection = socket.create_connection((host.encode(), int(port)), wait_s)  # type: ignore[arg-type]
-    try:
-        if scheme == "https":
-            connection = with_tls(connection, host, certificate)
-        connection.sendall(head.encode() + content)
-        response = b""
-        while part := connection.recv(1 << 16):
-            response += part
-            connection.settimeout(max(deadline - time.monotonic(), 0.001))
-    finally:
-        connection.close()
-    try:
-        answer: dict[str, Any] = json.loads(response.partition(b"\r\n\r\n")[2])
-    except ValueError:
-        raise ConnectionError("the response was cut off") from None
-    return answer
-
-
-def with_tls(connection: socket.socket, host: str, certificate: str | None) -> socket.socket:
-    """The connection with TLS that trusts only the node's certificate, or else the system's CAs."""
-    import ssl
-
-    if certificate is None:
-        return ssl.create_default_context().wrap_socket(connection, server_hostname=host)
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    context.load_verify_locations(cadata=certificate)
-    return context.wrap_socket(connection)
 
 
 def is_locked(path: str) -> bool:

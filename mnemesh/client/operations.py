@@ -229,6 +229,7 @@ class Api:
         visibility: Literal["global", "private", "archived"] | None = None,
         metadata: Mapping[str, Any] | None = None,
         ttl_seconds: int | None = None,
+        scrub: bool | None = None,
         imported: bool | None = None,
     ) -> types.AppendedTurns:
         """Store the messages that a session does not have yet; starts the session if necessary.
@@ -236,8 +237,9 @@ class Api:
         New messages, or a history that ends with them; system messages are left out.
 
         With `position`, that of the first message, they are not compared with the stored ones.
-        `entities` replaces the checkpoint. The other fields apply to each stored turn. Messages
-        dated before an erasure of their user are left out, unless they are `imported`.
+        `entities` replaces the checkpoint. `scrub` removes credentials and `<private>` text, as the
+        hooks do. The other fields apply to each stored turn. Messages dated before an erasure of
+        their user are left out, unless they are `imported`.
 
         HTTP: `POST /api/sessions/append`. Access: remember.
         """
@@ -256,6 +258,7 @@ class Api:
                 "visibility": visibility,
                 "metadata": metadata,
                 "ttl_seconds": ttl_seconds,
+                "scrub": scrub,
                 "imported": imported,
             },
             is_read=False,

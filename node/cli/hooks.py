@@ -3,37 +3,39 @@
 from __future__ import annotations
 
 import hashlib
-import json
 import os
 import shlex
 import sys
+from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, Final
 
 import click
 
 from mnemesh import hook
+from mnemesh.assistants import autostart
+from mnemesh.assistants.repository import OFF, off_marker
+from node.cli.assistant_settings import (
+    EVENTS,
+    HARNESSES,
+    HookSettings,
+    ServerSettings,
+    default_settings,
+    install_options,
+)
 from node.cli.command_group import (
     CommandGroup,
     Failure,
     agent_option,
     existing_workspace,
+    find_workspace,
     path_option,
     with_path,
 )
+from node.cli.daemon import PORT, create_workspace
+from node.cli.mcp_command import program
 from node.cli.node_api import base_urls
 from node.cli.user_options import user_fields
-from storage.durable_files import write_file
-
-HARNESSES: Final = {
-    "claude-code": ("CLAUDE_CONFIG_DIR", ".claude", "settings.json"),
-    "codex": ("CODEX_HOME", ".codex", "hooks.json"),
-}
-"""The variable that names the folder of its settings, the default folder, and the file."""
-EVENTS: Final = ("SessionStart", "UserPromptSubmit", "Stop", "SessionEnd")
-TIMEOUT_S: Final = 3
-"""The most that Codex allows for SessionEnd."""
-MARK: Final = "mnemesh/hook.py"
+from node.runtime.workspace import Workspace
 
 harness_argument = click.argument("harness", type=click.Choice([*HARNESSES]))
 settings_option = click.option(
@@ -41,6 +43,9 @@ settings_option = click.option(
     type=click.Path(dir_okay=False, path_type=Path),
     help="The file to change, such as .claude/settings.local.json for one project. Default: "
     "~/.claude/settings.json or ~/.codex/hooks.json.",
+)
+folder_argument = click.argument(
+    "folder", type=click.Path(exists=True, file_okay=False, path_type=Path), default="."
 )
 
 
@@ -51,6 +56,7 @@ def hooks() -> None:
     \b
     Examples:
       mnemesh hooks install claude-code
+      mnemesh hooks off ~/clients
       mnemesh hooks uninstall claude-code
     """
 
@@ -66,6 +72,10 @@ def hooks() -> None:
     help="Budget of each context.",
 )
 @click.option("--share", is_flag=True, help="Let other agents and nodes of the project read turns.")
+@click.option(
+    "--everywhere", is_flag=True, help="Give each session the memories of all repositories."
+)
+@click.option("--no-mcp", is_flag=True, help="Do not set up the MCP server.")
 @click.option(
     "--reach",
     type=click.Choice(["local", "auto", "mesh"]),
@@ -84,15 +94,20 @@ def install(
     agent: str | None,
     max_tokens: int,
     share: bool,
+    everywhere: bool,
+    no_mcp: bool,
     reach: str | None,
     url: str | None,
     settings: Path | None,
     path: str | None,
 ) -> None:
-    """Add the hooks that inject context and store each turn.
+    """Add the hooks that inject context and store each turn, and the MCP server.
 
-    Other settings and hooks are kept, and earlier hooks of mnemesh are replaced. Text between
-    <private> and </private>, and recognisable credentials, are not stored.
+    Each repository has its own memory. Text between <private> and </private>, and recognisable
+    credentials, are not stored. The default workspace is created if necessary, and a hook starts
+    its node unless `mnemesh down` has stopped it.
+
+    Other settings and hooks are kept, and earlier hooks of mnemesh are replaced.
 
     \b
     Examples:
@@ -103,45 +118,114 @@ def install(
     if url is not None and path is not None:
         raise Failure("--url and --path cannot be combined")
     url = None if url is None else base_urls(url)
-    workspace = existing_workspace(path) if url is None else None
+    hooked = HookSettings(settings or default_settings(harness))
+    servers = ServerSettings.beside(harness, hooked.file)
+    workspace = _workspace(path) if url is None else None
     folder = _state_folder(str(url)) if workspace is None else workspace.root
-    user = user_fields().get("user_id")
-    values = {"harness": harness, "path": folder, "agent": agent, "user": user}
-    values |= {"max-tokens": str(max_tokens), "reach": reach, "url": url}
-    options = [f"--{name}={value}" for name, value in values.items() if value is not None]
-    program = [sys.executable, "-I", "-S", hook.__file__, *options, *["--share"] * share]
-    # Python itself exits with status 2 if the script is gone, which would block every prompt.
-    entry = {"type": "command", "command": f"{shlex.join(program)} || true", "timeout": TIMEOUT_S}
-    file = _settings_file(harness, settings)
-    content = _read(file)
-    _remove_hooks(content)
-    for event in (*EVENTS, "PostCompact") if harness == "claude-code" else EVENTS:
-        content.setdefault("hooks", {}).setdefault(event, []).append({"hooks": [entry]})
-    _write(file, content)
-    click.echo(f"added the hooks to {file}; they apply from the next session")
+    whose = {"agent": agent, "user": user_fields().get("user_id"), "everywhere": everywhere}
+    own = {"max-tokens": str(max_tokens), "reach": reach, "url": url, "share": share}
+    options = _options({"harness": harness, "path": folder} | whose | own | {"no-mcp": no_mcp})
+    earlier = install_options(next(iter(hooked.programs().values()), []))
+    hooked.add(EVENTS[harness], [sys.executable, "-I", "-S", hook.__file__, *options])
+    hooked.save()
+    click.echo(f"added the hooks to {hooked.file}; they apply from the next session")
+    if dropped := [each for each in earlier if each not in options]:
+        click.echo(f"they replace hooks that had {shlex.join(dropped)}")
+    if no_mcp:
+        _remove_server(servers)
+    elif servers.entry and not servers.is_ours:
+        click.echo(f"kept the MCP server that is already in {servers.file}")
+    else:
+        place = {"path": folder} if url is None else {"url": url}
+        servers.set([*program(), "mcp", *_options(place | whose)])
+        servers.save()
+        click.echo(f"added the MCP server to {servers.file}")
     if harness == "codex":
         click.echo("Codex runs new hooks only after you have approved them with /hooks")
     if workspace is not None and workspace.running_pid() is None:
-        click.echo(f"start the node with `{with_path('mnemesh up', workspace)}`")
+        start = f"`{with_path('mnemesh up --detach', workspace)}`"
+        if autostart.options_of(str(workspace.root)) is None:
+            click.echo(f"start the node with {start}")
+        else:
+            click.echo(f"the next session starts the node; {start} starts it now")
 
 
 @hooks.command()
 @harness_argument
 @settings_option
 def uninstall(harness: str, settings: Path | None) -> None:
-    """Remove the hooks of mnemesh. Stored sessions stay.
+    """Remove the hooks and the MCP server that `install` added. Stored sessions stay.
 
     \b
     Examples:
       mnemesh hooks uninstall codex
     """
-    file = _settings_file(harness, settings)
-    content = _read(file)
-    if _remove_hooks(content):
-        _write(file, content)
-        click.echo(f"removed the hooks from {file}")
+    hooked = HookSettings(settings or default_settings(harness))
+    if hooked.remove():
+        hooked.save()
+        click.echo(f"removed the hooks from {hooked.file}")
     else:
-        click.echo(f"{file} has no hooks of mnemesh")
+        click.echo(f"{hooked.file} has no hooks of mnemesh")
+    _remove_server(ServerSettings.beside(harness, hooked.file))
+
+
+@hooks.command()
+@folder_argument
+def off(folder: Path) -> None:
+    """Store and inject nothing in a folder and below it, by default the current one.
+
+    This creates the empty file .mnemesh-off, which also applies to the MCP server and to imports of
+    transcripts. What is already stored stays.
+
+    \b
+    Examples:
+      mnemesh hooks off ~/clients
+    """
+    marker = folder.absolute() / OFF
+    try:
+        marker.touch()
+    except OSError as error:
+        raise Failure(f"{marker} cannot be created: {error.strerror}") from error
+    click.echo(f"created {marker}; memory is off in that folder and below it")
+
+
+@hooks.command()
+@folder_argument
+def on(folder: Path) -> None:
+    """Undo `mnemesh hooks off` for a folder, by default the current one.
+
+    \b
+    Examples:
+      mnemesh hooks on ~/clients
+    """
+    marker = folder.absolute() / OFF
+    try:
+        marker.unlink(missing_ok=True)
+    except OSError as error:
+        raise Failure(f"{marker} cannot be deleted: {error.strerror}") from error
+    if other := off_marker(str(folder)):
+        raise Failure(f"memory stays off in {marker.parent} because of {other}")
+    click.echo(f"memory is on in {marker.parent}")
+
+
+def _workspace(path: str | None) -> Workspace:
+    """The default workspace is created if it is missing; a missing `--path` may be a typo."""
+    if path is None and not (workspace := find_workspace(None)).root.exists():
+        create_workspace(workspace, PORT)
+        click.echo(f"created the workspace {workspace.root}")
+    return existing_workspace(path)
+
+
+def _options(values: Mapping[str, object]) -> list[str]:
+    given = {name: value for name, value in values.items() if value not in (None, False)}
+    return [f"--{name}" if value is True else f"--{name}={value}" for name, value in given.items()]
+
+
+def _remove_server(servers: ServerSettings) -> None:
+    if servers.is_ours:
+        servers.remove()
+        servers.save()
+        click.echo(f"removed the MCP server from {servers.file}")
 
 
 def _state_folder(url: str) -> Path:
@@ -153,66 +237,6 @@ def _state_folder(url: str) -> Path:
     except OSError as error:
         raise Failure(f"{folder} cannot be created: {error.strerror}") from error
     return folder.absolute()
-
-
-def _settings_file(harness: str, given: Path | None) -> Path:
-    variable, default, name = HARNESSES[harness]
-    return given or Path(os.environ.get(variable) or Path.home() / default) / name
-
-
-def _read(file: Path) -> dict[str, Any]:
-    """The settings. Raises Failure for a file that could not be written back unharmed."""
-    try:
-        content = json.loads(file.read_text(encoding="utf-8-sig").strip() or "{}")
-    except FileNotFoundError:
-        return {}
-    except OSError as error:
-        raise Failure(f"{file} cannot be read: {error.strerror}") from error
-    except ValueError as error:
-        raise Failure(f"{file} is not valid JSON, and was not changed: {error}") from error
-    events = content.get("hooks", {}) if isinstance(content, dict) else None
-    if not isinstance(events, dict) or not all(isinstance(one, list) for one in events.values()):
-        raise Failure(
-            f"{file} was not changed: expected an object whose `hooks` are lists by event"
-        )
-    settings: dict[str, Any] = content
-    return settings
-
-
-def _remove_hooks(content: dict[str, Any]) -> bool:
-    """Remove the hooks of mnemesh, and what is empty without them; returns whether it had any."""
-    events, found = content.get("hooks", {}), False
-    for event, groups in list(events.items()):
-        for group in list(groups):
-            entries = group.get("hooks") if isinstance(group, dict) else None
-            if not isinstance(entries, list) or not any(map(_is_ours, entries)):
-                continue
-            found, group["hooks"] = True, [each for each in entries if not _is_ours(each)]
-            if not group["hooks"]:
-                groups.remove(group)
-            if not groups:
-                del events[event]
-    if found and not events:
-        del content["hooks"]
-    return found
-
-
-def _is_ours(entry: object) -> bool:
-    command = str(entry.get("command")) if isinstance(entry, dict) else ""
-    return MARK in command and "--harness=" in command
-
-
-def _write(file: Path, content: dict[str, Any]) -> None:
-    """Replace the file atomically; a symbolic link to it and its mode are kept."""
-    target = file.resolve()
-    text = json.dumps(content, indent=2, ensure_ascii=False) + "\n"
-    try:
-        target.parent.mkdir(parents=True, exist_ok=True)
-        mode = target.stat().st_mode if target.exists() else 0o600
-        write_file(target, text.encode(errors="backslashreplace"))
-        target.chmod(mode)
-    except OSError as error:
-        raise Failure(f"{file} cannot be written: {error.strerror}") from error
 
 
 COMMANDS = (hooks,)

@@ -12,13 +12,14 @@ from urllib.parse import quote, urlencode
 import click
 import httpx
 
+from mnemesh.assistants.repository import off_marker, repository
 from mnemesh.client.exceptions import ClientError
 from mnemesh.lease import Lease
 from node.cli.command_group import UNREACHABLE, Failure, find_workspace, node_options
 from node.cli.failover import REPEATABLE
 from node.cli.node_api import Node, error_text, open_node, read_json
 from node.cli.user_options import read_user_id
-from node.mcp.catalog import HEADERS, TOOLS
+from node.mcp.catalog import HEADERS, REPOSITORY_HEADER, TOOLS
 from node.mcp.host_config import HOSTS
 from storage.errors import MnemeshError
 
@@ -31,7 +32,11 @@ REPEATABLE_TOOLS: Final = [
 
 
 class NodeLink:
-    """Sends requests to `/mcp` of the selected node, also after it was restarted."""
+    """Sends requests to `/mcp` of the selected node, also after it was restarted.
+
+    They are for the repository of `folder`, unless `everywhere`. Desktop applications start their
+    servers in the root or the home folder, so those two limit nothing.
+    """
 
     def __init__(
         self,
@@ -41,7 +46,12 @@ class NodeLink:
         agent: str | None,
         lease: Lease | None = None,
         user_id: str | None = None,
+        *,
+        folder: Path | None = None,
+        everywhere: bool = False,
     ) -> None:
+        self._folder = folder
+        self._is_limited = not everywhere and folder not in (None, Path("/"), Path.home().resolve())
         self._lease = lease
         self._selected = path, url, token
         given = {"agent": agent, "user": user_id}
@@ -53,6 +63,8 @@ class NodeLink:
         """The JSON-RPC response to a request. Raises NoNode. Blocking; any thread may call it."""
         from node.mcp.stdio_server import NoNode
 
+        if self._folder is not None and (marker := off_marker(str(self._folder))):
+            raise NoNode("turned_off", f"memory is turned off in this folder by {marker}")
         try:
             response = self._response(request)
             body: dict[str, Any] = read_json(response)
@@ -87,11 +99,14 @@ class NodeLink:
     def _send(self, node: Node, request: dict[str, Any]) -> httpx.Response:
         is_tool = request.get("method") == "tools/call"
         may_repeat = not is_tool or request.get("params", {}).get("name") in REPEATABLE_TOOLS
+        headers = dict(HEADERS)
+        if self._is_limited:  # read each time, as the hook does: the repository may get a remote
+            headers[REPOSITORY_HEADER] = quote(repository(str(self._folder)))
         return node.request(
             "POST",
             self._endpoint,
             json=request,
-            headers=HEADERS,
+            headers=headers,
             extensions={REPEATABLE: may_repeat},
         )
 
@@ -107,6 +122,11 @@ class NodeLink:
     help="Act for this end user only; the model cannot choose another.",
 )
 @click.option("--read-only", is_flag=True, help="Offer only read-only tools.")
+@click.option(
+    "--everywhere",
+    is_flag=True,
+    help="Do not keep memories apart by the repository in which the client runs.",
+)
 @click.option(
     "--start",
     is_flag=True,
@@ -124,6 +144,7 @@ def mcp(
     agent: str | None,
     user_id: str | None,
     read_only: bool,
+    everywhere: bool,
     start: bool,
     host: str | None,
     path: str | None,
@@ -134,7 +155,8 @@ def mcp(
 
     The client launches this command and talks to it over standard input and output; --print shows
     the client configuration. With --start, a node is started if none is running. Otherwise the
-    tools work once the node is up.
+    tools work once the node is up. Like the hooks, the tools store and find the memories of the
+    repository in which the client runs, besides those that apply everywhere.
 
     Clients that support HTTP can connect directly to /mcp on the node with a token, adding
     ?agent=NAME to choose the agent, and &user=ID to bind the end user.
@@ -160,14 +182,16 @@ def mcp(
             if start:
                 path = str(find_workspace(path).root)
                 lease = stack.enter_context(_leased(Path(path)))
-            stdio_server.serve(
-                NodeLink(path, url, token, agent, lease, user_id).ask, read_only=read_only
+            link = NodeLink(
+                path, url, token, agent, lease, user_id, folder=Path.cwd(), everywhere=everywhere
             )
+            stdio_server.serve(link.ask, read_only=read_only)
         return
     destination, render = HOSTS[host]
     options = ["--agent", agent] if agent else []
     options += [] if user_id is None else [f"--user={user_id}"]
     options += ["--read-only"] if read_only else []
+    options += ["--everywhere"] if everywhere else []
     options += ["--start"] if start else []
     environment = {"MNEMESH_WORKSPACE": str(find_workspace(path).root)}
     environment |= {"MNEMESH_URL": url} if url else {}

@@ -94,6 +94,7 @@ def start(node: Node, key: str, agent: str | None, as_json: bool) -> None:
 @click.argument("key")
 @click.argument("file", type=click.File("rb"), default="-")
 @click.option("--private", is_flag=True, help="Hide the turns from other agents and nodes.")
+@click.option("--scrub", is_flag=True, help="Remove credentials and <private> text, as hooks do.")
 @agent_option
 @json_option
 @with_node
@@ -102,6 +103,7 @@ def append(
     key: str,
     file: IO[bytes],
     private: bool,
+    scrub: bool,
     agent: str | None,
     as_json: bool,
 ) -> None:
@@ -120,7 +122,7 @@ def append(
     except ValueError as error:
         raise Failure(f"the messages are not valid JSON: {error}") from error
     body = {"session": key, "messages": messages, "agent_id": agent}
-    body |= {"visibility": "private" if private else None}
+    body |= {"visibility": "private" if private else None, "scrub": scrub or None}
     answer = node.post("/api/sessions/append", body, timeout=LONG_TIMEOUT_S)
     if as_json:
         print_json(answer)

@@ -17,6 +17,9 @@ from node.knowledge.entity_names import LINK_TYPES
 
 HEADERS: Final = {"Accept": "application/json", "MCP-Protocol-Version": "2025-11-25"}
 """Headers of the requests from `mnemesh mcp` to the node, which need no prior handshake."""
+REPOSITORY_HEADER: Final = "Mnemesh-Repository"
+"""The caller's code repository, percent-encoded. Earlier releases ignore a header, but would refuse
+a query parameter."""
 INSTRUCTIONS: Final = (
     "Persistent memory shared with other agents. Call recall before answering about earlier work, "
     "people or decisions. Call remember for anything that will matter later: one self-contained "
@@ -93,6 +96,10 @@ _ID: Final = _text("Memory id")
 _TIME: Final = "date, or ISO 8601 with zone"
 _CURSOR: Final = _text("From the previous page")
 _AS_OF: Final = _text(f"What was true then; {_TIME}")
+_HOLDS_EVERYWHERE: Final = {
+    "type": "boolean",
+    "description": "True for what holds in every repository, such as who the user is",
+}
 MEMORY_FIELDS: Final = {
     "content": _text("One self-contained fact"),
     "type": _text("fact, decision, preference, task, ...", default="fact"),
@@ -142,14 +149,14 @@ TOOLS: Final = (
     ToolDescription(
         "remember",
         "Store one memory. Duplicates are not stored twice.",
-        {**MEMORY_FIELDS, "facts": _FACTS},
+        {**MEMORY_FIELDS, "facts": _FACTS, "everywhere": _HOLDS_EVERYWHERE},
         ("content",),
         writes=True,
     ),
     ToolDescription(
         "remember_many",
         "Store several memories in one commit, like remember; returns a result for each.",
-        {"memories": _list(_ITEM, 100)},
+        {"memories": _list(_ITEM, 100), "everywhere": _HOLDS_EVERYWHERE},
         ("memories",),
         writes=True,
     ),
@@ -164,6 +171,7 @@ TOOLS: Final = (
             **_FILTERS,
             "now": _text("For 'yesterday': the user's time with offset, or zone (Asia/Tokyo)"),
             "project": _text(),
+            "everywhere": {"type": "boolean", "description": "Also search other repositories"},
             "include_superseded": {
                 "type": "boolean",
                 "default": False,
@@ -194,6 +202,7 @@ TOOLS: Final = (
             "session": _text("A name for this conversation"),
             "messages": _list(_texts("role", "content"), 500),
             "summary": _text("Ends the session"),
+            "scrub": {"type": "boolean", "description": "Remove credentials and <private> text"},
         },
         ("session", "messages"),
         writes=True,

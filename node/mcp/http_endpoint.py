@@ -11,6 +11,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from importlib import import_module
 from typing import Any, Final
+from urllib.parse import unquote
 
 from starlette.requests import Request
 from starlette.responses import Response
@@ -31,7 +32,7 @@ from node.http.endpoint import (
     refusal,
     until_gone,
 )
-from node.mcp.catalog import HEADERS
+from node.mcp.catalog import HEADERS, REPOSITORY_HEADER
 from node.mcp.tool_call import ToolCall
 from node.mcp.tools import answer_call, read_call
 from node.runtime.services import Services
@@ -54,12 +55,15 @@ def mcp_endpoint(
             credential = identify(authority, request)
             in_flight.enter(request, credential)
             agent, user_id = _bindings(request)
+            repository = unquote(request.headers.get(REPOSITORY_HEADER, "")) or None
             # Wait until the budget for request bodies has room for this Content-Length.
             async with in_flight.room(credential, announced_size(request, MAX_BODY)):
                 raw = await read_body(request, JSON, MAX_BODY)
                 from_cli = all(request.headers.get(name) == each for name, each in HEADERS.items())
                 if from_cli and (given := read_call(raw)) is not None:
-                    call = ToolCall(services, authority, credential, agent, len(raw), user_id)
+                    call = ToolCall(
+                        services, authority, credential, agent, len(raw), user_id, repository
+                    )
                     work = services.asyncio_thread.to_trio(
                         answer_call, call, given, request.state.request_id
                     )
@@ -75,6 +79,7 @@ def mcp_endpoint(
                     len(raw),
                     request.state.request_id,
                     user_id,
+                    repository,
                 )
                 answer: Response = await until_gone(
                     request.receive, node_source.respond(source, request.scope, raw)

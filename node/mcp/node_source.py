@@ -42,6 +42,7 @@ class NodeSource(msgspec.Struct, frozen=True):
     """Bytes of the request."""
     request_id: str
     user_id: str | None = None
+    repository: str | None = None
 
     async def call_tool(
         self, context: ServerRequestContext[Any], name: str, arguments: dict[str, Any]
@@ -79,7 +80,13 @@ class NodeSource(msgspec.Struct, frozen=True):
 
     def _call(self) -> ToolCall:
         return ToolCall(
-            self.services, self.authority, self.credential, self.agent, self.size, self.user_id
+            self.services,
+            self.authority,
+            self.credential,
+            self.agent,
+            self.size,
+            self.user_id,
+            self.repository,
         )
 
 

@@ -14,6 +14,7 @@ from node.api.inputs import parse
 from node.api.operation import Call, Operation
 from node.runtime.services import Services
 from storage.errors import InvalidInput
+from storage.filters import REPOSITORY
 from storage.users import check_user_id
 
 
@@ -36,6 +37,8 @@ class ToolCall(msgspec.Struct, frozen=True):
     """Bytes of the request."""
     user_id: str | None = None
     """The end user named in the URL, or else by the model."""
+    repository: str | None = None
+    """The code repository in which the caller works."""
 
     def for_user(self, user_id: object) -> ToolCall:
         """The call for the user that a model names. Raises InvalidInput, AccessDenied."""
@@ -53,12 +56,23 @@ class ToolCall(msgspec.Struct, frozen=True):
         call.admit(size=self.size)
         if operation is not STATUS:  # it describes the node, whoever the user is
             call = call.for_user(self.user_id)
-        named: dict[str, str] = {}
+        named: dict[str, Any] = {}
         if "agent_id" in operation.input_type.__dataclass_fields__:
             self._check_agent()
             call.agent(self.agent)  # raises for an erased agent, instead of an empty result
             named = {} if self.agent is None else {"agent_id": self.agent}
+        if self.repository is not None:
+            fields = operation.input_type.__dataclass_fields__
+            here = {"repository": self.repository, "include_unassigned": True}
+            named |= {name: value for name, value in here.items() if name in fields}
         return await call.run(parse(operation.input_type, {**given, **named}))
+
+    def in_repository(self, given: Mapping[str, Any]) -> dict[str, Any]:
+        """The input of a write, with the caller's repository in its metadata."""
+        metadata = given.get("metadata") or {}
+        if self.repository is None or not isinstance(metadata, dict):
+            return dict(given)
+        return {**given, "metadata": {REPOSITORY: self.repository} | metadata}
 
     def _check_agent(self) -> None:
         """Raises InvalidInput when neither the URL nor the credential names an agent."""

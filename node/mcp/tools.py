@@ -126,6 +126,11 @@ async def _run(call: ToolCall, name: str, arguments: Mapping[str, Any]) -> ToolA
     if tool is None:
         raise InvalidInput(f"unknown tool: {printable_name(name)}")
     given = read_arguments(arguments, tool.full_schema)
+    everywhere = given.pop("everywhere", False)
+    if not isinstance(everywhere, bool):
+        raise not_allowed("everywhere", "true or false", everywhere)
+    if everywhere:
+        call = msgspec.structs.replace(call, repository=None)
     return await HANDLERS[name](call.for_user(given.pop("user_id", None)), given)
 
 
@@ -136,7 +141,7 @@ async def _remember(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     facts = given.get("facts")
     if isinstance(facts, dict) and "apply" in facts:
         raise InvalidInput("unknown field: facts.apply")  # facts need human approval
-    result: RememberResult | WithFacts = await call.run(REMEMBER, _draft(given))
+    result: RememberResult | WithFacts = await call.run(REMEMBER, _draft(call, given))
     if isinstance(result, RememberResult):
         stored = _stored(call, result)
         return ToolAnswer(stored, _stored_line(stored))
@@ -150,7 +155,7 @@ async def _remember_many(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     items = given.get("memories")
     if not isinstance(items, list) or not 1 <= len(items) <= MAX_ITEMS:
         raise InvalidInput(f"memories must have 1 to {MAX_ITEMS} items")
-    drafts = [_draft(each) if isinstance(each, dict) else each for each in items]
+    drafts = [_draft(call, each) if isinstance(each, dict) else each for each in items]
     outcomes: Sequence[Outcome] = await call.run(REMEMBER_BATCH, {"memories": drafts})
     results = [
         _stored(call, each) if isinstance(each, RememberResult) else problems.body_of(each)
@@ -177,9 +182,9 @@ async def _forget(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     return ToolAnswer({name: [*map(id_text, each)] for name, each in ids.items()}, text)
 
 
-def _draft(given: Mapping[str, Any]) -> dict[str, Any]:
+def _draft(call: ToolCall, given: Mapping[str, Any]) -> dict[str, Any]:
     """The input of `remember`, with `ttl_days` converted to `ttl_seconds`."""
-    draft = dict(given)
+    draft = call.in_repository(given)
     days = int_if_integral(draft.pop("ttl_days", None))
     if days is None:
         return draft

@@ -239,7 +239,7 @@ class _Parts:
                 self.summary_file,
                 self.cold,
                 lambda: self.erasure.settings.graph == "rebuild",
-                spool_tier(self.workspace.spool, self.agents, self._own_agent),
+                spool_tier(self.workspace, self.agents, self._own_agent),
                 *self.shared_tiers,
             ),
             ledger_dir=self.workspace.ledger,  # the audit log of erasures

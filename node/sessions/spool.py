@@ -19,11 +19,13 @@ import msgspec
 import trio
 
 from erasure.tier_registry import ExternalTier, Target
+from mnemesh.assistants import progress
 from mnemesh.hook import pieces
 from node.agents.directory import AgentDirectory
 from node.memory.context import MemoryContext
 from node.memory.drafts import Draft
 from node.memory.remember import Turn
+from node.runtime.workspace import Workspace
 from node.sessions.store import Sessions, session_key
 from node.workers.periodic import every
 from storage.durable_files import sync_folder
@@ -35,8 +37,10 @@ from storage.errors import (
     Tombstoned,
     Unavailable,
 )
+from storage.filters import REPOSITORY
 from storage.health import Health
 from storage.identity import clock
+from storage.metadata import metadata_text
 from storage.model import EPOCH, MAX_AHEAD, AgentProfile, Visibility
 from storage.rows import sessions
 from storage.users import check_user_id
@@ -54,16 +58,22 @@ RETRY_S: Final = 30.0
 _NAME: Final = re.compile(r"(\d{20})-\d+\.(json|part)")
 
 
-class Event(msgspec.Struct, frozen=True):
+class Owned(msgspec.Struct, frozen=True, kw_only=True):
+    """What every file of a hook says about its owner."""
+
+    agent_id: str | None = None
+    user_id: str | None = None
+
+
+class Event(Owned, frozen=True):
     """The content of a file; a `summary` without text only says that the model's window is new."""
 
     kind: Literal["start", "user", "assistant", "summary", "end"]
     session: str
     harness: str
     text: str = ""
-    agent_id: str | None = None
-    user_id: str | None = None
     share: bool = False
+    repository: str | None = None
 
 
 class Spool:
@@ -151,7 +161,9 @@ class Spool:
         elif event.kind == "summary":
             session = await store.start(key, event.harness, at)
             if event.text:
-                await store.set_summary(session, event.text, actor=event.harness)
+                await store.set_summary(
+                    session, event.text, actor=event.harness, repository=event.repository
+                )
             await self._context.db.transact(sessions.mark_summarised, session.id)
         else:
             draft = Draft(
@@ -160,13 +172,14 @@ class Spool:
                 agent.project_id,
                 user_id=agent.user_id,
                 visibility=Visibility.GLOBAL if event.share else Visibility.PRIVATE,
+                metadata=event.repository and metadata_text({REPOSITORY: event.repository}),
                 actor=event.harness,
             )
             turns = [Turn(event.kind, event.kind, piece, at) for piece in pieces(event.text)]
             await store.append(key, draft, turns, harness=event.harness)
 
 
-def owner(agents: AgentDirectory, event: Event, own_agent: str) -> AgentProfile:
+def owner(agents: AgentDirectory, event: Owned, own_agent: str) -> AgentProfile:
     """The agent of an event, acting for its user. Raises as `AgentDirectory.resolve`."""
     user_id = None if event.user_id is None else check_user_id(event.user_id)
     return agents.resolve(event.agent_id or own_agent).for_user(user_id)
@@ -193,18 +206,28 @@ def read_event(path: Path) -> Event | None:
         return None
 
 
-def spool_tier(folder: Path, agents: AgentDirectory, own_agent: Callable[[], str]) -> ExternalTier:
-    """The events from before an erasure's fence that belong to its agent, project or user."""
+def spool_tier(
+    workspace: Workspace, agents: AgentDirectory, own_agent: Callable[[], str]
+) -> ExternalTier:
+    """The files of hooks from before an erasure's fence that belong to its agent, project or user.
 
-    def belongs(target: Target, name: str) -> bool:
+    These are the spooled events, and what the hook keeps about each session.
+    """
+    folders = (workspace.spool, workspace.root / progress.FOLDER)
+
+    def belongs(target: Target, path: Path) -> bool:
         fence, scope = target.fence, target.scope
-        if fence is not None and int(name[:20]) // 1_000_000 > clock.millis(fence.hlc):
+        try:
+            written_ns = (
+                int(path.name[:20]) if path.parent == folders[0] else path.stat().st_mtime_ns
+            )
+            owned = msgspec.json.decode(path.read_bytes(), type=Owned)
+        except (FileNotFoundError, msgspec.DecodeError):
             return False
-        event = read_event(folder / name)
-        if event is None or scope is None:
+        if scope is None or (fence and written_ns // 1_000_000 > clock.millis(fence.hlc)):
             return False
         try:
-            agent = owner(agents, event, own_agent())
+            agent = owner(agents, owned, own_agent())
         except MnemeshError as error:
             return isinstance(error, ScopeErased)
         if target.user is not None:
@@ -212,15 +235,14 @@ def spool_tier(folder: Path, agents: AgentDirectory, own_agent: Callable[[], str
         return target.whole_scope and scope.id in (agent.id, agent.project_id)
 
     def found(target: Target) -> list[str]:
-        return [name for name in file_names(folder) if belongs(target, name)]
+        paths = [*(folders[0] / name for name in file_names(folders[0])), *folders[1].glob("*")]
+        return [path.name for path in paths if belongs(target, path)]
 
     def remove(_: Target, names: Collection[str]) -> None:
-        for name in names:
-            (folder / name).unlink(missing_ok=True)
-        if names:
-            sync_folder(folder)
+        for folder in folders:
+            for name in names:
+                (folder / name).unlink(missing_ok=True)
+            if names and folder.exists():
+                sync_folder(folder)
 
-    def count(target: Target) -> int:
-        return sum(belongs(target, path.name) for path in folder.glob("[0-9]*-*.*"))
-
-    return ExternalTier("file.agent", found, remove, count)
+    return ExternalTier("file.agent", found, remove, lambda target: len(found(target)))

@@ -25,7 +25,7 @@ from node.sessions import summaries
 from node.sessions.history import known_prefix
 from storage.content import check_text, normal_label
 from storage.errors import InvalidInput, NotFound
-from storage.filters import Filters
+from storage.filters import REPOSITORY, Filters, repository_of
 from storage.metadata import metadata_text
 from storage.model import AgentProfile, Memory, Visibility, to_ms
 from storage.postgres.database_errors import DatabaseUnavailable
@@ -185,14 +185,21 @@ class Sessions:
         return count
 
     async def set_summary(
-        self, session: Session, text: str, *, kind: str = summaries.GIVEN, actor: str = "api"
+        self,
+        session: Session,
+        text: str,
+        *,
+        kind: str = summaries.GIVEN,
+        actor: str = "api",
+        repository: str | None = None,
     ) -> Memory:
         """Store or replace the summary. It is shared only if all turns are, and expires with them.
 
-        Raises as `remember` does.
+        It belongs to `repository`, by default that of the last turn. Raises as `remember` does.
         """
         context = self._context
         turns = await context.db.read(_ends, session, context.now())
+        repository = repository or (repository_of(turns[-1].metadata) if turns else None)
         is_shared = turns and all(turn.visibility is Visibility.GLOBAL for turn in turns)
         expiries = [turn.expires_at for turn in turns if turn.expires_at]
         draft = Draft(
@@ -204,7 +211,9 @@ class Sessions:
             visibility=Visibility.GLOBAL if is_shared else Visibility.PRIVATE,
             source_type=sessions.SUMMARY,
             source_id=sha256(session.key.encode()).hexdigest(),
-            metadata=metadata_text({"summary": kind}),
+            metadata=metadata_text(
+                {"summary": kind} | ({REPOSITORY: repository} if repository else {})
+            ),
             sequence=session.key,
             expires_at=max(expiries) if turns and len(expiries) == len(turns) else None,
             actor=actor,

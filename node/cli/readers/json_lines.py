@@ -14,8 +14,8 @@ from node.cli.readers.record import read_record
 from node.text_files import TextError, parse_json
 
 _TRANSCRIPTS: Final = (claude_code, codex)
-_SNIFFED: Final = 3
-"""Leading lines in which a transcript must identify itself."""
+_SNIFFED: Final = 200
+"""Leading lines in which a transcript must identify itself; new releases add events to its top."""
 
 
 def read(file: SourceFile) -> Iterator[ReadResult]:

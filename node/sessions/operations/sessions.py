@@ -10,9 +10,10 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Annotated, Final
 
+import trio
 from msgspec import structs
 
-from mnemesh.scrub import without_context
+from mnemesh.scrub import scrub, without_context
 from node.access.tokens import Permission
 from node.api.inputs import (
     MAX_OFFSET,
@@ -80,7 +81,8 @@ class AppendInput(SessionName):
     """New messages, or a history that ends with them; system messages are left out.
 
     With `position`, that of the first message, they are not compared with the stored ones.
-    `entities` replaces the checkpoint. The other fields apply to each stored turn.
+    `entities` replaces the checkpoint. `scrub` removes credentials and `<private>` text, as the
+    hooks do. The other fields apply to each stored turn.
     Messages dated before an erasure of their user are left out, unless they are `imported`.
     """
 
@@ -92,6 +94,7 @@ class AppendInput(SessionName):
     visibility: Annotated[VisibilityField, described(enum=["global", "private"])] | None = None
     metadata: Metadata | None = None
     ttl_seconds: Lifetime = None
+    scrub: bool = False
     imported: bool = False
 
 
@@ -215,10 +218,13 @@ async def append_turns(call: Call, given: AppendInput) -> AppendedTurns:
         metadata=given.metadata,
         ttl_seconds=given.ttl_seconds,
     )
+    texts = [without_context(each.content or "") for each in given.messages]
+    if given.scrub:
+        texts = await trio.to_thread.run_sync(lambda: [*map(scrub, texts)])
     turns = [
-        Turn(each.name or each.role, each.role, without_context(each.content), each.created_at)
-        for each in given.messages
-        if each.content and each.role not in INSTRUCTIONS
+        Turn(each.name or each.role, each.role, text, each.created_at)
+        for each, text in zip(given.messages, texts, strict=True)
+        if text and each.role not in INSTRUCTIONS
     ]
     done = await call.services.sessions.append(
         key,

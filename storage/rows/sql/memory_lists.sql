@@ -102,6 +102,7 @@ WHERE m.agent_id = :agent_id AND m.kind = 'cell' AND m.id::bytea > :after::bytea
   AND (:of_source_id::text IS NULL OR m.source_id = :of_source_id::text)
   AND (:of_sequence::text IS NULL OR m.sequence = :of_sequence::text)
   AND metadata_passes(m.metadata, :of_metadata::jsonb)
+  AND in_repository(m.metadata, m.source_type, m.project_id, m.visibility, :of_repository, :unassigned)
 ORDER BY m.id LIMIT :limit;
 
 -- name: ids_of_agent

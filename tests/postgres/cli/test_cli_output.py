@@ -149,6 +149,7 @@ ELSEWHERE = {
     **dict.fromkeys(("erase selection", "erase user"), "print what `erase agent` prints"),
     **dict.fromkeys(("session append", "session forget", "user restrict"), "print a number"),
     **dict.fromkeys(("hooks install", "hooks uninstall"), "change a file of the user's"),
+    **dict.fromkeys(("hooks off", "hooks on"), "change a folder of the user's"),
     "user export": "prints what `export` prints",
     **dict.fromkeys(
         ("hold project", "hold selection", "hold memory", "hold user"),

@@ -68,7 +68,7 @@ async def test_every_tool_does_what_http_does(served: Edge, way: str, mode: str)
         row = (await served.get(f"/api/memory/{tea['id']}")).json()
         assert changed.items() <= row.items()
         if (way, mode) != ("http", "legacy"):  # it says its name before the first call only
-            assert row["metadata"] == {"host": "mcp"}
+            assert row["metadata"]["host"] == "mcp"
 
         found = await fields(client, "recall", query="what does Alice like?", limit=1)
         body = {"query": "what does Alice like?", "limit": 1}
@@ -146,6 +146,8 @@ async def test_the_arguments_of_the_schemas_are_accepted(edge: Edge) -> None:
         "session": "monday",
         "messages": [{"role": "user", "content": "z"}],
         "summary": "We talked",
+        "everywhere": True,
+        "scrub": True,
     }
     claim = {"entity": "the harbour", "aspect": "trade", "claim_key": "goods", "value": "salt"}
     link = {"source_entity": "the harbour", "link_type": "uses", "target_entity": "the quay"}

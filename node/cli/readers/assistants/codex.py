@@ -1,27 +1,19 @@
 """Codex: `~/.codex/sessions/YEAR/MONTH/DAY/rollout-*.jsonl`, one event per line.
 
-Messages are read from `response_item` events; `event_msg` events repeat them for the display. Early
-versions wrote the items without a wrapper, after a first line with the session's id and time.
+Early versions wrote the items without a wrapper, after a first line with the session's id and time.
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any, Final
 
-from node.cli.readers.assistants.claude_code import LEFT_OUT
-from node.cli.readers.content import text_of
-from node.cli.readers.conversation import turn
+from mnemesh.assistants.speakers import codex_message
+from node.cli.readers.assistants.coding_turns import CodingTurns
 from node.cli.readers.piece import Piece, ReadResult, SourceFile
 
 _EVENTS: Final = ("session_meta", "response_item", "event_msg", "turn_context")
-_INSERTED: Final = re.compile(
-    r"\s*(?:<(?:environment_context|user_instructions|user_shell_command|turn_aborted|skill"
-    r"|subagent_notification|/?image)\b|# AGENTS\.md instructions)"
-)
-"""The start of a part that the program sends in the user's name."""
 
 
 def fits(line: dict[str, Any]) -> bool:
@@ -38,7 +30,7 @@ class Transcript:
     """Reads the lines of one file."""
 
     def __init__(self, file: SourceFile) -> None:
-        self._file = file
+        self._turns = CodingTurns(file)
         self._session: dict[str, Any] = {}
 
     def read(self, line: dict[str, Any], at: str) -> Iterator[ReadResult]:
@@ -47,20 +39,14 @@ class Transcript:
         item = payload if isinstance(payload, dict) else line
         if not self._session and (line.get("type") == "session_meta" or _is_early_header(line)):
             self._session = item
-        role, content = item.get("role"), item.get("content")
-        is_said = line.get("type") in ("response_item", "message") and role in ("user", "assistant")
-        parts = [*map(text_of, content if isinstance(content, list) else [content])]
-        texts = [
-            text
-            for text in parts
-            if is_said and text.strip() and not (role == "user" and _INSERTED.match(text))
-        ]
-        if not texts or len(texts) < len(parts):
-            self._file.note(LEFT_OUT, at)
-        if not texts:
-            return
+        if line.get("type") in ("session_meta", "turn_context"):
+            git = item.get("git")
+            self._turns.enter(item.get("cwd"), isinstance(git, dict) and git.get("repository_url"))
+        source = self._session.get("source")
+        message = codex_message(line, is_subagent=isinstance(source, dict) and "subagent" in source)
         time = line.get("timestamp") or self._session.get("timestamp")
-        found = turn({"who": role, "text": "\n\n".join(texts), "time": time}, at, self._file)
+        found = self._turns.turn(message, time, at)
         if isinstance(found, Piece) and self._session.get("id"):
             found = replace(found, conversation=f"codex:{self._session['id']}")
-        yield found
+        if found is not None:
+            yield found

@@ -1,0 +1,362 @@
+"""Finds credentials in text: by their format, by the name beside them, or by being random.
+
+The formats are those of the rule set of gitleaks, against which `ops/dev bench secrets` checks this
+module. No scanner is loaded, because the hook runs this before each prompt, and detect-secrets
+alone takes longer to start than the whole hook may. For the same reason a pattern is compiled only
+if the text has a word that it needs. Patterns that could backtrack are bounded, since a prompt can
+be a pasted file.
+"""
+
+from __future__ import annotations
+
+import re
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    Span = tuple[int, int]
+
+REDACTED = "[redacted]"
+
+# --- by format ------------------------------------------------------------------------------------
+
+_PREFIXES = (
+    *("sk-", "sk_", "rk_", "sk.", "whsec_", "gsk_", "xai-", "pplx-", "hf_", "api_org_", "r8_"),
+    *("ghp_", "gho_", "ghu_", "ghs_", "ghr_", "github_pat_", "glpat-", "glrt-", "gldt-", "glptt-"),
+    *("glcbt-", "glffct-", "glft-", "glimt-", "glagent-", "gloas-", "glsoat-", "GR1348941"),
+    *("xoxa-", "xoxb-", "xoxc-", "xoxd-", "xoxe-", "xoxe.", "xoxo-", "xoxp-", "xoxr-", "xoxs-"),
+    *("xapp-", "AIza", "ya29.", "GOCSPX-", "1//0", "ABSK", "bedrock-api-key-", "LTAI", "AQVN"),
+    *("npm_", "pypi-", "rubygems_", "CLOJARS_", "dckr_pat_", "AKCp", "cmVmd", "ATATT", "ATBB"),
+    *("dop_v1_", "doo_v1_", "dor_v1_", "HRKU-", "fo1_", "fm1a_", "fm1r_", "fm2_", "nfp_", "tk-us-"),
+    *("shpat_", "shpca_", "shppa_", "shpss_", "sq0atp-", "sq0csp-", "EAAA", "EAAC", "EAAM"),
+    *("hvs.", "hvb.", "dp.pt.", "dp.st.", "ops_eyJ", "AGE-SECRET-KEY-1", "sha256~", "tskey-"),
+    *("glc_", "glsa_", "sntrys_", "sntryu_", "dt0c01.", "NRAK-", "NRII-", "sqp_", "squ_", "sqa_"),
+    *("SG.", "xkeysib-", "lin_api_", "ntn_", "sbp_", "sb_secret_", "tvly-", "dapi", "PMAK-"),
+    *("pscale_", "pul-", "pnu_", "rdme_", "sgp_", "shippo_", "duffel_", "EZAK", "EZTK", "p8e-"),
+    *("fio-u-", "ico-", "FLWSECK", "sm_aat_", "sm_pat_", "sm_sat_", "s-s4t2", "figd_", "tfp_"),
+)
+_RUN = r"[\w.~+/-]{16,}+=*"
+"""Text without a gap that is long enough to be a key."""
+_SHAPES = (
+    r"(?<![A-Za-z0-9])(?:"
+    r"(?:AKIA|ASIA|ABIA|ACCA|A3T[A-Z0-9])[A-Z0-9]{16}\b"  # AWS
+    r"|eyJ[\w-]{8,}+\.[\w-]{8,}+(?:\.[\w-]+)*"  # JSON Web Tokens, and those of a node
+    r"|\d{8,10}:AA[\w-]{30,}|\d{15,16}[|%][\w-]{27,40}"  # Telegram, Facebook
+    r"|SK[0-9a-fA-F]{32}\b|key-[0-9a-f]{32}\b|[0-9a-f]{32}-us\d\d?\b"  # Twilio, Mailgun, Mailchimp
+    r"|pat\w{14}\.[0-9a-f]{64}|\w{14}\.atlasv1\.[\w=-]{60,}"  # Airtable, Terraform
+    r"|[\w~.]{3}\dQ~[\w~.-]{31,34}|v1\.0-[0-9a-f]{24}-[0-9a-f]{100,}"  # Azure, Cloudflare
+    r"|A3-[A-Z0-9]{6}(?:-[A-Z0-9]{5,11}){4,5}|API-[A-Z0-9]{26}\b"  # 1Password, Octopus
+    r")"
+)
+_IN_CONTEXT = {
+    "private key": r"(?P<value>-----BEGIN[ A-Z0-9]{0,40}PRIVATE KEY[A-Z ]{0,8}-----"
+    r"(?s:.*?)(?:-----END [A-Z0-9 ]{0,60}-----|\Z))",
+    "hook": r"(?:hooks\.slack\.com/[a-z]{1,12}|discord(?:app)?\.com/api/webhooks"
+    r"|webhook\.office\.com/webhookb2)/(?P<value>[\w/@+-]+)",
+    "@": r"://[^\s/:@]{0,200}:(?P<value>[^\s/]{1,500})@",
+    "authorization": r"(?i)authorization[\"']?\s{0,3}[:=]\s{0,3}[\"']?[a-z-]{3,12} {1,3}"
+    r"(?P<value>(?=[\w.~+/=-]{0,200}(?-i:[0-9=]|[a-z][A-Z]))[\w.~+/=-]{8,}+)(?![(\[])",
+    "bearer": r"(?i)\bbearer\s{1,3}"
+    r"(?P<value>(?=[\w.~+/=-]{0,200}(?-i:[0-9=]|[a-z][A-Z]))[\w.~+/=-]{8,})",
+    "curl": r"\bcurl\b(?:[^\n]|(?<=\\)\n){0,300}?\s(?:-u|--user)[ =]?[\"']?[^\s:]{0,200}:"
+    r"(?P<value>[^\s\"']+)",
+    " -p": r"\b(?:(?:mysql|mariadb)[\w-]{0,8}(?: [^\n|;]{0,200}?)? -p"
+    r"|(?:sshpass|login|mongo[a-z]{0,7})(?: [^\n|;]{0,200}?)? -p ?)"
+    r"(?P<value>\"[^\"\n]+\"|'[^'\n]+'|[^\s`-]\S*)",
+    "redis-cli": r"redis-cli(?: [^\n|;]{0,200}?)? -a (?P<value>\S+)",
+    "sqlcmd": r"sqlcmd(?: [^\n|;]{0,200}?)? -P ?(?P<value>\S+)",
+    "identified": r"(?i)\bidentified (?:with \w+ )?by (?P<value>'[^'\n]+'|\"[^\"\n]+\")",
+    " as ": r"(?i)(?<!\S)(?P<value>(?=\S{0,60}\d)(?=\S{0,60}[a-z])\S{6,200}) as "
+    r"(?:the|my|your|our|a) (?:\w+ ){0,2}(?:password|passphrase|token|secret|api key)\b",
+}
+"""Patterns whose `value` is a credential, each after a text that it needs."""
+_COOKIES = r"(?i)(?:\bcookies?[\"']?\s?[:=]|--cookie|\s-b)\s{0,3}[\"']?([^\n\"']{1,8000})"
+_NOT_SECRET = (
+    r"(?i)(?:sha-?\d+|md5|h1|hash|digest|checksum|integrity|etag|base64|nonce|cursor|fingerprint"
+    r"|ssh-\w+|nistp\d+|pub(?:lic)?[ _-]?key|[\W_]id|(?-i:Id))[\W_]{1,5}\Z|https?:\Z"
+)
+"""What stands before a random text that is a hash, an id, a public key or a link."""
+
+# --- by name --------------------------------------------------------------------------------------
+
+_PASSWORD = frozenset(
+    {"password", "passwd", "passphrase", "passcode", "pass", "pwd", "pw", "psk", "passwort"}
+    | {"kennwort", "contraseña", "senha", "passe", "wachtwoord", "пароль", "パスワード", "密码"}
+)
+_TOKEN = frozenset({"token", "secret", "credential", "credentials", "apikey", "pat"})
+_WEAK = frozenset(
+    {"key", "keys", "auth", "sig", "tokens", "secrets", "sessionid", "phpsessid", "jsessionid"}
+)
+"""Names that often stand for something else, so that their value must look random."""
+_KINDS_OF_KEY = frozenset(
+    {"api", "access", "private", "account", "signing", "encryption", "license", "master", "app"}
+)
+_OTHER_KEYS = frozenset(
+    {"cache", "primary", "foreign", "sort", "partition", "public", "pub", "idempotency", "object"}
+    | {"row", "routing", "page", "next", "continuation", "publishable", "host", "s3", "dedup"}
+)
+_ABOUT = frozenset(
+    {"file", "path", "dir", "url", "uri", "endpoint", "name", "id", "ids", "arn", "ref", "type"}
+    | {"len", "length", "size", "count", "limit", "min", "max", "ttl", "expiry", "expires", "at"}
+    | {"timeout", "lifetime", "header", "field", "label", "prompt", "env", "var", "prefix", "hash"}
+    | {"digest", "sha256", "policy", "pattern", "regex", "re", "format", "error", "message", "mode"}
+    | {"method", "provider", "class", "version", "enabled", "required", "placeholder", "algorithm"}
+    | {"authentication", "encryption", "encoder", "input", "text", "hint", "stdin", "command"}
+)
+"""After a telling word, these make a name one about a secret: `TOKEN_URL`, `password_file`."""
+_TELLING = (
+    r"(?i)pass|pw|psk|token|secret|credential|key|auth|sig\b|sess|pat\b"
+    r"|kennwort|contraseña|senha|wachtwoord|пароль|パスワード|密码"
+)
+_WORDS = r"[A-Z]?[a-zñ]+|[A-Z]+(?![a-z])|\d+"
+_VALUE = (
+    r"""(?P<value>(?P<quote>\\?["'`])(?:(?!(?P=quote)).){1,500}(?P=quote)"""
+    r"""|[^\s"'`\\\u3000-\u9fff\uff00-\uffef]{1,2000})"""
+)
+_AFTER_NAME = (
+    r"""(?:(?P<element>(?: [^<>\n]{0,200})?>\s{0,20}(?:<!\[CDATA\[)?)"""
+    r"""(?=[^<\n]{1,500}\s{0,20}</)"""
+    r"""|(?P<paired>["']?,?\s{1,40}["']?value["']?[:=] ?|["'], ?(?=["'])|\((?=["']))"""
+    r"""|\\?["'`\]*]{0,2}(?:: ?(?:str|string|String))?[ \t]{0,20}"""
+    r"""(?P<sign>=>|:=|\?=|=(?!=)|:(?!:)|：|は|是)(?:\*\* )?[ \t]{0,20}(?:[bru](?=["']))?"""
+    r"""|(?P<space>[ \t]{1,3}))"""
+)
+_SENTENCE = (
+    r"(?:[ \t][^\s=]{1,40}(?<![.!?;])){0,7}?"
+    r"(?:[ \t](?P<verb>is|was|to|ist|lautet|est|es|é|è)(?: now| still| just)?:?|:)\s{1,3}"
+)
+_CODE = (
+    r"\$[{(]?[A-Za-z_]*[A-Z_]\d?\b.*|\$[{(].*|\$[a-z_]+|[<{\[(].*|%[(\w]\w*[%)].*|%s|[*x•.]+"
+    r"|[-=>|&!*]{1,2}[A-Za-z_.-]*|[A-Za-z_][\w.:]*[(\[].*|[A-Za-z_]\w*(?:(?:\.|::|->)[A-Za-z_]+)+"
+    r"|[A-Z][a-z]+<.*|(?i:none|null|nil|undefined|true|false|yes|no|str|string|bytes|bool|boolean"
+    r"|int|text|any|await|new|required|optional|your[_ -].*)"
+)
+"""Values that are code or placeholders."""
+_PREDICATE = (
+    r"\w+(?:ed|ing|ble|ly|al|ive|ous|ent|ory|ary)|(?:in)?(?:correct|valid|secure)|wrong|right|weak"
+    r"|strong|empty|blank|set|unset|fine|ok|okay|good|bad|short|long|old|same|secret|safe|there"
+    r"|here|gone|lost|reset|(?:un)?known|hidden|shown|stale|public|private|below|above|what|falsch"
+)
+"""What is said about a password, as opposed to the password."""
+
+
+def without_credentials(text: str) -> str:
+    """The text with each credential replaced by REDACTED."""
+    lower = text.lower()
+    spans = sorted([*_by_format(text), *_by_context(text, lower), *_by_name(text)])
+    kept, done = [], 0
+    for start, end in spans:
+        if start >= done:
+            kept += [text[done:start], REDACTED]
+        done = max(done, end)
+    return "".join([*kept, text[done:]])
+
+
+def _by_format(text: str) -> Iterator[Span]:
+    """Keys with a vendor's prefix or shape, and long random texts."""
+    runs = [run for run in re.finditer(_RUN, text, re.ASCII) if not _is_plain(run[0])]
+    if runs:
+        yield from (found.span() for found in re.finditer(_SHAPES, text, re.ASCII))
+    for run in runs:
+        word = run[0].rstrip(".")
+        starts = (0, *(mark.end() for mark in re.finditer("[/.-]", word[:300])))
+        for at in starts:
+            if word.startswith(_PREFIXES, at) and _has_key_after_prefix(word[at:]):
+                yield run.start() + at, run.start() + len(word)
+                break
+        else:
+            if _is_unlabelled_key(word, text, run.start()):
+                yield run.start(), run.start() + len(word)
+
+
+def _is_plain(run: str) -> bool:
+    """Whether it is a path or a name of short words in lower case, as most runs are."""
+    return run.islower() and all(
+        part.isalpha() and len(part) < 20 for part in re.findall("[a-z0-9]+", run)
+    )
+
+
+def _has_key_after_prefix(word: str) -> bool:
+    prefix = max((each for each in _PREFIXES if word.startswith(each)), key=len)
+    rest = word[len(prefix) :]
+    if not prefix.isalnum() and re.search("[A-Za-z0-9]{20}", rest):
+        return True
+    return len(rest) >= 14 and _word_length(rest) < 3.5 and bool(re.search(r"[^\W_]{8}", rest))
+
+
+def _is_unlabelled_key(word: str, text: str, start: int) -> bool:
+    """Whether a run is random in both cases, which hexadecimal hashes and UUIDs are not."""
+    body = max(word.split("."), key=len)
+    if not 30 <= len(body) <= 200 or word.startswith(("sha", "Qm", "AAAA", "pk_", "0x")):
+        return False
+    upper, lower = sum(map(str.isupper, body)), sum(map(str.islower, body))
+    if min(upper, lower) < len(body) / 5 or _word_length(body) > 2.6:
+        return False
+    if len(word) in (64, 76) and text[max(start - 1, 0) : start] == "\n":  # wrapped base64
+        return False
+    return not re.search(_NOT_SECRET, text[max(start - 24, 0) : start])
+
+
+def _word_length(text: str) -> float:
+    """The mean length of the words in an identifier: about 2 in a random text, and 5 in code."""
+    words = re.findall(_WORDS, text[:200])
+    return sum(map(len, words)) / len(words) if words else 99.0
+
+
+def _by_context(text: str, lower: str) -> Iterator[Span]:
+    """Credentials in URLs, headers and commands."""
+    for needed, pattern in _IN_CONTEXT.items():
+        if needed in lower:
+            for found in re.finditer(pattern, text):
+                if not re.fullmatch(
+                    r"""["']?(?:\$[{(]?[A-Z_]{2}|\$[{(]|[<{\[]).*""", found["value"]
+                ):
+                    yield found.span("value")
+    if "cookie" in lower or " -b " in lower:
+        for header in re.finditer(_COOKIES, text):
+            for pair in re.compile(r"=([^\s;,]{12,})").finditer(text, *header.span(1)):
+                if _looks_random(pair[1]) and not re.fullmatch(_CODE, pair[1]):
+                    yield pair.span(1)
+
+
+def _by_name(text: str) -> Iterator[Span]:
+    """Values after a name such as `DB_PASSWORD`, in code, markup, commands and sentences."""
+    done = 0
+    for telling in re.finditer(_TELLING, text):
+        if telling.start() < done:
+            continue
+        start, done = _name_around(text, *telling.span())
+        before = text[max(start - 12, 0) : start].lower()
+        kind = _kind_of(text[start:done], before)
+        if kind and (span := _value_after(text, start, done, kind)):
+            yield span
+            done = span[1]
+
+
+def _name_around(text: str, start: int, end: int) -> Span:
+    def is_part(at: int) -> bool:
+        return (
+            0 <= at < len(text) and text[at].isascii() and (text[at].isalnum() or text[at] in "_-.")
+        )
+
+    first, last = start, end
+    while start - first < 60 and is_part(first - 1):
+        first -= 1
+    while last - end < 60 and is_part(last):
+        last += 1
+    return first, first + len(text[first:last].rstrip("."))
+
+
+def _kind_of(name: str, before: str) -> str | None:
+    """`password`, `token` or `weak` for a name that may be that of a secret."""
+    words = [word.lower() for word in re.findall(_WORDS, name)] or [name.lower()]
+    if words == ["key"]:
+        words = [*before.split()[-1:], "key"]
+    for at in reversed(range(len(words))):
+        word, previous = words[at], words[at - 1] if at else ""
+        if word in _ABOUT:
+            return None
+        if word == "pass" and len(words) == 1:  # mostly the verb
+            return "weak"
+        if word in _PASSWORD or word.endswith(("password", "passwd", "passwort")):
+            return "password"
+        if word in _TOKEN or word.endswith(("token", "secret", "apikey", "secretkey", "accesskey")):
+            return None if previous in _OTHER_KEYS else "token"
+        if word == "key" and (previous in _KINDS_OF_KEY or previous in _TOKEN):
+            return "token"
+        if word in _WEAK:
+            return None if previous in _OTHER_KEYS else "weak"
+    return None
+
+
+def _value_after(text: str, start: int, end: int, kind: str) -> Span | None:
+    """The secret that follows the name between `start` and `end`."""
+    name, mark = text[start:end], text[max(start - 1, 0) : start]
+    found = re.compile(_AFTER_NAME + _VALUE).match(text, end)
+    if found and not (found["element"] and mark not in ("<", ":", "")):
+        value = found["value"]
+        if found["element"]:
+            value = re.split(r"\]\]>|<", text[found.start("value") : end + 800])[0].rstrip()
+        elif not found["quote"]:
+            ends = r"[&#]" if mark in ("?", "&") else r";(?=[A-Z][\w ]{1,30}=)|,(?=\w+=)|</"
+            value = re.split(ends, value)[0].rstrip(".,;:)}?")
+        span = found.start("value"), found.start("value") + len(value)
+        is_last = not text[found.end() : found.end() + 8].partition("\n")[0].strip()
+        if found["space"] and not name.startswith("--"):
+            is_secret = _is_spoken_secret(value, kind, is_after_verb=False)
+        elif found["paired"] and "value" not in found["paired"]:
+            is_secret = _is_spoken_secret(value.strip("\"'"), kind, is_after_verb=False)
+        else:
+            is_set = found["sign"] != ":" or is_last
+            is_secret = _is_assigned_secret(name, value, kind, is_set=is_set)
+        if is_secret:
+            return span
+    if kind == "weak" and name.lower() != "key":
+        return None
+    if found := re.compile(_SENTENCE + _VALUE).match(text, end):
+        value = found["value"] if found["quote"] else found["value"].rstrip(".,;:)?")
+        is_last = value != found["value"] or text[found.end() : found.end() + 1] in "\r\n"
+        is_statement = found["verb"] in ("is", "ist", "lautet") and name.lower() in _PASSWORD
+        is_word = is_last and is_statement and len(value) > 5 and value.isalpha()
+        if (is_word and not re.fullmatch(_PREDICATE, value.lower())) or _is_spoken_secret(
+            value, kind, is_after_verb=bool(found["verb"])
+        ):
+            return found.start("value"), found.start("value") + len(value)
+    return None
+
+
+def _is_assigned_secret(name: str, value: str, kind: str, *, is_set: bool) -> bool:
+    """Whether the value of a setting is a secret, and neither code nor prose."""
+    bare = value.strip("\\\"'`")
+    if not bare or (
+        bare.startswith(("/", "./", "~/", "http:", "https:")) and not _looks_random(bare)
+    ):
+        return False
+    if bare != value:  # a literal
+        if bare[0] in "<{" or re.match(r"\$[{(A-Z]|%[(s]|(?i:your[_ -])|[*x.•]+$", bare):
+            return False
+    elif re.fullmatch(_CODE, value) and not (len(value) > 24 and _word_length(value) < 3):
+        return False
+    if kind == "weak":  # `key=` before a hash or a UUID is rarely a secret, unlike `STRIPE_KEY=`
+        is_hash = name.lower() == "key" and re.fullmatch(r"[0-9a-f-]+", bare)
+        return len(bare) >= 16 and _looks_random(bare) and not is_hash
+    if re.search(r"(?i)pass(?:word|wd)|token|secret|key", bare) and not re.search(r"\d", bare):
+        return (
+            bare != value
+            and kind == "password"
+            and bare.lower() not in name.lower()
+            and (" " not in bare)
+        )
+    if kind == "token":
+        is_long = len(bare) >= (8 if bare != value or name.isupper() else 24)
+        return (is_long and not bare.isdigit()) or (len(bare) >= 8 and _looks_random(bare))
+    is_word = bare == value and re.fullmatch(r"[^\W\d]+(?:-[^\W\d]+)*", bare)
+    return len(bare) >= 3 and (is_set or not is_word)
+
+
+def _is_spoken_secret(value: str, kind: str, *, is_after_verb: bool) -> bool:
+    """Whether a word near a name in a sentence or a command is a secret."""
+    bare = value.strip("\\\"'`")
+    if re.fullmatch(_CODE, bare) and not (len(bare) > 24 and _word_length(bare) < 3):
+        return False
+    if kind != "password":
+        is_hash = kind == "weak" and re.fullmatch(r"[0-9a-f-]+", bare)
+        return len(bare) >= (12 if kind == "token" else 20) and _looks_random(bare) and not is_hash
+    if bare != value and (is_after_verb or value[0] == "'"):
+        return (len(bare) >= 4 and "_" not in bare.strip("0123456789")) or _looks_random(bare)
+    if re.fullmatch(r"(?i)(?:sha|md|argon|pbkdf|base|utf|aes|v)-?[\d.]+\w{0,2}|\d+-[a-z]+", bare):
+        return False
+    if bare.isdigit() or bare.count("-") >= 2:
+        return is_after_verb and len(bare) >= 6
+    has_sign = re.search(r"\d|\w[!@#$%^&*]", bare) and not re.search(r"[/=]|\.[a-z]{1,4}\b", bare)
+    return len(bare) >= 6 and bool(has_sign or (len(bare) >= 12 and _looks_random(bare)))
+
+
+def _looks_random(value: str) -> bool:
+    """Whether a value is not made of words, nor a number, a date or a path."""
+    if not re.search("[A-Za-z]", value) or re.match(r"\d{4}-\d\d-\d\d", value) or " " in value:
+        return False
+    longest = max(re.findall(r"[A-Za-z0-9]+", value), key=len)
+    has_digit = re.search(r"\d[A-Za-z]|[A-Za-z]\d\d", value)
+    return len(longest) >= 6 and _word_length(value) < (4.5 if has_digit else 3)

@@ -1,0 +1,54 @@
+"""Sessions of Claude Code 2.1 and Codex 0.177, recorded against a scripted model.
+
+Each line of a recording is a hook's event or a line of a transcript, in the order in which they
+appeared. Transcripts are reduced to their conversation and a few other lines, and the programs' own
+prompts are cut. The sessions take place in `bank`, in `shop`, and in its worktree `shop-fix`.
+"""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+EXPLANATION = (
+    "The outage came from the connection pool: the nightly report held all 20 connections, so "
+    "checkout requests timed out. I will check the setting."
+)
+SUMMARY = (
+    "The checkout outage was traced to the connection pool, and the report moves to the replica."
+)
+
+
+def git(folder: Path, *arguments: object) -> None:
+    who = ["-c", "user.name=Test", "-c", "user.email=test@example.com"]
+    subprocess.run(
+        ["git", "-C", folder, *who, *map(str, arguments)], check=True, capture_output=True
+    )
+
+
+def make_repository(folder: Path, remote: str | None = None) -> Path:
+    folder.mkdir(parents=True)
+    git(folder, "init")
+    git(folder, "commit", "--allow-empty", "-m", "Start")
+    if remote:
+        git(folder, "remote", "add", "origin", remote)
+    return folder
+
+
+def replay(harness: str, root: Path) -> Iterator[dict[str, Any]]:
+    """The events; meanwhile the transcripts grow in `root / "transcripts"` as they did."""
+    make_repository(root / "bank", "git@example.com:norvik/bank.git")
+    shop = make_repository(root / "shop", "https://example.com/acme/shop.git")
+    git(shop, "worktree", "add", root / "shop-fix")
+    (root / "transcripts").mkdir()
+    recording = Path(__file__).with_name("recordings") / f"{harness}.jsonl"
+    for text in recording.read_text(encoding="utf-8").splitlines():
+        step = json.loads(text.replace("ROOT", str(root)))
+        if "event" in step:
+            yield step["event"]
+        else:
+            with (root / "transcripts" / step["file"]).open("a") as file:
+                print(json.dumps(step["line"]), file=file)

@@ -153,8 +153,9 @@ def members(node: Node, as_json: bool) -> None:
 def explain(node: Node, memory_id: str, member: str | None, as_json: bool) -> None:
     """Explain why a memory did or did not go to the members of its project, or to NODE.
 
-    A member stores a shared memory whose similarity to its agents' interests reaches its threshold.
-    Run this on the node where the memory was written, which knows most about its copies.
+    A member stores every shared memory until it has gossip.keep_all copies, and then those whose
+    similarity to its agents' interests reaches its threshold. Run this on the node where the memory
+    was written, which knows most about its copies.
 
     \b
     Example:
@@ -174,6 +175,8 @@ def explain(node: Node, memory_id: str, member: str | None, as_json: bool) -> No
         click.echo(safe(f"{answer['project']} has no other members"))
     else:
         print_pairs((label(one), _verdict(one)) for one in answer["members"])
+        if answer.get("only_here"):
+            click.echo("not yet on another node: no member has confirmed a copy")
 
 
 def _verdict(one: Mapping[str, Any]) -> str:

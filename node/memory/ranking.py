@@ -12,6 +12,7 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
+from node.ranking.echoes import behind_answers
 from node.ranking.question import Question
 from node.ranking.recency import by_time
 from node.ranking.relevance import relevance
@@ -111,6 +112,20 @@ def current_first(
         added = weights["recency"] * (score - hit.score)
         signals = {**hit.signals, "recency": hit.signals.get("recency", 0.0) + added}
         changed[at] = replace(hit, score=min(hit.score + added, 1.0), signals=signals)
+    return sorted(changed, key=lambda hit: -hit.score)
+
+
+def answers_first(hits: Sequence[RecallHit], question: Question) -> Sequence[RecallHit]:
+    """The hits, which are by descending score, with repetitions of the question moved down."""
+    lowered = behind_answers(hits, question)
+    if not lowered:
+        return hits
+    changed = list(hits)
+    for at, score in lowered.items():
+        hit = hits[at]
+        factor = max(score, 0.0) / (hit.score or 1.0)
+        signals = {name: factor * share for name, share in hit.signals.items()}
+        changed[at] = replace(hit, score=factor * hit.score, signals=signals)
     return sorted(changed, key=lambda hit: -hit.score)
 
 

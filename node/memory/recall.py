@@ -18,7 +18,7 @@ from node.memory.candidates import Candidates
 from node.memory.context import MemoryContext
 from node.memory.degraded import CATCHING_UP
 from node.memory.prepared_query import PreparedQuery
-from node.memory.ranking import RecallHit, Source, current_first
+from node.memory.ranking import RecallHit, Source, answers_first, current_first
 from node.memory.recall_query import (
     RecallQuery,
     degraded_searches,
@@ -326,7 +326,7 @@ async def _ranked(
 def good_hits(
     context: MemoryContext, question: Question, hits: Sequence[RecallHit], limit: int
 ) -> list[RecallHit]:
-    """The first `limit` hits that reach `min_score`, with current statements first."""
+    """The first `limit` hits that reach `min_score`, with answers and current statements first."""
     settings = context.settings
-    ordered = current_first(hits, question, settings.weights)
+    ordered = current_first(answers_first(hits, question), question, settings.weights)
     return [hit for hit in ordered[:limit] if hit.score >= settings.min_score]

@@ -10,6 +10,8 @@ from node.ranking.scoring import WEIGHTS
 from storage.rows.knowledge.graph_walk import TraversalConfig
 
 RecallReach: TypeAlias = Literal["local", "auto", "mesh"]
+DefaultReach: TypeAlias = Literal["local", "auto", "mesh", "project"]
+"""`project` asks members unless this node keeps everything; see `mesh/default_reach.py`."""
 """Whether a recall also queries the project's other nodes; `auto`: only if local hits are weak."""
 
 
@@ -49,7 +51,7 @@ class MemorySettings:
     traversal: TraversalConfig = field(default_factory=TraversalConfig)
     supersede: bool = True
     """Whether an added value of a claim replaces one that it corrects."""
-    reach: RecallReach = "local"
+    reach: DefaultReach = "local"
     """The default for recalls that specify none."""
     collapse_storage_whitespace: bool = True
     max_bytes: int = 1 << 20

@@ -1,0 +1,27 @@
+"""Where a recall searches when its caller does not say."""
+
+from __future__ import annotations
+
+from node.memory.context import MemoryContext
+from node.memory.settings import DefaultReach
+from storage.model import AgentProfile, ReadPolicy
+from storage.users import GENERAL
+
+
+def default_reach(context: MemoryContext, agent: AgentProfile) -> DefaultReach:
+    """The setting `search.reach`, with `local` in place of `project` if there is no need to ask.
+
+    A question for an end user stays on this node, since it is as personal as their memories.
+    """
+    usual = context.settings.reach
+    if usual != "project":
+        return usual
+    may_ask = agent.users == GENERAL and agent.read_policy is not ReadPolicy.ISOLATED
+    return usual if may_ask and context.lacks_copies(agent.project_id) else "local"
+
+
+def may_ask_by_default(context: MemoryContext) -> bool:
+    """Whether `default_reach` is not `local` for some agent."""
+    if context.settings.reach != "project":
+        return context.settings.reach != "local"
+    return any(map(context.lacks_copies, context.access.current.projects))

@@ -544,12 +544,14 @@ class BlockingCalls(ABC):
         position: int | None = None,
         tags: str | Iterable[str] = (),
         visibility: Literal["global", "private"] | None = None,
+        scrub: bool = False,
         **unknown: Never,
     ) -> types.AppendedTurns:
         """Store the messages that a session does not have yet; starts the session if necessary.
 
         `messages`: new ones or the whole history, in the forms of `remember_messages`. With
-        `position`, that of the first one, they are not compared with the stored turns.
+        `position`, that of the first one, they are not compared with the stored turns. `scrub`
+        removes credentials and `<private>` text, as the hooks do.
         """
         messages = _drained(messages)
         return self._call(
@@ -560,6 +562,7 @@ class BlockingCalls(ABC):
                 position=position,
                 tags=tags,
                 visibility=visibility,
+                scrub=scrub,
                 **unknown,
             )
         )

@@ -102,11 +102,13 @@ class SessionCalls(ABC):
         position: int | None = None,
         tags: str | Iterable[str] = (),
         visibility: Literal["global", "private"] | None = None,
+        scrub: bool = False,
     ) -> types.AppendedTurns:
         """Store the messages that a session does not have yet; starts the session if necessary.
 
         `messages`: new ones or the whole history, in the forms of `remember_messages`. With
-        `position`, that of the first one, they are not compared with the stored turns.
+        `position`, that of the first one, they are not compared with the stored turns. `scrub`
+        removes credentials and `<private>` text, as the hooks do.
         """
         plain: list[Any] = [
             {
@@ -124,6 +126,7 @@ class SessionCalls(ABC):
             position=position,
             tags=as_tuple(tags),
             visibility=visibility,
+            scrub=scrub or None,  # earlier nodes refuse the field
         )
 
     async def end_session(

@@ -198,8 +198,9 @@ def doctor(path: str | None, as_json: bool) -> None:
     """Check a workspace and its node, whether or not the node is running.
 
     Checks directory ownership and permissions, agent.yaml, the process, ports, disk, snapshot,
-    embedding model, database, clock and peers. Each check reports ok, warning or fault, with a
-    suggested fix. If the node is stopped, its embedded database is started for the checks.
+    embedding model, database, clock, peers, and the hooks of coding assistants. Each check reports
+    ok, warning or fault, with a suggested fix. If the node is stopped, its embedded database is
+    started for the checks.
 
     \b
     Example:
@@ -214,10 +215,12 @@ def doctor(path: str | None, as_json: bool) -> None:
     import trio
 
     from node.admin.doctor.checkup import examine
+    from node.cli.hook_checks import check_hooks
 
     click.get_current_context().meta[WARNED] = True
     workspace = find_workspace(path)
     results = trio.run(examine, workspace, partial(_reported_problems, path, workspace))
+    results += check_hooks(workspace)
     if as_json:
         print_json({"checks": [asdict(each) for each in results]})
     else:

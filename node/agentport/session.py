@@ -34,6 +34,7 @@ from node.agentport.subscription import DeliveryWindow, deliver, send_detached
 from node.agents.operations.agents import CONNECT, ConnectInput
 from node.api.operation import Call, Operation, count_calls, observe
 from node.memory.delivery_feed import Feed
+from node.memory.mesh.default_reach import default_reach
 from node.memory.operations.search import RECALL
 from node.memory.operations.writes import REMEMBER
 from node.memory.prepared_query import PreparedQuery
@@ -447,7 +448,7 @@ class AgentSession:
     def _is_in_memory(self, agent: AgentProfile, request: messages.Recall) -> bool:
         """Whether a hybrid recall needs no database: all memories in RAM, no knowledge graph."""
         context = self._services.memory
-        is_local = (request.reach or context.settings.reach) == "local"
+        is_local = (request.reach or default_reach(context, agent)) == "local"
         is_plain = is_local and not (
             request.fast
             or request.filters

@@ -10,6 +10,7 @@ import msgspec
 
 from node.access.tokens import Permission
 from node.api.table import OPERATIONS
+from node.memory.mesh.default_reach import may_ask_by_default
 from node.runtime.services import Services
 from node.runtime.workspace import Workspace
 
@@ -84,7 +85,8 @@ def place_of(services: Services, operation: str, options: Options) -> Place:
     if operation in _AFTER_HOOKS and _has_spooled_events(services):
         return Place.EITHER
     if operation in SEARCHES:
-        usual = "local" if options.fast is True else services.memory.settings.reach
+        may_ask = options.fast is not True and may_ask_by_default(services.memory)
+        usual = "mesh" if may_ask else "local"
         return Place.READER if (options.reach or usual) == "local" else Place.EITHER
     if operation in ITEM_READS:
         return Place.READER if options.refresh_ttl is False else Place.ACTIVE

@@ -37,6 +37,7 @@ from node.api.inputs import (
 from node.api.operation import Call, Operation, count_call
 from node.api.route import Route
 from node.api.validation import not_allowed, one_of
+from node.memory.mesh.default_reach import default_reach
 from node.memory.mesh.recall import recall_mesh
 from node.memory.operations.recall_results import Recalled, recalled
 from node.memory.ranking import RecallHit
@@ -190,12 +191,14 @@ async def recall_memories(call: Call, given: RecallInput) -> RecallResult:
         now=given.now,
     )
     context = call.services.memory
-    reach = given.reach or ("local" if given.fast else context.settings.reach)
+    reach = given.reach or ("local" if given.fast else default_reach(context, agent))
     started = time.perf_counter()
     if reach == "local":
         found = await recall(context, query)
     else:
-        found = await recall_mesh(context, call.services.mesh, query, auto=reach == "auto")
+        found = await recall_mesh(
+            context, call.services.mesh, query, auto=reach == "auto", by_default=reach == "project"
+        )
     if given.around:
         found = await with_neighbours(context, query, found, given.around)
         if as_of is not None:

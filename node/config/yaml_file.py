@@ -24,9 +24,9 @@ from node.text_files import TextError, decode
 
 MAX_FILE_BYTES: Final = 1 << 18
 MAX_DEPTH: Final = 20  # nested lists and mappings
-REPEATABLE: Final = ("gossip", "ask")
+REPEATABLE: Final = ("gossip", "search", "erasure")
 """Sections that may appear twice with different keys. Scripts append them to a new agent.yaml,
-which had neither before 0.4."""
+which had none of them before 0.4."""
 
 
 class YamlProblem(Exception):

@@ -360,6 +360,7 @@ class _Parts:
             notify_mesh=self.mesh.wake,
             walk_tombstones=self.mesh.tombstone_walks.start,
             is_catching_up=self.mesh.replica.quarantines.is_catching_up,
+            lacks_copies=self.mesh.lacks_copies,
             reranker=self.reranker,
             epochs=self.epochs,
             last_walks=self.last_walks,

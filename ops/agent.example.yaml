@@ -214,7 +214,10 @@ language_model:                     # [hot] extracts facts and writes summaries;
   private: false                    # true: also send private memories, which those of users are by default
   agents: []                        # only these agents' memories are sent; empty: all
   background: true                  # false: only `ontology extract --model` and `consolidate --model` use it
-  apply: false                      # true: apply extracted facts without review; never merges or supersessions
+  apply: false                      # true: apply extracted facts without review; never the corrections of a dreaming pass
+  profiles: null                    # true: send users' memories, and keep their profiles current without review; false: do not
+  instructions: null                # your own text for the extraction, such as which facts matter to you
+  entity_types: []                  # your own types of entities, such as [product, store]
   dream_interval: 6h                # minimum time between passes over a changed graph; null: none
 
 pipeline:                           # [hot] compares new memories with earlier ones

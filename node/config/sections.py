@@ -518,7 +518,14 @@ class LanguageModelSection(Section):
     private: bool = False  # also send private memories, which those of users are by default
     agents: Annotated[tuple[LocalName, ...], BeforeValidator(as_tuple)] = ()  # empty: all
     background: bool = True  # false: only for `ontology extract` and `consolidate` with `--model`
-    apply: bool = False  # apply extracted facts without review; never merges or supersessions
+    apply: bool = False  # apply extracted facts without review; never the corrections of a dream
+    profiles: bool | None = None  # send users' memories and apply their facts; None: not decided
+    instructions: Annotated[str, Field(max_length=4_000)] | None = None  # added to the extraction's
+    entity_types: Annotated[
+        tuple[Annotated[str, Field(pattern=r"^[a-z][a-z0-9_]{0,39}$")], ...],
+        BeforeValidator(as_tuple),
+        Field(max_length=50),
+    ] = ()  # besides the built-in ones
     dream_interval: PositiveDuration | None = 6 * HOUR_MS  # between passes over a graph; None: none
 
     _ca_file = field_validator("ca_file")(_absolute)

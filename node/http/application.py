@@ -63,6 +63,9 @@ CORS_HEADERS: Final = (
 """Headers that an allowed page may send."""
 CORS_EXPOSED: Final = "ETag, Location, Retry-After, X-Request-Id"
 """Headers that an allowed page may read."""
+USER_HEADER: Final = "Mnemesh-User-Id"
+"""Other routes refuse it: if they ignored it, a user's memory would be stored for everyone."""
+A2A_PATHS: Final = ("/a2a/", "/.well-known/")
 OWN_PAGE: Final = ("same-origin", "none")
 """Sec-Fetch-Site values of requests from this node's web UI, and of user-initiated ones."""
 
@@ -179,6 +182,9 @@ class Application:
         is_own = is_allowed or headers.get("sec-fetch-site", "none") in OWN_PAGE
         if not is_own and not is_link:
             return refusal(AccessDenied("cross-site requests are not allowed"), request_id)
+        if USER_HEADER in headers and not scope["path"].startswith(A2A_PATHS):
+            text = f"only A2A takes the header {USER_HEADER}; give user_id, or ?user= for MCP"
+            return refusal(HttpProblem(text), request_id)
         if scope["method"] == "OPTIONS" and "access-control-request-method" in headers:
             return Response(
                 status_code=204,

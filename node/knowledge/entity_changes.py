@@ -10,6 +10,7 @@ from msgspec import Meta
 from node.knowledge.entity_names import ENTITY_TYPES, UNKNOWN, canonical, stored_name
 from node.knowledge.ontology_change import OntologyChange
 from node.knowledge.payload import Payload
+from node.memory.context import MemoryContext
 from storage.errors import Conflict, InvalidInput, NotFound
 from storage.model import find_id, id_text, iso_time
 from storage.rows.knowledge import claims, entities
@@ -23,7 +24,7 @@ class CreateEntity(Payload, kw_only=True):
     """An entity to create; an existing one with this name and type is returned instead."""
 
     name: str
-    entity_type: EntityType = UNKNOWN
+    entity_type: str = UNKNOWN
     description: Annotated[str, Meta(max_length=MAX_DESCRIPTION)] | None = None
 
 
@@ -60,9 +61,17 @@ class ArchiveAlias(Payload, kw_only=True):
     alias_id: str
 
 
+def check_entity_type(context: MemoryContext, name: str, field: str) -> None:
+    """Raises InvalidInput unless a type is built in, or one of `language_model.entity_types`."""
+    known = (*ENTITY_TYPES, *context.settings.entity_types)
+    if name not in known:
+        raise InvalidInput(f"{field} must be one of {', '.join(known)}")
+
+
 async def create_entity(change: OntologyChange, given: CreateEntity) -> dict[str, Any]:
     """Create an entity, unless it exists."""
     kind, description = given.entity_type, given.description
+    check_entity_type(change.context, kind, "payload.entity_type")
     return _entity_result(await change.entity_or_new(given.name, kind, description, field="name"))
 
 

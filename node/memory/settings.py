@@ -49,6 +49,8 @@ class MemorySettings:
     graph_weight: float = 0.3
     """Weight of importance in the score of a knowledge graph claim (fact); 0 disables traversal."""
     traversal: TraversalConfig = field(default_factory=TraversalConfig)
+    entity_types: tuple[str, ...] = ()
+    """The operator's own types of entities."""
     supersede: bool = True
     """Whether an added value of a claim replaces one that it corrects."""
     reach: DefaultReach = "local"

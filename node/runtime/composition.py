@@ -440,6 +440,7 @@ def memory_settings(config: Config, calibration: Calibration) -> MemorySettings:
         min_score=config.search.min_score,
         traversal=config.knowledge.traversal.settings(),
         supersede=config.knowledge.supersede,
+        entity_types=config.language_model.entity_types,
         reach=config.search.reach,  # whether recalls also ask other nodes
         collapse_storage_whitespace=config.content.collapse_storage_whitespace,
         max_bytes=config.content.max_bytes,

@@ -170,7 +170,7 @@ async def fill(
     left += filler.add(nearest_first(profile, vectors, relevance), share)
 
     best = max(relevance.values(), default=0.0)
-    least = OF_BEST * best
+    least = max(context.settings.relevance_floor, OF_BEST * best)
     good = by_value([each for each in matches if relevance[each.ids[0]] >= least])
     limit = budget if best >= CLEAR else max(WEAK_SHARE * budget, packing.tokens + budget / 8)
     own = [each for each in good if each.memory and each.memory.user_id is not None]
@@ -197,7 +197,7 @@ async def fill_profile(
 
 def _relevance(hits: Sequence[RecallHit]) -> dict[MemoryId, float]:
     """By id. A turn is nearly as relevant as one beside it: it may answer it in other words."""
-    own = {each.memory.id: 0.8 * each.cosine for each in hits}
+    own = {each.memory.id: each.relevance for each in hits}
     places = {
         (details.sequence, details.position): own[each.memory.id]
         for each in hits

@@ -18,10 +18,13 @@ TRIED: Final = 32
 """Occurrences of a message, from the end, that are tried as the start of a window."""
 
 
-def known_prefix(stored: Mapping[int, Hashable], end: int, given: Sequence[Hashable]) -> int:
+def known_prefix(
+    stored: Mapping[int, Hashable], end: int, given: Sequence[Hashable], *, is_dated: bool = False
+) -> int:
     """How many leading messages of `given` the conversation has already.
 
-    `stored` has the turns by position; missing positions below `end` were deleted.
+    `stored` has the turns by position; missing positions below `end` were deleted. Messages
+    without a time that only repeat the first exchange are new: people do ask the same thing again.
     """
     places: dict[Hashable, list[int]] = {}
     for position in sorted(stored):
@@ -30,8 +33,9 @@ def known_prefix(stored: Mapping[int, Hashable], end: int, given: Sequence[Hasha
     if anchor is None:
         return 0
     starts = places[given[anchor]]
+    needed_at_start = ENOUGH_AT_START if is_dated or len(given) > ENOUGH_AT_START else ENOUGH
     return max(
-        _matched(stored, places, end, given, anchor, start)
+        _matched(stored, places, end, given, anchor, start, needed_at_start)
         for start in {starts[0], *starts[-TRIED:]}
     )
 
@@ -43,11 +47,12 @@ def _matched(
     given: Sequence[Hashable],
     at: int,
     position: int,
+    needed_at_start: int,
 ) -> int:
     """The known prefix if `given[at]` is the turn at `position`; 0 if that is only by chance."""
     first = position - at
     fits_before = first >= 0 and not any(each in stored for each in range(first, position))
-    needed = ENOUGH_AT_START if fits_before and first == 0 else ENOUGH
+    needed = needed_at_start if fits_before and first == 0 else ENOUGH
     equal = 0
     while at < len(given) and position < end:
         if position in stored:

@@ -310,7 +310,7 @@ async def _continuation(tx: Tx, key: SessionKey, given: Sequence[Fingerprint]) -
     stored = await ends(count)
     if end > 2 * count:  # the turns in between were not read, and must not count as deleted
         stored[count] = stored[end - count - 1] = None
-    return end, known_prefix(stored, end, wanted)
+    return end, known_prefix(stored, end, wanted, is_dated=is_dated)
 
 
 async def _ends(tx: Tx, session: Session, now: datetime) -> list[Memory]:

@@ -123,6 +123,17 @@ async def register_problems(services: Services) -> AsyncIterator[NodeProblem]:
         )
 
 
+async def profile_problems(services: Services) -> AsyncIterator[NodeProblem]:
+    """A language model that the settings keep from the profiles of users."""
+    if cause := await services.model_worker.held_back_by():
+        yield NodeProblem(
+            "profiles_held_back",
+            f"the language model does not update profiles: {cause}",
+            "set language_model.profiles to true to send users' memories and apply their facts, "
+            "or to false to leave it so",
+        )
+
+
 def graph_problems(services: Services) -> Iterator[NodeProblem]:
     """An in-memory vector index that is not loaded."""
     degraded = services.memory.residency.degraded

@@ -25,9 +25,16 @@ class Status(NamedTuple):
     retry_after: int | None = None
 
 
+class Choice(NamedTuple):
+    """An answer whose message has other fields than a text, or that did not end normally."""
+
+    message: dict[str, Any]
+    finish_reason: str = "stop"
+
+
 @dataclass
 class ChatServer:
-    """An item of `script` is a Status, the model's text, its JSON, or a function returning one."""
+    """An item of `script` is a Status, a Choice, the model's text or JSON, or returns one."""
 
     url: str = ""
     script: deque[Any] = field(default_factory=deque)
@@ -65,7 +72,8 @@ def chat() -> Iterator[ChatServer]:
             else:
                 self.send_response(200)
                 message = {"content": step if isinstance(step, str) else json.dumps(step)}
-                answer = {"choices": [{"message": message}], "usage": {"total_tokens": TOKENS}}
+                choice = step._asdict() if isinstance(step, Choice) else {"message": message}
+                answer = {"choices": [choice], "usage": {"total_tokens": TOKENS}}
             body = json.dumps(answer).encode()
             self.send_header("Content-Length", str(len(body)))
             self.end_headers()

@@ -18,9 +18,15 @@ import trio
 
 from node.config.sections import LanguageModelSection
 from node.embed.connection import certificate_problem, endpoint, new_client, read_body, retry_after
-from node.knowledge.model.errors import BadAnswer, ModelGaveUp, ModelUnavailable
+from node.knowledge.model.errors import (
+    BadAnswer,
+    ModelGaveUp,
+    ModelMisconfigured,
+    ModelUnavailable,
+    UnclearFault,
+)
 from node.knowledge.model.prompt import Task
-from storage.errors import StartRefused
+from storage.errors import StartRefused, Unavailable
 
 SECTION: Final = "language_model"
 MAX_RESPONSE: Final = 1 << 21
@@ -28,12 +34,38 @@ MAX_RESPONSE: Final = 1 << 21
 _REFUSALS: Final = frozenset({400, 413, 422})
 _ABOUT_FORMAT: Final = re.compile(rb"response_format|json_schema|json_object|schema|grammar")
 
+BAD_KEY: Final = f"the language model refused the API key; check {SECTION}.api_key_env"
+NO_CREDIT: Final = f"the account of the key in {SECTION}.api_key_env has no credit left"
+DECLINED: Final = (
+    f"the language model refused to answer; if it often does, change {SECTION}.model or "
+    "instructions"
+)
+_ABOUT_KEY: Final = re.compile(rb"api[ _-]?key|authenticat|authoriz|credential|access token")
+_ABOUT_LENGTH: Final = re.compile(rb"context[ _](?:length|size|window)|too long|too many tokens")
+_ABOUT_FILTER: Final = re.compile(rb"content[ _](?:filter|polic|management)|moderation|safety")
+_SETTING_FAULTS: Final = (
+    (re.compile(rb"credit|billing|balance|quota"), NO_CREDIT),
+    (
+        re.compile(rb"max_(?:completion_|output_)?tokens"),
+        f"the language model refused the length of the answer; lower {SECTION}.max_output_tokens",
+    ),
+    (
+        re.compile(
+            rb"(?:invalid|unknown|no such|valid)[ _]model|"
+            rb"model.{0,80}(?:not[ _]found|not exist|not supported|decommissioned)"
+        ),
+        f"the language model's server does not have the model; check {SECTION}.model",
+    ),
+)
+
 
 class Completion(NamedTuple):
     """The text of an answer, and the tokens that the server says it took."""
 
     text: str
     tokens: int | None
+    fault: BadAnswer | None = None
+    """Why the server says that the answer is incomplete."""
 
 
 @dataclass(slots=True)
@@ -92,13 +124,16 @@ async def complete(
     if status == 200:
         return _completion(body)
     if status in _REFUSALS:
-        if dialect.relax(body):
+        complaint = body.lower()
+        if not _ABOUT_KEY.search(complaint) and dialect.relax(body):
             return None
-        raise BadAnswer(f"the language model refused the request with status {status}")
+        raise _refusal(status, complaint)
     if status in (401, 403):
-        raise ModelUnavailable("the language model refused the API key")
+        raise ModelMisconfigured(BAD_KEY)
+    if status == 402 or (status == 429 and b"insufficient_quota" in body):
+        raise ModelMisconfigured(NO_CREDIT)
     if status == 404:
-        raise ModelUnavailable(
+        raise ModelMisconfigured(
             f"the language model answered 404; check {SECTION}.base_url and model"
         )
     failure = ModelGaveUp if status in (500, 504) else ModelUnavailable
@@ -118,12 +153,12 @@ async def _post(
             async with client, client.stream("POST", url, json=body) as response:
                 return response, await read_body(response, MAX_RESPONSE)
     except StartRefused as error:
-        raise ModelUnavailable(str(error)) from error
+        raise ModelMisconfigured(str(error)) from error
     except (trio.TooSlowError, httpx.ReadTimeout) as error:
         raise ModelGaveUp(f"the language model did not answer within {SECTION}.timeout") from error
     except httpx.TransportError as error:
         if problem := certificate_problem(error):
-            raise ModelUnavailable(
+            raise ModelMisconfigured(
                 f"the language model's certificate is not trusted: {problem}; {SECTION}.ca_file "
                 "adds a private certificate authority"
             ) from error
@@ -132,12 +167,56 @@ async def _post(
         raise BadAnswer("the language model's response cannot be decompressed") from error
 
 
+def _refusal(status: int, complaint: bytes) -> Unavailable:
+    """The error for a refused request. Servers give most causes the same status."""
+    if _ABOUT_KEY.search(complaint):
+        return ModelMisconfigured(BAD_KEY)
+    if _ABOUT_LENGTH.search(complaint) or status == 413:
+        return UnclearFault(
+            f"the request is too long for the language model; lower {SECTION}.max_output_tokens, "
+            f"or set {SECTION}.model to one with a longer context"
+        )
+    if _ABOUT_FILTER.search(complaint):
+        return BadAnswer(DECLINED)
+    for pattern, text in _SETTING_FAULTS:
+        if pattern.search(complaint):
+            return ModelMisconfigured(text)
+    return UnclearFault(
+        f"the language model refused the request with status {status}; check {SECTION}.base_url, "
+        "model and api_key_env"
+    )
+
+
 def _completion(body: bytes) -> Completion:
     try:
         found = json.loads(body)
-        text = found["choices"][0]["message"]["content"]
+        choice = found["choices"][0]
+        message, reason = choice["message"], choice.get("finish_reason")
+        text, has_declined = _text_of(message.get("content")), _has_declined(message)
         tokens = (found.get("usage") or {}).get("total_tokens")
     except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
-        raise BadAnswer("the language model's response is no chat completion") from None
-    is_count = isinstance(tokens, int) and tokens > 0
-    return Completion(text if isinstance(text, str) else "", tokens if is_count else None)
+        raise UnclearFault(
+            f"the language model's response is no chat completion; check {SECTION}.base_url"
+        ) from None
+    fault = None
+    if reason == "length":
+        fault = UnclearFault(
+            f"the language model's answer was cut off; raise {SECTION}.max_output_tokens"
+        )
+    elif has_declined or reason in ("content_filter", "refusal"):
+        fault = BadAnswer(DECLINED)
+    return Completion(text, tokens if isinstance(tokens, int) and tokens > 0 else None, fault)
+
+
+def _text_of(content: object) -> str:
+    """The text of a message, which some servers send as a list of parts beside their reasoning."""
+    if isinstance(content, list):
+        return "".join(map(_text_of, content))
+    if isinstance(content, dict) and content.get("type", "text") in ("text", "output_text"):
+        return _text_of(content.get("text"))
+    return content if isinstance(content, str) else ""
+
+
+def _has_declined(message: Mapping[str, Any]) -> bool:
+    parts = message["content"] if isinstance(message.get("content"), list) else []
+    return any(isinstance(each, dict) and each.get("refusal") for each in (message, *parts))

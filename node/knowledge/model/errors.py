@@ -21,10 +21,18 @@ class ModelGaveUp(ModelUnavailable):
     code = "model_gave_up"
 
 
+class ModelMisconfigured(ModelUnavailable):
+    """The language model's server refuses the key, the model's name or another setting."""
+
+
 class BadAnswer(Unavailable):
     """The language model refused a request, or its answer cannot be used."""
 
     code = "model_bad_answer"
+
+
+class UnclearFault(BadAnswer):
+    """A failure that either this request's text or a setting can cause."""
 
 
 class BudgetSpent(Unavailable):

@@ -16,13 +16,14 @@ from typing import Any, Final, NamedTuple, get_args
 import trio
 
 from mnemesh.scrub import scrub
+from node.config.sections import LanguageModelSection
 from node.knowledge.assertion_changes import Predicate
 from node.knowledge.entity_names import LINK_TYPES, MAX_NAME, UNKNOWN, canonical, refusal_of_name
 from node.knowledge.fact_rules import FoundFact, start_in
 from node.knowledge.labels import shared_labels
 from node.knowledge.model.gateway import LanguageModel
 from node.knowledge.model.prompt import Answer, Task, find_quote
-from node.knowledge.sourced_facts import SourcedFact, speaker_of
+from node.knowledge.sourced_facts import THE_USER, SourcedFact, speaker_of
 from node.ranking.dates import find_periods
 from storage.model import Memory, iso_time, to_ms
 from storage.words.terms import query_words, text_terms
@@ -41,18 +42,45 @@ EXTRACT: Final = Task(
 entities: named people, organizations, places and things.
 claims: one fact about an entity, as a short sentence with its name (value). aspect is its topic, \
 such as work, and key names the fact, such as employer. date is when it became true, as \
-YYYY-MM-DD, or empty if the text does not say.
+YYYY-MM-DD, or empty if the text does not say. values is one if a new value of this key ends the \
+old one, as with an address, and many if several can be true, as with allergies.
 links: a relation between two named entities.
 assertions: a speaker's opinion, decision or doubt about an entity.
 Copy each quote word for word from one text. Use names instead of pronouns; "I" is the speaker. \
 Skip small talk, questions, guesses and general knowledge. Lists may be empty.""",
     {
         "entities": {"quote": (), "name": (), "type": TYPES},
-        "claims": dict.fromkeys(("quote", "entity", "aspect", "key", "value", "date"), ()),
+        "claims": dict.fromkeys(("quote", "entity", "aspect", "key", "value", "date"), ())
+        | {"values": ("one", "many")},
         "links": {"quote": (), "source": (), "type": LINKS, "target": ()},
         "assertions": {"quote": (), "entity": (), "predicate": get_args(Predicate), "content": ()},
     },
 )
+
+USER_SLOTS: Final = {
+    ("contact", "address"): r"(?:home_|postal_|street_)?address",
+    ("contact", "phone"): r"(?:mobile_|cell_|tele)?phone(?:_number)?",
+    ("contact", "email"): r"e_?mail(?:_address)?",
+    ("home", "city"): r"(?:home_)?(?:city|town)|(?:place_of_|city_of_)?residence|location|lives_in",
+    ("work", "employer"): r"employer|company|works_at|workplace",
+    ("work", "job"): r"job(?:_title)?|occupation|profession",
+}
+"""The user's claims that models name in many ways. A new value must meet the old in one slot."""
+_ONE_VALUE: Final = re.compile(
+    rf"{'|'.join(USER_SLOTS.values())}|\w*(?:address|size)|name|age|birthday|time_?zone|budget"
+)
+"""Keys that have one value at a time, for a model that does not say."""
+_MANY_VALUES: Final = re.compile(r"allerg|intoleran|medication|condition|hobb|like|child|pet\b")
+"""Keys that keep all their values whatever the model says, since losing one could do harm."""
+
+
+def extraction_task(settings: LanguageModelSection) -> Task:
+    """EXTRACT with the operator's own instructions and entity types."""
+    types = tuple(dict.fromkeys((*TYPES, *settings.entity_types)))
+    return Task(
+        "\n".join(filter(None, (EXTRACT.instructions, settings.instructions))),
+        {**EXTRACT.lists, "entities": {**EXTRACT.lists["entities"], "type": types}},
+    )
 
 
 class Passage(NamedTuple):
@@ -89,7 +117,9 @@ def _cut(memory: Memory, text: str, start: int, size: int) -> Passage:
 async def extract_passages(model: LanguageModel, passages: Sequence[Passage]) -> list[SourcedFact]:
     """The supported facts in passages of one agent, user and scope. Raises as `model.ask`."""
     lines, sources = [each.line for each in passages], [each.memory for each in passages]
-    return supported_facts(await model.ask(EXTRACT, lines, sources), passages)
+    task = extraction_task(model.settings())
+    answer = await model.ask(task, lines, sources)
+    return supported_facts(answer, passages, task.lists["entities"]["type"])
 
 
 async def extract_texts(
@@ -118,11 +148,15 @@ def _batches(texts: Sequence[Memory]) -> list[list[Passage]]:
     return batches
 
 
-def supported_facts(answer: Answer, passages: Sequence[Passage]) -> list[SourcedFact]:
+def supported_facts(
+    answer: Answer, passages: Sequence[Passage], types: Sequence[str] = TYPES
+) -> list[SourcedFact]:
     """The distinct items of an answer that pass the checks, as operations."""
     found: dict[str, SourcedFact] = {}
     for kind, items in answer.items():
         for item in items:
+            if kind == "entities":
+                item["type"] = item["type"].lower() if item["type"].lower() in types else UNKNOWN
             for fact in _facts(kind, item, passages):
                 name = fact.fact.payload.get("name")
                 found.setdefault(canonical(name) if name else repr(fact.fact.payload), fact)
@@ -132,6 +166,8 @@ def supported_facts(answer: Answer, passages: Sequence[Passage]) -> list[Sourced
 def _facts(
     kind: str, item: Mapping[str, str], passages: Sequence[Passage]
 ) -> Iterator[SourcedFact]:
+    if item.get("entity", "").lower() == "user":  # as small models shorten it
+        item = {**item, "entity": THE_USER}
     quotes = ((each, find_quote(item["quote"], each.text)) for each in passages)
     source, quote = next(
         ((one, quote) for one, quote in quotes if quote and quote in one.memory.content),
@@ -187,14 +223,12 @@ def _operations(
     kind: str, item: Mapping[str, str], quote: str, source: Memory
 ) -> Iterator[tuple[str, dict[str, Any]]]:
     if kind == "entities":
-        entity_type = item["type"].lower() if item["type"].lower() in TYPES else UNKNOWN
-        yield "create_entity", {"name": item["name"], "entity_type": entity_type}
+        yield "create_entity", {"name": item["name"], "entity_type": item["type"]}
     elif kind == "claims" and item["value"] and item["key"]:
-        slot = {"aspect": item["aspect"] or "general", "claim_key": item["key"]}
-        claim = {"entity": item["entity"], **slot, "value": item["value"]}
+        claim = {"entity": item["entity"], **_slot(item), "value": item["value"]}
         if start := _start(item["date"], quote, source.created_at):
             claim["created_at"] = iso_time(start)
-        yield "add_claim_value", claim
+        yield "set_claim_value" if _has_one_value(item) else "add_claim_value", claim
     elif kind == "links" and canonical(item["source"]) != canonical(item["target"]):
         link = {"source_entity": item["source"], "target_entity": item["target"]}
         if item["type"] in LINK_TYPES and item["type"] != "related_to":
@@ -205,6 +239,29 @@ def _operations(
         yield "create_entity", {"name": item["entity"], "entity_type": UNKNOWN}
         said = {name: item[name] for name in ("entity", "predicate", "content")}
         yield "create_assertion", said | {"asserted_at": iso_time(source.created_at)}
+
+
+def _key(item: Mapping[str, str]) -> str:
+    return re.sub(r"\W+", "_", item["key"].lower()).removeprefix("current_").removeprefix("new_")
+
+
+def _slot(item: Mapping[str, str]) -> dict[str, str]:
+    """The aspect and key of a claim."""
+    aspect, key = item["aspect"] or "general", item["key"]
+    is_at_work = "work" in aspect.lower()  # where "address" and "phone" are those of the office
+    if canonical(item["entity"]) == canonical(THE_USER) and _has_one_value(item):
+        for slot, pattern in USER_SLOTS.items():
+            if re.fullmatch(pattern, _key(item)) and (slot[0] == "work" or not is_at_work):
+                aspect, key = slot
+    return {"aspect": aspect, "claim_key": key}
+
+
+def _has_one_value(item: Mapping[str, str]) -> bool:
+    """Whether a new value of a claim ends the old one."""
+    if _MANY_VALUES.search(_key(item)):
+        return False
+    said = item.get("values", "").lower()
+    return said == "one" or (said != "many" and bool(_ONE_VALUE.fullmatch(_key(item))))
 
 
 def _start(date: str, quote: str, said_at: datetime) -> datetime | None:

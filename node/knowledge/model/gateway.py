@@ -17,8 +17,8 @@ import trio
 from mnemesh.scrub import scrub
 from node.config.secret_store import with_secret
 from node.config.sections import LanguageModelSection
-from node.knowledge.model.client import Dialect, complete
-from node.knowledge.model.errors import BudgetSpent, ModelGaveUp, ModelUnavailable
+from node.knowledge.model.client import Completion, Dialect, complete
+from node.knowledge.model.errors import BadAnswer, BudgetSpent, ModelGaveUp, ModelUnavailable
 from node.knowledge.model.prompt import Answer, Task
 from node.memory.context import MemoryContext
 from storage.errors import Conflict, InvalidInput
@@ -47,6 +47,8 @@ class LanguageModel:
     ) -> None:
         self.context = context
         self.settings = settings
+        self.has_answered = False
+        """Set by each usable answer; the worker clears it."""
         self._secrets = secrets
         self._dialects: dict[tuple[str | None, str | None], Dialect] = {}
 
@@ -60,6 +62,7 @@ class LanguageModel:
             else [],
             [Visibility.GLOBAL, Visibility.PRIVATE] if settings.private else [Visibility.GLOBAL],
             self.context.now(),
+            bool(settings.profiles),
         )
 
     def check_on(self) -> None:
@@ -95,14 +98,22 @@ class LanguageModel:
             await db.transact(_admit, settings, self.sendable(), sources, reserved)
             try:
                 done = await complete(settings, environ, dialect, task, text)
-            except ModelUnavailable as error:
+            except (ModelUnavailable, BadAnswer) as error:
                 if not isinstance(error, ModelGaveUp):  # which may have been billed
                     await db.transact(providers.spend_tokens, day, -reserved)
                 raise
             used = 0 if done is None else done.tokens or size + len(done.text) // BYTES_PER_TOKEN
             await db.transact(providers.spend_tokens, day, used - reserved)
             if done is not None:
-                return task.parse(done.text)
+                return self._parsed(task, done)
+
+    def _parsed(self, task: Task, done: Completion) -> Answer:
+        try:
+            answer = task.parse(done.text)
+        except BadAnswer as error:
+            raise done.fault or error from None
+        self.has_answered = True
+        return answer
 
 
 async def _admit(

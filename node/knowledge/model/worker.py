@@ -3,7 +3,8 @@
 Jobs are derived from the history table, so they add no cost to a write, and a job is completed in
 the transaction that stores its proposals. An outage or a spent budget therefore only delays work.
 After an unusable answer a text is tried again alone and in smaller passages; after the third, the
-rules extract it and the job stays for `mnemesh pipeline retry`.
+rules extract it and the job stays for `mnemesh pipeline retry`. A failure that a setting may cause
+counts against a text only if the model answered the request before, so no job is lost to one.
 """
 
 from __future__ import annotations
@@ -19,10 +20,17 @@ import trio
 from node.config.sections import LanguageModelSection
 from node.knowledge.labels import shared_labels
 from node.knowledge.model import synthesis
-from node.knowledge.model.errors import BadAnswer, BudgetSpent, ModelGaveUp, ModelUnavailable
+from node.knowledge.model.errors import (
+    BadAnswer,
+    BudgetSpent,
+    ModelGaveUp,
+    ModelMisconfigured,
+    ModelUnavailable,
+    UnclearFault,
+)
 from node.knowledge.model.extraction import MAX_CHARACTERS, Passage, extract_passages, passage_of
 from node.knowledge.model.gateway import ACTOR, LanguageModel, SourceChanged
-from node.knowledge.sourced_facts import SourcedFact, apply_each, by_rules, propose_facts
+from node.knowledge.sourced_facts import THE_USER, SourcedFact, apply_each, by_rules, propose_facts
 from node.workers.periodic import every
 from storage.errors import MnemeshError, NotFound, Unavailable
 from storage.health import TaskKind
@@ -69,10 +77,13 @@ class ModelWorker:
         self._is_reset = False
         self._paused_until = self._next_dream = now
         self._wait = FIRST_WAIT
+        self._has_bad_answer = False
+        """Whether the last answer was unusable, which is reported until a better one comes."""
 
     def configure(self, settings: LanguageModelSection) -> None:
         """Follow a reload. Texts that were stored while the model was off are not extracted."""
         self._paused_until, self._wait = self._context.now(), FIRST_WAIT
+        self._has_bad_answer = self.model.has_answered = False
         self._switch(settings.in_background)
 
     def _switch(self, is_on: bool) -> None:
@@ -113,14 +124,17 @@ class ModelWorker:
             self._paused_until = context.now() + LONGEST_WAIT
         except (ModelUnavailable, BadAnswer) as error:
             log.warning("the work is retried later: %s", error)
-            health.failed(TaskKind.WORKER, TASK, error, tolerated=1)
+            is_setup = isinstance(error, ModelMisconfigured | UnclearFault)
+            health.failed(TaskKind.WORKER, TASK, error, tolerated=0 if is_setup else 1)
+            self._has_bad_answer, self.model.has_answered = isinstance(error, BadAnswer), False
             asked_s = error.wait_s or 0 if isinstance(error, ModelUnavailable) else 0
             asked = timedelta(seconds=min(asked_s, LONGEST_RETRY_AFTER_S))
             self._paused_until = context.now() + max(self._wait, asked)
-            if isinstance(error, ModelUnavailable):
+            if isinstance(error, ModelUnavailable | UnclearFault):
                 self._wait = min(2 * self._wait, LONGEST_WAIT)
         else:
-            health.succeeded(TaskKind.WORKER, TASK)
+            if self.model.has_answered or not self._has_bad_answer:
+                health.succeeded(TaskKind.WORKER, TASK)
             self._wait = FIRST_WAIT
 
     async def _enqueue(self, on_since: datetime) -> None:
@@ -154,10 +168,13 @@ class ModelWorker:
                 await self._summarise(agent, jobs[0], first)
         except (SourceChanged, NotFound):
             return True  # read them again
-        except ModelGaveUp:  # the text may be the cause, so others go first
-            await db.transact(model_jobs.postpone, [job for job, _ in batch], self._context.now())
-            raise
         except MnemeshError as error:
+            is_unclear = isinstance(error, UnclearFault) and not self.model.has_answered
+            if is_unclear or isinstance(
+                error, ModelGaveUp
+            ):  # others go first, in case it is the text
+                await db.transact(model_jobs.postpone, [x for x, _ in batch], self._context.now())
+                raise
             if isinstance(error, Unavailable) and not isinstance(error, BadAnswer):
                 raise
             await self._failed(agent, [job for job, _ in batch], first, error)
@@ -182,8 +199,23 @@ class ModelWorker:
                     await model_jobs.advance(tx, job, passage.end)
 
         made = await propose_facts(self._context, agent, facts, ACTOR, only_news=True, also=finish)
-        if self.model.settings().apply:
-            await apply_each(self._context, agent, made, ACTOR)
+        settings = self.model.settings()
+        if not (settings.apply or (settings.profiles and agent.user_id is not None)):
+            made = [x for x in made if settings.profiles and x.payload.get("entity") == THE_USER]
+        await apply_each(self._context, agent, made, ACTOR)
+
+    async def held_back_by(self) -> str | None:
+        """What keeps the model from updating the profiles of users, unless that was chosen."""
+        settings = self.model.settings()
+        if not settings.in_background or settings.profiles is not None:
+            return None
+        if settings.private and settings.apply:
+            return None
+        if not await self._context.db.read(model_inputs.has_users, self.model.sendable()):
+            return None
+        if settings.private:
+            return "facts about users wait for review, because language_model.apply is false"
+        return "users' turns are not sent to it, because language_model.private is false"
 
     async def _summarise(self, agent: AgentProfile, job: Job, last: Memory) -> None:
         db, now = self._context.db, self._context.now()

@@ -188,7 +188,7 @@ class GraphNetwork(CamelResult):
 async def draw_graph(call: Call, given: ConstellationInput) -> GraphSketch:
     """The knowledge graph for a drawing, with the graphs that other agents share."""
     for name in given.types:
-        if name not in ENTITY_TYPES:
+        if name not in (*ENTITY_TYPES, *call.services.memory.settings.entity_types):
             raise not_allowed("types", one_of(ENTITY_TYPES), name)
     limits = SubgraphLimits(
         entities=given.limit,

@@ -28,7 +28,7 @@ from node.api.operation import Call, I, Operation, R
 from node.api.results import CamelResult, JsonObject, Time
 from node.api.route import Route
 from node.knowledge import navigation
-from node.knowledge.entity_changes import EntityType
+from node.knowledge.entity_changes import check_entity_type
 from node.knowledge.entity_context import context_of
 from node.knowledge.entity_names import canonical
 from node.knowledge.navigation import (
@@ -77,7 +77,7 @@ class GraphInput(Input):
 class EntityListInput(GraphInput):
     """A page of entities; `q` is a part of their names."""
 
-    type: EntityType | None = None
+    type: Name | None = None
     q: Selector | None = None
     pinned: Flag = False
     limit: Limit = 50
@@ -357,6 +357,8 @@ async def read_graph(
 
 async def list_entities(call: Call, given: EntityListInput) -> list[EntitySummary]:
     """List the entities of an agent's knowledge graph, pinned ones first."""
+    if given.type is not None:
+        check_entity_type(call.services.memory, given.type, "type")
 
     async def find(tx: Tx, graph_ids: tuple[int, ...]) -> list[EntitySummary]:
         ids = await outlines.ranked(

@@ -23,9 +23,12 @@ class Sendable(msgspec.Struct, frozen=True):
     agents: Sequence[AgentId]
     visibilities: Sequence[Visibility]
     now: datetime
+    of_users: bool = False
+    """Whether the private memories of end users may be sent too."""
 
     def arguments(self) -> dict[str, Any]:
         visibilities = [each.value for each in self.visibilities]
+        visibilities += ["of users"] if self.of_users else []
         return {"agents": list(self.agents), "visibilities": visibilities, "now": self.now}
 
 
@@ -90,3 +93,8 @@ async def mark_dreamed(tx: Tx, graph: int, at: datetime) -> None:
 def _statement(row: Record) -> Statement:
     slot = (row[name] for name in ("aspect_id", "claim_kind", "group_key", "claim_key"))
     return Statement(from_row(row), row["entity_id"], row["entity"], *slot)
+
+
+async def has_users(tx: Tx, rule: Sendable) -> bool:
+    """Whether an agent whose texts may be sent has an end user's private memory."""
+    return bool(await tx.fetchval(SQL.has_users, agents=list(rule.agents)))

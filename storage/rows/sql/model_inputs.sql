@@ -67,3 +67,9 @@ ORDER BY e.pinned_at DESC NULLS LAST, e.mentions DESC, e.id LIMIT :limit;
 -- name: mark_dreamed
 -- Record a pass.
 UPDATE graphs SET dreamed_at = :at WHERE graph_id = :graph;
+
+-- name: has_users
+-- Whether one of a thousand memories of end users is private and of one of the agents.
+SELECT EXISTS (
+    SELECT FROM (SELECT agent_id, visibility FROM memories WHERE user_id IS NOT NULL ORDER BY user_id LIMIT 1000) m
+    WHERE m.agent_id = ANY (:agents::bytea[]) AND m.visibility = 'private');

@@ -105,7 +105,7 @@ async def test_only_facts_that_the_texts_support_are_proposed(edge: Edge, chat: 
     assert [(each["operation"], each["sourceId"]) for each in made] == [
         ("create_entity", first),
         ("create_entity", second),
-        ("add_claim_value", first),
+        ("set_claim_value", first),
         ("add_claim_value", second),
         ("create_link", first),
         ("create_assertion", second),

@@ -15,7 +15,8 @@ from node.sessions.history import known_prefix
         ("ab", "ab", 2),
         ("a", "abc", 1),
         ("abcd", "abcdef", 4),
-        ("abcd", "ab", 2),  # an older history
+        ("abcdef", "abcd", 4),  # an older history
+        ("abcd", "ab", 0),  # the first exchange again
         ("abcdef", "defgh", 3),  # a sliding window
         ("abcdef", "fg", 1),
         ("abcd", "a", 0),  # the same words again
@@ -36,3 +37,7 @@ from node.sessions.history import known_prefix
 def test_the_known_messages_are_found(stored: str, given: str, known: int) -> None:
     turns = {at: each for at, each in enumerate(stored) if each != "_"}
     assert known_prefix(turns, len(stored), given) == known
+
+
+def test_the_first_exchange_is_known_by_its_times() -> None:
+    assert known_prefix(dict(enumerate("abcd")), 4, "ab", is_dated=True) == 2

@@ -26,7 +26,7 @@ NAMES: Final = {
     "projection": "a map of memories, and /health while it is computed (2 minutes)",
     "page": "the web page in Chromium with a large graph; recalls meanwhile (3 minutes)",
     "pipeline": "batches with and without the comparison of new memories (2 minutes)",
-    "ask": "questions to simulated members by their digests, next to one store (3 minutes)",
+    "ask": "what a small team and simulated members find, next to one store (4 minutes)",
     "ask-nodes": "questions to 12 real nodes: answers, times, members that do not help (3 minutes)",
     "gossip": "walks and tombstones on up to 1,000 simulated nodes; bursts and idling on real ones",
     "relay": "behind NAT: joining, relayed next to direct questions, a stall (root; 2 minutes)",
@@ -45,6 +45,7 @@ NAMES: Final = {
 MODULES: Final = {
     "import": "import_growth",
     "import-rate": "import_files",
+    "ask": "ask_parts",
     "ask-nodes": "ask_nodes",
     "gossip": "gossip.parts",
     "million": "million.growth",
@@ -87,7 +88,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         metavar="PART",
         help="leave out release, pgvector or hot (million), or signals (quality)",
     )
-    parser.add_argument("--part", help="gossip: run only this part")
+    parser.add_argument("--part", help="gossip, ask: run only this part")
     parser.add_argument("--seed", type=int, help="gossip: repeat the run that printed this seed")
     parser.add_argument("--plot", type=Path, metavar="FILE", help="gossip: draw the walk as SVG")
     options = vars(parser.parse_args(sys.argv[1:] if arguments is None else arguments))

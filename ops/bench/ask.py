@@ -2,7 +2,7 @@
 
 Each query is sent by a node that does not have the answer. It chooses the members to ask by their
 digests (summaries of their memories). Results are relative to the single store, which ranks as a
-node does. `--size` sets the number of texts.
+node does.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from gossip.cores.member_choice import KnownDigests
 from gossip.cores.moment import Moment
 from gossip.cores.profile import MAX_ENTRIES, Profile, ProfileEntry
 from gossip.settings import PPM
-from node.embed.embedder import BundledEmbedder, load_bundled
+from node.embed.embedder import BundledEmbedder
 from ops.bench.ask_mesh import ALPHA, MODEL, PROJECT, Corpus, SimulatedMesh, TextMask, node_id
 from ops.bench.real_corpus import embedded
 from ops.bench.result import Result
@@ -80,9 +80,15 @@ class Outcome:
     digest_kib: tuple[float, float]  # median and largest
 
 
-def run(console: Console, size: int = 10_000) -> int:
-    """Run the benchmark; returns the exit code."""
-    result = Result("ask")
+def measure_choice(
+    console: Console,
+    result: Result,
+    dropped: AskTask,
+    changed: AskTask,
+    first: AskTask,
+    spoken: AskTask,
+) -> None:
+    """Ask only for what the asking node lacks, in meshes with few copies or none."""
     asked: dict[str, float] = {}
     table = Table(header_style="bold", title="Shares of one store", title_justify="left")
     table.add_column("task", no_wrap=True)
@@ -93,7 +99,7 @@ def run(console: Console, size: int = 10_000) -> int:
         task: AskTask,
         nodes: int,
         placement: Placement,
-        least: float,
+        least: float | None,
         *,
         silent: float = 0.0,
         liars: int = 0,
@@ -106,13 +112,14 @@ def run(console: Console, size: int = 10_000) -> int:
         figures = (found.within_5, found.ndcg_10, found.asked, found.late_ms, *found.digest_kib)
         table.add_row(title, *(f"{each:.3f}" for each in figures))
         name = title.replace(" by subject", "").replace(" % ", "_").replace(" ", "_")
-        result.check(name, "recall@5 as a share of one store", found.within_5, ">=", least)
-        if not faults:
+        if least is None:
+            result.figures[name] = round(found.within_5, 3)
+        else:
+            result.check(name, "recall@5 as a share of one store", found.within_5, ">=", least)
+        if least is not None and not faults:
             result.check(f"{name}_ndcg", "nDCG@10 as a share of it", found.ndcg_10, ">=", least)
         asked[name] = found.asked
 
-    embedder = load_bundled()
-    dropped, changed, first = tasks(embedder, size)
     for nodes in SIZES:
         least = 0.97 if nodes == SIZES[0] else 0.98
         measure(dropped, nodes, "by subject", least)
@@ -123,8 +130,11 @@ def run(console: Console, size: int = 10_000) -> int:
     measure(changed, 50, "one has half", 0.98)
     measure(changed, 50, "by subject", 0.95, liars=1)
     measure(changed, 50, "by subject", 0.90, silent=0.1)
-    spoken = talks(embedder)
-    measure(spoken, len(set(spoken.subjects)), "each its own", 0.95)
+    measure(spoken, len(set(spoken.subjects)), "each its own", None)
+    result.notes.append(
+        "`talks` has no target: a turn is ranked with its neighbours, and if each speaker has a "
+        "node that keeps only their turns, no node has those."
+    )
     whole = replace(spoken, name="whole talks", subjects=[talk for talk, _ in spoken.library.order])
     measure(whole, len(set(whole.subjects)), "each its own", 0.95)
     most = max(asked, key=asked.__getitem__)
@@ -134,9 +144,6 @@ def run(console: Console, size: int = 10_000) -> int:
     result.check("digest_kib", "the same", kib, "<=", DIGEST_BYTES / 1024)
     result.check("choice_ms", "among 200 full digests, median", time_choice(changed), "<=", 5)
     console.print(table)
-    result.notes.append("Times, deadlines and deletions on real nodes: ops/dev bench ask-nodes")
-    result.show(console, "")
-    return 0 if result.ok else 1
 
 
 def tasks(embedder: BundledEmbedder, size: int) -> tuple[AskTask, AskTask, AskTask]:

@@ -33,10 +33,13 @@ from gossip.cores.merge_hits import MemberHit, MemberReply, Merged, merge
 from gossip.cores.moment import Moment
 from gossip.cores.profile import Profile
 from gossip.cores.round_trip import RoundTrips
+from node.memory.mesh.ranking import _pool as merged_pool
 from node.memory.recall import OVERFETCH
 from node.memory.settings import MemorySettings
 from node.ranking.context import REACH, Floats, context_signals
 from node.ranking.question import NO_QUESTION
+from node.ranking.question import Question as RankedQuestion
+from node.ranking.relevance import Balance, WordCoverage, frequencies_among
 from node.ranking.scoring import Pool, score
 from ops.bench.synthetic import Vectors
 from storage.model import Details, MemoryKind, Resident, Visibility
@@ -106,6 +109,10 @@ class Corpus:
         words = tuple(query_words(text, self.words.languages))
         return Question(PROJECT, KEY, MODEL, vector, words)
 
+    def read(self, text: str) -> RankedQuestion:
+        """A query in the form that the ranking takes; speakers and dates are not looked for."""
+        return RankedQuestion(text, text, tuple(query_words(text, self.words.languages)))
+
     def recall(self, text: str, vector: NDArray[np.float32], held: TextMask) -> list[Found]:
         """The first 10 hits of a node that has these texts, as `node.memory.recall` ranks them."""
         words = query_words(text, self.words.languages)
@@ -118,16 +125,21 @@ class Corpus:
         places = list(dict.fromkeys([*places, *self._around(places, held)]))
         by_term = found.by_term.of(np.array(places, np.int64) + 1)
         ranks = by_term.sum(axis=1)
-        ranks /= max(ranks.max(initial=0.0), 1e-9)
+        best = float(ranks.max(initial=0.0))
+        ranks /= max(best, 1e-9)
+        balance = WordCoverage(self.read(text), found.weights, found.frequencies).balance(
+            ALPHA, best
+        )
+        alpha = balance.alpha
         cosines, context = np.maximum(cosines[places], 0.0), None
         if self.order and places and words:
             starts = np.cumsum([0, *map(len, words[:-1])])
             rarity = np.array([found.weights[forms[-1]] for forms in words], np.float32)
             shares = (np.add.reduceat(by_term, starts, axis=1) > 0) * rarity / rarity.sum()
-            own, no_keys = ALPHA * cosines + (1 - ALPHA) * ranks, np.zeros(len(words), np.bool_)
+            own, no_keys = alpha * cosines + (1 - alpha) * ranks, np.zeros(len(words), np.bool_)
             memories = [self.memories[place] for place in places]
-            context = context_signals(memories, cosines, own, shares, no_keys, ALPHA)
-        return self.scored(places, cosines, ranks, context)
+            context = context_signals(memories, cosines, own, shares, no_keys, alpha)
+        return self.scored(places, cosines, ranks, context, balance)
 
     def _around(self, places: Sequence[int], held: TextMask) -> list[int]:
         ordered = [self.order[place] for place in places] if self.order else []
@@ -139,13 +151,20 @@ class Corpus:
         return [place for place in near if place is not None and held[place]]
 
     def scored(
-        self, places: Sequence[int], cosines: Floats, words: Floats, context: Floats | None
+        self,
+        places: Sequence[int],
+        cosines: Floats,
+        words: Floats,
+        context: Floats | None,
+        balance: Balance,
     ) -> list[Found]:
         """The top 10 of these candidates."""
-        pool = Pool([self.memories[place] for place in places], cosines, words, context)
+        pool = Pool(
+            [self.memories[place] for place in places], cosines, words, context, balance.scale
+        )
         return [
             Found(places[at], total, () if context is None else tuple(context[at].tolist()))
-            for at, total, _ in score(pool, NO_QUESTION, ALPHA, TOP)
+            for at, total, _ in score(pool, NO_QUESTION, balance.alpha, TOP)
         ]
 
 
@@ -163,12 +182,13 @@ class SimulatedMesh:
     """Nodes with their own texts and copies of others."""
 
     library: Corpus
-    own: Sequence[NDArray[np.int64]]  # the texts that each node owns
+    described: Sequence[NDArray[np.int64]]  # the texts in each node's digest
     held: Sequence[TextMask]  # owned texts and replicas
     profiles: Mapping[bytes, Profile]
     silent: float = 0.0  # share of the questions that a member does not answer
     liars: frozenset[int] = frozenset()
     """Nodes whose digest describes all texts, and that answer with the worst one."""
+    absent: frozenset[int] = frozenset()  # nodes that are offline
     known: KnownDigests = field(default_factory=KnownDigests)
     digest_bytes: list[int] = field(default_factory=list)
     _rng: random.Random = field(default_factory=lambda: random.Random(0))
@@ -177,7 +197,9 @@ class SimulatedMesh:
 
     def __post_init__(self) -> None:
         """Build each node's digest and add it to `known`."""
-        for node, places in enumerate(self.own):
+        for node, places in enumerate(self.described):
+            if node in self.absent:
+                continue
             is_liar = node in self.liars
             described = np.arange(len(self.library.texts)) if is_liar else places
             body = self.library.digest(described, node, MAX_DIGEST if is_liar else DIGEST_BYTES)
@@ -188,7 +210,11 @@ class SimulatedMesh:
     def ask(self, asker: int, text: str, vector: NDArray[np.float32]) -> Answer:
         """Run a query on a node and the members that it chooses; returns the merged answer."""
         question = self.library.question(text, vector)
-        others = [node_id(node) for node in range(len(self.own)) if node != asker]
+        others = [
+            node_id(node)
+            for node in range(len(self.held))
+            if node != asker and node not in self.absent
+        ]
         now = Moment(self._now_ms, self._now_ms)
         choice = self.known.choose(question, others, ALPHA, now, ASKED, self.profiles)
         finish, ms = self._wave(choice, text, vector)
@@ -197,10 +223,13 @@ class SimulatedMesh:
             own, finish.replies, partial(self.library.words.score, weights=choice.weights)
         )
         places = [int.from_bytes(hit.memory_id, "big") for hit in merged.hits]
-        context = None
-        if places and all(hit.context for hit in merged.hits):
-            context = np.array([hit.context for hit in merged.hits], np.float32)
-        ranked = self.library.scored(places, merged.cosines, merged.words, context)
+        read, texts = self.library.read(text), [hit.text for hit in merged.hits]
+        coverage = WordCoverage(read, choice.weights, frequencies_among(texts, read))
+        scores = [self.library.words.score(each, choice.weights) for each in texts]
+        balance = coverage.balance(ALPHA, max(scores, default=0.0))
+        memories = [self.library.memories[place] for place in places]
+        pool = merged_pool(merged, memories, scores, balance, partial(coverage.balance, ALPHA))
+        ranked = self.library.scored(places, pool.cosines, pool.words, pool.context, balance)
         self._learn(finish, merged)
         return Answer([each.place for each in ranked], len(finish.asked), ms, finish.partial)
 

@@ -44,7 +44,7 @@ from node.ranking.scoring import Pool, score
 from ops.bench.synthetic import Vectors
 from storage.model import Details, MemoryKind, Resident, Visibility
 from storage.words.terms import query_words
-from storage.words.word_index import Document, WordIndex
+from storage.words.word_index import Document, WordIndex, word_frequencies
 
 PROJECT: Final = b"p" * 16
 KEY: Final = digest_key(b"k" * 32, PROJECT)
@@ -127,9 +127,8 @@ class Corpus:
         ranks = by_term.sum(axis=1)
         best = float(ranks.max(initial=0.0))
         ranks /= max(best, 1e-9)
-        balance = WordCoverage(self.read(text), found.weights, found.frequencies).balance(
-            ALPHA, best
-        )
+        frequencies = word_frequencies(words, found.rows)
+        balance = WordCoverage(self.read(text), found.weights, frequencies).balance(ALPHA, best)
         alpha = balance.alpha
         cosines, context = np.maximum(cosines[places], 0.0), None
         if self.order and places and words:

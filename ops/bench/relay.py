@@ -52,6 +52,9 @@ def run(console: Console, size: int = 1_000) -> int:
         with open_network() as network:
             hub, ann, bob = network.server("hub"), network.laptop("ann"), network.laptop("bob")
             _join(hub, ann, result)
+            ann.select()  # so that it has to ask
+            ann.run("reload")
+            bob.select()
             bob.run("join", _ticket(hub, "far"))
             ann.run("join", _ticket(hub, "far"))
             _ask(hub, ann, bob, texts, result)

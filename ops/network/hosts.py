@@ -110,6 +110,15 @@ class Host:
         config = yaml.safe_load(file.read_text(encoding="utf-8")) or {}
         file.write_text(yaml.safe_dump(config | sections), encoding="utf-8")
 
+    def select(self) -> None:
+        """From the next start or reload on, take only wanted copies and ask only when told to."""
+        self.configure()
+        file = self.workspace / "agent.yaml"
+        config = yaml.safe_load(file.read_text(encoding="utf-8"))
+        for section, key in (("gossip", "keep_all"), ("gossip", "min_copies"), ("search", "reach")):
+            config.get(section, {}).pop(key, None)
+        file.write_text(yaml.safe_dump(config), encoding="utf-8")
+
     def listen(self) -> None:
         """Accept peers from the next start on."""
         self.configure(gossip={"listen": f"0.0.0.0:{GOSSIP_PORT}", "advertise": self.address})
@@ -253,15 +262,14 @@ def until(condition: Callable[[], T | None], what: str, seconds: float = WAIT_S)
 def start_project(name: str, *hosts: Host) -> None:
     """Start nodes that form a project; the first creates it. Servers listen, laptops do not.
 
-    Uses invitation files, which every release understands.
+    Uses invitation files, which every release understands. The nodes select by interest.
     """
     founder = hosts[0]
 
     def prepare(host: Host) -> None:
         if host.ip.startswith(PUBLIC):
             host.listen()
-        else:
-            host.configure()
+        host.select()
         if host is founder:
             host.up()
             host.api.post("/api/projects", {"name": name})

@@ -36,6 +36,9 @@ _HIT_HEADER, _OLD_HEADER, _OLD_USER_HEADER = (
     struct.pack(">BH", 0xDC, len(kind.__struct_fields__))
     for kind in (values.Hit, values.GeneralHit, values.UserHit)
 )
+_RECORD_HEADER: Final = struct.pack(">BH", 0xDC, len(values.Hit.__struct_fields__) - 6)
+"""A record has the fields of a hit except its five scores and its relevance."""
+_NIL: Final = _encode(None)
 _HIT: Final = _HIT_HEADER + _FLOAT
 """A hit is an array of more than 15 elements; the first is the score."""
 _SOURCE: Final = _encode(Source.VECTOR) + _encode("hot") + _FLOAT
@@ -165,8 +168,17 @@ def _parts(
         has_user = at in answer.of_users
         header = _OLD_USER_HEADER if has_user else _OLD_HEADER
         parts[3 * at] = header + scores[at].removeprefix(_HIT_HEADER)
+        record = _without_node(record)
         parts[3 * at + 1] = record if has_user else record[:-1]  # the last byte is a nil user
     return parts
+
+
+def _without_node(record: bytes) -> bytes:
+    """An encoded record without its last field, which is nil or a text."""
+    if record.endswith(_NIL):  # no text ends so, since it is not a byte of UTF-8
+        return record[:-1]
+    node = msgspec.msgpack.decode(_RECORD_HEADER + record)[-1]
+    return record[: -len(_encode(node))]
 
 
 def _frame(request_id: int, parts: list[bytes], degraded: tuple[str, ...], *, weak: bool) -> bytes:

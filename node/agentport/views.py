@@ -118,6 +118,7 @@ def fields_of_hit(services: Services, resident: Resident) -> tuple[Any, ...]:
         details.position,
         services.agents.display_name(resident.agent_id),
         details.user_id,
+        services.agents.node_name(resident.agent_id),
     )
 
 

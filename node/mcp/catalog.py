@@ -21,10 +21,13 @@ REPOSITORY_HEADER: Final = "Mnemesh-Repository"
 """The caller's code repository, percent-encoded. Earlier releases ignore a header, but would refuse
 a query parameter."""
 INSTRUCTIONS: Final = (
-    "Persistent memory shared with other agents. Call recall before answering about earlier work, "
-    "people or decisions. Call remember for anything that will matter later: one self-contained "
-    "fact per memory."
+    "Persistent memory. Call recall before answering about earlier work, people or decisions. Call "
+    "remember for anything that will matter later: one self-contained fact per memory."
 )
+UNKNOWN_AUDIENCE: Final = (
+    "Other agents and people may be able to read what you store; memory_status says who."
+)
+"""Follows INSTRUCTIONS if the node cannot say more; see `audience.py`."""
 CLEARS: Final = "clears"
 """Schema keyword of an argument whose empty list or object is a value: it removes what is there."""
 _UNLISTED: Final = ("additionalProperties", CLEARS)
@@ -110,7 +113,8 @@ MEMORY_FIELDS: Final = {
     "scope": _text("Label to filter by"),
     "ttl_days": _number(1, 36_500, about="Forget after this many days"),
     "created_at": _text(f"When it was true; {_TIME}"),
-    "replaces": _list(_text(), 100, "Ids of memories this supersedes"),
+    "replaces": _list(_text(), 100, "Ids of memories this supersedes, also colleagues'"),
+    "private": {"type": "boolean", "description": "Do not share it"},
     "metadata": _object("Extra key-value data"),
 }
 _FILTERS: Final = {

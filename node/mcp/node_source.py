@@ -16,6 +16,7 @@ from starlette.types import Message, Scope
 from node.access.authority import Authority, Credential
 from node.api.route import MAX_BODY
 from node.http.endpoint import replayed
+from node.mcp.audience import audience
 from node.mcp.catalog import (
     ENTITY_URI_TEMPLATE,
     IDENTITY_URI,
@@ -57,7 +58,7 @@ class NodeSource(msgspec.Struct, frozen=True):
         """Read recent memories, a memory, an entity or identity files as text. Raises MCPError."""
         if uri == IDENTITY_URI:  # the files that tell an agent who it is and how it works
             found = await self.services.asyncio_thread.to_trio(
-                answer_identity, self._call(), self.request_id
+                answer_identity, self.call(), self.request_id
             )
         elif uri == RECENT_URI:
             found = await self._run("list_memories", {})
@@ -75,10 +76,11 @@ class NodeSource(msgspec.Struct, frozen=True):
 
     async def _run(self, name: str, arguments: dict[str, Any]) -> ToolAnswer:
         return await self.services.asyncio_thread.to_trio(
-            answer, self._call(), name, arguments, self.request_id
+            answer, self.call(), name, arguments, self.request_id
         )
 
-    def _call(self) -> ToolCall:
+    def call(self) -> ToolCall:
+        """The caller, as the tools see it."""
         return ToolCall(
             self.services,
             self.authority,
@@ -97,8 +99,9 @@ async def respond(source: NodeSource, scope: Scope, raw: bytes) -> Response:
     async def send(message: Message) -> None:
         parts.append(message)
 
+    server = build_server(source, audience(source.call()))
     manager = StreamableHTTPSessionManager(
-        build_server(source), json_response=True, stateless=True, max_request_body_size=MAX_BODY
+        server, json_response=True, stateless=True, max_request_body_size=MAX_BODY
     )
     async with manager.run():
         await manager.handle_request(scope, replayed(raw), send)

@@ -49,10 +49,11 @@ class AnswerSource(Protocol):
         ...
 
 
-def build_server(source: AnswerSource, *, read_only: bool = False) -> Server[Any]:
+def build_server(source: AnswerSource, audience: str, *, read_only: bool = False) -> Server[Any]:
     """The server with the tools, resources and prompts of the catalog.
 
-    With `read_only`, tools that write are neither listed nor callable.
+    `audience` tells the model who reads what it stores. With `read_only`, tools that write are
+    neither listed nor callable.
     """
     tools = {each.name: each for each in TOOLS if not (read_only and each.writes)}
 
@@ -120,7 +121,7 @@ def build_server(source: AnswerSource, *, read_only: bool = False) -> Server[Any
     return Server(
         "mnemesh",
         version=VERSION,
-        instructions=INSTRUCTIONS,
+        instructions=f"{INSTRUCTIONS} {audience}",
         get_tool_input_schema=lambda name: tools[name].schema if name in tools else None,
         on_list_tools=list_tools,
         on_call_tool=call_tool,

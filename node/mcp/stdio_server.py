@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
-from typing import Any
+from contextlib import suppress
+from typing import Any, Final
 
 import anyio
 import anyio.to_thread
@@ -17,7 +18,11 @@ from mcp.server.context import ServerRequestContext
 from mcp.server.stdio import stdio_server
 from mcp.shared.exceptions import MCPError
 
+from node.mcp.catalog import UNKNOWN_AUDIENCE
 from node.mcp.protocol import build_server, tool_result
+
+AUDIENCE_S: Final = 5.0
+"""Seconds that the handshake waits for the node; hosts give a server ten or more."""
 
 Ask = Callable[[dict[str, Any]], dict[str, Any]]
 """Sends a JSON-RPC request to the node and returns its response; blocking.
@@ -59,6 +64,13 @@ class ForwardingSource:
             raise MCPError(types.INTERNAL_ERROR, f"{error.code}: {error}") from error
         return types.ReadResourceResult.model_validate(found)
 
+    async def audience(self) -> str:
+        """Who reads what the model stores, if the node says so in time."""
+        with anyio.move_on_after(AUDIENCE_S), suppress(NoNode, MCPError):
+            found = await self._result("tools/call", {"name": "memory_status"})
+            return str(found["structuredContent"].get("audience", UNKNOWN_AUDIENCE))
+        return UNKNOWN_AUDIENCE
+
     async def _result(self, method: str, params: dict[str, Any]) -> Any:
         request = {"jsonrpc": "2.0", "id": 1, "method": method, "params": params}
         response = await anyio.to_thread.run_sync(self._ask, request, abandon_on_cancel=True)
@@ -72,7 +84,8 @@ def serve(ask: Ask, *, read_only: bool) -> None:
     """Serve one host until it closes standard input."""
 
     async def run() -> None:
-        server = build_server(ForwardingSource(ask), read_only=read_only)
+        source = ForwardingSource(ask)
+        server = build_server(source, await source.audience(), read_only=read_only)
         async with stdio_server() as (received, sent):
             await server.run(received, sent, server.create_initialization_options())
 

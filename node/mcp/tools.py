@@ -21,6 +21,7 @@ from node.api.results import as_json
 from node.api.validation import not_allowed, printable_name
 from node.knowledge.remember_facts import WithFacts
 from node.mcp.arguments import read_arguments
+from node.mcp.audience import audience
 from node.mcp.catalog import TOOLS
 from node.mcp.cursors import continue_at, read_cursor
 from node.mcp.knowledge_tools import propose_fact, show_knowledge
@@ -183,8 +184,12 @@ async def _forget(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
 
 
 def _draft(call: ToolCall, given: Mapping[str, Any]) -> dict[str, Any]:
-    """The input of `remember`, with `ttl_days` converted to `ttl_seconds`."""
+    """The input of `remember`, with `private` and `ttl_days` converted to its fields."""
     draft = call.in_repository(given)
+    if not isinstance(private := draft.pop("private", False), bool):
+        raise not_allowed("private", "true or false", private)
+    if private:
+        draft["visibility"] = "private"
     days = int_if_integral(draft.pop("ttl_days", None))
     if days is None:
         return draft
@@ -300,6 +305,8 @@ async def _status(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
         fields["newest"] = iso_time(newest.rows[0].created_at) if newest.rows else None
         lines.append(f"newest memory: {fields['newest'] or 'none'}")
     fields["permissions"] = sorted(credential.permissions)
+    fields["audience"] = audience(call)
+    lines.append(fields["audience"])
     if Permission.DIAGNOSTICS in credential.permissions:
         node: NodeStatus = await call.run(STATUS, {})
         # resident: the number of memories in the in-memory index

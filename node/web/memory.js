@@ -54,7 +54,7 @@ export function Memory({ id, agent, user, me, close }) {
       <p class="text">${row.content}</p>
       <${Facts} of=${[
         [T.memory.id, html`<code>${row.id}</code>`],
-        [T.memory.by, row.agent],
+        [T.memory.by, [row.agent, row.node].filter(Boolean).join(" @ ")],
         ...(row.user_id ? [[T.memories.user, row.user_id]] : []),
         [T.memory.project, row.project],
         [T.memory.type, row.type],

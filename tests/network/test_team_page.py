@@ -63,7 +63,7 @@ def test_assistants_behind_nat_share_correct_and_forget(network: Network) -> Non
         ann, bob = team.values()
         assert 'shared with everyone in the project "team"' in ann.instructions
         ann.hook("UserPromptSubmit", prompt=PROMPT)
-        ann.call("remember", {"content": NOTE, "visibility": "private"})
+        ann.call("remember", {"content": NOTE, "private": True})
 
         text, wrong = act("Share", team, None, WRONG)
         assert "from default on ann-laptop" in text

@@ -225,6 +225,7 @@ class UserHit(GeneralHit, frozen=True):
 class Hit(UserHit, frozen=True):
     """A memory that matches a query, with its score."""
 
+    node: str | None = None  # the name of the other node whose agent wrote it
     # 0 to 1; unlike `score`, it compares between queries. None from a node before release 0.4
     relevance: float | None = None
 

@@ -63,7 +63,7 @@ export default function Memories({ query, me }) {
       <${Table} name=${T.views.memories} rows=${page.memories} none=${M.none} columns=${[
         [T.memory.title, (row) => html`<div class="text clipped">${row.content}</div>`],
         [M.user, (row) => (row.user_id ? html`<button class="link" onClick=${() => choose(row.user_id)}><bdi>${row.user_id}</bdi></button>` : "–")],
-        [T.memory.by, (row) => row.agent],
+        [T.memory.by, (row) => [row.agent, row.node].filter(Boolean).join(" @ ")],
         [T.memory.created, (row) => html`<${When} at=${row.created_at} />`],
         [M.more, (row) => html`<button class="link" onClick=${() => open(row)}>${T.recall.details}</button>`],
       ]} />

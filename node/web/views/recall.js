@@ -60,7 +60,7 @@ function Score({ hit }) {
 }
 
 function Hit({ hit, open }) {
-  const facts = [hit.agent, hit.type, ...hit.tags, hit.source_id].filter(Boolean);
+  const facts = [hit.agent, hit.node, hit.type, ...hit.tags, hit.source_id].filter(Boolean);
   const beside = (before) =>
     (hit.around || [])
       .filter((each) => each.position < hit.position === before)

@@ -328,3 +328,19 @@ async def test_a_scope_separates_users_as_over_http(served: Edge) -> None:
             listed = await fields(client, "list_memories", scope=scope)
             for answer in (found, listed):
                 assert [each["id"] for each in answer["memories"]] == own
+
+
+async def test_the_instructions_say_who_reads_what_is_stored(served: Edge) -> None:
+    async def audience(place: str = "/mcp") -> str:
+        return (await tool(served, "memory_status", {}, place=place))["audience"]
+
+    assert "not sent to other nodes, and no other agent reads it" in await audience()
+    await served.post("/api/agents", {"name": "eve", "read_policy": "shared"})
+    assert "other agents on this node can read it" in await audience()
+    await served.post("/api/projects", {"name": "team"})
+    await served.post("/api/projects/team/share", {})
+    assert "belongs to this end user" in await audience("/mcp?user=ada")
+    async with over_http(served, "legacy") as client:
+        assert 'everyone in the project "team"' in client.instructions
+    note = await tool(served, "remember", {"content": "I like tea", "private": True})
+    assert (await served.get(f"/api/memory/{note['id']}")).json()["visibility"] == "private"

@@ -52,7 +52,7 @@ from erasure.parts import (
 from erasure.settings import MANUAL
 from storage.identity import clock
 from storage.local_node import LocalNode
-from storage.model import NodeId, ProjectId, ScopeKind
+from storage.model import NodeId, ProjectId, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows import erasures, ledger, outbox, providers, scopes, tombstones, user_scopes
 from storage.rows.erasures import DocumentRow, ErasureRow, RecipientRow
@@ -128,7 +128,7 @@ async def issue_certificate(
     await issue_notice(tx, ctx, row, key, recipients, certificate_sha256=signed.sha256)
     await send_document(tx, ctx, recipients, signed, now)
     await answer_notices(tx, ctx, row, key)
-    await _set_certified(tx, ctx.node, row)
+    await _set_certified(tx, ctx.node, row, run.scope)
 
 
 async def issue_receipt(
@@ -143,14 +143,16 @@ async def issue_receipt(
     if row is None:
         return
     await answer_notices(tx, ctx, row, key)
-    await _set_certified(tx, ctx.node, row)
+    await _set_certified(tx, ctx.node, row, run.scope)
     await scopes.clear_raw_id(tx, row.scope_id)
 
 
-async def _set_certified(tx: Tx, node: LocalNode, row: ErasureRow) -> None:
+async def _set_certified(tx: Tx, node: LocalNode, row: ErasureRow, scope: Scope | None) -> None:
     await erasures.set_state(tx, row.erasure_id, State.CERTIFIED.value)
     if row.kind == ScopeKind.USER:  # a person who returns starts empty
         await user_scopes.reopen(tx, row.scope_id, node.clock.now())
+    if scope is not None and scope.kind is not ScopeKind.SELECTION:
+        await user_scopes.end_restrictions(tx, scope)
 
 
 async def close_if_due(ctx: ErasureContext, erasure_id: str) -> bool:
@@ -385,6 +387,12 @@ async def _previous_certificate(tx: Tx, ctx: ErasureContext, row: ErasureRow) ->
     return None
 
 
+def _other_owners(row: ErasureRow) -> str:
+    """What the erasure of a user leaves out; a later receipt knows only the user's handle."""
+    covers = "one agent or project" if row.user is None else f"one {row.user.owner.kind}"
+    return f"what other agents store for the same user: this erasure covers {covers}"
+
+
 def _scope_ref(row: ErasureRow) -> ScopeRef:
     return ScopeRef(ScopeKind(row.kind), row.handle, row.epoch)
 
@@ -412,7 +420,7 @@ async def _summary(tx: Tx, ctx: ErasureContext, row: ErasureRow, entry: LedgerRe
             *await not_covered(tx, ctx),
             *verified.get("unconfirmed", ()),
             *((*NOT_SELECTED, FORMER_HOMES) if row.kind == ScopeKind.SELECTION else ()),
-            *(NOT_OF_USER if row.kind == ScopeKind.USER else ()),
+            *((*NOT_OF_USER, _other_owners(row)) if row.kind == ScopeKind.USER else ()),
             *(
                 f"node {one}, which was not asked: it last ran a release without users"
                 for one in row.config.get("without_users", ())

@@ -106,6 +106,9 @@ class ErasureStatus:
     absence: bytes | None = None  # signed statement that no data of the scope was found
     held: tuple[HeldMemory, ...] = ()  # retained under a legal hold
     plan: Mapping[str, Any] = field(default_factory=dict)  # of a dry run, see `survey.dry_run`
+    # Only in the answer to a request for a user:
+    related: tuple[str, ...] = ()  # the ids of further erasures that it began, one for each agent
+    other_agents: tuple[str, ...] = ()  # the names of those whose data for the user stays
 
 
 class InvalidScope(InvalidInput):

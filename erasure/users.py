@@ -33,7 +33,7 @@ from storage.identity.records import (
     UserFence,
 )
 from storage.local_node import LocalNode
-from storage.model import Hlc, MemoryId, NodeId, Scope, ScopeKind
+from storage.model import AgentId, Hlc, MemoryId, NodeId, ProjectId, Scope, ScopeKind
 from storage.postgres.pool import Tx
 from storage.rows import erasures, memories, scopes, tombstones, user_scopes
 from storage.rows.erasures import ErasureRow
@@ -210,7 +210,15 @@ async def may_have_data(tx: Tx, node: LocalNode, user: UserScope) -> bool:
     for table in user_tables(await check_catalog(tx)):
         if await user_scopes.count_rows(tx, table.name, user):
             return True
-    return bool(await user_scopes.tokens(tx, user))
+    return bool(await user_scopes.tokens(tx, user)) or await user_scopes.is_restricted(
+        tx, user, None
+    )
+
+
+async def owners(tx: Tx, user_id: str) -> set[tuple[AgentId, ProjectId | None]]:
+    """The agents, each with a project, for which this node has rows of a user."""
+    tables = user_tables(await check_catalog(tx))
+    return {each for table in tables for each in await user_scopes.owners(tx, table.name, user_id)}
 
 
 async def last_erasure(tx: Tx, node: LocalNode, user: UserScope) -> str | None:

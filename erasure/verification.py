@@ -419,6 +419,9 @@ async def _retained(tx: Tx, run: ErasureRun) -> list[Retained]:
     scope = run.scope
     if scope is None:
         return kept
+    if scope.kind is not ScopeKind.SELECTION and (held := await user_scopes.count_held(tx, scope)):
+        what, why = "plain hashes of user ids", "find what a legal hold on the user covers"
+        kept.append(Retained(what, held, why, "legal", _RELEASE))
     tombs, copies = await tombstones.count_evidence(
         tx, run.id, scope.agent_id, scope.project_id, run.bounds.selected
     )

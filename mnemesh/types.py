@@ -747,7 +747,11 @@ class EntityTree(Record, frozen=True, kw_only=True):
 
 
 class ErasureInfo(Record, frozen=True, kw_only=True):
-    """The state of an erasure, with its documents once they exist. A dry run has only a `plan`."""
+    """The state of an erasure, with its documents once they exist. A dry run has only a `plan`.
+
+    A request for a user also gets `related`, the further erasures that it began, and
+    `other_agents`, whose data for the same user on this node it leaves.
+    """
 
     erasure_id: str | None
     name: str | None
@@ -763,6 +767,8 @@ class ErasureInfo(Record, frozen=True, kw_only=True):
     absence: SignedDocument | None
     held: list[HeldRecord]
     plan: ErasurePlan | None
+    related: list[str] | None = None
+    other_agents: list[str] | None = None
 
 
 class ErasurePage(Record, frozen=True, kw_only=True):
@@ -2943,6 +2949,14 @@ class UserProfile(Record, frozen=True, kw_only=True):
         return self.text
 
 
+class UserRecord(Record, frozen=True, kw_only=True):
+    """A line of a user's export that is no live memory: a row of the tier `record`."""
+
+    record: str
+    what: str
+    fields: dict[str, Any]
+
+
 class UserReport(Record, frozen=True, kw_only=True):
     """What a node holds for a user: counts, names and dates, but no content."""
 
@@ -2959,6 +2973,7 @@ class UserReport(Record, frozen=True, kw_only=True):
     records: dict[str, int]
     erasures: list[PastErasure]
     proof: str
+    other_agents: list[str]
 
 
 class UserRestriction(Record, frozen=True, kw_only=True):

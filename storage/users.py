@@ -36,6 +36,11 @@ def check_user_id(text: str, field: str = "user_id") -> UserId:
     return text
 
 
+def is_user_record(line: object) -> bool:
+    """Whether a line of a user's export is one of the records that follow their memories."""
+    return isinstance(line, dict) and line.keys() == {"record", "what", "fields"}
+
+
 class UserView(NamedTuple):
     """Whose memories a call sees; the SQL function `user_visible` is the same rule."""
 

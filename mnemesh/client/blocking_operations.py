@@ -1233,11 +1233,14 @@ class BlockingApi:
         dry_run: bool | None = None,
         agent_id: str | None = None,
         project: str | None = None,
+        all_agents: bool | None = None,
         assert_absent: bool | None = None,
     ) -> types.ErasureInfo:
         """Erase everything that an agent or project stores for a user, on all nodes.
 
-        The user to erase, for one agent or for all agents in a `project`.
+        The user to erase, for one agent, for all agents in a `project`, or for `all_agents`.
+
+        `all_agents` begins one erasure for each agent of this node that has data for the user.
 
         Defaults: `basis='other'`.
         HTTP: `POST /api/erasures/user`. Access: erase or forget.
@@ -1255,6 +1258,7 @@ class BlockingApi:
                 "user_id": user_id,
                 "agent_id": agent_id,
                 "project": project,
+                "all_agents": all_agents,
                 "assert_absent": assert_absent,
             },
             is_read=False,
@@ -1455,8 +1459,8 @@ class BlockingApi:
 
     def export_user(
         self, user_id: str, *, agent_id: str | None = None, project: str | None = None
-    ) -> Sequence[types.ExportLine]:
-        """Export the memories that this node holds for a user, private and restricted ones too.
+    ) -> Sequence[types.ExportLine | types.UserRecord]:
+        """Export everything that an erasure of the user would delete on this node.
 
         A user of one agent, or of all agents in a `project`.
 
@@ -1464,7 +1468,7 @@ class BlockingApi:
         """
         return self._invoke(
             "export_user",
-            list[mnemesh.types.ExportLine],
+            list[mnemesh.types.ExportLine | mnemesh.types.UserRecord],
             {"user_id": user_id, "agent_id": agent_id, "project": project},
             is_read=False,
         )

@@ -1235,11 +1235,14 @@ class Api:
         dry_run: bool | None = None,
         agent_id: str | None = None,
         project: str | None = None,
+        all_agents: bool | None = None,
         assert_absent: bool | None = None,
     ) -> types.ErasureInfo:
         """Erase everything that an agent or project stores for a user, on all nodes.
 
-        The user to erase, for one agent or for all agents in a `project`.
+        The user to erase, for one agent, for all agents in a `project`, or for `all_agents`.
+
+        `all_agents` begins one erasure for each agent of this node that has data for the user.
 
         Defaults: `basis='other'`.
         HTTP: `POST /api/erasures/user`. Access: erase or forget.
@@ -1257,6 +1260,7 @@ class Api:
                 "user_id": user_id,
                 "agent_id": agent_id,
                 "project": project,
+                "all_agents": all_agents,
                 "assert_absent": assert_absent,
             },
             is_read=False,
@@ -1465,8 +1469,8 @@ class Api:
 
     async def export_user(
         self, user_id: str, *, agent_id: str | None = None, project: str | None = None
-    ) -> Sequence[types.ExportLine]:
-        """Export the memories that this node holds for a user, private and restricted ones too.
+    ) -> Sequence[types.ExportLine | types.UserRecord]:
+        """Export everything that an erasure of the user would delete on this node.
 
         A user of one agent, or of all agents in a `project`.
 
@@ -1474,7 +1478,7 @@ class Api:
         """
         return await self._invoke(
             "export_user",
-            list[mnemesh.types.ExportLine],
+            list[mnemesh.types.ExportLine | mnemesh.types.UserRecord],
             {"user_id": user_id, "agent_id": agent_id, "project": project},
             is_read=False,
         )

@@ -51,7 +51,10 @@ export const T = {
   eraseUser: {
     title: "Erase this user",
     open: "Erase this user …",
-    ask: "This permanently deletes all of this user's data on every node, whatever dates are selected, and revokes their tokens.",
+    ask: (whose) => `This permanently deletes this user's data for ${whose}, with its copies on every node and whatever dates are selected, and revokes their tokens.`,
+    onlyThese: "What other agents store for the same user stays.",
+    everyAgent: "all agents on this node",
+    left: (names) => `Other agents keep data for this user: ${names.join(", ")}.`,
     whose: "Erase for",
     agent: (name) => `the agent ${name}`,
     project: (name) => `all agents in ${name}`,

@@ -119,6 +119,27 @@ async def set_restricted(tx: Tx, scope_id: int, *, restricted: bool) -> None:
     await anonymise(tx)
 
 
+async def end_restrictions(tx: Tx, erased: Scope) -> None:
+    """Lift the restrictions of users within an erased scope, unless they still cover memories."""
+    user = erased if isinstance(erased, UserScope) else None
+    owner = user.owner if user else erased
+    await tx.execute(SQL.end_restrictions, owner=owner.id, user=user and user.digest)
+    await anonymise(tx)
+
+
+async def count_held(tx: Tx, erased: Scope) -> int:
+    """The scopes of users within an erased scope that keep their digest for a legal hold."""
+    user = erased if isinstance(erased, UserScope) else None
+    owner = user.owner if user else erased
+    return int(await tx.fetchval(SQL.count_held, owner=owner.id, user=user and user.digest))
+
+
+async def owners(tx: Tx, table: str, user_id: str) -> list[tuple[AgentId, ProjectId | None]]:
+    """The agents and projects that have rows of a user in a table of the catalog."""
+    rows = await tx.fetch(_owners(table), user=user_digest(user_id))
+    return [(row["agent_id"], row["project_id"]) for row in rows]
+
+
 async def memories(tx: Tx, user: UserScope) -> list[UserMemory]:
     """The user's memories in any state, by id."""
     rows = await tx.fetch(SQL.memories, user=user.digest, owner=user.owner.id)
@@ -220,6 +241,13 @@ def _count(table: str, memory_column: str | None) -> Query:
     if memory_column is not None:
         text += f" AND ({_quoted(memory_column)} = ANY (:kept::bytea[])) IS NOT TRUE"
     return compile_query(f"count_user_{table}", text)
+
+
+@cache
+def _owners(table: str) -> Query:
+    text = f"SELECT DISTINCT agent_id, project_id FROM {_quoted(table)} "  # noqa: S608
+    text += "WHERE user_id IS NOT NULL AND user_digest(user_id) = :user"
+    return compile_query(f"owners_in_{table}", text)
 
 
 @cache

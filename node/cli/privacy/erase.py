@@ -15,7 +15,15 @@ import click
 
 from node.cli.command_group import ERASURE_USAGE, CommandGroup, Failure, NumberRange, json_option
 from node.cli.node_api import LONG_TIMEOUT_S, Node, read_json, with_node
-from node.cli.privacy.erasures import CERTIFIED, checked, find_erasure, print_erasure, state_of
+from node.cli.privacy.erasures import (
+    CERTIFIED,
+    PENDING,
+    checked,
+    find_erasure,
+    find_pending,
+    print_erasure,
+    state_of,
+)
 from node.cli.privacy.subject_list import list_at
 from node.cli.privacy.user_options import user_options
 from node.cli.terminal import safe
@@ -158,6 +166,11 @@ for _kind in ("agent", "project"):
 
 @erase.command("user")
 @user_options
+@click.option(
+    "--all-agents",
+    is_flag=True,
+    help="Every agent of this node that has data for the user, with one certificate each.",
+)
 @_request_id_option
 @_assert_absent_option
 @erase_options
@@ -171,15 +184,42 @@ def erase_user(
     before the erasure are refused. If the person returns, they start empty. Erase an agent's user
     on the agent's node, and a project's user on a node that has the project's key.
 
+    Without --project or --all-agents this covers one agent. The command names the other agents
+    whose data for the same id stays on this node.
+
     \b
     Examples:
       mnemesh erase user ann@example.org --agent support --dry-run
+      mnemesh erase user ann@example.org --all-agents
       mnemesh erase user ann@example.org --project team --basis gdpr-17-1-b --by "ticket 4711"
     """
+    whose = f"agent {request['agent_id']}" if request["agent_id"] else "one agent"
+    if request["all_agents"]:
+        whose = "all agents of this node"
+    elif request["project"]:
+        whose = f"the agents of project {request['project']}"
     if not request["dry_run"]:
-        _confirm(f"user {request['user_id']}", request["user_id"], yes)
+        _confirm(f"user {request['user_id']} for {whose}", request["user_id"], yes)
     answer = request_erasure(node, "/api/erasures/user", request, wait, timeout, quiet=as_json)
-    click.get_current_context().exit(print_erasure(node, answer, as_json))
+    code = print_erasure(node, answer, as_json)
+    for erasure_id in answer.get("related", ()):
+        related = read_json(checked(node.request("GET", f"/api/erasures/{erasure_id}")))
+        related = _follow(node, related, wait, timeout, quiet=as_json)
+        if as_json:  # the first answer has its id
+            code = max(code, PENDING if find_pending(node, related) else 0)
+        else:
+            click.echo()
+            code = max(code, print_erasure(node, related, as_json))
+    if others := answer.get("other_agents"):
+        hint = "--project for agents on other nodes" if request["all_agents"] else "--all-agents"
+        click.echo(
+            safe(
+                f"warning: this covers {whose}. Other agents keep data for the same user: "
+                f"{', '.join(others)}. To erase that too, use {hint}."
+            ),
+            err=True,
+        )
+    click.get_current_context().exit(code)
 
 
 @erase.command("selection")
@@ -244,8 +284,9 @@ def erase_physical(node: Node, erasure_id: str, yes: bool, as_json: bool) -> Non
     quiet time.
 
     The node then signs a statement of which items are no longer pending, for this erasure and all
-    others that were waiting for a rewrite. Run it on every node that had copies, and again after
-    the backups have expired (`erasure.backup_window`).
+    others that were waiting for a rewrite. With the schedule `erasure.physical`, which new
+    workspaces have, the node does this by itself. Otherwise run it on every node that had copies,
+    and again after the backups have expired (`erasure.backup_window`).
 
     \b
     Example:
@@ -285,7 +326,7 @@ def request_erasure(
     answer: dict[str, Any] = read_json(checked(node.request("POST", path, json=given)))
     if request["dry_run"] or not answer.get("erasure_id"):
         return answer
-    return _follow(node, answer, wait, timeout, quiet=quiet)
+    return answer | _follow(node, answer, wait, timeout, quiet=quiet)
 
 
 def _follow(

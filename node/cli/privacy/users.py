@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from pathlib import Path
 from typing import Any
 
@@ -47,6 +48,8 @@ def report(node: Node, as_json: bool, **whose: Any) -> None:
         return
     for line in "\n".join(user_lines(found)).split("\n"):
         click.echo(safe(line))
+    if others := found.get("other_agents"):
+        click.echo(safe(f"\nOther agents with data for this user: {', '.join(others)}"))
 
 
 @user.command()
@@ -60,23 +63,28 @@ def report(node: Node, as_json: bool, **whose: Any) -> None:
 @click.option("--force", is_flag=True, help="Overwrite the file if it exists.")
 @with_node
 def export(node: Node, output: Path | None, force: bool, **whose: Any) -> None:
-    """Write the memories of the user ID as JSON lines, which `mnemesh import` reads.
+    """Write everything that is stored for the user ID as JSON lines, for an access request.
 
-    Private and restricted memories are included.
+    The memories come first, private and restricted ones too; `mnemesh import` reads them. Then
+    follow the other records that an erasure would delete, such as deleted memories, earlier texts,
+    logged queries and proposals, which an import leaves out.
 
     \b
     Example:
       mnemesh user export ann@example.org --agent support -o ann.jsonl
     """
     body = {name: value for name, value in whose.items() if value is not None}
+    counts: Counter[bool] = Counter()  # by whether the line is no memory
     with node.stream_lines("/api/users/export", body=body) as lines:
         if output is None:
             for line in lines:
                 click.echo(json_text(line))
             return
         with new_file(output, force=force) as file:
-            count = sum(bool(file.write(f"{line}\n".encode())) for line in lines)
-    click.echo(f"{count} memories in {output}", err=True)
+            for line in lines:
+                file.write(f"{line}\n".encode())
+                counts[line.startswith('{"record"')] += 1
+    click.echo(f"{counts[False]} memories and {counts[True]} other records in {output}", err=True)
 
 
 @user.command()

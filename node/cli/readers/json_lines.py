@@ -12,6 +12,7 @@ from node.cli.readers.assistants import claude_code, codex
 from node.cli.readers.piece import Fault, Piece, ReadResult, Skipped, SourceFile
 from node.cli.readers.record import read_record
 from node.text_files import TextError, parse_json
+from storage.users import is_user_record
 
 _TRANSCRIPTS: Final = (claude_code, codex)
 _SNIFFED: Final = 200
@@ -53,6 +54,8 @@ def read_value(value: Any, at: str, file: SourceFile) -> Iterator[ReadResult]:
     """The memories of a parsed line; `at` is its location, such as `:12`."""
     if isinstance(value, TextError):
         yield Fault(at, str(value))
+    elif is_user_record(value):
+        file.note("left out: records of a user's export that are no memories", at)
     elif mcp_memory.fits(value):
         yield from mcp_memory.read(value, at, file)
     elif isinstance(value, dict) and message_list.conversations(value):

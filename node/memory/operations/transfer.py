@@ -78,6 +78,7 @@ from storage.model import (
 )
 from storage.rows.knowledge import hints
 from storage.rows.new_memories import SourceState, source_states
+from storage.users import is_user_record
 
 MAX_LINES: Final = 10_000
 BATCH_LINES: Final = 200
@@ -154,6 +155,13 @@ def _without_read_only(value: object) -> object:
     return line
 
 
+def _without_records(lines: object) -> object:
+    """Leave out the lines of a user's export that are no memories."""
+    if not isinstance(lines, dict):
+        return lines
+    return {number: line for number, line in lines.items() if not is_user_record(line)}
+
+
 @dataclass(slots=True, kw_only=True)
 class ExportInput(Input):
     """The agent whose memories are exported."""
@@ -167,7 +175,10 @@ class ExportInput(Input):
 class ImportInput(Input):
     """Memories by line number; an invalid line does not stop the others."""
 
-    lines: dict[int, Annotated[BatchItem[ImportLine], BeforeValidator(_without_read_only)]]
+    lines: Annotated[
+        dict[int, Annotated[BatchItem[ImportLine], BeforeValidator(_without_read_only)]],
+        BeforeValidator(_without_records),
+    ]
     user_id: User = None
 
 

@@ -9,7 +9,7 @@ from erasure.offline.signed_json import Envelope
 from erasure.requests import ErasureStatus
 from node.api.inputs import Input
 from node.api.operation import Call
-from node.api.results import CamelResult, JsonObject, Result, Time
+from node.api.results import CamelResult, JsonObject, Omittable, Result, Time
 from node.api.route import Reply
 from storage.model import id_text, iso_time
 
@@ -61,7 +61,11 @@ class ErasurePlan(Result):
 
 
 class ErasureInfo(Result):
-    """The state of an erasure, with its documents once they exist. A dry run has only a `plan`."""
+    """The state of an erasure, with its documents once they exist. A dry run has only a `plan`.
+
+    A request for a user also gets `related`, the further erasures that it began, and
+    `other_agents`, whose data for the same user on this node it leaves.
+    """
 
     erasure_id: str | None
     name: str | None
@@ -77,6 +81,8 @@ class ErasureInfo(Result):
     absence: SignedDocument | None  # the statement that nothing was found
     held: list[HeldRecord]
     plan: ErasurePlan | None
+    related: Omittable[list[str]] = msgspec.UNSET
+    other_agents: Omittable[list[str]] = msgspec.UNSET
 
 
 class InclusionPath(Result):
@@ -131,6 +137,8 @@ def erasure_info(erasure: ErasureStatus) -> ErasureInfo:
         absence=_if_signed(erasure.absence),
         held=[HeldRecord(id_text(one.id), one.hold_id, one.ground) for one in erasure.held],
         plan=msgspec.convert(erasure.plan, ErasurePlan) if erasure.plan else None,
+        related=[*erasure.related] or msgspec.UNSET,
+        other_agents=[*erasure.other_agents] or msgspec.UNSET,
     )
 
 

@@ -9,16 +9,19 @@ from collections.abc import AsyncGenerator
 from dataclasses import dataclass, replace
 from typing import Annotated, Final
 
+import trio
 from msgspec import structs
 
-from erasure import legal_holds, requests, users
+from erasure import legal_holds, requests, user_records, users
+from erasure.erasure_context import HoldInForce
+from erasure.offline.glossary import TIERS
 from erasure.requests import ErasureStatus
 from erasure.tier_registry import check_catalog, user_tables
 from node.access.refusals import AccessDenied
 from node.access.tokens import Permission
 from node.api.inputs import Day, Input, Name, UserName, described
 from node.api.operation import Call, Operation
-from node.api.results import Result, Time
+from node.api.results import JsonObject, Result, Time, encode
 from node.api.route import NDJSON, Reply, Route
 from node.memory.forget import MAX_IDS
 from node.memory.operations.transfer import ExportLine, encode_export
@@ -44,7 +47,7 @@ from node.privacy.readers import find_readers
 from node.workers.settings import retention_periods
 from storage.errors import Conflict, InvalidInput, ScopeErased
 from storage.local_node import LocalNode
-from storage.model import Memory, MemoryId, Scope, ScopeKind, iso_time
+from storage.model import Memory, MemoryId, Scope, ScopeKind, id_text, iso_time
 from storage.postgres.pool import Tx
 from storage.rows import holdings, memories, tombstones, user_scopes
 from storage.rows.privacy import restrictions
@@ -65,11 +68,15 @@ class UserInput(Input):
 
 @dataclass(slots=True, kw_only=True)
 class EraseUserInput(RequestInput):
-    """The user to erase, for one agent or for all agents in a `project`."""
+    """The user to erase, for one agent, for all agents in a `project`, or for `all_agents`.
+
+    `all_agents` begins one erasure for each agent of this node that has data for the user.
+    """
 
     user_id: UserName
     agent_id: Name | None = None
     project: Name | None = None
+    all_agents: bool = False
     assert_absent: bool = False  # for an unknown user, sign that nothing was found
 
 
@@ -93,6 +100,15 @@ class UserReport(Holdings):
     records: dict[str, int]  # rows with the user's id, by table
     erasures: list[PastErasure]
     proof: str  # for `mnemesh verify --user`: shows that these erasures are of this user
+    other_agents: list[str]  # that have data for the same user on this node, outside this report
+
+
+class UserRecord(Result):
+    """A line of a user's export that is no live memory: a row of the tier `record`."""
+
+    record: str
+    what: str
+    fields: JsonObject
 
 
 class UserRestriction(Result):
@@ -134,7 +150,83 @@ async def erase_user(call: Call, given: EraseUserInput) -> ErasureStatus:
 
     Waits up to 5 seconds for the certificate.
     """
-    user, db = await _user(call, given), call.services.db
+    covered = await _users_of_agents(call, given) if given.all_agents else []
+    if covered:
+        begun = await _erase_each(call, given, covered)
+    else:
+        covered = [await _user(call, given)]
+        begun = [await _erase(call, given, covered[0])]
+    found, ids = begun[0], [each.erasure_id for each in begun if each.erasure_id is not None]
+    if ids:
+        deadline = trio.current_time() + WAIT_S
+        for erasure_id in reversed(ids):
+            seconds = max(deadline - trio.current_time(), 0)
+            found = await requests.await_certificate(call.services.erasure, erasure_id, seconds)
+    elif len(begun) > 1:  # a dry run
+        tiers = {
+            name: sum(one.plan["tiers"][name] for one in begun) for name in found.plan["tiers"]
+        }
+        held = sum(one.plan["held"] for one in begun)
+        found = replace(found, plan={**found.plan, "tiers": tiers, "held": held})
+    others = await _other_agents(call, given.user_id, covered)
+    return replace(found, related=tuple(ids[1:]), other_agents=tuple(others))
+
+
+async def _users_of_agents(call: Call, given: EraseUserInput) -> list[UserScope]:
+    """The user's scope for each agent of this node that has data for them, else had some."""
+    if given.agent_id is not None or given.project is not None:
+        raise InvalidInput("all_agents cannot be combined with agent_id or project")
+    if call.credential.bound is not None or Permission.ERASE not in call.credential.permissions:
+        raise AccessDenied("all_agents requires the permission 'erase' and the scope 'all'")
+    node, db = call.services.local, call.services.db
+    await _store_waiting(call)
+    own = await trio.to_thread.run_sync(node.keys.agent_ids)
+    every = [UserScope.of(Scope(ScopeKind.AGENT, each), given.user_id) for each in own]
+    found = [each for each in every if await db.read(users.may_have_data, node, each)]
+    return found or [each for each in every if await db.read(users.last_erasure, node, each)]
+
+
+async def _erase_each(
+    call: Call, given: EraseUserInput, scopes: list[UserScope]
+) -> list[ErasureStatus]:
+    """Begin the erasures. A legal hold for one agent does not keep the others from erasing."""
+    begun, held = [], []
+    for user in scopes:
+        request_id = given.request_id and f"{given.request_id[:160]}/{user.owner.id.hex()}"
+        try:
+            begun.append(await _erase(call, replace(given, request_id=request_id), user))
+        except HoldInForce:
+            held.append(call.services.agents.label(user.owner.id))
+    if held:
+        raise HoldInForce(
+            f"a legal hold covers the user for {', '.join(held)} (see `mnemesh hold list`); the "
+            f"erasure has begun for {len(begun)} of {len(scopes)} agents"
+        )
+    return begun
+
+
+async def _other_agents(call: Call, user_id: str, covered: list[UserScope]) -> list[str]:
+    """The agents with data for the user outside these scopes, if the credential may know them."""
+    credential, services = call.credential, call.services
+    if credential.bound is not None or credential.permissions.isdisjoint(READERS):
+        return []
+    left = {
+        agent_id
+        for agent_id, project_id in await services.db.read(users.owners, user_id)
+        if not any(user.covers(agent_id, project_id, user_id) for user in covered)
+    }
+    return sorted(services.agents.display_name(one) or id_text(one) for one in left)
+
+
+async def _store_waiting(call: Call) -> None:
+    """Store what waits in this node's buffers, so that a search of the tables finds it."""
+    await call.services.spool.catch_up()
+    await call.services.recall_log.store()
+    await call.services.sessions.store_contexts()
+
+
+async def _erase(call: Call, given: EraseUserInput, user: UserScope) -> ErasureStatus:
+    db = call.services.db
     if Permission.ERASE not in call.credential.permissions:
         if given.project is not None or given.subject_request is not None:
             raise AccessDenied("project and subject_request require the permission 'erase'")
@@ -143,10 +235,7 @@ async def erase_user(call: Call, given: EraseUserInput) -> ErasureStatus:
         if restricted or await _is_restricted(call, user):
             raise Conflict("only an admin or officer can erase this user now")
     request = replace(await read_request(call, given, user), assert_absent=given.assert_absent)
-    found = await start_erasure(call, request, given)
-    if found.erasure_id is None:
-        return found
-    return await requests.await_certificate(call.services.erasure, found.erasure_id, WAIT_S)
+    return await start_erasure(call, request, given)
 
 
 async def _count_rows(tx: Tx, user: UserScope) -> dict[str, int]:
@@ -175,6 +264,7 @@ async def report_user(call: Call, given: UserInput) -> UserReport:
         records=await db.read(_count_rows, user),
         erasures=past_erasures(await db.read(read_erasures, node.handle(user))),
         proof=user.proof(node.scopes.handle_key).hex(),
+        other_agents=await _other_agents(call, given.user_id, [user]),
     )
 
 
@@ -187,17 +277,31 @@ async def _exportable(tx: Tx, ids: list[MemoryId]) -> list[Memory]:
     ]
 
 
-async def export_user(call: Call, given: UserInput) -> Reply[ExportLine]:
-    """Export the memories that this node holds for a user, private and restricted ones too."""
-    db = call.services.db
-    ids = await db.read(_memory_ids, await _user(call, given))
+async def export_user(call: Call, given: UserInput) -> Reply[ExportLine | UserRecord]:
+    """Export everything that an erasure of the user would delete on this node.
+
+    The memories come first, private and restricted ones too, as `import` reads them. All other
+    rows follow as records: deleted memories, earlier texts, logged queries, proposals and so on.
+    """
+    user, db = await _user(call, given), call.services.db
+    await _store_waiting(call)
+    ids = await db.read(_memory_ids, user)
+    pages = await db.read(user_records.planned, user)
 
     async def lines() -> AsyncGenerator[bytes, None]:
         call.set_database_caller()  # another task streams the response
+        exported: set[str] = set()
         for start in range(0, len(ids), MAX_IDS):
             call.authority.check(call.credential)  # raises when it was revoked meanwhile
             if rows := await db.read(_exportable, ids[start : start + MAX_IDS]):
+                exported.update(row.id.hex() for row in rows)
                 yield await encode_export(call, rows)
+        for tier, rids in pages:
+            call.authority.check(call.credential)
+            left = [each for each in rids if tier.table != "memories" or each not in exported]
+            if found := await db.read(user_records.read, tier, left, given.user_id):
+                records = (UserRecord(tier.name, TIERS[tier.name], each) for each in found)
+                yield b"".join(encode(each) + b"\n" for each in records)
 
     return Reply(stream=lines(), media_type=NDJSON)
 

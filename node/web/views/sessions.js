@@ -1,5 +1,5 @@
 /** An agent's sessions, each with its turns and the context that each prompt received. */
-import { html } from "../vendor/preact.js";
+import { html, useState } from "../vendor/preact.js";
 import { get } from "../api.js";
 import { Answer, Choice, Facts, Fault, Table, When, go, useAnswer } from "../parts.js";
 import { T } from "../texts.js";
@@ -73,9 +73,18 @@ export default function Sessions({ query }) {
   const agents = useAnswer(() => get("/api/agents"), []);
   const names = agents.data?.agents.map((each) => each.name) || [];
   const agent = query.get("agent") || names[0];
-  const [user, session] = ["user", "session"].map((name) => query.get(name) || "");
+  // Not in the address, since the browser's history would keep them after the user's erasure. A
+  // session's key often contains the user's id, so the place within their sessions is not either.
+  const [own, choose] = useState({ user: "" });
+  const { user } = own;
+  const at = (name) => (user ? own[name] : query.get(name)) ?? null;
+  const session = at("session") || "";
   const owner = { agent_id: agent, user_id: user };
-  const move = (more) => go("sessions", { agent, user, ...more });
+  const move = (more) => {
+    const { agent: next = agent, ...place } = { user, ...more };
+    choose(place.user ? place : { user: "" });
+    go("sessions", { agent: next, ...(place.user ? {} : place) });
+  };
   const submit = (event) => {
     event.preventDefault();
     move({ user: new FormData(event.target).get("user") });
@@ -85,10 +94,10 @@ export default function Sessions({ query }) {
     ${agents.data && !names.length && html`<p class="quiet">${T.noAgents}</p>`}
     ${agent && html`<form class="ask" onSubmit=${submit}>
         <${Choice} label=${T.agent} value=${agent} options=${names.map((name) => [name, name])} change=${(name) => move({ agent: name })} />
-        <label>${S.user}<input key=${user} name="user" maxlength="256" defaultValue=${user} /></label>
+        <label>${S.user}<input key=${user} name="user" autocomplete="off" maxlength="256" defaultValue=${user} /></label>
         <button>${S.show}</button>
       </form>
       ${session
-        ? html`<${Transcript} owner=${owner} session=${session} position=${query.get("position")} move=${move} />`
-        : html`<${List} owner=${owner} offset=${Number(query.get("offset"))} move=${move} />`}`}</div>`;
+        ? html`<${Transcript} owner=${owner} session=${session} position=${at("position")} move=${move} />`
+        : html`<${List} owner=${owner} offset=${Number(at("offset"))} move=${move} />`}`}</div>`;
 }

@@ -43,6 +43,26 @@ WHERE user_digest IS NOT NULL AND open_epoch IS NOT NULL AND NOT restricted
 -- Place or lift the restriction of a user.
 UPDATE scopes SET restricted = :restricted WHERE scope_id = :scope_id;
 
+-- name: end_restrictions
+-- Lift the restrictions of one user, or of all, for an owner and for the agents of that project,
+-- where no memory is left to restrict.
+UPDATE scopes s SET restricted = false
+WHERE user_digest IS NOT NULL AND restricted AND user_digest = coalesce(:user::bytea, user_digest)
+  AND (owner_id = :owner OR owner_id IN (SELECT agent_id FROM agents WHERE project_id = :owner
+                                         UNION ALL SELECT agent_id FROM agent_cards WHERE project_id = :owner))
+  AND NOT EXISTS (SELECT FROM memories m
+                  WHERE m.user_id IS NOT NULL AND user_digest(m.user_id) = s.user_digest
+                    AND s.owner_id IN (m.agent_id, m.project_id)
+                    AND NOT EXISTS (SELECT FROM tombstones t WHERE t.memory_id = m.id));
+
+-- name: count_held
+-- The number of scopes among the same ones that are under a legal hold.
+SELECT count(*) FROM scopes s
+WHERE user_digest IS NOT NULL AND user_digest = coalesce(:user::bytea, user_digest)
+  AND (owner_id = :owner OR owner_id IN (SELECT agent_id FROM agents WHERE project_id = :owner
+                                         UNION ALL SELECT agent_id FROM agent_cards WHERE project_id = :owner))
+  AND EXISTS (SELECT FROM erasure_holds h WHERE h.scope_id = s.scope_id AND h.released_at IS NULL);
+
 -- name: state
 -- Whether a user is being erased or is restricted, for this agent or its project.
 SELECT bool_or(open_epoch IS NULL) AS erasing, bool_or(restricted) AS restricted FROM scopes

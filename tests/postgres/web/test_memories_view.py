@@ -7,6 +7,7 @@ from playwright.sync_api import Page, expect
 
 from tests.postgres.web.test_browser_page import SCRIPT, browse, faults, needs_browser
 from tests.support.services import Edge, edge, served
+from tests.support.sessions import append
 
 __all__ = ["edge", "served"]
 
@@ -44,6 +45,8 @@ async def test_memories_are_browsed_by_user_and_day_and_a_user_is_erased(served:
         page.get_by_role("button", name="Close").click()
 
         page.get_by_role("button", name="Erase this user").click()
+        expect(page.get_by_text("data for the agent shop")).to_contain_text("other agents store")
+        page.get_by_label("Erase for").select_option("all agents on this node")
         erase = page.get_by_role("button", name="Erase", exact=True)
         expect(erase).to_be_disabled()
         page.get_by_label("Type the user's ID").fill(ANN)
@@ -56,3 +59,20 @@ async def test_memories_are_browsed_by_user_and_day_and_a_user_is_erased(served:
     await browse(served, walk)
     left = await served.world.rows("SELECT user_id FROM memories WHERE user_id IS NOT NULL")
     assert [row[0] for row in left] == ["bob"]
+
+
+async def test_the_address_of_a_users_sessions_names_neither_user_nor_session(served: Edge) -> None:
+    await append(served, f"chat of {ANN}", "Hello", user_id=ANN)
+
+    def walk(page: Page) -> None:
+        page.get_by_role("link", name="Sessions").click()
+        page.get_by_label("User").fill(ANN)
+        page.get_by_role("button", name="Show").click()
+        page.get_by_role("button", name="chat of").click()
+        expect(page.locator(".hits .text")).to_have_text(["Hello"])
+        visited = page.evaluate("navigation.entries().map((each) => each.url)")
+        assert [each for each in visited if "example.org" in each] == []
+        page.get_by_role("button", name="All sessions").click()
+        expect(page.get_by_role("button", name="chat of")).to_be_visible()
+
+    await browse(served, walk)

@@ -17,6 +17,7 @@ from typing import Final
 
 import click
 
+from mnemesh.assistants import autostart
 from mnemesh.lease import PROGRAM, stop_when_unused
 from node.cli.command_group import (
     ERROR,
@@ -37,6 +38,11 @@ STOP_S: Final = 30
 PAUSE_S: Final = 0.05
 READY: Final = ("ready:", "standby:")
 PROGRESS: Final = ("peers:", "http:", "agents:", *READY)
+NOT_FOR_HOOKS: Final = (
+    *("NOTIFY_SOCKET", "MNEMESH_DSN", "MNEMESH_REPLICA_DSN", "MNEMESH_AGENT_ID"),
+    *("MNEMESH_SECRETS_KEY", "MNEMESH_SECRETS_KEY_FILE", "MNEMESH_CLUSTER_KEY_FILE"),
+)
+"""Variables that show a service manager, or settings that a hook's environment would lack."""
 CONFIG: Final = """\
 # All keys are optional. `mnemesh reload` applies changes.
 version: 1
@@ -291,10 +297,15 @@ def up(
     gc.freeze()  # modules are never garbage
     gc.enable()
 
+    root, again = workspace.root, None if standby or reader else _options_for_hooks()
+
     def announce(line: str) -> None:
         with suppress(OSError):  # the disk of the output may be full
             sys.stdout.write(f"{safe(line)}\n")
             sys.stdout.flush()
+        if line.startswith(READY) and background != "on-demand" and beside is None:
+            with suppress(OSError):  # a full disk must not stop the node
+                autostart.set_options(str(root), again)
         if background == "detached" and line.startswith(READY):
             _leave_terminal(workspace)
 
@@ -306,6 +317,16 @@ def up(
         role, workspace = Role.READER, BesideWorkspace(workspace.root, beside)
         parent = Parent.on_standard_input()
     run_node(workspace, announce, None if background or parent else sys.stderr, role, parent)
+
+
+def _options_for_hooks() -> list[str] | None:
+    """The options with which a hook can repeat this start; None if it is not a hook's to repeat."""
+    if not os.environ.keys().isdisjoint(NOT_FOR_HOOKS):
+        return None
+    given = {
+        name: os.environ.get(f"MNEMESH_{name.upper()}") for name in ("port", "bind", "readers")
+    }
+    return [f"--{name}={value}" for name, value in given.items() if value]
 
 
 def start_detached(
@@ -358,11 +379,17 @@ def _leave_terminal(workspace: Workspace) -> None:
 def down(path: str | None) -> None:
     """Stop a workspace's node and wait for it to exit.
 
+    The hooks of coding assistants do not start it again until the next `mnemesh up`.
+
     \b
     Example:
       mnemesh down --path ~/mesh/node2
     """
     workspace = existing_workspace(path)
+    try:
+        autostart.set_options(str(workspace.root), None)
+    except OSError as error:  # the node is stopped all the same, as when its disk is full
+        click.echo(f"a hook may start the node again: {error}", err=True)
     pid = workspace.running_pid()
     if pid is None:
         click.echo("no node is running")

@@ -93,9 +93,10 @@ def test_assistants_behind_nat_share_correct_and_forget(network: Network) -> Non
         assert WRONG in bob.call("recall", {"query": QUESTION})[0]
         laptops[0].unblock()
 
+    lost = laptops[0].member(server)["name"]
     server.down()
     hosts = {each.name: each for each in (*laptops, network.server("new-server"))}
-    follow(guide("When the server is lost"), hosts, HOST=hosts["new-server"].ip)
+    follow(guide("When the server is lost"), hosts, LOST=lost, HOST=hosts["new-server"].ip)
     await_links(*hosts.values())
     laptops[1].run("remember", RIGHT, "--replaces", wrong)
     until(lambda: RIGHT in texts(laptops[0]), "the laptops share again")

@@ -174,7 +174,8 @@ search:                             # [hot]
   top_k: 20                         # minimum hits fetched by each internal search, 1 to 1000
   min_score: 0.1                    # minimum score of a hit; 0.3 if only alpha is set
   graph_weight: 0.3                 # weight of importance in the score of claims from the graph, 0 to 1; 0: off
-  reach: local                      # default for recalls; mesh also asks other nodes, auto only if local results are weak
+  reach: local                      # default for recalls; mesh also asks other nodes, auto only if local results are weak,
+                                    # project only if this node does not keep everything. `mnemesh init` writes project
   weights: {}                       # overrides of the ranking signals' weights, such as {recency: 0}
 
 reranker:                           # [cold] a cross-encoder that rescores the best hits; needs onnxruntime

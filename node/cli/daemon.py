@@ -60,6 +60,10 @@ gossip:
   # listen: 0.0.0.0:3851
   # advertise: host.example:3851
 
+# A recall also asks other members of its project when this node does not keep everything.
+search:
+  reach: project
+
 auth:
   mode: local
 

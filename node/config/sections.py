@@ -437,7 +437,8 @@ class SearchSection(Section):
     min_score: Annotated[float, Field(ge=0, le=1)] = 0.1  # hits below it are dropped
     # weight of the importance of a claim (a statement in the knowledge graph); 0: none
     graph_weight: Annotated[float, Field(ge=0, le=1)] = 0.3
-    reach: Literal["local", "auto", "mesh"] = "local"  # default: whether a recall asks other nodes
+    # whether a recall that does not say asks other nodes
+    reach: Literal["local", "auto", "mesh", "project"] = "local"
     # overrides of the weights of the ranking's signals, such as {recency: 0}
     weights: dict[str, Annotated[float, Field(ge=0, le=100)]] = Field(default_factory=dict)
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 import logging
 import shutil
 import time
-from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from pathlib import Path
@@ -54,17 +53,11 @@ class _Activity:
 
 
 class PhysicalSchedule:
-    """The schedule of one node; `folder` is the embedded server's, None for an external one."""
+    """The schedule of one node; `folder` is on the disk of the embedded server, if it has one."""
 
-    def __init__(
-        self,
-        ctx: ErasureContext,
-        folder: Path | None,
-        timer: Callable[[], float] = time.monotonic,
-    ) -> None:
+    def __init__(self, ctx: ErasureContext, folder: Path) -> None:
         self._ctx = ctx
         self._folder = folder
-        self._timer = timer
         self._pending: dict[str, LeftBytes] = {}  # by erasure id
         self._read_to = 0  # the ledger entry of the newest document in `_pending`
         self._activity = _Activity()
@@ -114,7 +107,7 @@ class PhysicalSchedule:
             return
         if window is None and not is_quiet and now < due - LAST_HOUR:
             return
-        began = self._timer()
+        began = time.monotonic()
         try:
             await physical.clean_all(ctx, [each.erasure_id for each in waiting])
         except MnemeshError as error:  # shown in the status until a rewrite succeeds
@@ -123,7 +116,7 @@ class PhysicalSchedule:
         else:
             self._failure = None
         finally:
-            pause = timedelta(seconds=PAUSE_FACTOR * (self._timer() - began))
+            pause = timedelta(seconds=PAUSE_FACTOR * (time.monotonic() - began))
             self._resting_until = ctx.node.wall() + min(pause, LAST_HOUR / 2)
 
     def _due(self, waiting: list[LeftBytes], size: int) -> datetime | None:
@@ -139,10 +132,10 @@ class PhysicalSchedule:
         if ctx.settings.physical == MANUAL:
             return f"erasure.physical is manual: set it to auto or to a window, {by_hand}"
         if rewrite_times.due(ctx, ctx.node.wall(), size) is None:
-            what = "is on an external server" if self._folder is None else "is large"
+            what = "is large" if ctx.has_own_server else "is on an external server"
             return f"the database {what}: set erasure.physical to a window, {by_hand}"
         needed = size + SPARE_BYTES
-        if self._folder is not None and shutil.disk_usage(self._folder).free < needed:
+        if ctx.has_own_server and shutil.disk_usage(self._folder).free < needed:
             return f"the rewrite needs {needed >> 20:,} MiB of free disk space: free up space"
         return None
 

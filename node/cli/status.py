@@ -128,6 +128,15 @@ def _print_problems(problems: list[dict[str, Any]], names: dict[str, str | None]
         click.echo(safe(f"  fix: {one['todo']}\n"))
 
 
+def _erased_bytes(left: dict[str, Any] | None) -> list[tuple[str, str]]:
+    if left is None:
+        return []
+    count = "1 erasure" if left["erasures"] == 1 else f"{left['erasures']:,} erasures"
+    due = f"; the rewrite is due by {_time(left['due'])}" if left["due"] else ""
+    reason = f"; {left['waits_for']}" if left["waits_for"] else ""
+    return [("Erased bytes", f"still in the database files for {count}{due}{reason}")]
+
+
 def _print_state(answer: dict[str, Any], members: list[dict[str, Any]]) -> None:
     from rich.filesize import decimal as size
 
@@ -172,6 +181,7 @@ def _print_state(answer: dict[str, Any], members: list[dict[str, Any]]) -> None:
             ("Index loaded", loaded),
             ("Last snapshot", snapshot),
             ("Disk", f"{size(disk['free_bytes'])} free of {size(disk['total_bytes'])}"),
+            *_erased_bytes(answer.get("erased_bytes")),
             ("Mesh", answer["mesh_id"]),
             ("Gossip address", mesh["listening"] or "none (outgoing connections only)"),
             ("Peers", peers),

@@ -9,6 +9,7 @@ from operator import attrgetter
 from erasure.erasure_context import ErasureContext, count_into
 from erasure.issue import SERVER_COPIES, SERVER_LOG
 from erasure.parts import Software
+from erasure.physical_schedule import PhysicalSchedule
 from erasure.tier_registry import ExternalTier
 from gossip import service
 from gossip.cores.profile import KnownProfiles
@@ -122,6 +123,7 @@ def compose(
         tickets=parts.tickets,
         memory=parts.memory,
         erasure=parts.erasure,
+        physical=PhysicalSchedule(parts.erasure, workspace.pg.parent),
         mesh=parts.mesh,
         metrics=parts.metrics,
         retention=Retention(
@@ -257,6 +259,8 @@ class _Parts:
             user_closed=self._drop_user,
             count=count_into(self.metrics.erasure),
             not_covered=() if own_server else (SERVER_LOG, SERVER_COPIES),
+            has_own_server=own_server,
+            has_made_backup=self.workspace.backed_up.exists,
         )
 
     @cached_property

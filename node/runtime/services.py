@@ -11,6 +11,7 @@ from datetime import datetime
 import trio
 
 from erasure.erasure_context import ErasureContext
+from erasure.physical_schedule import PhysicalSchedule
 from gossip.gossip_context import GossipContext
 from node.access.approvals import Approvals
 from node.access.authority import Authority
@@ -75,6 +76,7 @@ class Services:
     tickets: Tickets
     memory: MemoryContext
     erasure: ErasureContext
+    physical: PhysicalSchedule
     mesh: GossipContext
     metrics: Metrics
     retention: Retention

@@ -16,6 +16,7 @@ from typing import Final
 from cryptography import x509
 
 from erasure.offline.signed_json import keyid
+from erasure.settings import MANUAL
 from node.runtime.services import Services
 from node.telemetry.log_lines import reason
 from node.telemetry.problem_list import NodeProblem
@@ -74,6 +75,16 @@ async def database_problems(services: Services) -> AsyncIterator[NodeProblem]:
             "that are gone for good",
             due,
             erasure=erasure_id,
+        )
+    is_scheduled = services.erasure.settings.physical != MANUAL
+    left = await services.physical.backlog() if is_scheduled else None
+    if left is not None and (left.due is None or left.due < now):
+        yield NodeProblem(
+            "physical_overdue",
+            "erased bytes are still in the database files, and the schedule has not removed them",
+            left.waits_for
+            or "keep the node running in its window, or run `mnemesh erase physical`",
+            left.due,
         )
 
 

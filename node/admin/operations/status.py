@@ -142,6 +142,14 @@ class ProblemInfo(Result):
     erasure: str | None
 
 
+class ErasedBytes(Result):
+    """The erasures whose bytes are still in the database files, and when their rewrite is due."""
+
+    erasures: int
+    due: Time | None  # None if the schedule `erasure.physical` does not cover it
+    waits_for: str | None
+
+
 class NodeStatus(Result, rename={"started_at": "startedAt"}):
     """The state of a node. The in-memory index has `resident` memories, at most `ceiling`."""
 
@@ -163,6 +171,7 @@ class NodeStatus(Result, rename={"started_at": "startedAt"}):
     warnings: list[ProblemInfo]  # risks that do not affect the node yet
     role: Role
     version: str  # of mnemesh
+    erased_bytes: Omittable[ErasedBytes] = UNSET
 
 
 async def health(call: Call, given: Nothing) -> Health:
@@ -257,7 +266,18 @@ async def status(call: Call, given: Nothing) -> NodeStatus:
         ],
         role=services.role,
         version=VERSION,
+        erased_bytes=await _erased_bytes(call),
     )
+
+
+async def _erased_bytes(call: Call) -> Omittable[ErasedBytes]:
+    try:
+        found = await call.services.physical.backlog()
+    except MnemeshError:  # the list of problems says why the database cannot be read
+        return UNSET
+    if found is None:
+        return UNSET
+    return ErasedBytes(found.erasures, iso_time(found.due), found.waits_for)
 
 
 async def _only_here(call: Call) -> int | None:

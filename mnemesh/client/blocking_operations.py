@@ -2859,6 +2859,7 @@ class BlockingApi:
         max_tokens: int | None = None,
         as_of: datetime | str | None = None,
         now: datetime | str | None = None,
+        repository: str | None = None,
     ) -> types.UserProfile:
         """What is known about a user whatever the prompt, as a text and as data.
 
@@ -2874,6 +2875,7 @@ class BlockingApi:
                 "max_tokens": max_tokens,
                 "as_of": as_of,
                 "now": now,
+                "repository": repository,
             },
             is_read=True,
         )

@@ -32,7 +32,7 @@ GROUPS: Final[dict[str, dict[str, tuple[str, ...]]]] = {
         "maps": ("map",),
         "mcp_command": ("mcp",),
     },
-    "Conversations": {"sessions": ("context", "session"), "hooks": ("hooks",)},
+    "Conversations": {"sessions": ("context", "profile", "session"), "hooks": ("hooks",)},
     "Knowledge": {
         "knowledge.entities": ("knowledge",),
         "knowledge.ontology": ("ontology",),

@@ -1,4 +1,4 @@
-"""`mnemesh context` and `mnemesh session`."""
+"""`mnemesh context`, `mnemesh profile` and `mnemesh session`."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from typing import IO, Any
 import click
 
 from node.cli.command_group import CommandGroup, Failure, agent_option, json_option
+from node.cli.filter_options import as_of_option
 from node.cli.node_api import LONG_TIMEOUT_S, Node, with_node
 from node.cli.terminal import age, one_line, print_json, print_pairs, safe, table
 
@@ -41,8 +42,8 @@ def context(
 ) -> None:
     """Print what a model should know to answer a prompt.
 
-    Constraints come first, then the profile, the best memories, the last session's summary and
-    recent memories, as long as they fit.
+    Constraints come first, then the profile and the relevant memories. Without a QUERY, or at the
+    start of a --session, the last session's summary and recent memories follow.
 
     \b
     Examples:
@@ -58,6 +59,36 @@ def context(
     _echo_lines(answer["text"])
     for name in answer["degraded"]:
         click.echo(f"incomplete: {safe(name)}", err=True)
+
+
+@click.command()
+@as_of_option
+@agent_option
+@json_option
+@with_node
+def profile(node: Node, as_of: str | None, agent: str | None, as_json: bool) -> None:
+    """Show what a user has said about themselves, and what is pinned or known about them.
+
+    Each line begins with the id of a memory. To correct the profile, pass that id to `mnemesh
+    forget` or `mnemesh modify`.
+
+    \b
+    Examples:
+      mnemesh profile --user ann
+      mnemesh profile --user ann --as-of 2026-03-01
+    """
+    answer = node.get("/api/profile", agent_id=agent, as_of=as_of, max_tokens=32_000)
+    if as_json:
+        print_json(answer)
+        return
+    for each in answer["entries"]:
+        day = datetime.fromisoformat(each["created_at"]).astimezone().date()
+        text = " ".join(each["content"].split())
+        click.echo(f"{each['memory_id']}  {day}  {each['kind']:10}  {safe(text)}")
+    if not answer["entries"]:
+        click.echo("The profile is empty.", err=True)
+    if answer["omitted"]:
+        click.echo(f"{answer['omitted']} more entries are not shown.", err=True)
 
 
 @click.group(cls=CommandGroup)
@@ -256,4 +287,4 @@ def _describe(found: dict[str, Any]) -> None:
         _echo_lines(found["summary"], "  ")
 
 
-COMMANDS = (context, session)
+COMMANDS = (context, profile, session)

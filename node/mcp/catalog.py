@@ -200,6 +200,11 @@ TOOLS: Final = (
         },
     ),
     ToolDescription(
+        "profile",
+        "List what the user has said about themselves, with ids to correct or forget.",
+        {},
+    ),
+    ToolDescription(
         "save_conversation",
         "Store chat messages verbatim; those that the session has already are skipped.",
         {

@@ -7,7 +7,7 @@ from typing import Any
 from mnemesh.scrub import scrub
 from node.api.results import as_json
 from node.mcp.tool_call import ToolAnswer, ToolCall
-from node.sessions.operations.context import CONTEXT, PromptContext
+from node.sessions.operations.context import CONTEXT, PROFILE, PromptContext, UserProfile
 from node.sessions.operations.sessions import APPEND_TURNS, END_SESSION, AppendedTurns
 
 
@@ -16,6 +16,17 @@ async def show_context(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
     found: PromptContext = await call.run(CONTEXT, given)
     fields = {"text": found.text, "tokens": found.tokens, "omitted": found.omitted}
     return ToolAnswer(fields, found.text or "Nothing is stored that fits.")
+
+
+async def show_profile(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:
+    """The entries of a profile, without its text, which would repeat them."""
+    found: UserProfile = await call.run(PROFILE, given)
+    lines = [
+        f"- {each.created_at[:10]} [{each.memory_id}] {' '.join(each.content.split())}"
+        for each in found.entries
+    ]
+    fields = {"entries": [as_json(each) for each in found.entries], "omitted": found.omitted}
+    return ToolAnswer(fields, "\n".join(lines) or "The profile is empty.")
 
 
 async def save_conversation(call: ToolCall, given: dict[str, Any]) -> ToolAnswer:

@@ -34,7 +34,7 @@ from node.mcp.memory_views import (
     with_around,
     without_empty,
 )
-from node.mcp.session_tools import save_conversation, show_context
+from node.mcp.session_tools import save_conversation, show_context, show_profile
 from node.mcp.tool_call import ToolAnswer, ToolCall
 from node.memory.degraded import warnings
 from node.memory.operations.deletion import FORGET, DeletionResult
@@ -321,6 +321,7 @@ HANDLERS: Final[Mapping[str, Callable[[ToolCall, dict[str, Any]], Awaitable[Tool
     "remember_many": _remember_many,
     "recall": _recall,
     "context": show_context,
+    "profile": show_profile,
     "save_conversation": save_conversation,
     "get_memory": _get,
     "list_memories": _list,

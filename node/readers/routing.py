@@ -42,6 +42,7 @@ READS: Final = frozenset(
 TOOLS: Final = {
     "recall": "recall",
     "context": "context",
+    "profile": "profile",
     "get_memory": "get",
     "list_memories": "list",
     "knowledge": "expand_entity",

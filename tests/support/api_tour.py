@@ -148,6 +148,8 @@ async def _sessions(ask: Tour) -> None:
     await ask("POST /api/sessions/start", session="trip", harness="tour")
     await ask("POST /api/sessions/append", session="trip", messages=said)
     await ask("POST /api/context", query="What is the rent?", session="trip")
+    await ask("POST /api/memory/remember", content="I prefer the night ferry")
+    await ask("GET /api/profile")
     await ask("POST /api/sessions/end", session="trip", summary="About the ferry")
     await ask("GET /api/sessions")
     await ask("GET /api/sessions/transcript", session="trip")

@@ -165,6 +165,7 @@ async def seed(edge: Edge) -> Seeded:
     source = {"source_type": "file", "source_id": "a.md", "idempotency_key": "k"}
     plain = await remember("The Harbour uses PostgreSQL.", **labels, **source)
     shared = await remember("The Harbour is windy", visibility="global", pinned=True)
+    await remember("hurts, so I avoid loud music")  # a standing statement, for the profile
     await remember("The rent of the flat is 900")
     corrected = await remember("The rent of the flat is 950")
     await services.pipeline.tick()

@@ -100,7 +100,8 @@ class ContextInput(Input):
 class ProfileInput(Input):
     """The user; without one, the person who talks to an agent that has no users.
 
-    `as_of` gives the profile of that time. Dates are in the zone of `now`.
+    `as_of` gives the profile of that time. Dates are in the zone of `now`. `repository` is as for
+    a context.
     """
 
     agent_id: Name | None = None
@@ -108,6 +109,7 @@ class ProfileInput(Input):
     max_tokens: Annotated[int, clamped(4_000, MIN_TOKENS, MAX_TOKENS)] = 4_000
     as_of: AsOf = None
     now: LocalTime = None
+    repository: Name | None = None
 
 
 class ContextPart(Result):
@@ -220,7 +222,8 @@ async def show_profile(call: Call, given: ProfileInput) -> UserProfile:
     """What is known about a user whatever the prompt, as a text and as data."""
     memory, agent = call.services.memory, call.reader(given.agent_id)
     await _prepare(call)
-    entries, filters = Entries(memory, agent.for_user(agent.user_id)), Filters(as_of=given.as_of)
+    entries = Entries(memory, agent.for_user(agent.user_id), given.repository)
+    filters = Filters(as_of=given.as_of, repository=given.repository)
     rows = (await read_background(entries, None, filters)).rows
     profile = profile_of(entries, rows, filters)
     zone = (given.now and given.now.tzinfo) or UTC

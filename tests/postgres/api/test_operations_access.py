@@ -54,6 +54,7 @@ remember_batch        yes   403     yes      403      yes   yes     403    401  
 import_memories       yes   403     yes      403      yes   yes     403    401     401     401
 check_import          yes   403     yes      403      yes   yes     403    401     401     401
 context               yes   403     yes      yes      yes   yes     403    401     401     401
+profile               yes   403     yes      yes      yes   yes     403    401     401     401
 start_session         yes   403     yes      403      yes   yes     403    401     401     401
 append_turns          yes   403     yes      403      yes   yes     403    401     401     401
 end_session           yes   403     yes      403      yes   yes     403    401     401     401
@@ -259,6 +260,7 @@ OF_TOOLS: Final = {
     "remember_many": "remember_batch",
     "recall": "recall",
     "context": "context",
+    "profile": "profile",
     "save_conversation": "append_turns",
     "get_memory": "get",
     "list_memories": "list",

@@ -186,7 +186,7 @@ PATHS: Final[dict[str, Path]] = {
     ),
     "http recall, by words": Path(RECALL, lambda a: a.recall(vector=[-x for x in a.vector])),
     "http context": Path("POST /api/context", lambda a: a.context(TEXT)),
-    "http context, recent": Path("POST /api/context", lambda a: a.context("")),
+    "http context, recent": Path("POST /api/context", lambda a: a.context(""), own=True),
     "http search": Path(SEARCH, lambda a: a.get("/api/memory/search", q=TEXT)),
     "http search, fast": Path(SEARCH, lambda a: a.get("/api/memory/search", q=TEXT, fast="true")),
     "http get": Path("GET /api/memory/{id}", lambda a: a.get(f"/api/memory/{a.memory_id}")),
@@ -308,8 +308,8 @@ TELLING_A_GRAPH: Final = {
 `test_http_knowledge.py` for graphs that are shared."""
 TELLING_A_SESSION: Final = {
     f"{route.method} {route.path}" for route in ALL_ROUTES if "/api/sessions" in route.path
-}
-"""Those that answer about the caller's own session; see `tests/postgres/sessions`."""
+} | {"GET /api/profile"}
+"""Those that answer about the caller's own session or profile; see `tests/postgres/sessions`."""
 TELLING_ALL: Final = {
     "POST /api/agents/{name}/move",
     "POST /api/subjects/search",

@@ -507,6 +507,7 @@ BY_TOOL: Final[dict[str, tuple[dict[str, Any], dict[str, str]]]] = {
     "recall": ({"query": "x"}, {"project": PROJECTS}),
     "get_memory": ({"id": "0" * 32}, {"id": MEMORIES}),
     "context": ({"query": "x"}, {}),
+    "profile": ({}, {}),
     "save_conversation": ({"session": "x", "messages": [{"role": "user", "content": "x"}]}, {}),
     "list_memories": ({}, {}),
     "update_memory": ({"id": "0" * 32, "pinned": True}, {"id": MEMORIES}),

@@ -200,6 +200,7 @@ async def test_wrong_arguments_are_told_by_code_and_field(edge: Edge) -> None:
         "propose_fact": ({"entity": "x", "aspect": "x", "claim": "x"}, "value is required"),
         "memory_status": ({"x": 1}, "unknown field: x"),
         "context": ({"depth": 1}, "unknown field: depth"),
+        "profile": ({"depth": 1}, "unknown field: depth"),
         "save_conversation": ({"messages": [{"role": "user"}]}, "session is required"),
         "erase": ({}, "unknown tool: erase"),
     }

@@ -746,6 +746,14 @@ class EntityTree(Record, frozen=True, kw_only=True):
     limits: TreeLimits
 
 
+class ErasedBytes(Record, frozen=True, kw_only=True):
+    """The erasures whose bytes are still in the database files, and when their rewrite is due."""
+
+    erasures: int
+    due: datetime | None
+    waits_for: str | None
+
+
 class ErasureInfo(Record, frozen=True, kw_only=True):
     """The state of an erasure, with its documents once they exist. A dry run has only a `plan`.
 
@@ -2001,6 +2009,7 @@ class NodeStatus(Record, frozen=True, kw_only=True):
     warnings: list[ProblemInfo]
     role: str
     version: str
+    erased_bytes: ErasedBytes | None = None
 
 
 class OwnFilters(TypedDict, total=False):

@@ -26,7 +26,7 @@ MAX_FILE_BYTES: Final = 1 << 18
 MAX_DEPTH: Final = 20  # nested lists and mappings
 REPEATABLE: Final = ("gossip", "search", "erasure")
 """Sections that may appear twice with different keys. Scripts append them to a new agent.yaml,
-which had none of them before 0.4."""
+which had none of them before 0.4. An appended key also replaces one that is `auto`."""
 
 
 class YamlProblem(Exception):
@@ -116,7 +116,13 @@ class _Loader(yaml.SafeLoader):
                 found = [pair for pair in root.value if pair[0].value == section]
                 if all(isinstance(body, MappingNode) for _, body in found):
                     for repeated in found[1:]:
-                        found[0][1].value += repeated[1].value
+                        first, given = found[0][1], [key.value for key, _ in repeated[1].value]
+                        kept = [
+                            (key, value)
+                            for key, value in first.value
+                            if value.value != "auto" or key.value not in given
+                        ]
+                        first.value = kept + repeated[1].value
                         root.value.remove(repeated)
         return root
 

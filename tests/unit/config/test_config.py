@@ -14,11 +14,12 @@ from hypothesis import strategies as st
 
 from erasure.settings import ErasureSettings
 from gossip.settings import GossipSettings
+from node.cli.daemon import CONFIG
 from node.config.field_types import is_loopback
 from node.config.load import Config, ConfigError, load_config, parse_config
 from node.config.reload import flatten, is_hot
 from node.config.units import MAX_MS, format_duration, parse_duration, parse_size
-from node.config.yaml_file import MAX_FILE_BYTES, YamlProblem, parse_yaml_map
+from node.config.yaml_file import MAX_FILE_BYTES, YamlProblem, parse_yaml_map, parse_yaml_text
 from node.embed.settings import EmbeddingSettings
 from storage.hot.settings import HotSettings
 from storage.model import ReadPolicy
@@ -671,3 +672,9 @@ def test_example_tags_every_key_as_the_code_does() -> None:
 def test_an_unknown_signal_is_refused_with_the_known_ones() -> None:
     with pytest.raises(ConfigError, match=r"search\.weights.*'newer' is not a signal.*recency"):
         parse_config({"version": 1, "search": {"weights": {"newer": 0}}}, {})
+
+
+def test_a_script_can_append_the_backup_window_to_a_new_workspace() -> None:
+    appended = CONFIG.format(port=3850) + "erasure: {backup_window: 30d}\n"
+    erasure = parse_config(parse_yaml_text(appended), {}).config.erasure
+    assert (erasure.backup_window, erasure.physical) == (30 * 86_400_000, "auto")

@@ -7,6 +7,7 @@ import shlex
 import sys
 import time
 from contextlib import ExitStack
+from functools import partial
 from ipaddress import ip_address
 from typing import Any, Final
 from urllib.parse import quote
@@ -24,12 +25,14 @@ from node.cli.command_group import (
 )
 from node.cli.daemon import PORT, create_workspace, keep_invitation, start_detached
 from node.cli.members import labels
+from node.cli.model_choice import create_for_project
 from node.cli.node_api import Node, NodeBusy, error_text, open_node, read_json, with_node
 from node.cli.projects import read_invitation
 from node.cli.sharing import given_path, offer_sharing, share_option, sharing_lines
 from node.cli.status import await_ready
 from node.cli.terminal import print_json, print_pairs, safe, table
 from node.cli.times import up_to_a_year
+from node.embed.catalog import how_to_match, label_of
 from node.runtime.workspace import Workspace
 from storage.model import id_text
 
@@ -160,7 +163,8 @@ def join(
 
     Creates the workspace if needed, starts the node in the background unless it is running, and
     returns once it is connected. Without --listen the node only makes outgoing connections, which
-    also works behind NAT. In a new workspace, the node's own agent shares with the project.
+    also works behind NAT. A new workspace gets the inviter's embedding model, and its own agent
+    shares with the project.
 
     TICKET may also be a file from `mnemesh project admit`, if no key holder can be reached.
 
@@ -184,9 +188,10 @@ def join(
     ticket = parse_ticket(sys.stdin.read(2 * MAX_TICKET) if text == "-" else text)
     if share is None and not (workspace.keys.exists() or (workspace.root / "agent.yaml").exists()):
         share = True
-    trio.run(check_ticket, ticket, KeyStore(workspace.keys).known_id() or b"")
+    offer = trio.run(check_ticket, ticket, KeyStore(workspace.keys).known_id() or b"")
     if workspace.running_pid() is None:
-        create_workspace(workspace, _default_port() if port is None else port)
+        create = partial(create_workspace, workspace, _default_port() if port is None else port)
+        create_for_project(workspace, offer.model, create)
         if code := start_detached(workspace, quiet=True):
             raise Failure("the ticket was not used; fix the error above and join again", code)
     node = _when_ready(workspace)
@@ -197,9 +202,9 @@ def join(
     _finish(node, workspace, answer | own, share, as_json=as_json)
     if model != answer["model"]:
         warning = (
-            f"warning: {answer['inviter']} embeds with {answer['model']} and this node with {model}"
-            ", so they exchange no memories; change `embedding` in agent.yaml and run `mnemesh "
-            "reembed`"
+            f"warning: {answer['inviter']} embeds with {label_of(answer['model'])} and this node "
+            f"with {label_of(model)}, so they exchange no memories; "
+            f"{how_to_match(model, answer['model'])}"
         )
         click.echo(safe(warning), err=True)
 

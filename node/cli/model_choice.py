@@ -7,6 +7,7 @@ import logging
 import os
 import re
 import shlex
+import shutil
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -18,9 +19,9 @@ from typing import Final
 import click
 
 from node.cli.command_group import Failure, with_path
-from node.embed.catalog import BUNDLED_ID, BUNDLED_NAME, MODELS, NamedModel
+from node.embed.catalog import BUNDLED_ID, BUNDLED_NAME, MODELS, NamedModel, name_of
 from node.runtime.workspace import Workspace
-from storage.durable_files import write_file
+from storage.errors import MnemeshError
 
 MEGABYTE: Final = 10**6
 POLL_S: Final = 0.2
@@ -79,16 +80,49 @@ def create_with_model(workspace: Workspace, given: str, create: Callable[[], Non
     Programs that open a new workspace at the same time take turns. Raises as `choose_model`, and
     Failure if a node has run there with another model.
     """
+    is_new = not workspace.root.exists()
     workspace.prepare()
     descriptor = os.open(workspace.root, os.O_RDONLY | os.O_DIRECTORY)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX)
+        workspace.prepare()  # a program before this one may have failed, and removed it
         chosen = choose_model(workspace, given)
         create()
         _configure(workspace, chosen)
+    except BaseException:
+        if is_new and not any(files for _, _, files in os.walk(workspace.root)):
+            shutil.rmtree(workspace.root)
+        raise
     finally:
         os.close(descriptor)
     return chosen
+
+
+def create_for_project(workspace: Workspace, model_id: str, create: Callable[[], None]) -> None:
+    """`create` a workspace that joins a project, with the project's model if it has none yet.
+
+    A peer names the model, so only those of the catalog are downloaded. Raises Failure.
+    """
+    from node.config.load import load_config
+
+    name = name_of(model_id)
+    has_choice = has_run(workspace) or (
+        load_config(workspace.root, os.environ).config.embedding.provider != "bundled"
+    )
+    if name is None or name == BUNDLED_NAME or has_choice:
+        create()
+        return
+    try:
+        create_with_model(workspace, name, create)
+    except MnemeshError as error:
+        raise Failure(
+            f"the project uses the model {name}, and the ticket was not used: {error}"
+        ) from error
+
+
+def has_run(workspace: Workspace) -> bool:
+    """Whether a node has been started in the workspace, so that it may have vectors."""
+    return workspace.pg.exists() or any(workspace.logs.glob("*"))
 
 
 def _configure(workspace: Workspace, chosen: ChosenModel) -> None:
@@ -102,14 +136,13 @@ def _configure(workspace: Workspace, chosen: ChosenModel) -> None:
         chosen.folder is None or keys.model == present.model or str(chosen.folder) == folder
     ):
         return
-    if any(workspace.logs.iterdir()) or workspace.pg.exists():
+    if has_run(workspace):
         command = with_path(f"mnemesh model use {shlex.quote(chosen.argument)}", workspace)
         raise Failure(
             f"{workspace.root} already uses the model {present.model or present.provider}; to "
             f"switch, run `{command}`"
         )
-    file = workspace.root / "agent.yaml"
-    write_file(file.resolve(), keys.written_into(file, present))
+    keys.write(workspace.root / "agent.yaml", present)
 
 
 def _download_named(workspace: Workspace, model: NamedModel) -> Path:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import errno
+import os
 from pathlib import Path
 from typing import Literal
 
@@ -10,6 +12,8 @@ import msgspec
 from node.config.edit import with_keys
 from node.config.sections import EmbeddingSection
 from node.embed.catalog import BUNDLED_NAME
+from storage.durable_files import write_file
+from storage.errors import Conflict
 
 
 class ModelKeys(msgspec.Struct, frozen=True):
@@ -27,13 +31,29 @@ class ModelKeys(msgspec.Struct, frozen=True):
             return cls("bundled", None, query_prefix, document_prefix)
         return cls("onnx", model, query_prefix, document_prefix)
 
+    @classmethod
+    def from_json(cls, text: str) -> ModelKeys:
+        """The reverse of `json`."""
+        return msgspec.json.decode(text, type=cls)
+
+    def json(self) -> str:
+        """The keys as the database stores them."""
+        return msgspec.json.encode(self).decode()
+
     def applied_to(self, section: EmbeddingSection) -> EmbeddingSection:
         """The section with these keys."""
         return section.model_copy(update=self._changes(section))
 
-    def written_into(self, file: Path, section: EmbeddingSection) -> bytes:
-        """The content of agent.yaml with these keys, given its `section`. Raises Conflict."""
-        return with_keys(file, "embedding", self._changes(section))
+    def write(self, file: Path, section: EmbeddingSection) -> None:
+        """Set these keys in agent.yaml, which has `section`. Raises Conflict."""
+        file = file.resolve()
+        content = with_keys(file, "embedding", self._changes(section))
+        try:
+            if file.exists() and not os.access(file, os.W_OK):
+                raise PermissionError(errno.EACCES, "it is read-only")
+            write_file(file, content)
+        except OSError as error:
+            raise Conflict(f"{file} cannot be changed: {error.strerror}") from error
 
     def _changes(self, section: EmbeddingSection) -> dict[str, str | None]:
         wanted = msgspec.structs.asdict(self) | {"dimensions": None}

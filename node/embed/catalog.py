@@ -126,3 +126,16 @@ def name_of(model_id: str) -> str | None:
 def label_of(model_id: str) -> str:
     """The name of a known model, or else its id."""
     return name_of(model_id) or model_id
+
+
+def how_to_match(own: str, other: str) -> str:
+    """What makes a node with the model id `own` and a peer with `other` use the same model."""
+    here, there = name_of(other), name_of(own)
+    if here is None:
+        advice = (
+            "get that node's model and run `mnemesh model use FOLDER` here (for a remote model, "
+            "copy its `embedding` section and run `mnemesh reembed`)"
+        )
+    else:
+        advice = f"run `mnemesh model use {here}` here"
+    return advice if there is None else f"{advice}, or `mnemesh model use {there}` on that node"

@@ -23,7 +23,7 @@ from node.runtime.failover import StartAgain
 from node.runtime.roles import Role
 from node.runtime.services import Services
 from node.workers.periodic import every
-from storage.errors import ungrouped
+from storage.errors import Unavailable, ungrouped
 from storage.postgres import migrate
 from storage.postgres.cluster_lock import ClusterLock
 from storage.postgres.database_errors import DatabaseUnavailable
@@ -33,6 +33,7 @@ from storage.rows.deletion_log import open_deletion_log
 log = logging.getLogger(__name__)
 
 CHECK_S: Final = 1.0
+MODEL_CHECK_S: Final = 3.0
 
 
 async def wait_for_lock(services: Services) -> None:
@@ -46,6 +47,7 @@ async def wait_for_lock(services: Services) -> None:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(follower.run)
                 nursery.start_soon(partial(repeat, lambda: CHECK_S, check, name="standby"))
+                nursery.start_soon(_restart_for_new_model, services)
                 await services.asyncio_thread.call(lock.take_when_free)
                 nursery.cancel_scope.cancel()
         await follower.hand_over()
@@ -88,8 +90,25 @@ async def _check_same_node(services: Services) -> None:
     await migrate.pending(db.asyncio_thread, _lock(services).target)  # refuses a newer schema
     if node.keys.invitation() is not None or node.keys.handle_key() != node.scopes.handle_key:
         raise StartAgain("it has joined a mesh")
-    if await db.read(memories.stored_model) not in (None, services.memory.embedder.model_id):
+    await _check_model(services)
+
+
+async def _check_model(services: Services) -> None:
+    stored = await services.db.read(memories.stored_model)
+    if stored not in (None, services.memory.embedder.model_id):
         raise StartAgain("the memories were embedded with another model")
+
+
+async def _restart_for_new_model(services: Services) -> None:
+    """Follow a switch of models now, so that a takeover does not have to."""
+    while True:
+        await trio.sleep(MODEL_CHECK_S)
+        try:
+            await _check_model(services)
+        except StartAgain:
+            raise
+        except Unavailable as error:  # which the follower reports
+            log.debug("the model was not checked: %s", error)
 
 
 async def _check_files(services: Services) -> None:

@@ -17,6 +17,7 @@ from gossip.cores.quarantine import QuarantineCause
 from gossip.gossip_context import GossipContext
 from gossip.settings import parse_address
 from gossip.views import MemberView, members
+from node.embed.catalog import how_to_match, label_of
 from node.runtime.services import Services
 from node.telemetry.node_problems import MAX_LISTED
 from node.telemetry.problem_list import NodeProblem
@@ -174,12 +175,12 @@ def link_problems(services: Services) -> Iterator[NodeProblem]:
     for channel in mesh.links.live()[:MAX_LISTED]:
         peer, own = channel.peer_id.hex(), mesh.replica.model[:64]
         if own not in channel.hello.models:
+            other = ", ".join(channel.hello.models)
             yield NodeProblem(
                 "model_mismatch",
-                f"embeds with {', '.join(channel.hello.models)}, but this node uses {own}; vectors "
-                "from different models cannot be compared, so no memories are exchanged",
-                "use the same model on all nodes: edit the `embedding` section of agent.yaml and "
-                "run `mnemesh reembed`",
+                f"embeds with {label_of(other)}, but this node uses {label_of(own)}; vectors from "
+                "different models cannot be compared, so no memories are exchanged",
+                how_to_match(own, other),
                 peer=peer,
             )
         allowed = clock.DRIFT_MS / 1_000

@@ -1,5 +1,6 @@
-"""Re-embedding: vectors of another model for all memories, while the node is stopped.
+"""Re-embedding: vectors of another model for all memories.
 
+`reembed` does it while the node is stopped, and `model_switch.py` while it runs.
 Includes soft-deleted, superseded and archived memories, which can come back. The new vectors are
 stored beside the old ones and replace them in one commit when they are complete. An interrupted run
 continues where it stopped.
@@ -7,6 +8,7 @@ continues where it stopped.
 
 from __future__ import annotations
 
+import logging
 import shutil
 import time
 from collections.abc import Awaitable, Callable
@@ -17,13 +19,15 @@ from typing import Final
 
 import msgspec
 
-from node.embed.embedder import Embedder, EmbeddingFailed, embed_each
+from node.embed.embedder import Embedder, EmbeddingFailed, Vectors, embed_each
 from storage.errors import Conflict, InvalidInput, StartRefused
 from storage.model import MemoryId, id_text
 from storage.postgres.pool import Database
 from storage.rows import memories
 from storage.rows.maintenance import reembed_rows
 from storage.rows.maintenance.reembed_rows import ReembedProgress
+
+log = logging.getLogger(__name__)
 
 BATCH: Final = 256
 """Texts that are embedded in one call."""
@@ -38,6 +42,16 @@ LOG_SHARE: Final = 1.5
 FIRST_ID: Final = b""
 MAX_NAMED: Final = 20
 """Refused memories that an error lists."""
+DISCARDED_ROWS: Final = 2_000
+"""Vectors that are deleted per transaction."""
+PRECOMPUTED: Final = (
+    "clients supply this node's vectors (provider precomputed), and a model would replace them; to "
+    "do that, edit agent.yaml and run `mnemesh reembed`"
+)
+ONLY_QUERY_PREFIX: Final = (
+    "only the query prefix differs, which needs no new vectors; set embedding.query_prefix in "
+    "agent.yaml and restart the node"
+)
 
 
 class DiskTooSmall(StartRefused):
@@ -76,6 +90,28 @@ class Step(msgspec.Struct, frozen=True):
     seconds_left: float
 
 
+@dataclass(slots=True)
+class Pass:
+    """What one pass over the memories did."""
+
+    written: int = 0
+    skipped: int = 0
+    """Memories that changed while they were embedded."""
+    seconds: float = 0.0
+    """Time spent on embedding and storing."""
+
+
+def needed_bytes(rows: int, dimension: int) -> int:
+    """The disk space that so many new vectors take until the old ones are deleted."""
+    return int(rows * (2 * dimension + ROW_BYTES) * (1 + LOG_SHARE))
+
+
+def check_room(needed: int, free: int | None) -> None:
+    """Raise DiskTooSmall if the free bytes are known and too few."""
+    if free is not None and needed > free:
+        raise DiskTooSmall(f"about {needed >> 20} MiB are needed, {free >> 20} MiB are free")
+
+
 async def estimate(db: Database, embedder: Embedder, folder: Path | None) -> Estimate | None:
     """The cost, measured on up to 256 memories; None when all have a vector of the model.
 
@@ -95,7 +131,6 @@ async def estimate(db: Database, embedder: Embedder, folder: Path | None) -> Est
             await embed_each(embedder, dict(sample[start : start + BATCH]))
         characters = max(sum(len(text) for _, text in sample), 1)
         per_character_s = (time.perf_counter() - started) / characters
-    row = 2 * embedder.dimension + ROW_BYTES
     return Estimate(
         old_model=old,
         new_model=embedder.model_id,
@@ -103,7 +138,7 @@ async def estimate(db: Database, embedder: Embedder, folder: Path | None) -> Est
         done=stored.get(embedder.model_id, 0),
         characters=left.characters,
         seconds=per_character_s * left.characters + left.rows * ROW_S,
-        bytes=int(left.rows * row * (1 + LOG_SHARE)),
+        bytes=needed_bytes(left.rows, embedder.dimension),
         free_bytes=shutil.disk_usage(folder).free if folder is not None else None,
     )
 
@@ -115,6 +150,7 @@ async def reembed(
     wall: Callable[[], datetime],
     report: Callable[[Step], None],
     *,
+    settings: str | None = None,
     batch: int = BATCH,
     after_commit: Callable[[], Awaitable[None]] | None = None,
 ) -> int:
@@ -122,38 +158,96 @@ async def reembed(
 
     `report` is called after each commit and must not block. Raises DiskTooSmall before the first
     write, and what the embedder raises; committed vectors stay. If the model refuses some texts,
-    the others are embedded first, and EmbeddingFailed names them. `after_commit` is for tests.
+    the others are embedded first, and EmbeddingFailed names them. With `settings` (see
+    `ReembedProgress`) a node continues an interrupted run. `after_commit` is for tests.
     """
-    if not plan.fits:
-        raise DiskTooSmall(
-            f"about {plan.bytes >> 20} MiB are needed, {(plan.free_bytes or 0) >> 20} MiB are free"
-        )
+    check_room(plan.bytes, plan.free_bytes)
     total = plan.rows + plan.done
     await db.transact(
-        reembed_rows.begin, ReembedProgress(plan.old_model, plan.new_model, total, wall())
+        reembed_rows.begin, ReembedProgress(plan.old_model, plan.new_model, total, wall(), settings)
     )
     started, written = time.perf_counter(), 0
-    after: MemoryId = FIRST_ID
-    refused: dict[MemoryId, InvalidInput] = {}
-    while True:
-        rows = await db.read(reembed_rows.page, plan.old_model, plan.new_model, after, batch)
-        if not rows:
-            if refused:
-                raise _unfinished(refused)
-            if await db.transact(reembed_rows.swap, plan.old_model, plan.new_model):
-                return written
-            after = FIRST_ID
-            continue
-        vectors, errors = await embed_each(embedder, dict(rows))
-        refused |= errors
-        if vectors:
-            await db.transact(reembed_rows.insert_vectors, plan.new_model, list(vectors.items()))
-        after, written = rows[-1][0], written + len(vectors)
-        per_row_s = (time.perf_counter() - started) / (written + len(refused))
-        left = max(plan.rows - written, 0)
-        report(Step(plan.done + written, total, per_row_s * left))
+
+    async def count(more: int) -> None:
+        nonlocal written
+        written += more
+        per_row_s = (time.perf_counter() - started) / max(written, 1)
+        report(Step(plan.done + written, total, per_row_s * max(plan.rows - written, 0)))
         if after_commit is not None:
             await after_commit()
+
+    while (await embed_missing(db, embedder, plan.old_model, count, batch)).seconds:
+        pass  # until a pass finds nothing
+    await db.transact(reembed_rows.switch)
+    await discard(db)
+    return written
+
+
+async def embed_missing(
+    db: Database,
+    embedder: Embedder,
+    old_model: str,
+    stored: Callable[[int], Awaitable[None]] | None = None,
+    batch: int = BATCH,
+    *,
+    stamps: bool = False,
+) -> Pass:
+    """Embed each memory that lacks a new vector; `stored` gets the number of each commit.
+
+    `stamps` marks the memories as changed, for a cold index that has read them without the vector.
+    Raises what the embedder raises. If the model refuses some texts, the others are embedded first,
+    and EmbeddingFailed names them.
+    """
+    result, after, new_model = Pass(), FIRST_ID, embedder.model_id
+    refused: dict[MemoryId, InvalidInput] = {}
+    while texts := dict(await db.read(reembed_rows.page, old_model, new_model, after, batch)):
+        started = time.perf_counter()
+        vectors, errors = await _embed_each(embedder, texts)
+        refused |= errors
+        if len(errors) == batch:  # the fault is the model's
+            break
+        rows = [(memory_id, texts[memory_id], vector) for memory_id, vector in vectors.items()]
+        written = 0
+        if rows:
+            written = await db.transact(
+                reembed_rows.insert_vectors, old_model, new_model, rows, stamps=stamps
+            )
+        result.written += written
+        result.skipped += len(rows) - written
+        result.seconds += time.perf_counter() - started
+        if stored is not None:
+            await stored(written)
+        if len(texts) < batch:
+            break
+        after = max(texts)
+    if refused:
+        raise _unfinished(refused)
+    return result
+
+
+async def _embed_each(
+    embedder: Embedder, texts: dict[MemoryId, str]
+) -> tuple[dict[MemoryId, Vectors], dict[MemoryId, InvalidInput]]:
+    """`embed_each`, which also singles out the texts on which the model fails."""
+    try:
+        return await embed_each(embedder, texts)
+    except EmbeddingFailed:
+        log.info("the model has failed on a batch, whose texts are tried one by one")
+    vectors: dict[MemoryId, Vectors] = {}
+    errors: dict[MemoryId, InvalidInput] = {}
+    for memory_id, text in texts.items():
+        try:
+            (vectors[memory_id],) = await embedder.embed([text])
+        except (EmbeddingFailed, InvalidInput) as error:
+            errors[memory_id] = InvalidInput(str(error))
+    return vectors, errors
+
+
+async def discard(db: Database) -> None:
+    """Delete the vectors of an abandoned model in small transactions, then the record of it."""
+    after: MemoryId | None = FIRST_ID
+    while after is not None:
+        after = await db.transact(reembed_rows.discard, after, DISCARDED_ROWS)
 
 
 def _unfinished(refused: dict[MemoryId, InvalidInput]) -> EmbeddingFailed:
@@ -162,7 +256,7 @@ def _unfinished(refused: dict[MemoryId, InvalidInput]) -> EmbeddingFailed:
         named[MAX_NAMED:] = [f"  and {len(named) - MAX_NAMED:,} more"]
     return EmbeddingFailed(
         "\n".join(["these memories have no new vector, so the old model stays in use:", *named])
-        + "\nStart the node with the old model and edit or forget them; `mnemesh reembed` then "
+        + "\nEdit or forget them while the node runs with the old model; the re-embedding then "
         "continues where it stopped"
     )
 

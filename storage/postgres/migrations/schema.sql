@@ -301,6 +301,33 @@ BEGIN
     RETURN NULL;
 END $$;
 
+CREATE FUNCTION public.drop_other_vectors() RETURNS trigger
+    LANGUAGE plpgsql
+    SET search_path TO 'pg_catalog', 'public'
+    AS $$
+DECLARE
+    switch reembeddings;
+    ids bytea[];
+BEGIN
+    SELECT * INTO switch FROM reembeddings WHERE settings IS NOT NULL;
+    IF FOUND THEN
+        SELECT array_agg(memory_id) INTO ids FROM deleted_rows WHERE model = switch.old_model;
+        IF ids IS NOT NULL THEN
+            DELETE FROM embeddings WHERE memory_id = ANY (ids) AND coalesce(model = switch.new_model, false);
+        END IF;
+    END IF;
+    RETURN NULL;
+END $$;
+
+CREATE FUNCTION public.drop_outdated_vector() RETURNS trigger
+    LANGUAGE plpgsql
+    SET search_path TO 'pg_catalog', 'public'
+    AS $$
+BEGIN
+    DELETE FROM embeddings WHERE memory_id = NEW.id AND model = (SELECT new_model FROM reembeddings);
+    RETURN NULL;
+END $$;
+
 CREATE FUNCTION public.embeddings_changed() RETURNS trigger
     LANGUAGE plpgsql
     SET search_path TO 'pg_catalog', 'public'
@@ -1850,6 +1877,8 @@ CREATE TABLE public.reembeddings (
     new_model text NOT NULL,
     total bigint NOT NULL,
     started_at timestamp with time zone NOT NULL,
+    settings text,
+    abandoned boolean DEFAULT false NOT NULL,
     CONSTRAINT reembeddings_singleton_check CHECK (singleton)
 );
 
@@ -2608,6 +2637,8 @@ CREATE TRIGGER embeddings_changed AFTER UPDATE OF vector ON public.embeddings FO
 
 CREATE TRIGGER embeddings_deleted AFTER DELETE ON public.embeddings REFERENCING OLD TABLE AS deleted_rows FOR EACH STATEMENT EXECUTE FUNCTION public.embeddings_deleted();
 
+CREATE TRIGGER embeddings_deleted_in_switch AFTER DELETE ON public.embeddings REFERENCING OLD TABLE AS deleted_rows FOR EACH STATEMENT EXECUTE FUNCTION public.drop_other_vectors();
+
 CREATE TRIGGER entity_dependencies_delete AFTER DELETE ON public.entity_dependencies REFERENCING OLD TABLE AS old_links FOR EACH STATEMENT EXECUTE FUNCTION public.record_dependency();
 
 CREATE TRIGGER entity_dependencies_insert AFTER INSERT ON public.entity_dependencies REFERENCING NEW TABLE AS new_links FOR EACH STATEMENT EXECUTE FUNCTION public.record_dependency();
@@ -2665,6 +2696,8 @@ CREATE TRIGGER memories_changed AFTER UPDATE ON public.memories FOR EACH ROW WHE
 CREATE TRIGGER memories_deleted AFTER DELETE ON public.memories REFERENCING OLD TABLE AS deleted_rows FOR EACH STATEMENT EXECUTE FUNCTION public.note_deletions();
 
 CREATE TRIGGER memories_held AFTER INSERT ON public.memories FOR EACH ROW WHEN ((new.user_id IS NOT NULL)) EXECUTE FUNCTION public.hold_user_memories();
+
+CREATE TRIGGER memories_rewritten AFTER UPDATE OF content, agent_id, project_id ON public.memories FOR EACH ROW WHEN (((old.content <> new.content) OR ((old.agent_id)::bytea <> (new.agent_id)::bytea) OR ((old.project_id)::bytea IS DISTINCT FROM (new.project_id)::bytea))) EXECUTE FUNCTION public.drop_outdated_vector();
 
 CREATE TRIGGER memories_stamp BEFORE UPDATE ON public.memories FOR EACH ROW WHEN ((old.seen_count = new.seen_count)) EXECUTE FUNCTION public.stamp_change();
 

@@ -7,6 +7,7 @@ import os
 import re
 import sys
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -15,13 +16,16 @@ from huggingface_hub import constants
 
 import mnemesh
 from mnemesh.client.exceptions import InvalidArgument
+from node.cli.daemon import create_workspace
 from node.cli.main import cli
+from node.cli.model_choice import create_for_project
 from node.config.load import load_config
 from node.embed import catalog
 from node.embed.choose import open_embedder
 from node.embed.embedder import load_bundled
 from node.embed.onnx import load_onnx
 from node.embed.onnx_model import external_data
+from node.runtime.workspace import Workspace
 from storage.errors import StartRefused
 from tests.support.model_hub import REVISION, open_hub
 from tests.support.onnx_models import write_encoder
@@ -108,7 +112,33 @@ def test_a_failure_says_what_to_do_and_configures_nothing(
     result = run(tmp_path / "ws", "init", "--model", "tiny")
     assert result.exit_code == 1
     assert said in result.stderr
-    assert not {"agent.yaml", "models"} & set(os.listdir(tmp_path / "ws"))  # noqa: PTH208
+    assert not (tmp_path / "ws").exists()
+
+
+@pytest.mark.parametrize(
+    ("offered", "has_run", "is_adopted"),
+    [("{}", False, True), ("{}", True, False), ("{}0", False, False), ("ann/tiny", False, False)],
+)
+def test_only_a_new_workspace_adopts_a_model_and_only_a_known_one(
+    tiny, tmp_path: Path, offered: str, has_run: bool, is_adopted: bool
+) -> None:
+    workspace = Workspace(tmp_path / "ws")
+    if has_run:
+        workspace.prepare()
+        workspace.pg.mkdir()
+    create = partial(create_workspace, workspace, 0)
+    create_for_project(workspace, offered.format(tiny.model_id), create)
+    assert workspace.models.exists() == is_adopted
+    model = load_config(workspace.root, {}).config.embedding.model
+    assert model == ("tiny" if is_adopted else None)
+
+
+def test_a_member_with_another_model_is_told_the_command() -> None:
+    minilm = catalog.MODELS["minilm"].model_id
+    assert catalog.how_to_match(catalog.BUNDLED_ID, minilm) == (
+        "run `mnemesh model use minilm` here, or `mnemesh model use bundled` on that node"
+    )
+    assert "evil" not in catalog.how_to_match(minilm, "evil/model@3#0")
 
 
 def test_open_raises_for_an_unknown_model(tmp_path: Path) -> None:
